@@ -9,6 +9,7 @@ mod apply_streams;
 mod circuit_breaker;
 mod error;
 mod full_journal;
+pub(crate) mod patience;
 mod send_queue;
 pub(crate) mod store_discovery;
 

@@ -15,6 +15,7 @@ use crate::ingest::admission::Permit;
 use crate::ingest::refusal::{accept, empty_ack, refusal};
 use crate::metrics::NodeMeter;
 use crate::replication::peers::Peers;
+use crate::replication::peers::patience::busy_timeout;
 use crate::replication::routing::ShardRouting;
 use crate::shard::{
     AckCollector, ApplyError, IncomingBlock, ShardHandle, ShardResources, WriteTargets, backlog,
@@ -42,7 +43,7 @@ pub(crate) struct Router {
     pub(crate) peers: Arc<Peers>,
     pub(crate) rounds: Rounds,
     pub(crate) min_owners: NonZeroUsize,
-    /// Timeout for each owner to acknowledge a block.
+    /// Time for which an owner may be silent.
     pub(crate) timeout: Duration,
     pub(crate) metrics: NodeMeter,
 }
@@ -164,7 +165,7 @@ impl Router {
                 }
             }
         });
-        let outcomes = collector.wait(self.timeout);
+        let outcomes = collector.wait(busy_timeout(self.timeout));
         async move {
             for (outcome, ack) in outcomes.await.into_iter().zip(&mut acks) {
                 match outcome {

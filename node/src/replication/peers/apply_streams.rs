@@ -55,6 +55,13 @@ impl ApplyStreams {
         Ok(reply)
     }
 
+    /// Returns true if the node answers a call without blocks, which waits for no shard and no disk.
+    pub(super) async fn probe(&self, shard_count: u32) -> bool {
+        let request = v1::ApplyRequest { shard_count, ..v1::ApplyRequest::default() };
+        let reply = Box::pin(self.client.clone().apply(request)).await;
+        reply.err().is_none_or(|status| status.code() == Code::ResourceExhausted)
+    }
+
     /// Returns an idle or a new stream; `None` if the node does not know them.
     async fn stream(&self) -> Result<Option<ApplyStream>, Status> {
         while let Some(mut stream) = self.idle.lock().pop() {

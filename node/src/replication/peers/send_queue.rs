@@ -9,6 +9,7 @@ use super::apply_streams::ApplyStreams;
 use super::circuit_breaker::CircuitBreaker;
 use super::error::PeerError;
 use super::full_journal::FullJournal;
+use super::patience::wait_while_alive;
 use crate::metrics::NodeMeter;
 use crate::shard::WriteTargets;
 use prost::Message as _;
@@ -33,7 +34,7 @@ const UNACKNOWLEDGED: usize = 4096 + CALLS * BLOCKS;
 #[derive(Clone, Debug)]
 pub(crate) struct SendSettings {
     pub(crate) shards: ShardCount,
-    /// Timeout for a node to acknowledge.
+    /// Time for which a node may be silent.
     pub(crate) timeout: Duration,
     /// Size limit of the queue to one node, in bytes of blocks.
     pub(crate) bytes: usize,
@@ -238,19 +239,26 @@ impl BatchSender {
     async fn call(&self, request: v1::ApplyRequest, trace: TraceContext) -> Reply {
         let blocks = request.blocks.len();
         let address = || self.address.to_string();
-        match tokio::time::timeout(self.settings.timeout, self.streams.apply(request, trace)).await {
-            Ok(Ok(reply)) if reply.acks.len() == blocks => Ok(reply.acks),
-            Ok(Ok(_)) => {
+        let reply = self.streams.apply(request, trace);
+        match wait_while_alive(
+            reply,
+            || self.streams.probe(self.settings.shards.get()),
+            self.settings.timeout,
+        )
+        .await
+        {
+            Some(Ok(reply)) if reply.acks.len() == blocks => Ok(reply.acks),
+            Some(Ok(_)) => {
                 let message = "not all blocks were acknowledged".to_owned();
                 Err(PeerError::Unreachable { address: address(), message })
             }
-            Ok(Err(status)) if status.code() == tonic::Code::ResourceExhausted => {
+            Some(Err(status)) if status.code() == tonic::Code::ResourceExhausted => {
                 Err(PeerError::Full { address: address(), bytes: self.settings.bytes })
             }
-            Ok(Err(status)) => {
+            Some(Err(status)) => {
                 Err(PeerError::Unreachable { address: address(), message: status.message().to_owned() })
             }
-            Err(_) => Err(PeerError::NoReply { address: address(), waited: self.settings.timeout }),
+            None => Err(PeerError::NoReply { address: address(), waited: self.settings.timeout }),
         }
     }
 
