@@ -22,7 +22,7 @@
 //! A node that has taken a batch keeps it for as long as it answers health checks. A second node would only repeat the work of a busy one.
 //!
 //! If another region is reachable, the own one gets half of the time, and the other one the same batch afterwards. Regions exchange what
-//! they have, so one acknowledgement is enough.
+//! they have, so one acknowledgement is enough. A region that is counting the batch keeps it while none of its nodes is silent.
 
 mod identity;
 mod unacknowledged;
@@ -36,6 +36,8 @@ use crate::cluster::regions::Regions;
 use crate::cluster::routing::{NO_NODES, Peer};
 use crate::events::admission::PostAdmission;
 use crate::events::event_json::EventBody;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use identity::OwnIdentities;
 use prost::Message as _;
 use std::sync::Arc;
@@ -52,7 +54,7 @@ use tidemark_proto::{
 };
 use tidemark_server::access::Caller;
 use tidemark_server::net::link::Link;
-use tokio::time::{sleep, timeout, timeout_at};
+use tokio::time::{sleep, sleep_until, timeout, timeout_at};
 use tonic::Code;
 use tonic::metadata::MetadataValue;
 use tonic_health::pb::HealthCheckRequest;
@@ -107,6 +109,7 @@ struct Post {
     clock: ReceiverClock,
     /// Value of [`WITHHELD_SITES_METADATA`].
     withheld: Option<String>,
+    deadline: Deadline,
 }
 
 pub(crate) struct EventForwarder {
@@ -174,10 +177,12 @@ impl EventForwarder {
         let clock = ReceiverClock { is_seal_time: is_sealed_on_receipt, offset_ms };
         let withheld =
             may_change_sites.then(|| Vec::from_iter(body.withheld_sites.iter().cloned()).join("\n"));
-        self.send_post(
-            &Post { batch: identity.batch(std::mem::take(&mut body.events)), clock, withheld },
+        self.send_post(&Post {
+            batch: identity.batch(std::mem::take(&mut body.events)),
+            clock,
+            withheld,
             deadline,
-        )
+        })
         .await
     }
 
@@ -188,15 +193,18 @@ impl EventForwarder {
         identity: BatchIdentity,
         deadline: Deadline,
     ) -> Result<v1::BatchAck, FailedPost> {
-        self.send_post(
-            &Post { batch: identity.batch(events), clock: ReceiverClock::default(), withheld: None },
+        self.send_post(&Post {
+            batch: identity.batch(events),
+            clock: ReceiverClock::default(),
+            withheld: None,
             deadline,
-        )
+        })
         .await
     }
 
     /// Sends a post to one node after another until one acknowledges or refuses it.
-    async fn send_post(&self, post: &Post, deadline: Deadline) -> Result<v1::BatchAck, FailedPost> {
+    async fn send_post(&self, post: &Post) -> Result<v1::BatchAck, FailedPost> {
+        let deadline = post.deadline;
         // Nodes cannot even refuse a batch that is far too large.
         let size_bytes = post.batch.encoded_len();
         if size_bytes > MAX_BATCH_BYTES {
@@ -215,6 +223,9 @@ impl EventForwarder {
             outcome => return outcome,
         };
         for (tried, region) in others.iter().enumerate() {
+            if deadline.remaining().is_zero() {
+                break;
+            }
             match self.send_to_region(&region.peers, post, share(others.len() - tried)).await {
                 Ok(ack) => return Ok(ack),
                 Err(elsewhere) => failed.may_be_counted |= elsewhere.may_be_counted,
@@ -232,6 +243,7 @@ impl EventForwarder {
         !bindings.is_empty() && events.chunk_by(|a, b| a.site == b.site).any(is_bound)
     }
 
+    /// Begins attempts in a region until `deadline`, which ends its part of the post's time.
     async fn send_to_region(
         &self,
         peers: &Peers,
@@ -306,7 +318,7 @@ impl EventForwarder {
         Err(last)
     }
 
-    /// Waits for a node until the deadline, unless it is silent for `patience`.
+    /// Waits for a node unless it is silent for `patience`. After the region's `deadline`, the same holds for all its nodes, which own the shards.
     async fn send_to(
         &self,
         peers: &Peers,
@@ -316,7 +328,7 @@ impl EventForwarder {
         deadline: Deadline,
     ) -> Result<v1::BatchAck, NodeFailure> {
         let mut client = peers.ingest(&node.address)?;
-        let mut request = deadline.request(tokio_stream::once(post.batch.clone()));
+        let mut request = post.deadline.request(tokio_stream::once(post.batch.clone()));
         if post.clock.is_seal_time {
             request.metadata_mut().insert(SEALED_ON_RECEIPT_METADATA, 1.into());
         }
@@ -340,8 +352,26 @@ impl EventForwarder {
                 () = until_silent(health, patience) => Err(silence.timeout_failure()),
             }
         };
-        timeout_at(deadline.at(), sending).await.map_err(|_| deadline.timeout_failure())?
+        let region_fails = async {
+            sleep_until(deadline.at() - patience).await;
+            until_any_is_silent(peers, patience).await;
+        };
+        tokio::select! {
+            biased;
+            sent = timeout_at(post.deadline.at(), sending) => sent.map_err(|_| post.deadline.timeout_failure())?,
+            () = region_fails, if deadline.at() < post.deadline.at() => Err(deadline.timeout_failure()),
+        }
     }
+}
+
+async fn until_any_is_silent(peers: &Peers, patience: Duration) {
+    let mut silences = FuturesUnordered::new();
+    for node in nodes_in_order(peers.routing().view(), 0) {
+        if let Ok(link) = peers.link(&node.address) {
+            silences.push(until_silent(HealthClient::new(link), patience));
+        }
+    }
+    silences.next().await;
 }
 
 /// Returns once a node has not answered for this long. Errors are left to the call of the batch: a node that stops finishes it, and refuses
