@@ -14,7 +14,7 @@ use crate::delivery::scheduler::{Action, DeliveryScheduler, SchedulerConfig, Spo
 use crate::placement::region_routes::RegionRoutes;
 use crate::producer::ticket::{BatchOutcome, TicketSender};
 use crate::spool::{OpenedSpool, Spool, SpoolRecovery};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -27,6 +27,8 @@ use tokio::time::Instant;
 
 /// Most acknowledgements that wait for this task. Beyond that, streams wait.
 const MAX_EVENTS: usize = 256;
+/// Blocks that wait for quotas from which their sites should pause, even if the disk has space. Each has entries in memory.
+const MAX_HELD_BLOCKS: usize = 500_000;
 
 #[derive(Debug)]
 pub(crate) enum Command {
@@ -49,6 +51,8 @@ pub(crate) struct ProducerSignals {
     pub(crate) room_wanted: Arc<Notify>,
     /// Error of the spool while blocks can neither be written there nor delivered.
     pub(crate) blocked_by: Arc<watch::Sender<Option<Arc<str>>>>,
+    /// Sites over their quota that would fill the spool.
+    pub(crate) sites_to_pause: Arc<watch::Sender<BTreeSet<Arc<str>>>>,
 }
 
 #[derive(Debug)]
@@ -172,6 +176,7 @@ impl DeliveryTask {
             self.scheduler.advance(Instant::now());
             self.run_actions();
             self.report_blocked();
+            self.report_sites_to_pause();
             if self.try_close().await {
                 return;
             }
@@ -336,8 +341,20 @@ impl DeliveryTask {
         });
     }
 
+    /// A held block keeps its whole file, with the delivered blocks of other sites. So the size of the spool decides, and not that of the site.
+    fn report_sites_to_pause(&self) {
+        let held = &self.scheduler.held;
+        let is_crowded = held.count() >= MAX_HELD_BLOCKS
+            || held.count() > 0 && self.spool.as_ref().is_some_and(Spool::is_half_full);
+        let sites = if is_crowded { held.sites() } else { BTreeSet::new() };
+        if *self.signals.sites_to_pause.borrow() != sites {
+            self.signals.sites_to_pause.send_replace(sites);
+        }
+    }
+
     /// Reads the blocks that should be sent again from disk.
     async fn load_from_disk(&mut self) {
+        self.scheduler.release_held(Instant::now());
         let keys = self.scheduler.blocks_to_load();
         if let Some(spool) = self.spool.clone().filter(|_| !keys.is_empty()) {
             let read_blocks = move || keys.into_iter().map(|key| (key, spool.read(key))).collect::<Vec<_>>();

@@ -237,6 +237,11 @@ impl Producer {
         self.signals.blocked_by.subscribe()
     }
 
+    /// Returns the sites whose blocks wait for their quota while the spool is half full. Further events of them would take the room of all others.
+    pub fn sites_to_pause(&self) -> watch::Receiver<BTreeSet<Arc<str>>> {
+        self.signals.sites_to_pause.subscribe()
+    }
+
     /// Oldest time of an event that nodes accept, as one of them reported it with the current placement. It advances with time. `None` if no
     /// node has told it yet.
     pub fn accepted_since(&self) -> Option<EventTime> {

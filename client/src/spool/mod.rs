@@ -157,6 +157,14 @@ impl Spool {
         }
     }
 
+    /// Returns true if the files take more space than the limit or the disk leaves.
+    pub(crate) fn is_half_full(&self) -> bool {
+        let usage = self.store.journal.usage();
+        let below_limit = usage.limit_bytes.map(|limit| limit.saturating_sub(usage.disk_bytes));
+        let on_disk = usage.free_bytes.map(|free| free.saturating_sub(usage.min_free_bytes));
+        below_limit.into_iter().chain(on_disk).any(|room| room < usage.disk_bytes)
+    }
+
     /// Unlocks the folder. Blocks the thread.
     pub(crate) fn close(&self) {
         self.store.remove_lingering();

@@ -9,6 +9,7 @@
 //!   its room.
 //! * A block in memory is in exactly one of `ready`, `delayed`, a stream's `parked`, and `ack_deadlines`.
 
+mod held;
 mod relay;
 mod streams;
 #[cfg(test)]
@@ -18,6 +19,7 @@ mod transitions;
 use crate::delivery::block::{BlockKey, BlockOutcome};
 use crate::placement::region_routes::RegionRoutes;
 use crate::producer::ticket::DeliveryError;
+use held::HeldBlocks;
 use rand::RngExt as _;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -127,6 +129,8 @@ struct PendingBlock {
     failures: u32,
     /// Number of nodes in the shard's order to skip, because they failed to deliver the block.
     skipped_nodes: u32,
+    /// True if the last refusal was for the quota of its site.
+    is_over_quota: bool,
     state: BlockState,
     on_disk: OnDisk,
     /// Time at which the block is written to disk or given up, unless it is acknowledged before.
@@ -150,6 +154,8 @@ pub(crate) struct DeliveryScheduler {
     checks: BTreeSet<(Instant, BlockKey)>,
     /// Blocks that are only on disk, with their number of events.
     only_on_disk: BTreeMap<BlockKey, u32>,
+    /// Further such blocks, which wait for a quota.
+    pub(super) held: HeldBlocks,
     /// Number of blocks that are on disk and in memory.
     also_on_disk: usize,
     /// Number of writes to disk in progress.
@@ -189,6 +195,7 @@ impl DeliveryScheduler {
             ack_deadlines: BTreeSet::new(),
             checks: BTreeSet::new(),
             only_on_disk: BTreeMap::new(),
+            held: HeldBlocks::default(),
             also_on_disk: 0,
             writing: 0,
             unwritten: BTreeSet::new(),
@@ -221,6 +228,7 @@ impl DeliveryScheduler {
             sends: 0,
             failures: 0,
             skipped_nodes: 0,
+            is_over_quota: false,
             state: BlockState::Ready,
             on_disk,
             check_at: None,
@@ -262,6 +270,7 @@ impl DeliveryScheduler {
             }
             Err(message) => {
                 self.batches.remove(&(key.shard, key.seq));
+                self.held.complete(key, &mut self.only_on_disk);
                 let outcome = BlockOutcome::Undelivered(DeliveryError::Unreadable(message));
                 self.actions.push(Action::Completed { key, events, bytes: 0, on_disk: true, outcome });
             }
@@ -356,8 +365,9 @@ impl DeliveryScheduler {
             let error = DeliveryError::Refused { reason: refusal.reason(), message: refusal.message };
             return self.complete(key, BlockOutcome::Undelivered(error));
         }
-        if self.pending.get(&key).is_some_and(|pending| pending.is_in_flight_to(from)) {
-            if refusal.reason() == RefusalReason::OverQuota {
+        if let Some(pending) = self.pending.get_mut(&key).filter(|pending| pending.is_in_flight_to(from)) {
+            pending.is_over_quota = refusal.reason() == RefusalReason::OverQuota;
+            if pending.is_over_quota {
                 self.relay.pause(now + QUOTA_PAUSE);
             }
             // An overloaded node will have room again, so the block stays with it. A node that cannot reach the owners is skipped.
@@ -429,7 +439,7 @@ impl DeliveryScheduler {
         let firsts = [self.ack_deadlines.first(), self.delayed.first(), self.checks.first()];
         let may_become_blocked = !self.unwritten.is_empty() && !self.is_blocked;
         let stalled = (self.room_wanted || may_become_blocked).then(|| self.stalled_at());
-        firsts.into_iter().flatten().map(|&(due, _)| due).chain(stalled).min()
+        firsts.into_iter().flatten().map(|&(due, _)| due).chain(stalled).chain(self.held.next_due()).min()
     }
 
     /// Returns the error of the disk if blocks can neither be written there nor delivered: nodes have not acknowledged any for a while.
@@ -444,7 +454,7 @@ impl DeliveryScheduler {
 
     /// Returns `true` if all blocks are completed.
     pub(crate) fn is_empty(&self) -> bool {
-        self.pending.is_empty() && self.only_on_disk.is_empty() && self.writing == 0
+        self.pending.is_empty() && self.only_on_disk.is_empty() && self.held.count() == 0 && self.writing == 0
     }
 
     /// Stops sending. Blocks that are not on disk are written there, or given up without a spool. Once
@@ -476,6 +486,7 @@ impl DeliveryScheduler {
         let mut left: BTreeMap<BlockKey, u32> =
             in_memory.map(|(&key, pending)| (key, pending.block.event_count)).collect();
         left.append(&mut self.only_on_disk);
+        left.extend(std::mem::take(&mut self.held).into_waiting());
         for (key, events) in left {
             let outcome = BlockOutcome::Undelivered(DeliveryError::Spooled);
             self.actions.push(Action::Completed { key, events, bytes: 0, on_disk: true, outcome });

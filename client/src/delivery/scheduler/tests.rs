@@ -536,3 +536,29 @@ fn a_block_that_is_refused_on_its_way_to_disk_is_reported_as_safe_first() {
     fixture.refuse("b:1", 0, 0, RefusalReason::SiteNotAllowed, 0);
     assert_eq!(fixture.after(MS), ["refused 0/0"]);
 }
+
+#[test]
+fn blocks_that_wait_for_a_quota_leave_the_window_to_others_and_stay_on_disk() {
+    let mut fixture = Fixture::new(with_spool(1));
+    for seq in 0..12 {
+        fixture.scheduler.add_from_disk(key(seq, 0), 10);
+    }
+    for seq in 0..12 {
+        assert_eq!(fixture.scheduler.blocks_to_load(), [key(seq, 0)]);
+        fixture.scheduler.loaded(key(seq, 0), Ok(block(seq, 0)), fixture.now);
+        assert_eq!(fixture.after(Duration::ZERO), [format!("send {seq}/0 a:1")]);
+        fixture.refuse("a:1", seq, 0, RefusalReason::OverQuota, 60_000);
+    }
+    let due = fixture.now + 60_000 * MS;
+    assert_eq!(fixture.scheduler.next_due(), Some(due));
+    fixture.scheduler.release_held(due - MS);
+    assert!(fixture.scheduler.blocks_to_load().is_empty() && !fixture.scheduler.is_empty());
+    fixture.scheduler.release_held(due);
+    assert_eq!(fixture.scheduler.only_on_disk.len(), 8);
+    // The acknowledgement of an earlier attempt may arrive while its block waits.
+    fixture.acknowledge("b:1", 11, 0);
+    assert_eq!(fixture.after(MS), ["unspool 11/0", "acknowledged 11/0"]);
+    assert_eq!(fixture.scheduler.only_on_disk.len(), 10);
+    fixture.scheduler.leave_on_disk();
+    assert_eq!(fixture.after(MS), Vec::from_iter((0..11).map(|seq| format!("left on disk {seq}/0"))));
+}

@@ -110,6 +110,7 @@ impl DeliveryScheduler {
     /// told that it is safe, and the next producer delivers it if nodes then accept it.
     pub(super) fn complete(&mut self, key: BlockKey, outcome: BlockOutcome) {
         self.batches.remove(&(key.shard, key.seq));
+        self.held.complete(key, &mut self.only_on_disk);
         let stays = matches!(
             outcome,
             BlockOutcome::Undelivered(DeliveryError::Refused {
@@ -136,18 +137,26 @@ impl DeliveryScheduler {
         self.actions.push(Action::Completed { key, events, bytes, on_disk, outcome });
     }
 
-    /// Removes a block from memory that is also on disk, if there are more such blocks than the window allows.
+    /// Adds the blocks that should try their quota again to the [`blocks_to_load`](Self::blocks_to_load).
+    pub(crate) fn release_held(&mut self, now: Instant) {
+        self.held.release_due(now, &mut self.only_on_disk);
+    }
+
+    /// Removes a block from memory that is also on disk, if it waits for a quota, or if there are more such blocks than the window allows.
     pub(super) fn evict_if_on_disk(&mut self, key: BlockKey) {
         let window = self.config.spool.map_or(0, |spool| spool.window);
-        let Some(pending) = self.pending.get(&key) else { return };
-        let is_in_flight = matches!(pending.state, BlockState::InFlight { .. });
-        if pending.on_disk == OnDisk::Yes && !is_in_flight && self.also_on_disk > window {
-            let events = pending.block.event_count;
-            self.detach(key);
-            self.pending.remove(&key);
-            self.also_on_disk -= 1;
-            self.only_on_disk.insert(key, events);
+        let Some(pending) = self.pending.get(&key).filter(|pending| pending.on_disk == OnDisk::Yes) else {
+            return;
+        };
+        match pending.state {
+            BlockState::InFlight { .. } => return,
+            BlockState::Delayed(due) if pending.is_over_quota => self.held.hold(key, &pending.block, due),
+            _ if self.also_on_disk > window => _ = self.only_on_disk.insert(key, pending.block.event_count),
+            _ => return,
         }
+        self.detach(key);
+        self.pending.remove(&key);
+        self.also_on_disk -= 1;
     }
 
     /// Schedules a retry with backoff, of at least `min_delay`, and optionally at the next node.
