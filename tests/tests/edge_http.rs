@@ -688,6 +688,41 @@ async fn a_full_spool_answers_with_retry_after_and_retried_events_count_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_site_over_its_quota_leaves_half_of_the_spool_to_others() {
+    let clock = TestClock::at(NOW);
+    // The clock stands still, so each site has only its burst.
+    let cluster =
+        Cluster::start(1, 4, clock.clone(), |node, _| node.site_quotas.events_per_second = 10).await;
+    let mut rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |config| {
+        config.spool_limit_bytes = 512 << 10
+    })
+    .await;
+    tidemark_tests::http::until_ready(&[rig.edge.address().to_string()]).await;
+    let mut accepted = 0;
+    let refusal = loop {
+        let events =
+            Vec::from_iter((0..10).map(|n| json!({"url": format!("/{accepted}-{n}-{}", "v".repeat(1_000))})));
+        let reply = rig.beacon(&json!({"site": "shop.example", "events": events})).send().await.unwrap();
+        if reply.status() != StatusCode::NO_CONTENT {
+            break code(reply).await;
+        }
+        accepted += 10;
+    };
+    assert_eq!(refusal, (429, "site_rate".to_owned()));
+    let other = json!({"site": "other.example", "events": [{"url": "/"}]});
+    let other = rig.client.post(rig.url("/v1/collect")).json(&other).header("user-agent", CHROME);
+    assert_eq!(
+        TestEdge::status(other.header("origin", "https://elsewhere.example")).await,
+        StatusCode::NO_CONTENT
+    );
+
+    let cluster = rig.cluster.as_mut().unwrap();
+    cluster.stop_node(0).await;
+    cluster.start_node_with(0, |node| node.site_quotas.events_per_second = 0).await;
+    rig.rows(accepted + 1, &["views"], &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_edge_without_a_node_answers_with_retry_after() {
     let nobody = format!("http://127.0.0.1:{}", free_port());
     let rig = TestEdge::start_on(nobody, None, TestClock::at(NOW), |_| {}).await;
