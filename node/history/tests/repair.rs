@@ -10,6 +10,7 @@ use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::catalog::replacement::replace;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::OldEvents;
+use tidemark_history::jobs::compact::CompactorSettings;
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::rules::{LossKind, StoreRules, losses, losses_without_record};
@@ -253,18 +254,27 @@ async fn blocks_that_an_earlier_version_has_compacted_twice_are_found_and_droppe
 }
 
 #[tokio::test]
-async fn a_day_with_late_values_beyond_the_limit_keeps_its_earlier_names_and_verifies() {
-    let mut world = World::of_tables(2, 2).await;
-    world.schema = schema(&["previous_url"], &["views=count(view)"]);
-    for page in ["/first", "/late", "/"] {
-        let dimensions = BTreeMap::from([("previous_url", page.to_owned())]);
-        world.commit(&[TestEvent { dimensions, kind: "view", ..events(1, 1, day(), &[0]).remove(0) }]).await;
-        world.seal_after_ms += 3_600_000;
+async fn a_day_with_late_values_beyond_the_limit_keeps_its_earlier_names_once_going_back_has_ended() {
+    for (may_go_back, kept) in [(false, "/first"), (true, "/")] {
+        let mut world = World::of_tables(2, 2).await;
+        world.schema = schema(&["previous_url"], &["views=count(view)"]);
+        for page in ["/first", "/late", "/"] {
+            let dimensions = BTreeMap::from([("previous_url", page.to_owned())]);
+            world
+                .commit(&[TestEvent { dimensions, kind: "view", ..events(1, 1, day(), &[0]).remove(0) }])
+                .await;
+            world.seal_after_ms += 3_600_000;
+        }
+        world
+            .compactor_with(CompactorSettings { may_go_back, ..world.settings(1) })
+            .compact(day())
+            .await
+            .unwrap()
+            .unwrap();
+        let rows = world.compactor(1).rows_of_day(world.catalog.current().day(day()).unwrap()).await.unwrap();
+        assert_eq!(world.read(&rows[0]).await.values[0], ["", "(other)", kept, "/late"]);
+        assert_eq!(world.verify(day()).await.differences, []);
     }
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
-    let rows = world.compactor(1).rows_of_day(world.catalog.current().day(day()).unwrap()).await.unwrap();
-    assert_eq!(world.read(&rows[0]).await.values[0], ["", "(other)", "/first", "/late"]);
-    assert_eq!(world.verify(day()).await.differences, []);
 }
 
 #[tokio::test]

@@ -169,7 +169,7 @@ impl Compactor {
             return Ok(cutoffs);
         }
         let mut groups: Vec<InputGroup> =
-            sources.iter().map(|source| with_all_values(source, events)).collect();
+            sources.iter().map(|source| with_all_values(source, events, self.settings.may_go_back)).collect();
         for footer in earlier {
             let mut group = InputGroup::new(Arc::clone(footer.schema()));
             for (site, buckets) in &crowded {
@@ -260,11 +260,14 @@ impl Compactor {
 }
 
 /// Returns inputs with the values of each bucket. Rows of days no longer have them.
-fn with_all_values(source: &ColdSource, events: u64) -> InputGroup {
+fn with_all_values(source: &ColdSource, events: u64, may_go_back: bool) -> InputGroup {
     let mut group = InputGroup::new(Arc::clone(&source.queried.schema));
     if source.queried.inputs.iter().all(|input| !input.footer.has_day_rows()) {
         group.inputs.clone_from(&source.queried.inputs);
-        group.select_lateness();
+        // Releases up to 0.4.0 order values by hash alone, and would take the day for a damaged one.
+        if !may_go_back {
+            group.select_lateness();
+        }
         return group;
     }
     group.raw_rows = events;
