@@ -181,7 +181,7 @@ impl Slice {
             return Some(format!("a receipt of {counted} events beside {}", self.head.events));
         }
         let stored = self.totals.as_ref()?;
-        let differs = stored.first_difference(&Totals::of(self, schema)?)?;
+        let differs = stored.first_wrong_measure(self, schema)?;
         Some(format!("other totals of {}", schema.measures()[differs].name))
     }
 }

@@ -6,6 +6,7 @@
 use super::slice::{Events, KIND, Slice, URL, Visitors};
 use foldhash::fast::RandomState;
 use std::collections::HashMap;
+use tidemark_model::data::event::OTHER_REQUEST;
 use tidemark_model::data::hot_keys::{unsalted_url, url_of};
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::measure::distribution::Distribution;
@@ -33,20 +34,40 @@ pub(super) struct MeasureTotals {
 impl Totals {
     /// Adds up the events of a slice, if it has them.
     pub(super) fn of(slice: &Slice, schema: &Schema) -> Option<Self> {
+        Self::with_kinds(slice, schema, Measure::counts)
+    }
+
+    fn with_kinds(slice: &Slice, schema: &Schema, counts: KindRule) -> Option<Self> {
         let events = slice.events.as_ref()?;
         let by_visitor = order_by(&[&events.visitor], slice.head.events);
-        let adder = Adder { slice, events, schema, by_visitor };
+        let adder = Adder { slice, events, schema, counts, by_visitor };
         Some(Self(schema.measures().iter().map(|measure| adder.totals(measure)).collect()))
     }
 
-    /// Returns the position of the first measure with other totals.
-    pub(super) fn first_difference(&self, other: &Self) -> Option<usize> {
+    /// Returns the position of the first measure whose totals are not those that any release makes of the events.
+    pub(super) fn first_wrong_measure(&self, slice: &Slice, schema: &Schema) -> Option<usize> {
+        let today = self.first_difference(&Self::of(slice, schema)?)?;
+        let earlier = self.first_difference(&Self::with_kinds(slice, schema, counted_earlier)?)?;
+        Some(today.max(earlier))
+    }
+
+    fn first_difference(&self, other: &Self) -> Option<usize> {
         let mut pairs = self.0.iter().zip(&other.0);
         pairs.position(|(a, b)| a.by_key != b.by_key || a.site.to_wire() != b.site.to_wire())
     }
 }
 
+/// Returns true if a measure counts the events of a kind.
+type KindRule = fn(&Measure, &str) -> bool;
+
+/// Releases up to 0.4.0 counted the visitors and values of the marks that a sender made itself.
+fn counted_earlier(measure: &Measure, kind: &str) -> bool {
+    let adds_up = matches!(measure.aggregate, Aggregate::Count | Aggregate::Sum(_));
+    if adds_up || measure.event_kind.is_some() { measure.counts(kind) } else { kind != OTHER_REQUEST }
+}
+
 struct Adder<'a> {
+    counts: KindRule,
     slice: &'a Slice,
     events: &'a Events,
     schema: &'a Schema,
@@ -56,7 +77,8 @@ struct Adder<'a> {
 
 impl Adder<'_> {
     fn totals(&self, measure: &Measure) -> MeasureTotals {
-        let counts: Vec<bool> = self.slice.keys[KIND].iter().map(|kind| measure.counts(kind)).collect();
+        let counts: Vec<bool> =
+            self.slice.keys[KIND].iter().map(|kind| (self.counts)(measure, kind)).collect();
         let is_counted = |event: &usize| counts[self.events.key(KIND, *event)];
         let value =
             self.schema.values().iter().position(|name| Some(name.as_str()) == measure.aggregate.value());
@@ -152,5 +174,44 @@ impl Adder<'_> {
         let mut first = HashMap::with_capacity_and_hasher(self.slice.keys[URL].len(), RandomState::default());
         let pages = self.slice.keys[URL].iter().enumerate();
         pages.map(|(position, page)| *first.entry(url_of(page)).or_insert(position)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::LocalDay;
+    use super::super::slice::SliceHead;
+    use super::*;
+    use std::collections::BTreeMap;
+    use tidemark_model::data::calendar::Calendar;
+    use tidemark_model::data::time::{BucketStart, EventTime};
+
+    #[test]
+    fn totals_with_the_visitors_of_marks_are_not_damaged() {
+        let schema = Schema::new(Vec::new(), vec!["visitors=unique(visitor)".parse().unwrap()]).unwrap();
+        let first = BucketStart::containing(EventTime::from_unix_ms(1_773_144_000_000));
+        let day = LocalDay::of(first, &Calendar::default());
+        let slice = Slice {
+            head: SliceHead { day, first, last: first, events: 3, visitors: Visitors::Hashes(3), capped: 0 },
+            keys: vec![
+                vec!["/".to_owned()],
+                [OTHER_REQUEST, "view", "visit_continued"].map(str::to_owned).into(),
+            ],
+            facts: BTreeMap::new(),
+            events: Some(Events {
+                keys: vec![Vec::new(), vec![0, 1, 2]],
+                bucket: Vec::new(),
+                visitor: vec![1, 2, 3],
+                list: vec![11, 22, 33],
+                values: Vec::new(),
+            }),
+            totals: None,
+        };
+        let rules: [KindRule; 3] = [Measure::counts, counted_earlier, |_, _| true];
+        let verdicts = rules.map(|rule| {
+            let totals = Totals::with_kinds(&slice, &schema, rule).unwrap();
+            (totals.0[0].by_key[URL][0], totals.first_wrong_measure(&slice, &schema))
+        });
+        assert_eq!(verdicts, [(1, None), (2, None), (3, Some(0))]);
     }
 }
