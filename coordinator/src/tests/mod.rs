@@ -17,6 +17,7 @@ mod pages;
 mod paused_cluster;
 mod queries;
 mod random_faults;
+mod regions;
 mod subscriptions;
 mod test_cluster;
 mod top_lists;

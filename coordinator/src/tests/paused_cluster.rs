@@ -109,6 +109,10 @@ impl PausedCluster {
         self.net.0.lock().unwrap().remove(&self.nodes[node].member.address);
     }
 
+    pub(super) fn serve(&self, address: &str, router: Router) {
+        self.net.0.lock().unwrap().insert(address.to_owned(), router);
+    }
+
     /// Makes a node leave all further calls unanswered.
     pub(super) fn pause(&self, node: usize) {
         let silent = Router::new().fallback(std::future::pending::<()>);
