@@ -694,7 +694,8 @@ async fn a_site_over_its_quota_leaves_half_of_the_spool_to_others() {
     let cluster =
         Cluster::start(1, 4, clock.clone(), |node, _| node.site_quotas.events_per_second = 10).await;
     let mut rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |config| {
-        config.spool_limit_bytes = 512 << 10
+        config.spool_limit_bytes = 512 << 10;
+        config.address_rate = 1_000_000;
     })
     .await;
     tidemark_tests::http::until_ready(&[rig.edge.address().to_string()]).await;
