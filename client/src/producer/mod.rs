@@ -222,6 +222,19 @@ impl Producer {
         self.settle_ready().await
     }
 
+    /// Removes the events that releases up to 0.4.0 could not deliver, because their URL has no path. The next batch then takes the sequence
+    /// numbers that it had in these releases. For callers that repeat the batches of such a release: send the returned events after all others.
+    pub fn take_pathless_events(&mut self, events: &mut Vec<v1::Event>) -> Vec<v1::Event> {
+        let pathless = events.extract_if(.., |event| {
+            let page = self.config.keep_params.earlier_empty_page(&event.site, &event.url);
+            if let Some(page) = page {
+                self.numbers.skip_unless_used(self.shards.shard_of(page));
+            }
+            page.is_some()
+        });
+        pathless.collect()
+    }
+
     /// Collects the outcomes that are known, without waiting for others. [`send`](Self::send) does this too. Call it if you send
     /// rarely, so that refusals are noticed.
     ///

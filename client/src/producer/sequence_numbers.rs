@@ -8,19 +8,22 @@
 //! * The blocks of a shard have consecutive numbers, independently of other shards. Their coverage is a single range, and stays
 //!   small.
 
-use tidemark_model::data::sharding::ShardCount;
+use std::collections::BTreeSet;
+use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_proto::v1;
 
 /// Next number of each shard.
 #[derive(Debug)]
 pub(crate) struct SequenceNumbers {
     next: Vec<u64>,
+    /// Shards in which the next batch uses a number even without a block.
+    skipped: BTreeSet<ShardId>,
 }
 
 impl SequenceNumbers {
     /// Starts all shards with `first`.
     pub(crate) fn from(first: u64, shards: ShardCount) -> Self {
-        Self { next: vec![first; shards.get() as usize] }
+        Self { next: vec![first; shards.get() as usize], skipped: BTreeSet::new() }
     }
 
     /// Assigns the next numbers to the blocks of a batch, which ascend by shard. The numbers stay unused.
@@ -33,8 +36,15 @@ impl SequenceNumbers {
         }
     }
 
-    /// Marks the numbers of these blocks as used.
+    pub(crate) fn skip_unless_used(&mut self, shard: ShardId) {
+        self.skipped.insert(shard);
+    }
+
+    /// Marks the numbers of the blocks of a batch as used.
     pub(crate) fn mark_used(&mut self, blocks: &[v1::Block]) {
+        for shard in std::mem::take(&mut self.skipped) {
+            self.next[shard.index()] += u64::from(blocks.iter().all(|block| block.shard != shard.get()));
+        }
         for block in blocks {
             if let Some(next) = self.next.get_mut(block.shard as usize) {
                 debug_assert_eq!(block.seq, *next, "the numbers of a shard are consecutive, and used once");

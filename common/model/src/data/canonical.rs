@@ -98,6 +98,19 @@ impl KeepParams {
         if self.has_spelled_sites { site_spelling(raw) } else { site(raw) }
     }
 
+    /// Returns the hash of the page without a name that releases up to 0.4.0 made of an address like `capacitor://example.com`. Nodes refused its
+    /// block. `None` for all other URLs.
+    pub fn earlier_empty_page(&self, site: &[u8], raw: &[u8]) -> Option<u64> {
+        if raw.starts_with(b"/") || raw.starts_with(b"https://") || raw.starts_with(b"http://") {
+            return None;
+        }
+        let site = self.site(std::str::from_utf8(site).ok()?).ok()?;
+        let raw = std::str::from_utf8(raw).ok()?;
+        let was_empty = url(&site, raw, self).ok()?.url == "/"
+            && parse(&site, &without_html(raw)).ok()?.path().is_empty();
+        was_empty.then(|| crate::data::sharding::page_hash(&site, ""))
+    }
+
     /// Returns the table of sources.
     pub const fn sources(&self) -> &Sources {
         &self.sources
