@@ -86,6 +86,11 @@ pub(crate) fn over_rate(reason: RefusalReason, sender: &str, retry_after: Durati
     ApiError { retry_after: Some(retry_after), ..reason.refuse(message) }
 }
 
+pub(crate) fn over_quota() -> ApiError {
+    let message = "this site is over its quota at the nodes, and the spool is half full: post the same again later, or raise the quota";
+    ApiError { retry_after: Some(Duration::from_secs(1)), ..RefusalReason::SITE_RATE.refuse(message) }
+}
+
 pub(crate) fn slow() -> ApiError {
     RefusalReason::SLOW.refuse(ApiError::slow_body())
 }

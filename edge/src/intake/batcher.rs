@@ -8,7 +8,7 @@
 use super::own_defaults::OwnDefaults;
 use super::{IncomingEvents, IntakeParts, IntakeRules, PeriodicWork, TakeError, waiter};
 use crate::config::EdgeConfig;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::Producer;
@@ -35,6 +35,7 @@ pub(super) struct EventBatcher {
     producer: Producer,
     /// Reason for which the producer can neither deliver events nor write them to disk.
     blocked_by: watch::Receiver<Option<Arc<str>>>,
+    sites_to_pause: watch::Receiver<BTreeSet<Arc<str>>>,
     work: IntakeParts,
     age: Duration,
     /// Unsent requests, oldest first.
@@ -76,6 +77,7 @@ impl EventBatcher {
     ) -> Self {
         Self {
             blocked_by: producer.blocked_by(),
+            sites_to_pause: producer.sites_to_pause(),
             producer,
             work,
             age,
@@ -104,6 +106,7 @@ impl EventBatcher {
             tokio::select! {
                 biased;
                 Ok(()) = self.blocked_by.changed() => self.update_status(),
+                Ok(()) = self.sites_to_pause.changed() => self.update_status(),
                 _ = ticks.tick() => self.tick().await,
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 first = arrivals.recv(), if due.is_none() => self.requests.extend(first),
@@ -222,6 +225,7 @@ impl EventBatcher {
             foreign: self.producer.foreign_sites(),
             unreachable: self.producer.unreachable_sites(),
             token_sites: self.producer.token_sites(),
+            paused_sites: self.sites_to_pause.borrow_and_update().clone(),
         }));
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct IntakeRules {
     pub(super) unreachable: SiteBindings,
     /// Sites that the edge's token is known to be limited to.
     pub(super) token_sites: Option<Arc<BTreeSet<String>>>,
+    /// Sites over their quota at the nodes that would fill the spool.
+    pub(super) paused_sites: BTreeSet<Arc<str>>,
 }
 
 impl Default for IntakeRules {
@@ -35,15 +37,19 @@ impl Default for IntakeRules {
             foreign: SiteBindings::default(),
             unreachable: SiteBindings::default(),
             token_sites: None,
+            paused_sites: BTreeSet::new(),
         }
     }
 }
 
 impl IntakeRules {
-    /// Refuses a site whose events the edge could acknowledge, but never deliver.
+    /// Refuses a site whose events the edge could acknowledge, but not deliver.
     pub(crate) fn check_deliverable(&self, site: &str) -> Result<(), ApiError> {
         if self.token_sites.as_ref().is_some_and(|sites| !sites.contains(&*site_name(site))) {
             return Err(refusal::site_not_allowed());
+        }
+        if !self.paused_sites.is_empty() && self.paused_sites.contains(&*site_name(site)) {
+            return Err(refusal::over_quota());
         }
         self.unreachable.region_of(site).map_or(Ok(()), |region| Err(refusal::other_region(region)))
     }
