@@ -30,6 +30,13 @@ fn an_editor_gets_each_answer_within_two_clicks() {
     run_specs(&["walk.spec.ts"]);
 }
 
+#[test]
+#[ignore = "needs a browser: `tests/long --brief` runs it"]
+fn bookmarks_of_all_releases_show_what_they_showed() {
+    let _turn = crate::TURN.blocking_write();
+    run_specs(&["bookmarks.spec.ts"]);
+}
+
 /// Runs these files, or all if there are none.
 fn run_specs(files: &[&str]) {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("coordinator/dashboard/e2e");

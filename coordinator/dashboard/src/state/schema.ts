@@ -24,8 +24,8 @@ export function measuresOf({ measures }: Schema): string[] {
   });
 }
 
-/** Measures that other numbers are computed from, and that say little by themselves. Revenue needs its currency, which goals have. */
-const INGREDIENTS = ["visit_views", "visit_ms", "continued_visits", "continued_views", "link_clicks", "revenue_cents"];
+/** Measures that other numbers are computed from, and that say little by themselves. */
+const INGREDIENTS = ["visit_views", "visit_ms", "continued_visits", "continued_views", "link_clicks"];
 
 /** Returns the measures that a chart offers. An address can name the others, too. */
 export function offeredMeasuresOf(schema: Schema): string[] {
