@@ -8,14 +8,12 @@ The tables come from commits, from a compacted day and from a cold table. Prints
 import datetime as dt
 import json
 import os
-import subprocess
-import sys
-import tempfile
 import time
 from collections import Counter
 from pathlib import Path
 from typing import Any
 
+from neighbours.tools import from_pypi, main
 from neighbours.traffic import Event, make_events, send
 from released.session import Session, until
 
@@ -23,17 +21,6 @@ PACKAGES = "deltalake==1.7.0 duckdb==1.5.5 duckdb-extensions==1.5.5 duckdb-exten
 ENVIRONMENT = Path(__file__).resolve().parents[2] / "target" / "delta-readers"
 TABLES = ["rows", "receipts", "raw", "events", "all_events"]
 Row = dict[str, Any]
-
-
-def enter_environment() -> None:
-    if Path(sys.prefix).resolve() == ENVIRONMENT.resolve():
-        return
-    python, installed = str(ENVIRONMENT / "bin/python"), ENVIRONMENT / "installed"
-    if not installed.exists() or installed.read_text() != PACKAGES:
-        subprocess.run([sys.executable, "-m", "venv", "--clear", ENVIRONMENT], check=True)
-        subprocess.run([python, "-m", "pip", "install", "--quiet", "--no-compile", *PACKAGES.split()], check=True, timeout=600)
-        installed.write_text(PACKAGES)
-    os.execv(python, [python, *sys.argv])
 
 
 def start_duckdb(folder: Path) -> Any:
@@ -126,25 +113,18 @@ def check_old_versions(session: Session) -> None:
     print("the versions of the last day are readable")
 
 
-def main() -> None:
-    program = Path(sys.argv[1]).resolve()
-    try:
-        enter_environment()
-    except (OSError, subprocess.SubprocessError) as error:
-        print(f"SKIPPED: Polars and DuckDB cannot be installed: {error}")
-        return
-    with tempfile.TemporaryDirectory(prefix="delta-") as folder, Session(program, Path(folder), {}) as session:
-        duck = start_duckdb(session.folder)
-        old, recent = make_events(8, 300), make_events(1, 200)
-        commit(session, old)
-        check_tables(session, duck, "commits", old, old)
-        replace_day(session, "--compact-after 0s")
-        commit(session, recent)
-        check_tables(session, duck, "compacted", old + recent, old + recent)
-        replace_day(session, "--compact-after 1year --keep-raw 5days")
-        check_tables(session, duck, "cold", old + recent, recent)
-        check_old_versions(session)
+def check_all(session: Session) -> None:
+    duck = start_duckdb(session.folder)
+    old, recent = make_events(8, 300), make_events(1, 200)
+    commit(session, old)
+    check_tables(session, duck, "commits", old, old)
+    replace_day(session, "--compact-after 0s")
+    commit(session, recent)
+    check_tables(session, duck, "compacted", old + recent, old + recent)
+    replace_day(session, "--compact-after 1year --keep-raw 5days")
+    check_tables(session, duck, "cold", old + recent, recent)
+    check_old_versions(session)
 
 
 if __name__ == "__main__":
-    main()
+    main("Polars and DuckDB", lambda: from_pypi(ENVIRONMENT, PACKAGES), check_all)

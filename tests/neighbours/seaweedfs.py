@@ -10,20 +10,17 @@ import contextlib
 import hashlib
 import json
 import re
-import shutil
-import socket
 import subprocess
-import sys
-import tempfile
 import time
 from collections import Counter
 from pathlib import Path
 
+from neighbours.tools import TARGET, free_ports, from_conda, main, require, run
 from neighbours.traffic import Event, make_events, send, views_by_page
 from released.session import Server, Session, until
 
 VERSION = "4.18"
-INSTALLATION = Path(__file__).resolve().parents[2] / "target" / f"seaweedfs-{VERSION}"
+WEED = TARGET / f"seaweedfs-{VERSION}/bin/weed"
 PARTS = ["master", "volume", "filer", "s3"]
 KEY, SECRET, REGION = "test", "test-secret", "us-east-1"
 RETENTION = """<ObjectLockConfiguration xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><ObjectLockEnabled>Enabled</ObjectLockEnabled>
@@ -31,16 +28,8 @@ RETENTION = """<ObjectLockConfiguration xmlns="http://s3.amazonaws.com/doc/2006-
 
 
 def install() -> None:
-    if not shutil.which("curl"):
-        raise FileNotFoundError("curl is missing")
-    if not (INSTALLATION / "bin/weed").exists():
-        create = ["micromamba", "create", "-q", "-y", "-p", str(INSTALLATION), "--override-channels", "-c", "conda-forge"]
-        subprocess.run([*create, f"seaweedfs={VERSION}"], check=True, timeout=300)
-
-
-def free_ports(names: list[str]) -> dict[str, int]:
-    with contextlib.ExitStack() as sockets:
-        return {name: sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for name in names}
+    require("curl")
+    from_conda(WEED, f"seaweedfs={VERSION}")
 
 
 class SeaweedFs:
@@ -53,7 +42,7 @@ class SeaweedFs:
         identity = {"name": KEY, "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}
         (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
         ports = free_ports([f"{part}.{port}" for part in PARTS for port in ("port", "port.grpc")])
-        command = [str(INSTALLATION / "bin/weed"), "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]
+        command = [str(WEED), "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]
         command += ["-master.peers=none", "-master.volumeSizeLimitMB=16", "-volume.max=50", "-volume.minFreeSpace=0"]
         command += ["-master.raftHashicorp", "-master.electionTimeout=1s"]
         command += ["-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"]
@@ -90,12 +79,6 @@ class SeaweedFs:
         time.sleep(0.2)
         keys = self.call("GET", "history?list-type=2")
         return all(re.search(f"<Key>first/{folder}/[^<]", keys) for folder in ("days", "replacements"))
-
-
-def run(session: Session, line: str) -> str:
-    ended = session.run(line)
-    assert ended.returncode == 0, f"{line}: {ended.stdout} {ended.stderr}"
-    return ended.stdout
 
 
 def start_node(session: Session, flags: str) -> Server:
@@ -149,21 +132,5 @@ def check_all(session: Session) -> None:
     check_store(session, "move", moved, events + later)
 
 
-def main() -> None:
-    program = Path(sys.argv[1]).resolve()
-    try:
-        install()
-    except (OSError, subprocess.SubprocessError) as error:
-        print(f"SKIPPED: SeaweedFS cannot be installed: {error}")
-        return
-    with tempfile.TemporaryDirectory(prefix="seaweedfs-") as folder, Session(program, Path(folder), {}) as session:
-        try:
-            check_all(session)
-        except Exception:
-            for log in sorted(session.folder.glob("*.log")):
-                print(f"-- {log.name}\n{log.read_text()[-1500:]}", file=sys.stderr)
-            raise
-
-
 if __name__ == "__main__":
-    main()
+    main("SeaweedFS", install, check_all)

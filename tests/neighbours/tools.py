@@ -1,0 +1,121 @@
+"""Installs other products into `target`, and runs them on loopback within a session."""
+
+import contextlib
+import os
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from released.session import Session, until
+
+ROOT = Path(__file__).resolve().parents[2]
+TARGET = ROOT / "target"
+
+
+def require(program: str) -> None:
+    if not shutil.which(program):
+        raise FileNotFoundError(f"{program} is missing")
+
+
+def from_conda(program: Path, *packages: str) -> None:
+    """Installs packages of conda-forge, unless their program `PREFIX/bin/NAME` exists."""
+    if not program.exists():
+        create = ["micromamba", "create", "-q", "-y", "-p", str(program.parents[1]), "--override-channels", "-c", "conda-forge"]
+        subprocess.run([*create, *packages], check=True, timeout=600)
+
+
+def from_debian(root: Path, package: str) -> None:
+    """Unpacks a package into a folder, unless that exists. Installing it could start a service."""
+    if not root.exists():
+        root.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory() as downloads:
+            subprocess.run(["apt-get", "download", "-qq", package], cwd=downloads, check=True, timeout=600)
+            subprocess.run(["dpkg-deb", "-x", *Path(downloads).glob("*.deb"), root], check=True)
+
+
+def from_pypi(environment: Path, packages: str) -> None:
+    """Restarts this script in an environment with these packages."""
+    if Path(sys.prefix).resolve() == environment.resolve():
+        return
+    python, installed = str(environment / "bin/python"), environment / "installed"
+    if not installed.exists() or installed.read_text() != packages:
+        subprocess.run([sys.executable, "-m", "venv", "--clear", environment], check=True)
+        subprocess.run([python, "-m", "pip", "install", "--quiet", "--no-compile", *packages.split()], check=True, timeout=600)
+        installed.write_text(packages)
+    os.execv(python, [python, *sys.argv])
+
+
+def free_ports(names: list[str]) -> dict[str, int]:
+    with contextlib.ExitStack() as sockets:
+        return {name: sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for name in names}
+
+
+def recipe(page: str, words: str) -> str:
+    """Returns the first code block of a page of the manual that has these words."""
+    blocks = [block for block in re.findall(r"^```\w*\n(.*?)^```", (ROOT / page).read_text(), re.M | re.S) if words in block]
+    assert blocks, f"{page} has no code block with {words}"
+    return blocks[0]
+
+
+def replaced(text: str, replacements: dict[str, str]) -> str:
+    """Replaces in one pass, so that no replacement changes another."""
+    return re.sub("|".join(map(re.escape, replacements)), lambda match: replacements[match[0]], text)
+
+
+def run(session: Session, line: str, program: Path | None = None) -> str:
+    ended = session.run(line, program)
+    assert ended.returncode == 0, f"{line}: {ended.stdout} {ended.stderr}"
+    return ended.stdout
+
+
+class Neighbour:
+    """Process of another product. It ends with the session, and so do its children."""
+
+    def __init__(self, session: Session, name: str, command: list[str], environment: dict[str, str] | None = None) -> None:
+        self.log = session.folder / f"{name}.log"
+        variables = session.environment | (environment or {})
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen(
+                command, cwd=session.folder, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+            )
+        session.callback(self.kill)
+
+    def kill(self) -> None:
+        if self.process.returncode is None:
+            os.killpg(self.process.pid, signal.SIGKILL)
+            self.process.wait()
+
+    def wait_until(self, what: str, probe: Callable[[], object]) -> None:
+        def passes() -> object:
+            time.sleep(0.2)
+            # Leaves the process unreaped, so that `kill` still finds its children.
+            assert not os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT), f"{self.log.stem} has ended"
+            with contextlib.suppress(ConnectionError):
+                return probe()
+            return False
+
+        until(what, passes)
+
+
+def main(product: str, install: Callable[[], None], check: Callable[[Session], None]) -> None:
+    """Checks the program of the command line. Prints SKIPPED if the product cannot be installed, and the logs after a failure."""
+    program = Path(sys.argv[1]).resolve()
+    try:
+        install()
+    except (OSError, subprocess.SubprocessError) as error:
+        print(f"SKIPPED: {product} cannot be installed: {error}")
+        return
+    with tempfile.TemporaryDirectory(prefix="neighbour-") as folder, Session(program, Path(folder), {}) as session:
+        try:
+            check(session)
+        except Exception:
+            for log in sorted(session.folder.glob("*.log")):
+                print(f"-- {log.name}\n{log.read_text()[-1500:]}", file=sys.stderr)
+            raise
