@@ -1,6 +1,6 @@
-# Scrape configuration for a cluster: lists every node and every coordinator.
+# Scrape configuration for `tidemark demo` and `tidemark node --single`. For a cluster, list every coordinator and every node.
 #
-# Members that run in one process (`tidemark demo`, `tidemark node --single`) share one page, so list it once.
+# Always keep the job of the coordinators: only their port has tidemark_condition, which nearly all alerts need.
 global:
   scrape_interval: 5s
 
@@ -10,7 +10,8 @@ rule_files:
 scrape_configs:
   - job_name: tidemark-nodes
     static_configs:
-      - targets: ["127.0.0.1:7100"]
+      # Nodes in processes of their own, like "10.0.0.1:7100". A node in the process of a coordinator would count twice.
+      - targets: []
 
   - job_name: tidemark-coordinators
     static_configs:
