@@ -51,7 +51,7 @@ def services_are_sound():
     tree = read_yaml(FILE)
     for name, service in tree["services"].items():
         image = re.sub(r"\$\{\w+:-(.*)\}", r"\1", service["image"])
-        expect(re.search(r":(v?\d|RELEASE\.\d)", image), f"{name}: {image} is not pinned by its version")
+        expect(re.search(r":v?\d", image), f"{name}: {image} is not pinned by its version")
         for port in service.get("ports", []):
             expect(port.startswith("127.0.0.1:"), f"{name} publishes {port} beyond this machine")
         for volume in service.get("volumes", []):
@@ -107,7 +107,7 @@ def runs(program):
             settings = {key: places.of(value, own) for key, value in service["environment"].items()}
             settings = {key: value for key, value in settings.items() if not key.startswith("AWS_")}
             if "TIDEMARK_STORE" in settings:
-                # Uses a folder instead of the store. Tests of the program cover S3.
+                # Uses a folder instead of the store. tests/neighbours/deployed_store.py runs that.
                 settings |= {"TIDEMARK_STORE": f"{folder}/history", "TIDEMARK_DATA": f"{folder}/{name}"}
             started[name] = running.enter_context(program.start(service["command"], settings))
         for name, service in members().items():

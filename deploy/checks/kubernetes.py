@@ -94,7 +94,7 @@ def pods_are_sound(build):
             of = container["securityContext"]
             closed = of["readOnlyRootFilesystem"] and of["allowPrivilegeEscalation"] is False
             expect(closed and of["capabilities"] == {"drop": ["ALL"]}, f"{name} may do more than it needs")
-            expect(re.search(r":(v?\d|RELEASE\.\d)", container["image"]), f"{name}: {container['image']} has no version")
+            expect(re.search(r":v?\d", container["image"]), f"{name}: {container['image']} has no version")
             expect("memory" in container["resources"]["limits"], f"{name} may take all memory")
             if labels.get("app.kubernetes.io/name") == "tidemark":
                 member_is_sound(build, name, labels["app.kubernetes.io/component"], pod, container)

@@ -14,7 +14,7 @@ services:
     image: clickhouse/clickhouse-server:25.8
     restart: on-failure
     depends_on:
-      bucket: { condition: service_completed_successfully }
+      store: { condition: service_healthy }
     environment:
       # It only reads. The key is that of the store in ../compose/compose.yaml.
       STORE_USER: tidemark

@@ -17,7 +17,7 @@ x-member: &member
   ulimits: { nofile: { soft: 65536, hard: 65536 } }
   depends_on:
     secrets: { condition: service_completed_successfully }
-    bucket: { condition: service_completed_successfully }
+    store: { condition: service_healthy }
 
 x-settings: &settings
   # File with the gossip key. It could contain the settings below as well.
@@ -129,27 +129,19 @@ services:
 
   # Any store that supports create-if-absent (If-None-Match: *) works. A node tests this at its start.
   store:
-    image: &store-image ${STORE_IMAGE:-quay.io/minio/minio:RELEASE.2025-04-22T22-12-26Z}
-    command: [server, /data]
-    environment: { MINIO_ROOT_USER: *store-user, MINIO_ROOT_PASSWORD: *store-password }
+    image: ${STORE_IMAGE:-chrislusf/seaweedfs:4.18}
+    entrypoint: [/bin/sh, /etc/store/store.sh]
+    environment: { AWS_ACCESS_KEY_ID: *store-user, AWS_SECRET_ACCESS_KEY: *store-password }
     restart: on-failure
     healthcheck:
-      test: [CMD, mc, ready, local]
+      test: [CMD, /bin/sh, /etc/store/store.sh, ready]
       interval: 5s
       timeout: 5s
-      retries: 12
+      retries: 24
     networks: { cluster: {} }
-    volumes: ["store:/data"]
-
-  # Creates the bucket, and exits.
-  bucket:
-    image: *store-image
-    entrypoint: [/bin/sh, -euc]
-    command: ['mc alias set store http://store:9000 "$$MINIO_ROOT_USER" "$$MINIO_ROOT_PASSWORD" && mc mb --ignore-existing store/tidemark']
-    environment: { MINIO_ROOT_USER: *store-user, MINIO_ROOT_PASSWORD: *store-password }
-    depends_on:
-      store: { condition: service_healthy }
-    networks: { cluster: {} }
+    volumes:
+      - store:/data
+      - ../kubernetes/overlays/development/store.sh:/etc/store/store.sh:ro
 
   prometheus:
     image: prom/prometheus:v3.5.0

@@ -9,6 +9,8 @@ configMapGenerator:
   - name: tidemark-node
     behavior: replace
     files: [node.toml]
+  - name: store
+    files: [store.sh]
 patches:
   - path: nodes.yaml
   - path: coordinators.yaml

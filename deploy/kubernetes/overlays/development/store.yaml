@@ -42,15 +42,19 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: store
-          image: quay.io/minio/minio:RELEASE.2025-04-22T22-12-26Z
-          args: [server, /data]
+          image: chrislusf/seaweedfs:4.18
+          command: [/bin/sh, /etc/store/store.sh]
+          terminationMessagePolicy: FallbackToLogsOnError
           env:
-            - { name: MINIO_ROOT_USER, valueFrom: { secretKeyRef: { name: tidemark-store, key: AWS_ACCESS_KEY_ID } } }
-            - { name: MINIO_ROOT_PASSWORD, valueFrom: { secretKeyRef: { name: tidemark-store, key: AWS_SECRET_ACCESS_KEY } } }
+            - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: tidemark-store, key: AWS_ACCESS_KEY_ID } } }
+            - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: tidemark-store, key: AWS_SECRET_ACCESS_KEY } } }
+            # Go does not see the limit of its container.
+            - { name: GOMEMLIMIT, value: 384MiB }
           ports:
             - { name: s3, containerPort: 9000, protocol: TCP }
           readinessProbe:
-            httpGet: { path: /minio/health/ready, port: s3 }
+            exec: { command: [/bin/sh, /etc/store/store.sh, ready] }
+            timeoutSeconds: 5
             periodSeconds: 5
           securityContext:
             allowPrivilegeEscalation: false
@@ -62,45 +66,22 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: scratch, mountPath: /tmp }
+            - { name: script, mountPath: /etc/store, readOnly: true }
       volumes:
         - { name: data, persistentVolumeClaim: { claimName: store } }
         - { name: scratch, emptyDir: { sizeLimit: 64Mi } }
+        - { name: script, configMap: { name: store } }
 ---
-# Creates the bucket, and exits. Nodes need the bucket: without it they exit and are restarted.
-apiVersion: batch/v1
-kind: Job
+# SeaweedFS opens a gRPC port beside that of S3, which no other pod needs.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
 metadata:
-  name: bucket
-  labels: { app.kubernetes.io/name: bucket }
+  name: store
+  labels: { app.kubernetes.io/name: store }
 spec:
-  backoffLimit: 30
-  template:
-    metadata:
-      labels: { app.kubernetes.io/name: bucket }
-    spec:
-      restartPolicy: OnFailure
-      automountServiceAccountToken: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile: { type: RuntimeDefault }
-      containers:
-        - name: bucket
-          image: quay.io/minio/minio:RELEASE.2025-04-22T22-12-26Z
-          command: [/bin/sh, -euc]
-          args: ['mc --config-dir /tmp/mc alias set store http://store:9000 "$MINIO_ROOT_USER" "$MINIO_ROOT_PASSWORD" && mc --config-dir /tmp/mc mb --ignore-existing store/tidemark']
-          env:
-            - { name: MINIO_ROOT_USER, valueFrom: { secretKeyRef: { name: tidemark-store, key: AWS_ACCESS_KEY_ID } } }
-            - { name: MINIO_ROOT_PASSWORD, valueFrom: { secretKeyRef: { name: tidemark-store, key: AWS_SECRET_ACCESS_KEY } } }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          resources:
-            requests: { cpu: 50m, memory: 64Mi }
-            limits: { memory: 128Mi }
-          volumeMounts:
-            - { name: scratch, mountPath: /tmp }
-      volumes:
-        - { name: scratch, emptyDir: { sizeLimit: 16Mi } }
+  podSelector:
+    matchLabels: { app.kubernetes.io/name: store }
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - { port: 9000, protocol: TCP }
