@@ -48,7 +48,8 @@ RUN mkdir -p /root-of-image/usr/local /root-of-image/etc/ssl/certs /state-of-ima
     && cp -r /prefix-of-image/. /root-of-image/usr/local \
     && ldd /prefix-of-image/bin/tidemark | grep -oE '/[^ ]+' | sort -u | xargs -I '{}' cp -L --parents '{}' /root-of-image \
     && cp LICENSE NOTICE /root-of-image/ \
-    && cp -L --parents /usr/share/doc/{libc6,libgcc-s1,ca-certificates}/copyright /usr/share/common-licenses/{GPL-3,LGPL-2.1,MPL-2.0} /root-of-image \
+    && printf '/usr/share/doc/%s/copyright\n' libc6 libgcc-s1 ca-certificates | xargs cp -L --parents -t /root-of-image \
+    && cp -rL --parents /usr/share/common-licenses /root-of-image \
     && printf 'root:x:0:0:root:/:/nonexistent\ntidemark:x:65532:65532:tidemark:/var/lib/tidemark:/nonexistent\n' > /root-of-image/etc/passwd \
     && printf 'root:x:0:\ntidemark:x:65532:\n' > /root-of-image/etc/group \
     && printf 'hosts: files dns\n' > /root-of-image/etc/nsswitch.conf \
