@@ -321,6 +321,34 @@ test("a post whose reply is lost counts once", async () => {
   });
 });
 
+test("an open page sends all its views after an outage of a proxy", async () => {
+  await visiting(async (page) => {
+    await page.goto(`${world.origin}/outage/first`);
+    await counted("/outage", 1);
+    world.refusedPosts = 0;
+    try {
+      // The posts together exceed the 64 KiB that a browser allows for `keepalive`.
+      for (let view = 0; view < 15; view++) {
+        await page.evaluate((view) => {
+          history.pushState(null, "", `/outage/${view}`);
+          tidemark("share", { properties: { text: "x".repeat(6_000) } });
+          dispatchEvent(new Event("online"));
+        }, view);
+      }
+      await until("refused posts", () => world.refusedPosts >= 8);
+    } finally {
+      world.refusedPosts = undefined;
+    }
+    await until("all views", async () => {
+      await page.evaluate(() => dispatchEvent(new Event("online")));
+      return (await world.sum("/outage", "views")) === 16;
+    });
+    // The page has its whole allowance again.
+    const isFree = () => page.evaluate(() => navigator.sendBeacon("/beacon", "x".repeat(64_000)));
+    await until("room for the last posts", isFree);
+  });
+});
+
 test("a visitor who leaves at once is counted", async () => {
   await visiting(async (page) => {
     await page.goto(`${world.origin}/left/a`, { waitUntil: "commit" });
@@ -414,6 +442,26 @@ const MARKUP = [
     property("parsely-title", "Ferry - Harbour News") + property("og:site_name", "Harbour News") + property("parsely-author", "Ann") + property("parsely-author", "Bo") + property("parsely-pub-date", "2024-03-12"),
     "",
     ["Ferry", ["Ann", "Bo"], "", "2024-03-12T00:00:00Z"],
+  ],
+  [
+    "long-parsely",
+    `<meta name="parsely-page" content='${JSON.stringify({ title: "Ferry", metadata: "x".repeat(1_001), author: "Ann" })}'>`,
+    "",
+    ["Ferry", "Ann", "", ""],
+  ],
+  [
+    "affiliation",
+    `<article itemscope itemtype="https://schema.org/NewsArticle"><h2 itemprop="https://schema.org/headline">Ferry</h2>
+      <p itemprop="author" itemscope><i itemprop="affiliation" itemscope><b itemprop="name">Harbour College</b></i><a itemprop="url"><b itemprop="name">Ann</b></a></p>
+      <p itemprop="author" itemscope itemtype="https://schema.org/Role">Photos: <i itemprop="author" itemscope><b itemprop="name">Bo</b></i></p></article>`,
+    "",
+    ["Ferry", ["Ann", "Bo"], "", ""],
+  ],
+  [
+    "prefixed",
+    linkedData({ "@type": "schema:Article", "schema:headline": "Ferry", "http://schema.org/author": { "@type": "Role", "schema:author": { "schema:name": "Ann" } } }),
+    "",
+    ["Ferry", "Ann", "", ""],
   ],
   ["array", linkedData(["Ferry", "Storm"].map((headline) => ({ "@type": "NewsArticle", headline, datePublished: "2026-03-01" }))), "", ["Plain", "", "", ""]],
   ["huge", linkedData({ "@type": "Article", headline: "x".repeat(70_000) }), "", ["Plain", "", "", ""]],
@@ -589,5 +637,19 @@ test("a call names the reader of the waiting view and of later events, and is no
     await counted("/reader/next", 1);
     assert.deepEqual(await world.rows("/reader", ["views"], ["reader"]), [["registered", 2], ["subscriber", 1]]);
     assert.equal(await page.evaluate(() => localStorage.length), 0);
+  });
+});
+
+test("a page with the toolbar of a writer in WordPress sends nothing", async () => {
+  await visiting(async (page) => {
+    world.ownPages.set("/toolbar", `<li id="wp-admin-bar-new-post"></li>${world.page("/toolbar")}`);
+    await page.goto(`${world.origin}/toolbar`);
+    await page.evaluate(() => {
+      dispatchEvent(new Event("online"));
+      document.querySelector("li").remove();
+      tidemark("share");
+    });
+    await until("the share", () => world.sum("/toolbar", "shares"));
+    assert.equal(await world.sum("/toolbar", "views"), 0);
   });
 });

@@ -47,6 +47,8 @@ async function start(args, ready) {
 export class World {
   /** HTML of pages that a test has written, by path. */
   ownPages = new Map();
+  /** Number of posts that the proxy has refused in its outage; undefined while it works. */
+  refusedPosts;
 
   /** Starts the node, the edge and the pages. */
   static async start() {
@@ -98,6 +100,10 @@ export class World {
     const parts = [];
     for await (const part of request) parts.push(part);
     const { method, headers } = request;
+    if (this.refusedPosts !== undefined && method === "POST") {
+      this.refusedPosts++;
+      return reply.writeHead(503, { "cache-control": "no-store", "content-type": "text/html" }).end("<h1>The origin is down</h1>");
+    }
     const passed = { "user-agent": headers["user-agent"], "x-forwarded-for": "203.0.113.7" };
     if (headers.origin) passed.origin = headers.origin;
     const body = method === "POST" ? Buffer.concat(parts) : undefined;
@@ -127,7 +133,7 @@ export class World {
     if (path.startsWith("/params")) attributes.push('data-params="page"');
     const link = (page) => `<link rel="canonical" href="${page}">`;
     const canonical = path.startsWith("/canonical") ? link("/canonical/story") : path.startsWith("/slash") ? link("/slash/a/") : "";
-    const script = path.startsWith("/proxied") ? "/stats/s.js" : this.edgeUrl(path.startsWith("/own") ? "/s.js" : "/tidemark.js");
+    const script = /^\/(proxied|outage)/.test(path) ? "/stats/s.js" : this.edgeUrl(path.startsWith("/own") ? "/s.js" : "/tidemark.js");
     return `${canonical}<script async src="${script}" ${attributes.join(" ")}></script>`;
   }
 

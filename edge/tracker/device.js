@@ -23,14 +23,13 @@ export function save(key, value) {
 }
 
 export function randomId() {
-  return Date.now().toString(36) + Math.random().toString(36).slice(2);
+  return Date.now() + Math.random().toString(36).slice(2);
 }
 
 /** Returns a new visit. Its `days` are the local midnights before the latest visits, the newest first. */
 function nextVisit(before, now) {
   const days = [...new Set([new Date().setHours(0, 0, 0, 0), ...((before && before.days) || [])])].slice(0, LOYAL_DAYS);
-  const loyalty = days[0] - days[LOYAL_DAYS - 1] < LOYAL_WITHIN_MS ? "loyal" : undefined;
-  return { id: randomId(), views: 0, type: before ? "returning" : "new", last: now, story: "", days, loyalty };
+  return { id: randomId(), views: 0, type: before ? "returning" : "new", last: now, story: "", days, loyalty: days[0] - days[LOYAL_DAYS - 1] < LOYAL_WITHIN_MS ? "loyal" : undefined };
 }
 
 /** Adds the visit to an event, so that an edge need not have seen the events before it. */
@@ -42,6 +41,8 @@ export function addVisit(event, url) {
   if (isView && !visit.views++) Object.assign(visit, { url, referrer: event.referrer });
   // The days stay on the device.
   const told = Object.assign({}, visit, { ms: now - visit.last, days: undefined });
+  // The edge tells the page's own `loyalty` from the tracker's by this field.
+  if (event.dimensions.loyalty) told.loyalty = undefined;
   visit.last = now;
   if (isView) visit.page = url;
   if (!save(VISIT, visit)) return;

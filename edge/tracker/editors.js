@@ -6,24 +6,21 @@ import { all } from "./markup.js";
 const IGNORE = "tidemark_ignore";
 
 function notify(text) {
-  const notice = document.createElement("output");
-  notice.textContent = `Tidemark: ${text}`;
-  notice.style.cssText = "position:fixed;top:0;left:0;right:0;z-index:2147483647;padding:1em;font:16px sans-serif;color:#fff;background:#123";
-  notice.onclick = () => notice.remove();
+  const notice = Object.assign(document.createElement("output"), { textContent: `Tidemark: ${text}`, onclick: () => notice.remove() });
+  notice.style.cssText = "position:fixed;top:0;left:0;right:0;z-index:9999999999;padding:1em;font:16px sans-serif;color:#fff;background:#123";
   document.documentElement.append(notice);
 }
 
 /** Carries out the command in the address. Returns true if this tab is for the overlay. */
 export function obeyDashboard(script) {
   const [, command] = /^#tidemark-(ignore|count|overlay)$/.exec(location.hash) || [];
-  const address = script.dataset.dashboard;
   // An editor may pass the address on to readers.
   if (command) history.replaceState(history.state, "", location.href.split("#")[0]);
   if (command === "overlay" || window.name === "tidemark-overlay") {
     const failed = () => notify("use the overlay's bookmark on this page.");
     try {
       // An opener policy takes the opener away, and Trusted Types forbid the script.
-      window.tidemarkDashboard = { window: window.opener.window, address: address.trim() };
+      window.tidemarkDashboard = { window: window.opener.window, address: script.dataset.dashboard.trim() };
       document.head.append(Object.assign(document.createElement("script"), { nonce: script.nonce, onerror: failed, src: new URL("overlay.js", script.src) }));
     } catch (_) {
       failed();

@@ -4,6 +4,8 @@
 const META_NAMES = /^parsely-p|(title|author|creator|byl(ine)?|section|tags?|keywords|date|issued|published(_time)?)$/i;
 const PROPERTIES = /^(\d?\d?|@(graph|type|id|value)|url|mainEntity.*|publisher|(given|family)?name)$/i;
 const STORY_PROPERTIES = /^(headline|author|creator|articleSection|keywords|date(Published|Created|Posted)|uploadDate)$/i;
+/** Start of a name like `schema:headline`. */
+const PREFIX = /(^|")(schema:|https?:..schema.org.)\b/g;
 /** Plain elements, for themes without other markup. WordPress gives the body of a story the class `single`. */
 const ELEMENTS = {
   heading: "main h1,article h1,h1.entry-title",
@@ -18,11 +20,12 @@ const MAX_TEXT = 1e3;
 const MAX_MARKUP = 16e3;
 
 /** Latest content of each part of the markup, and the page on which it appeared. */
-const appearances = {};
+const contents = {};
+const firstPages = {};
 
 /** @returns {any[]} */
-export function all(selector) {
-  return [...document.querySelectorAll(selector)];
+export function all(selector, parent = document) {
+  return [...parent.querySelectorAll(selector)];
 }
 
 function content(element) {
@@ -34,7 +37,8 @@ function metaElements(names) {
   const pairs = [];
   for (const element of all("meta")) {
     for (const name of `${element.getAttribute("property")} ${element.name}`.split(" ")) {
-      if (names.test(name)) pairs.push([name, content(element)]);
+      // A cut would spoil all the JSON of `parsely-page`.
+      if (names.test(name)) pairs.push([name, /-page/i.test(name) ? element.content : content(element)]);
     }
   }
   return pairs;
@@ -42,7 +46,7 @@ function metaElements(names) {
 
 function linkedData(script) {
   // Line breaks within texts are the most common fault.
-  const json = script.textContent.replace(/\s+/g, " ");
+  const json = script.textContent.replace(/\s+/g, " ").replace(PREFIX, "$1");
   try {
     return JSON.parse(json, (name, value) => (PROPERTIES.test(name) || STORY_PROPERTIES.test(name) ? value : undefined));
   } catch (_) {
@@ -51,15 +55,21 @@ function linkedData(script) {
   }
 }
 
+/** Returns the element with the name of a property's value. An `affiliation` within has its own name, but a `Role` repeats the property. */
+function nameOf(element, property) {
+  const isOwnName = (name) => name.parentNode.closest(`[itemscope][itemprop],[itemprop*=${property}]`).matches(`[itemprop*=${property}]`);
+  return all("[itemprop~=name]", element).find(isOwnName) || element;
+}
+
 /** Returns microdata in the form of JSON-LD. */
 function microdata() {
   const things = new Map();
   for (const element of all("* [itemprop]")) {
     const scope = element.parentNode.closest("[itemtype]");
     const thing = things.get(scope) || (scope ? { "@type": scope.getAttribute("itemtype") } : {});
-    for (const name of element.getAttribute("itemprop").split(" ")) {
+    for (const name of element.getAttribute("itemprop").replace(PREFIX, "$1").split(" ")) {
       if (!STORY_PROPERTIES.test(name) || element.closest("[itemtype*=Comment],[itemprop=review]")) continue;
-      thing[name] = [...(thing[name] || []), content(element.querySelector("[itemprop~=name]") || element)];
+      thing[name] = [...(thing[name] || []), content(nameOf(element, name))];
       things.set(scope, thing);
     }
   }
@@ -69,18 +79,16 @@ function microdata() {
 function plainElements() {
   const pairs = [];
   for (const name in LISTS) for (const element of all(LISTS[name])) pairs.push([`html:${name}`, content(element)]);
-  for (const name in ELEMENTS) {
-    const [element] = all(ELEMENTS[name]);
-    if (element) pairs.push([`html:${name}`, content(element)]);
-  }
+  for (const name in ELEMENTS) for (const element of all(ELEMENTS[name]).slice(0, 1)) pairs.push([`html:${name}`, content(element)]);
   return pairs;
 }
 
 /** Returns true if a part of the markup appeared on this page. Single-page apps keep that of an earlier page, for a moment or for good. */
 function isOwn(part, value, page) {
   const json = JSON.stringify(value);
-  if (!appearances[part] || appearances[part].json !== json) appearances[part] = { json, page };
-  return appearances[part].page === page;
+  if (contents[part] !== json) firstPages[part] = page;
+  contents[part] = json;
+  return firstPages[part] === page;
 }
 
 export function hasOwnTitle(page) {
@@ -110,9 +118,8 @@ export function collect(page, settings) {
   const own = (part, values) => (isOwn(part, values, page) ? values : []);
   let room = MAX_MARKUP;
   const fits = (value) => {
-    const json = JSON.stringify(value);
-    if (json.length > room) return false;
-    room -= json.length;
+    if (JSON.stringify(value).length > room) return;
+    room -= JSON.stringify(value).length;
     return true;
   };
   const meta = [

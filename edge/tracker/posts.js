@@ -12,12 +12,11 @@ const MAX_RETRY_MS = 300e3;
 /** Returns the queue of posts. If it `isStored`, the next page sends what this one could not. `retry` is called when a post is due. */
 export function outbox(api, site, isStored, retry) {
   let memory = [];
-  let failures = 0;
+  let backoffMs = RETRY_MS;
   let retryTimer;
 
   function unanswered() {
-    const stored = isStored ? load(POSTS) : undefined;
-    return stored === undefined ? memory : stored || [];
+    return isStored ? load(POSTS) || [] : memory;
   }
 
   function keep(posts) {
@@ -27,9 +26,7 @@ export function outbox(api, site, isStored, retry) {
 
   /** Removes a post, or marks it to be sent again. */
   function settle(id, isDone) {
-    const posts = unanswered().filter((post) => post.id !== id || !isDone);
-    for (const post of posts) if (post.id === id) post.sent = 0;
-    keep(posts);
+    keep(unanswered().filter((post) => post.id !== id || (!isDone && Object.assign(post, { sent: 0 }))));
   }
 
   function pack(all) {
@@ -41,39 +38,42 @@ export function outbox(api, site, isStored, retry) {
 
   function retryLater(seconds) {
     clearTimeout(retryTimer);
-    retryTimer = setTimeout(retry, Math.max(seconds * 1e3 || 0, Math.min(RETRY_MS << failures, MAX_RETRY_MS)) * (1 + Math.random()));
-    failures = Math.min(failures + 1, 5);
+    retryTimer = setTimeout(() => {
+      // The pause grows with each round, and not with each of its posts.
+      backoffMs *= 2;
+      retry();
+    }, Math.max(seconds * 1e3 || 0, Math.min(backoffMs, MAX_RETRY_MS)) * (1 + Math.random()));
   }
 
-  function deliver(post) {
+  async function deliver(post, isLeaving) {
     const body = JSON.stringify(post);
-    const isLeaving = document.visibilityState === "hidden";
     // Older browsers abort requests of a closing page.
     if (isLeaving && !("keepalive" in Request.prototype)) return settle(post.id, navigator.sendBeacon(api, body));
-    // Plain text needs no preflight request.
-    fetch(api, { method: "POST", body, keepalive: true, credentials: "omit" })
-      .then((reply) => {
-        // A post that is refused for good is not retried.
-        if (reply.status === 429 || reply.status > 499) throw reply;
-        failures = 0;
-        settle(post.id, true);
-      })
-      .catch((reply) => {
-        // The browser limits the size of all requests of closing pages, but may still accept a beacon.
-        if (isLeaving && !reply.status && navigator.onLine && navigator.sendBeacon(api, body)) return settle(post.id, true);
-        settle(post.id);
-        retryLater(reply.headers && reply.headers.get("retry-after"));
-      });
+    // All requests that may outlive a page share 64 KiB, so a backlog goes without. A lone post must survive a click on a link.
+    try {
+      // Plain text needs no preflight request.
+      const reply = await fetch(api, { method: "POST", body, keepalive: isLeaving || JSON.stringify(memory).length < MAX_POST_CHARACTERS, credentials: "omit" });
+      // Chromium holds the share of a request until a reply with `no-store` is read.
+      await reply.text();
+      // A post that is refused for good is not retried.
+      if (reply.status === 429 || reply.status > 499) throw reply;
+      backoffMs = RETRY_MS;
+      settle(post.id, true);
+    } catch (reply) {
+      // The browser limits the size of all requests of closing pages, but may still accept a beacon.
+      settle(post.id, isLeaving && !reply.status && navigator.onLine && navigator.sendBeacon(api, body));
+      retryLater(reply.headers && reply.headers.get("retry-after"));
+    }
   }
 
-  function send(events) {
+  function send(events, isLeaving) {
     const now = Date.now();
     const posts = [...unanswered(), ...pack(events)];
     // A post that was sent a moment ago is in progress, perhaps from another tab. The edge recognises a retry by its id.
     const due = posts.filter((post) => Math.abs(now - post.sent) > RETRY_MS);
     for (const post of due) post.sent = now;
     keep(posts);
-    for (const post of due) deliver(post);
+    for (const post of due) deliver(post, isLeaving);
     if (due.length < posts.length) retryLater();
   }
 

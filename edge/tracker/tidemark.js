@@ -20,14 +20,12 @@ function on(target, names, act) {
   for (const name of names.split(" ")) target.addEventListener(name, act, { passive: true, capture: true });
 }
 
-function isVisible() {
-  return document.visibilityState === "visible";
-}
+const isVisible = () => document.visibilityState === "visible";
+
+const asksNotToBeTracked = () => [navigator.doNotTrack, window.doNotTrack].includes("1") || navigator.globalPrivacyControl;
 
 /** @returns {any} */
-function timing() {
-  return performance.getEntriesByType("navigation")[0] || {};
-}
+const timing = () => performance.getEntriesByType("navigation")[0] || {};
 
 /** Returns a function that tells the load time so far. It is not above 0 if the page was hidden first, because hidden pages paint late. */
 function watchLoad() {
@@ -41,7 +39,7 @@ function watchLoad() {
   on(document, "visibilitychange", noteHidden);
   try {
     new PerformanceObserver((list) => {
-      for (const { startTime } of list.getEntries()) if (startTime < hiddenAt) paint = startTime;
+      for (const entry of list.getEntries()) if (entry.startTime < hiddenAt) paint = entry.startTime;
     }).observe({ type: "largest-contentful-paint", buffered: true });
   } catch (_) {}
   return () => {
@@ -60,8 +58,7 @@ export function run(script, honorsRequests) {
   if (before && before.site) return;
   const settings = script.dataset;
   const site = settings.site || location.hostname.replace(/^www\./, "");
-  const asksNotToBeTracked = [navigator.doNotTrack, window.doNotTrack].includes("1") || navigator.globalPrivacyControl;
-  const isOff = obeyDashboard(script) || (honorsRequests && asksNotToBeTracked);
+  const isOff = obeyDashboard(script) || (honorsRequests && asksNotToBeTracked());
   window.tidemark = Object.assign(isOff ? () => {} : call, { site });
   if (isOff) return;
 
@@ -162,7 +159,7 @@ export function run(script, honorsRequests) {
     }
     const events = waiting;
     waiting = [];
-    if (mayCount()) posts.send(events);
+    if (mayCount()) posts.send(events, !wasVisible);
     else posts.clear();
   }
 
@@ -231,9 +228,8 @@ export function run(script, honorsRequests) {
   function view(event, isAgain) {
     const route = "hash" in settings && /^#!?(\/.*)/.exec(location.hash);
     const path = location.origin + (route ? location.pathname.replace(/\/$/, "") + route[1] : location.pathname);
-    const query = new URLSearchParams(location.search);
     // Some routers drop or add the last slash of a page that has loaded.
-    const key = [path.replace(/\/$/, ""), (settings.params || "").split(",").map((name) => query.get(name))].join();
+    const key = [path.replace(/\/$/, ""), (settings.params || "").split(",").map((name) => new URLSearchParams(location.search).get(name))].join();
     if (key === page.key && !isAgain) {
       // The router's form counts if the view is not sent yet.
       page.path = path;
@@ -292,7 +288,7 @@ export function run(script, honorsRequests) {
   function watchTitle() {
     let title = document.title;
     new MutationObserver(() => {
-      const { key } = page;
+      const key = page.key;
       if (title === document.title) return;
       title = document.title;
       if (!page.hasTitle) describe();

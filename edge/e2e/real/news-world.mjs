@@ -63,7 +63,7 @@ export class NewsWorld extends ProxiedWorld {
   page(path) {
     const title = path === "/missing/titled" ? "Page not found | The Post" : "The Post";
     const tracker = path === "/untracked" ? "" : `<script async src="${EDGE}/tidemark.js" data-site="${SITE}" data-dashboard="${DASHBOARD}"></script>`;
-    return `<!doctype html><title>${title}</title>${RECORDER}${tracker}${CONTENT[path] ?? ""}<p id="text">Some text.</p>`;
+    return `<!doctype html><title>${title}</title><meta property="og:site_name" content="The Post">${RECORDER}${tracker}${CONTENT[path] ?? ""}<p id="text">Some text.</p>`;
   }
 
   /** Posts events to the node, as a server would. */
