@@ -83,9 +83,10 @@ export function valueName(dimension: string, value: string): string {
   return own(VALUES[dimension], value) ?? inWords(value);
 }
 
-/** Converts a value of `published_at` to Unix seconds. Only RFC 3339 counts, because browsers guess a time for almost any text. */
+/** Converts a value of `published_at` to Unix seconds. Only ISO 8601 counts, because browsers guess a time for almost any text. The default zone is UTC. */
 export function publicationOf(value: string): number | undefined {
-  const time = /^[1-9]\d{3}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/.test(value) ? Date.parse(value) : Number.NaN;
+  const [, day, clock = "00:00", zone = "Z"] = /^([1-9]\d{3}-\d\d-\d\d)(?:[T ]([\d:.]+)(Z|[+-]\d\d:\d\d)?)?$/.exec(value) ?? [];
+  const time = day ? Date.parse(`${day}T${clock}${zone}`) : Number.NaN;
   return Number.isNaN(time) ? undefined : time / 1_000;
 }
 
