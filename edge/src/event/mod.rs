@@ -146,17 +146,16 @@ impl EventBuilder {
         let origin =
             sources.origin(posted.referrer.as_bytes(), LinkTags::in_query(query.as_bytes()), context.site);
         let is_page = posted.is_view();
+        // A reader of an error page can still sign up there.
         let status = if is_page { posted.status } else { 0 };
-        // A reader of an error page or a preview can still sign up there.
-        let load = if posted.belongs_to_view() {
-            PageLoad { agent: &client, query: query.as_bytes(), status, is_prefetch: context.is_prefetch }
-        } else {
-            PageLoad { agent: &client, query: b"", status, is_prefetch: false }
-        };
+        let load =
+            PageLoad { agent: &client, query: query.as_bytes(), status, is_prefetch: context.is_prefetch };
         let purpose = if origin.is_spam() && client.bot_class.is_empty() { "spam" } else { load.purpose() };
         set("status", constant(enrich::status_class(status)).filter(|_| purpose == enrich::ERROR));
-        let is_of_person = purpose == enrich::PAGE;
-        set("request", constant(purpose).filter(|_| is_page || !is_of_person));
+        // Only views are judged by their page. Other events keep the reason, so that shared links can hide drafts.
+        let is_of_person = purpose == enrich::PAGE
+            || (matches!(purpose, enrich::PREVIEW | enrich::PREFETCH) && !posted.belongs_to_view());
+        set("request", constant(purpose).filter(|_| is_page || purpose != enrich::PAGE));
         set("channel", Some(texts.add(&origin.channel)));
         set("campaign", origin.campaign.map(Bytes::from));
         set("source", texts.add_lossy(origin.source));
