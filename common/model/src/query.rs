@@ -23,7 +23,6 @@ mod urls;
 pub mod versus;
 mod wire;
 
-pub use forms::FormsPredicate;
 pub use measures::{split_measures, split_ratio, split_statistic};
 pub use minutes::MINUTE_STEPS;
 pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
@@ -235,11 +234,10 @@ pub enum Predicate {
     /// Part of all values.
     Part(ValuePart),
     /// URLs in all their spellings. [`Predicate::match_urls`] makes it from a condition as it was written.
+    /// [`Predicate::for_field`] does the same for the two forms of headlines, authors and other values of a story.
     Url(Box<UrlPredicate>),
     /// Lists of which any item satisfies a condition. A negated condition must hold for all items.
     List(ListDimension, Box<Self>),
-    /// Values of a story, both as they were sent and in their normal form.
-    Forms(Box<FormsPredicate>),
 }
 
 /// One of several disjoint parts of all values, by the hash of the value.
@@ -266,7 +264,6 @@ impl Predicate {
     pub fn passes_on(&self, site: &str, value: &str) -> bool {
         match self {
             Self::Url(urls) => urls.passes(Some(site), value),
-            Self::Forms(forms) => forms.passes(site, value),
             _ => self.passes(value),
         }
     }
@@ -284,7 +281,6 @@ impl Predicate {
             Self::NotContains(text) => !value.contains(text),
             Self::Part(part) => part.includes(value),
             Self::Url(urls) => urls.passes(None, value),
-            Self::Forms(forms) => forms.passes("", value),
             Self::List(list, on_item) => match &**on_item {
                 Self::In(names) => list.has_name(value, names),
                 Self::NotIn(names) => !list.has_name(value, names),
@@ -310,8 +306,7 @@ impl Predicate {
     pub fn on_item(&self) -> &Self {
         match self {
             Self::List(_, on_item) => on_item,
-            Self::Forms(forms) => forms.written().on_item(),
-            _ => self,
+            _ => self.forms().map_or(self, |forms| forms.written().on_item()),
         }
     }
 

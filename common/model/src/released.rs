@@ -163,6 +163,6 @@ fn add_url_names(predicate: &mut Predicate, site: &SiteSelection, keep: &KeepPar
                 *text = path;
             }
         }
-        Predicate::Part(_) | Predicate::Url(_) | Predicate::List(..) | Predicate::Forms(_) => {}
+        Predicate::Part(_) | Predicate::Url(_) | Predicate::List(..) => {}
     }
 }

@@ -54,15 +54,14 @@ fn condition(field: &str, predicate: &Predicate) -> String {
         let values: BTreeSet<&str> = values.iter().map(|value| value.trim()).collect();
         Vec::from_iter(values).join(" ")
     };
-    let (not, values) = match predicate {
+    let (not, values) = match predicate.on_item() {
         Predicate::In(values) => ("", list(values)),
         Predicate::NotIn(values) => ("not", list(values)),
         Predicate::Prefix(text) | Predicate::Suffix(text) | Predicate::Contains(text) => ("", text.clone()),
         Predicate::NotPrefix(text) | Predicate::NotSuffix(text) | Predicate::NotContains(text) => {
             ("not", text.clone())
         }
-        Predicate::List(..) | Predicate::Forms(_) => return condition(field, predicate.on_item()),
-        Predicate::Part(_) | Predicate::Url(_) => return String::new(),
+        Predicate::Part(_) | Predicate::Url(_) | Predicate::List(..) => return String::new(),
     };
     let values = if values.is_empty() { "none" } else { &values };
     format!("{field} {not} {values}")

@@ -5,7 +5,7 @@
 //!
 //! Edges of 0.4.0 stored the normal form of what servers sent, and all other versions store the text itself. Saved filters name either.
 
-use super::{Field, Predicate};
+use super::{Field, Predicate, UrlPredicate};
 use crate::data::cardinality::OTHER;
 use crate::data::dictionary::hash_text;
 use crate::data::event::MAX_DIMENSION_BYTES;
@@ -79,7 +79,7 @@ fn authors(byline: &str) -> String {
 
 /// Condition that holds for both forms of a value, or for neither.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct FormsPredicate {
+pub(super) struct FormsPredicate {
     field: StoryField,
     written: Predicate,
     /// Normal forms of the listed values.
@@ -89,6 +89,15 @@ pub struct FormsPredicate {
 }
 
 impl Predicate {
+    /// Returns true if one value of the condition can stand for several stored ones of a story.
+    pub fn joins_forms(&self) -> bool {
+        self.forms().is_some()
+    }
+
+    pub(super) fn forms(&self) -> Option<&FormsPredicate> {
+        if let Self::Url(spellings) = self { spellings.forms.as_ref() } else { None }
+    }
+
     /// Extends a condition to both forms of values, if the field has them.
     pub(super) fn with_forms(self, field: &Field) -> Self {
         let Some(field) = StoryField::from_name(field.name()) else { return self };
@@ -100,9 +109,13 @@ impl Predicate {
             | Self::NotSuffix(text)
             | Self::Contains(text)
             | Self::NotContains(text) => field.has_forms(text),
-            Self::Part(_) | Self::Url(_) | Self::List(..) | Self::Forms(_) => false,
+            Self::Part(_) | Self::Url(_) | Self::List(..) => false,
         };
-        if has_forms { Self::Forms(Box::new(FormsPredicate::new(field, self))) } else { self }
+        if has_forms {
+            Self::Url(Box::new(UrlPredicate::from_forms(FormsPredicate::new(field, self))))
+        } else {
+            self
+        }
     }
 }
 

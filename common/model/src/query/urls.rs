@@ -13,6 +13,7 @@ mod tests;
 
 pub use lookup::{StoredUrls, UrlLookup};
 
+use super::forms::FormsPredicate;
 use super::{Field, Predicate, Query, SiteSelection};
 use crate::data::canonical::{self, KeepParams};
 use crate::data::schema::PREVIOUS_URL;
@@ -33,6 +34,8 @@ pub struct UrlPredicate {
     on_all_sites: UrlSet,
     /// Further URLs of single sites, by [`host_key`].
     by_site: BTreeMap<String, UrlSet>,
+    /// Takes the place of the other fields. A variant of its own would break programs that match all of [`Predicate`].
+    pub(super) forms: Option<FormsPredicate>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -48,7 +51,14 @@ impl UrlSet {
 }
 
 impl UrlPredicate {
+    pub(super) fn from_forms(forms: FormsPredicate) -> Self {
+        Self { forms: Some(forms), ..Self::default() }
+    }
+
     pub(super) fn passes(&self, site: Option<&str>, url: &str) -> bool {
+        if let Some(forms) = &self.forms {
+            return forms.passes(site.unwrap_or_default(), url);
+        }
         let of_site =
             site.filter(|_| !self.by_site.is_empty()).and_then(|site| self.by_site.get(&*host_key(site)));
         let is_listed = self.on_all_sites.contains(url) || of_site.is_some_and(|urls| urls.contains(url));
@@ -162,7 +172,7 @@ impl Predicate {
             Self::Contains(text) | Self::NotContains(text) => {
                 matching.add_text(Anchor::Anywhere, text, field, site);
             }
-            Self::Part(_) | Self::Url(_) | Self::List(..) | Self::Forms(_) => return false,
+            Self::Part(_) | Self::Url(_) | Self::List(..) => return false,
         }
         *self = matching.into_predicate();
         lacks_parameters
@@ -171,8 +181,9 @@ impl Predicate {
     /// Returns true if a value can pass on one site and fail on another.
     pub fn depends_on_site(&self) -> bool {
         match self {
-            Self::Url(urls) => !urls.by_site.is_empty(),
-            Self::Forms(forms) => forms.depends_on_site(),
+            Self::Url(urls) => {
+                !urls.by_site.is_empty() || urls.forms.as_ref().is_some_and(FormsPredicate::depends_on_site)
+            }
             _ => false,
         }
     }

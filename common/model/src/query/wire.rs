@@ -371,7 +371,7 @@ fn filter_to_wire(filter: &Filter, kind_name: &str) -> v1::Filter {
         Predicate::Contains(text) => wire.contains = Some(text.clone()),
         Predicate::NotContains(text) => wire.not_contains = Some(text.clone()),
         Predicate::Part(part) => wire.part = Some(format!("{}/{}", part.index, part.count)),
-        Predicate::List(..) | Predicate::Forms(_) => unreachable!("the condition on an item is plain"),
+        Predicate::List(..) => unreachable!("an item is no list"),
         Predicate::Url(_) => unreachable!("a query is encoded before its URLs are matched"),
     }
     wire

@@ -72,7 +72,7 @@ pub(super) struct NamedField {
 impl NamedField {
     /// Returns true if a row can have several keys that are forms of one value.
     pub(super) fn joins_forms(&self) -> bool {
-        !self.is_grouped && self.predicates.iter().any(|predicate| matches!(predicate, Predicate::Forms(_)))
+        !self.is_grouped && self.predicates.iter().any(Predicate::joins_forms)
     }
 }
 
