@@ -45,6 +45,7 @@ test("the verdict follows from the numbers as they are shown", () => {
 
 test("only RFC 3339 is a time of publication", () => {
   expect(publicationOf("2026-12-26T13:00:00+01:00")).toBe(NOW);
+  expect(["2026-12-26 12:00:00", "2026-12-26"].map(publicationOf)).toEqual([NOW, NOW - 12 * 3_600]);
   for (const value of ["", "(other)", "1", "Story 12", "2026-13-40T00:00:00Z"]) expect(publicationOf(value), value).toBeUndefined();
 });
 
