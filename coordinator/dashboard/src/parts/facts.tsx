@@ -2,7 +2,7 @@
 
 import { own } from "../data/own";
 import type { Answer, LiveState } from "../live";
-import { UNLISTED } from "../views/traffic/panels";
+import { UNLISTED, VISIT_PAGES } from "../views/traffic/panels";
 import { useSharedLink } from "../state/shared-link";
 import { zoneTitle } from "../state/zone";
 import { completenessOf } from "../answers/completeness";
@@ -70,7 +70,7 @@ interface FactsProps {
 /** Line with the facts of a view: the completeness of all answers, and the events of the totals. */
 export function AnswerFacts({ facts, answers }: FactsProps) {
   if (!facts) return null;
-  const capped = facts.capped.filter((dimension) => !UNLISTED.includes(dimension)).map((dimension) => dimensionTitle(dimension, true).toLowerCase());
+  const capped = facts.capped.filter((dimension) => ![...UNLISTED, ...VISIT_PAGES].includes(dimension)).map((dimension) => dimensionTitle(dimension, true).toLowerCase());
   return (
     <div class="facts" data-testid="facts">
       <span>{completenessOf(answers).text}</span>

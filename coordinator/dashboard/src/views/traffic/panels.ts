@@ -27,7 +27,7 @@ const REQUESTS = ["request", "status"];
 const BYLINE = ["section", "author", "tag"];
 /** Dimensions that serve other parts of the page: their values are times, addresses and positions, which make no list. */
 export const UNLISTED = ["published_at", "previous_url", "link_place"];
-const VISIT_PAGES = ["visit_entry", "visit_story"];
+export const VISIT_PAGES = ["visit_entry", "visit_story"];
 /** Last tabs of the content. As defaults they serve the Goals view, but a schema may have own dimensions of these names. */
 const OF_GOALS = ["currency", ...VISIT_PAGES];
 /** Dimensions that are the same for all events of a visit, unless its reader signs in. */
