@@ -8,6 +8,7 @@ use crate::data::event_id::EventId;
 use crate::data::hot_keys::url_of;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::{Field, SiteSelection};
+use std::collections::BTreeMap;
 use tidemark_proto::v1;
 
 impl EventSearch {
@@ -79,10 +80,16 @@ impl EventSearch {
                 None if predicate.passes("") => {}
                 None => rows.clear(),
                 Some(_) if rows.is_empty() => {}
-                Some(ids) if predicate.depends_on_site() => rows.retain(|&row| {
-                    let site = block.pages[block.page[at(row)] as usize].site;
-                    predicate.passes_on(block.text(site), block.text(ids[at(row)]))
-                }),
+                Some(ids) if predicate.depends_on_site() => {
+                    let mut verdicts = BTreeMap::new();
+                    rows.retain(|&row| {
+                        let site = block.pages[block.page[at(row)] as usize].site;
+                        let id = ids[at(row)];
+                        *verdicts
+                            .entry((site, id))
+                            .or_insert_with(|| predicate.passes_on(block.text(site), block.text(id)))
+                    });
+                }
                 Some(ids) => {
                     let texts = 0..block.text_count() as u32;
                     let texts: Vec<bool> = texts.map(|id| predicate.passes(block.text(id))).collect();
