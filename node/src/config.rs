@@ -126,7 +126,7 @@ tidemark_server::settings! {
         /// Time limit for another node to acknowledge forwarded events
         ///
         /// A longer time outlasts a pause of that node. A shorter one tells the sender sooner to retry, which is harmless. A busy node that
-        /// still answers other calls gets four times as long.
+        /// still answers other calls gets three times as long.
         pub forward_timeout: Duration = Duration::from_secs(3) => Flag::timeout().under("Limits"),
 
         /// Limit for unacknowledged events to another node in bytes; beyond it senders have to wait

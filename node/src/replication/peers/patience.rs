@@ -5,9 +5,9 @@
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-/// Returns the time limit for an owner that is known to run.
+/// Returns the time limit for an owner that is known to run. With the defaults it ends before a client sends its block again.
 pub(crate) fn busy_timeout(silence: Duration) -> Duration {
-    silence.saturating_mul(4)
+    silence.saturating_mul(3)
 }
 
 /// Waits for a reply. Returns `None` once no probe has succeeded for `silence`, or after [`busy_timeout`].
@@ -43,7 +43,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_busy_owner_gets_more_time_than_a_paused_one() {
         for (needs, paused_at, expected) in
-            [(11, 99, (true, 11)), (13, 99, (false, 12)), (11, 0, (false, 3)), (11, 5, (false, 7))]
+            [(8, 99, (true, 8)), (10, 99, (false, 9)), (11, 0, (false, 3)), (11, 5, (false, 7))]
         {
             let start = Instant::now();
             let probe = || async move {
