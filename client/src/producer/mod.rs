@@ -232,7 +232,12 @@ impl Producer {
             }
             page.is_some()
         });
-        pathless.collect()
+        let pathless = pathless.collect();
+        if events.is_empty() {
+            // No batch is left that would use these numbers.
+            self.numbers.mark_used(&[]);
+        }
+        pathless
     }
 
     /// Collects the outcomes that are known, without waiting for others. [`send`](Self::send) does this too. Call it if you send
