@@ -204,11 +204,11 @@ impl AdmittedGroup {
         aged: Vec<AgedBlock>,
     ) -> Result<Vec<BlockId>, v1::Refusal> {
         let ids = inner.choose_identities(identities, lookup).await?;
-        // A node without its store cannot tell. No event counts twice for that, so spools need not wait.
-        if aged.is_empty() || !inner.history.committed().is_loaded() {
+        if aged.is_empty() {
             return Ok(ids);
         }
-        let limits = inner.find_first_limits(&aged, &ids).await?;
+        // Without an answer the present limit holds. No event counts twice for that, so spools need not wait for the store.
+        let limits = inner.find_first_limits(&aged, &ids).await.unwrap_or_default();
         for (AgedBlock { position, received, .. }, times) in aged.into_iter().zip(limits) {
             (self.blocks[position].block, self.received[position].unfiltered) =
                 inner.filter_block(received, times);

@@ -6,7 +6,6 @@
 //! A repeated block is a duplicate as a whole. So its acknowledgement must reject the same events as the first one.
 
 use super::Inner;
-use super::identities::unchecked;
 use std::cmp::Reverse;
 use tidemark_model::cluster::identity_scope::IdentityScope;
 use tidemark_model::data::block::BlockId;
@@ -57,14 +56,12 @@ impl Inner {
     }
 
     /// Returns for each block the limit of its first attempt, or the present one. `ids` has the stored identities of the whole group.
-    ///
-    /// # Errors
-    /// If an owner or the store does not answer.
+    /// `None` if an owner or the store does not answer.
     pub(super) async fn find_first_limits(
         &self,
         blocks: &[AgedBlock],
         ids: &[BlockId],
-    ) -> Result<Vec<TimeRules>, v1::Refusal> {
+    ) -> Option<Vec<TimeRules>> {
         let shards = self.rules.shards;
         let mut splits = Vec::new();
         for aged in blocks {
@@ -74,10 +71,8 @@ impl Inner {
             }
         }
         let asking = self.find_known(&splits, self.clock.now(), &[IdentityScope::Unscoped]);
-        let known = tokio::time::timeout(self.router.timeout, asking)
-            .await
-            .map_err(|_| unchecked("no reply in time"))?;
-        let KnownParts { sizes, committed } = known.map_err(|status| unchecked(status.message()))?;
+        let known = tokio::time::timeout(self.router.timeout, asking).await.ok()?;
+        let KnownParts { sizes, committed } = known.ok()?;
         let mut known = KnownParts { committed, ..KnownParts::default() };
         let mut rest = &splits[..];
         let mut limits = Vec::with_capacity(blocks.len());
@@ -88,6 +83,6 @@ impl Inner {
             known.sizes = sizes.get(&id).map(|&size| (id, size)).into_iter().collect();
             limits.push(aged.forms[known.find_counted(forms.iter(), shards).unwrap_or(0)].0);
         }
-        Ok(limits)
+        Some(limits)
     }
 }

@@ -134,7 +134,7 @@ impl Inner {
     }
 }
 
-pub(super) fn unchecked(cause: &str) -> v1::Refusal {
+fn unchecked(cause: &str) -> v1::Refusal {
     let message = format!("cannot check if the events have counted before: {cause}; send the same again");
     refusal(RefusalReason::OwnerUnavailable, message)
 }
