@@ -60,11 +60,19 @@ impl Document {
                 document.stories.push(Story { link, headline: printable("title", &headline) });
             }
         }
-        // The host may have the word, too, so its occurrences are counted.
-        sitemaps.sort_by_cached_key(|entry| Reverse((entry.link.matches("news").count(), entry.time_ms)));
+        sitemaps.sort_by_cached_key(|entry| Reverse((names_news(&entry.link), entry.time_ms)));
         document.sitemaps = sitemaps.into_iter().map(|entry| entry.link).collect();
         Ok(document)
     }
+}
+
+/// Returns true if the address of a sitemap has the word `news` after its host.
+pub(super) fn names_news(address: &str) -> bool {
+    let path = address
+        .split_once("://")
+        .and_then(|(_, rest)| rest.split_once('/'))
+        .map_or(address, |(_, path)| path);
+    path.to_ascii_lowercase().contains("news")
 }
 
 #[derive(Default)]

@@ -5,7 +5,7 @@
 //!
 //! Invariant: each request goes to the server of the feed that the token covers. No redirect is followed.
 
-use super::document::Document;
+use super::document::{Document, names_news};
 use super::text::{self, MAX_BYTES};
 use crate::most_read::question::feed_address;
 use reqwest::header::{CONTENT_TYPE, HeaderName, LOCATION, RETRY_AFTER, USER_AGENT};
@@ -23,12 +23,10 @@ use url::Url;
 /// A refresh begins no further file after any of these limits. Bytes count before and after decompression.
 pub(super) const MAX_FILES: usize = 32;
 pub(super) const MAX_TOTAL_BYTES: usize = 32 << 20;
-const MAX_TIME: Duration = Duration::from_secs(20);
+pub(super) const MAX_TIME: Duration = Duration::from_secs(20);
 /// Indexes above a sitemap. The protocol allows one, but some generators write two.
 pub(super) const MAX_INDEX_LEVELS: usize = 3;
 pub(super) const MAX_OLDER_PAGES: usize = 20;
-/// The first request for a list waits for these pages.
-const TIME_FOR_OLDER_PAGES: Duration = Duration::from_secs(5);
 /// The word `bot` keeps the request out of the views that are counted from access logs.
 const AGENT: &str = concat!("tidemark-feed-bot/", env!("CARGO_PKG_VERSION"));
 
@@ -43,10 +41,12 @@ pub(super) struct Fetcher<'a> {
     spent_bytes: usize,
     /// Pause that the server has asked for.
     pub(super) retry_after: Option<Duration>,
-    /// First failure of a sitemap of an index.
+    /// True if the last request has failed for a reason that may pass.
+    pub(super) is_interrupted: bool,
+    /// First failure of a sitemap that may have stories.
     pub(super) failure: Option<String>,
-    /// True if a limit has left sitemaps unread.
-    pub(super) is_cut: bool,
+    /// First reason for which another sitemap stays unread, such as one of images on another host.
+    pub(super) skipped: Option<String>,
 }
 
 impl<'a> Fetcher<'a> {
@@ -61,7 +61,8 @@ impl<'a> Fetcher<'a> {
             spent_bytes: 0,
             retry_after: None,
             failure: None,
-            is_cut: false,
+            skipped: None,
+            is_interrupted: false,
         }
     }
 
@@ -72,13 +73,15 @@ impl<'a> Fetcher<'a> {
     /// Returns the feed itself, and then the readable sitemaps below it.
     pub(super) async fn current(&mut self) -> Result<Vec<(Url, Document)>, String> {
         let mut documents = Vec::new();
+        let mut has_empty_news = false;
+        let mut has_other_pages = false;
         let mut pending = vec![(self.feed.clone(), 0)];
         while let Some((address, level)) = pending.pop() {
             if self.requested.contains(&address) {
                 continue;
             }
             if level > MAX_INDEX_LEVELS || self.is_exhausted() {
-                self.is_cut = true;
+                self.skipped.get_or_insert_with(|| "the index is too large".to_owned());
                 continue;
             }
             let mut document = match self.document(&address).await {
@@ -89,6 +92,8 @@ impl<'a> Fetcher<'a> {
                     continue;
                 }
             };
+            has_empty_news |= document.is_empty_feed && names_news(address.as_str());
+            has_other_pages |= !document.is_empty_feed && document.sitemaps.is_empty();
             for sitemap in std::mem::take(&mut document.sitemaps).iter().take(MAX_FILES).rev() {
                 match nested_address(self.feed, &address, sitemap) {
                     Some(nested) => pending.push((nested, level + 1)),
@@ -97,8 +102,11 @@ impl<'a> Fetcher<'a> {
             }
             documents.push((address, document));
         }
-        if documents.iter().all(|(_, document)| document.stories.is_empty() && !document.is_empty_feed) {
-            return Err(self.failure.take().unwrap_or_else(|| {
+        // An empty sitemap beside plain ones does not show that the site has a news sitemap.
+        let is_quiet = has_empty_news
+            || (!has_other_pages && documents.iter().any(|(_, document)| document.is_empty_feed));
+        if !is_quiet && documents.iter().all(|(_, document)| document.stories.is_empty()) {
+            return Err(self.failure.take().or(self.skipped.take()).unwrap_or_else(|| {
                 format!("it has no headline with a link to {}: give RSS, Atom or a news sitemap", self.site)
             }));
         }
@@ -106,8 +114,8 @@ impl<'a> Fetcher<'a> {
     }
 
     /// Returns the pages after the first one. A failure ends them: WordPress answers 404 after the last one.
-    pub(super) async fn older_pages(&mut self, first: &Document) -> Vec<Document> {
-        let deadline = Instant::now() + TIME_FOR_OLDER_PAGES;
+    pub(super) async fn older_pages(&mut self, first: &Document, time: Duration) -> Vec<Document> {
+        let deadline = Instant::now() + time;
         let mut pages: Vec<Document> = Vec::new();
         let mut address = self.feed.clone();
         while pages.len() < MAX_OLDER_PAGES && !self.is_exhausted() {
@@ -117,7 +125,9 @@ impl<'a> Fetcher<'a> {
                 None => first.is_wordpress.then(|| wordpress_page(self.feed, pages.len() + 2)),
             };
             let Some(next) = next.filter(|next| !self.requested.contains(next)) else { break };
-            let Ok(Ok(page)) = timeout_at(deadline, self.document(&next)).await else { break };
+            let outcome = timeout_at(deadline, self.document(&next)).await;
+            self.is_interrupted |= outcome.is_err();
+            let Ok(Ok(page)) = outcome else { break };
             // A cache that ignores parameters has the same page at each address.
             if page
                 .stories
@@ -139,6 +149,11 @@ impl<'a> Fetcher<'a> {
         match response.status().as_u16() {
             404 | 410 | 451 => Some(true),
             200..300 => Some(false),
+            // Some sites send the readers of a deleted story to the homepage.
+            300..400 => {
+                let target = response.url().join(header(&response, LOCATION)).ok()?;
+                (target.path() == "/" && target.query().is_none()).then_some(true)
+            }
             _ => None,
         }
     }
@@ -151,12 +166,20 @@ impl<'a> Fetcher<'a> {
     }
 
     fn fail(&mut self, sitemap: &str, reason: &str) {
-        self.failure.get_or_insert_with(|| format!("sitemap {}: {reason}", quoted(sitemap)));
+        let first =
+            if self.is_interrupted || names_news(sitemap) { &mut self.failure } else { &mut self.skipped };
+        first.get_or_insert_with(|| format!("sitemap {}: {reason}", quoted(sitemap)));
+    }
+
+    fn interrupt(&mut self, error: &reqwest::Error) -> String {
+        self.is_interrupted = true;
+        innermost_cause(error)
     }
 
     async fn get(&mut self, address: &Url) -> Result<Response, String> {
         let request = self.client.get(address.clone()).header(USER_AGENT, AGENT);
-        let response = request.send().await.map_err(|error| innermost_cause(&error))?;
+        let response = request.send().await.map_err(|error| self.interrupt(&error))?;
+        self.is_interrupted = matches!(response.status().as_u16(), 408 | 429 | 500..);
         if !response.status().is_success() {
             let text = header(&response, RETRY_AFTER);
             let until_date =
@@ -178,7 +201,7 @@ impl<'a> Fetcher<'a> {
             });
         }
         let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|error| innermost_cause(&error))? {
+        while let Some(chunk) = response.chunk().await.map_err(|error| self.interrupt(&error))? {
             self.spent_bytes += chunk.len();
             if body.len() + chunk.len() > MAX_BYTES {
                 return Err(text::too_large());

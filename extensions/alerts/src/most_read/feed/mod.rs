@@ -21,6 +21,7 @@ use crate::reading::pages::{self, Headlines};
 use archive::{Archive, RETENTION};
 use fetch::Fetcher;
 use futures::future::join_all;
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -37,6 +38,9 @@ const PAUSE_PER_FILE: Duration = Duration::from_secs(5);
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(2), most: Duration::from_secs(30) };
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
 const OLDER_PAGES_INTERVAL: Duration = Duration::from_secs(3_600);
+const OLDER_PAGES_BACKOFF: Backoff = Backoff { first: Duration::from_secs(30), most: OLDER_PAGES_INTERVAL };
+/// The first request for a list waits for the older pages. A retry has more time.
+const TIME_FOR_OLDER_PAGES: Duration = Duration::from_secs(5);
 /// A refresh begins no further check of a page after these limits. The next one continues.
 const MAX_CHECKS: usize = 20;
 const TIME_FOR_CHECKS: Duration = Duration::from_secs(3);
@@ -75,14 +79,22 @@ impl FeedCache {
             .remove(&key)
             .map_or_else(|| Arc::new(Feed::new(site, address).into()), |cached| cached.feed);
         if feeds.len() >= MAX_FEEDS
-            && let Some(oldest) =
-                feeds.iter().min_by_key(|(_, cached)| cached.used_at).map(|(key, _)| key.clone())
+            && let Some(oldest) = oldest_of_largest_site(&feeds)
         {
             feeds.remove(&oldest);
         }
         feeds.insert(key, CachedFeed { feed: Arc::clone(&feed), used_at: now });
         feed
     }
+}
+
+fn oldest_of_largest_site(feeds: &HashMap<(String, Url), CachedFeed>) -> Option<(String, Url)> {
+    let mut counts: HashMap<&str, usize> = HashMap::new();
+    for (site, _) in feeds.keys() {
+        *counts.entry(site.as_str()).or_default() += 1;
+    }
+    let oldest = feeds.iter().min_by_key(|(key, cached)| (Reverse(counts[key.0.as_str()]), cached.used_at));
+    oldest.map(|(key, _)| key.clone())
 }
 
 /// Feeds of one list.
@@ -149,6 +161,7 @@ struct Feed {
     /// Refreshes in a row in which a file has failed.
     failures: u32,
     older_pages_read_at: Option<EventTime>,
+    older_pages_failures: u32,
     /// Subjects of the warnings since a time.
     warned: HashSet<String>,
     warned_since: Option<EventTime>,
@@ -165,6 +178,7 @@ impl Feed {
             is_throttled: false,
             failures: 0,
             older_pages_read_at: None,
+            older_pages_failures: 0,
             warned: HashSet::new(),
             warned_since: None,
         }
@@ -196,19 +210,26 @@ impl Feed {
         let current = fetcher.current().await;
         // The backoff alone decides the retry of a single file.
         self.pause = PAUSE_PER_FILE * fetcher.files().saturating_sub(u32::from(current.is_err()));
+        let (interval, time) = match self.older_pages_failures {
+            0 => (OLDER_PAGES_INTERVAL, TIME_FOR_OLDER_PAGES),
+            failures => (OLDER_PAGES_BACKOFF.delay(failures, 1.0), fetch::MAX_TIME),
+        };
         let mut older = Vec::new();
         if let Ok([(_, first)]) = current.as_deref()
-            && (self.archive.has_gap_before(first)
-                || has_passed(self.older_pages_read_at, OLDER_PAGES_INTERVAL, now))
+            && (self.archive.has_gap_before(first) || has_passed(self.older_pages_read_at, interval, now))
         {
             self.older_pages_read_at = Some(now);
-            older = fetcher.older_pages(first).await;
+            older = fetcher.older_pages(first, time).await;
+            self.older_pages_failures =
+                if fetcher.is_interrupted { self.older_pages_failures.saturating_add(1) } else { 0 };
         }
-        let Fetcher { retry_after, failure, is_cut, .. } = fetcher;
+        let Fetcher { retry_after, failure, skipped, .. } = fetcher;
         self.throttle(retry_after, now);
-        if is_cut && self.may_warn("index") {
+        if let Some(reason) = skipped
+            && self.may_warn("index")
+        {
             let remedy = "make the list with the address of the news sitemap";
-            tracing::warn!(feed = %self.address, remedy, "sitemap index is read only in part");
+            tracing::warn!(feed = %self.address, reason, remedy, "sitemap index is read only in part");
         }
         self.archive.update(current?, older, now);
         failure.map_or(Ok(()), Err)

@@ -48,6 +48,11 @@ async fn serve(State(site): State<Arc<Site>>, uri: Uri) -> Response {
         return (StatusCode::TOO_MANY_REQUESTS, [("retry-after", pause)]).into_response();
     }
     let body = locked(&site.files).get(&uri.to_string()).cloned();
+    match body.as_deref() {
+        Some(b"busy") => return StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        Some(b"home") => return (StatusCode::FOUND, [("location", "/")]).into_response(),
+        _ => {}
+    }
     ([("content-type", "text/xml; charset=ISO-8859-1")], body.ok_or(StatusCode::NOT_FOUND)).into_response()
 }
 
@@ -101,6 +106,8 @@ async fn a_story_outlasts_its_entry_while_its_page_exists() {
     assert_eq!(site.take_requests(), ["/feed", "/feed", "/a", "/feed", "/a"]);
     site.put("/a", "page");
     assert_eq!(site.list(&["/feed"], 630).await, "AbC");
+    site.put("/a", "home");
+    assert_eq!(site.list(&["/feed"], 930).await, "bC");
 }
 
 #[tokio::test]
@@ -131,6 +138,36 @@ async fn a_new_coordinator_finds_stories_on_older_pages() {
             assert_eq!(site.list(&["/feed"], second).await, "A");
             assert_eq!(site.take_requests().iter().filter(|path| path.starts_with("/feed")).count(), files);
         }
+    }
+}
+
+#[tokio::test]
+async fn older_pages_are_retried_soon_after_a_failure() {
+    let site = Site::start().await;
+    site.put("/a", "page");
+    site.put("/feed", rss(&[("/b", "B")]).replace("<item>", "<link rel='next' href='/older'/><item>"));
+    site.put("/older", "busy");
+    assert_eq!(site.list(&["/feed"], 0).await, "B");
+    site.put("/older", rss(&[("/a", "A")]));
+    assert_eq!(site.list(&["/feed"], 30).await, "AB");
+}
+
+#[tokio::test]
+async fn only_sitemaps_that_may_have_news_decide_if_an_index_is_complete() {
+    let site = Site::start().await;
+    site.put("/news", "<urlset/>");
+    site.put("/empty", "<urlset/>");
+    site.put("/plain", "<urlset><url><loc>/b</loc></url></urlset>");
+    site.put("/busy", "busy");
+    let cases = [
+        (["/news", "/gone"], ""),
+        (["/news", "/busy"], "?"),
+        (["/news", "/plain"], ""),
+        (["/empty", "/plain"], "?"),
+    ];
+    for (minute, (sitemaps, expected)) in (0..).zip(cases) {
+        site.put("/index", index(&sitemaps));
+        assert_eq!(site.list(&["/index"], minute * 60).await, expected, "{sitemaps:?}");
     }
 }
 
@@ -251,8 +288,14 @@ fn warnings_name_a_limited_number_of_pages_that_would_be_listed() {
 #[test]
 fn the_number_of_feeds_is_bounded() {
     let cache = FeedCache::default();
-    for site in 0..=MAX_FEEDS {
-        cache.feed(&site.to_string(), &"https://a.example/feed".parse().unwrap(), EventTime::EPOCH);
+    for number in 0..=MAX_FEEDS as i64 {
+        let site = if number == 0 { "b.example" } else { "a.example" };
+        cache.feed(
+            site,
+            &format!("https://{site}/{number}").parse().unwrap(),
+            EventTime::from_unix_ms(number),
+        );
     }
+    assert!(locked(&cache.0).keys().any(|(site, _)| site == "b.example"));
     assert_eq!(locked(&cache.0).len(), MAX_FEEDS);
 }
