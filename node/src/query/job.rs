@@ -139,11 +139,11 @@ impl QueryBudgets {
         self.in_process().map(Budget::take_peak).sum::<u64>() + self.cached.used()
     }
 
-    /// Lets the readers of this process reserve this much more. Small queries always have some room.
+    /// Lets the readers of this process reserve this much more. They can always use a sixteenth of each budget.
     pub(crate) fn limit_growth(&self, room_bytes: u64) {
         let each = room_bytes / self.in_process().count() as u64;
         for budget in self.in_process() {
-            budget.limit_growth(each.max(budget.total() / 16));
+            budget.limit_growth(each.max((budget.total() / 16).saturating_sub(budget.used())));
         }
     }
 }

@@ -130,6 +130,8 @@ impl Budget {
     }
 
     /// Lets the sum of all reservations grow by at most `room` from now until the next call. Shares apply to that room.
+    ///
+    /// Reservations up to 1/64 of the budget are exempt while half of it is free, so that an owner's lasting ones do not stop all its work.
     pub fn limit_growth(&self, room: u64) {
         let mut usage = self.usage();
         usage.withheld = (self.total - usage.total).saturating_sub(room);
@@ -206,7 +208,10 @@ impl Reservation {
             if amount > limit {
                 return Err(OverBudget::TooLarge { needed: amount, limit });
             }
-            let free = self.budget.total - usage.withheld - usage.total;
+            let mut free = self.budget.total - usage.total;
+            if amount > self.budget.total / 64 || free <= self.budget.total / 2 {
+                free = free.saturating_sub(usage.withheld);
+            }
             if more > free {
                 return Err(OverBudget::Busy);
             }
@@ -286,6 +291,17 @@ mod tests {
         assert_eq!([budget.take_peak(), budget.take_peak()], [15, 12]);
         budget.limit_growth(u64::MAX);
         assert_eq!(large.resize(48), Ok(()));
+    }
+
+    #[test]
+    fn without_room_only_small_reservations_fill_half_of_the_budget() {
+        let budget = Budget::new(64);
+        let site = Owner::site("a");
+        let _lasting = budget.reserve(&site, 20).unwrap();
+        budget.limit_growth(0);
+        assert_eq!(budget.reserve(&site, 2).unwrap_err(), OverBudget::Busy);
+        let small: Vec<_> = std::iter::from_fn(|| budget.reserve(&site, 1).ok()).collect();
+        assert_eq!(small.len(), 12);
     }
 
     #[test]
