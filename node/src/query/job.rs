@@ -28,10 +28,10 @@ const REPLY_COPIES: u64 = 3;
 const ALL_SITES: &str = "*";
 
 /// Owner of a job: the editors of a site, or its shared links.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct JobOwner {
-    name: String,
-    shares: Owner,
+    pub(super) name: String,
+    pub(super) shares: Owner,
 }
 
 impl JobOwner {
@@ -188,9 +188,8 @@ struct JobState {
 }
 
 impl Job {
-    /// Returns the site for turns and caches. Its shared links count as another one.
-    pub(super) fn site(&self) -> &str {
-        &self.state.owner.name
+    pub(super) fn owner(&self) -> &JobOwner {
+        &self.state.owner
     }
 
     /// Returns the most memory that the job can get.
@@ -327,7 +326,7 @@ impl SiteTurns {
 
     pub(super) async fn acquire(&self, job: &Job, permits: u32) -> Option<OwnedSemaphorePermit> {
         // The semaphore is never closed.
-        self.semaphore(job.site()).acquire_many_owned(permits).await.ok()
+        self.semaphore(&job.owner().name).acquire_many_owned(permits).await.ok()
     }
 
     fn semaphore(&self, site: &str) -> Arc<Semaphore> {

@@ -55,7 +55,7 @@ impl QueryExecutor {
         known_version: u64,
     ) -> Result<LivePartial, QueryRefused> {
         let ctx = Arc::new(self.query_context(job, &query, &scan_context, now));
-        let entry = self.partial_cache.entry(CacheKey::of(&query, &shards), job.site());
+        let entry = self.partial_cache.entry(CacheKey::of(&query, &shards), job.owner());
         if !entry.has_rows.load(Ordering::Relaxed) && ranks_urls_by_sums(&query) && entry.is_cacheable() {
             let snapshot = self.snapshot(&shards, &ctx).await;
             entry.is_too_large.fetch_or(ranks_each_update(&query, &snapshot), Ordering::Relaxed);

@@ -19,7 +19,7 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
 use tidemark_model::query::scan::ScanResult;
-use tidemark_server::work::budget::{Budget, OverBudget, Owner, Reservation};
+use tidemark_server::work::budget::{Budget, OverBudget, Reservation};
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -62,7 +62,7 @@ pub(super) struct PartialCache {
 pub(super) struct CacheEntry {
     /// Locked during an update, so that equal queries wait for it.
     pub(super) partial: tokio::sync::Mutex<Option<CachedPartial>>,
-    site: String,
+    owner: JobOwner,
     pub(super) has_rows: AtomicBool,
     /// Set if the query has too many rows to cache. It is then answered from scratch each time.
     pub(super) is_too_large: AtomicBool,
@@ -150,7 +150,7 @@ impl PartialCache {
     }
 
     /// Returns the entry of a query. Creates it if needed.
-    pub(super) fn entry(self: &Arc<Self>, key: CacheKey, site: &str) -> Arc<CacheEntry> {
+    pub(super) fn entry(self: &Arc<Self>, key: CacheKey, owner: &JobOwner) -> Arc<CacheEntry> {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         if entries.is_empty() {
             tokio::spawn(drop_idle(Arc::downgrade(self)));
@@ -159,7 +159,7 @@ impl PartialCache {
         let entry = Arc::clone(entries.entry(key).or_insert_with(|| {
             Arc::new(CacheEntry {
                 partial: Default::default(),
-                site: site.to_owned(),
+                owner: owner.clone(),
                 has_rows: AtomicBool::new(false),
                 is_too_large: AtomicBool::new(false),
                 paused_until: Mutex::new(now),
@@ -169,7 +169,7 @@ impl PartialCache {
         *entry.used.lock().unwrap_or_else(PoisonError::into_inner) = now;
         if entries.len() > MAX_QUERIES {
             let site = site_with_most(&entries);
-            evict_oldest(&mut entries, |other| other.site == site);
+            evict_oldest(&mut entries, |other| other.owner.name == site);
         }
         entry
     }
@@ -179,7 +179,7 @@ impl PartialCache {
         let ScanResult { partial, distinct } = &mut cached.result;
         let bytes =
             partial.counted_bytes() + distinct.heap_bytes() + cached.basis.shards.len() * SHARD_BASIS_BYTES;
-        let memory = cached.memory.get_or_insert_with(|| self.budget.empty(&Owner::site(&entry.site)));
+        let memory = cached.memory.get_or_insert_with(|| self.budget.empty(&entry.owner.shares));
         while let Err(over) = memory.resize(bytes as u64) {
             if over != OverBudget::Busy {
                 entry.is_too_large.store(true, Ordering::Relaxed);
@@ -200,7 +200,7 @@ impl PartialCache {
     fn evict_beside(&self, current: &CacheEntry) -> Option<Arc<CacheEntry>> {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         evict_oldest(&mut entries, |other| {
-            other.site == current.site && !std::ptr::eq(other, current) && other.is_cacheable()
+            other.owner.name == current.owner.name && !std::ptr::eq(other, current) && other.is_cacheable()
         })
     }
 }
@@ -208,7 +208,7 @@ impl PartialCache {
 fn site_with_most(entries: &HashMap<CacheKey, Arc<CacheEntry>>) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in entries.values() {
-        *counts.entry(&entry.site).or_default() += 1;
+        *counts.entry(&entry.owner.name).or_default() += 1;
     }
     counts.into_iter().max_by_key(|&(_, count)| count).unwrap_or_default().0.to_owned()
 }
@@ -240,6 +240,7 @@ async fn drop_idle(cache: Weak<PartialCache>) {
 
 #[cfg(test)]
 mod tests {
+    use super::job::JobOwner;
     use super::*;
 
     fn key(query: usize) -> CacheKey {
@@ -254,7 +255,8 @@ mod tests {
     async fn one_query_past_the_limit_evicts_the_oldest_entry_of_the_site_with_the_most() {
         let cache = PartialCache::new(EventTime::EPOCH, Budget::new(0));
         for query in 0..=MAX_QUERIES {
-            cache.entry(key(query), if query == 0 { "modest" } else { "greedy" });
+            cache
+                .entry(key(query), &JobOwner::new(Some(if query == 0 { "modest" } else { "greedy" }), false));
             tokio::time::advance(Duration::from_millis(1)).await;
         }
         assert_eq!([0, 1, 2].map(|query| has(&cache, query)), [true, false, true]);
@@ -267,7 +269,7 @@ mod tests {
         let peak = budget.reserve(&Owner::default(), budget.total()).unwrap();
         assert!(!store(&cache, 0, "a.example", 1));
         drop(peak);
-        let entry = cache.entry(key(0), "a.example");
+        let entry = cache.entry(key(0), &JobOwner::new(Some("a.example"), false));
         assert!(!entry.is_cacheable());
         tokio::time::advance(PAUSE).await;
         assert!(entry.is_cacheable());
@@ -283,7 +285,7 @@ mod tests {
             shards: ids.map(|id| (id, ShardBasis::for_view(&view).unwrap())).collect(),
             committed: None,
         };
-        let entry = cache.entry(key(query), site);
+        let entry = cache.entry(key(query), &JobOwner::new(Some(site), false));
         let mut slot = entry.partial.try_lock().unwrap();
         *slot = cache.admit(
             &entry,
@@ -299,7 +301,11 @@ mod tests {
             store(&cache, 0, "modest", 1) && store(&cache, 1, "greedy", 3) && store(&cache, 2, "greedy", 3)
         );
         assert!(!store(&cache, 3, "greedy", 7));
-        assert!(cache.entry(key(3), "greedy").is_too_large.load(Ordering::Relaxed));
+        assert!(cache.entry(
+            key(3),
+            &JobOwner::new(Some("greedy").is_too_large.load(Ordering::Relaxed)),
+            false
+        ));
         assert_eq!([0, 1, 2].map(|query| has(&cache, query)), [true, false, true]);
     }
 }
