@@ -12,13 +12,15 @@ import tempfile
 from datetime import UTC, datetime
 from pathlib import Path
 
-from .program import DEPLOY, Files, run, time_of_sources
+from .program import DEPLOY, CannotPackage, Files, run, time_of_sources
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 def make(program, contents, to, effort):
     """Builds the package, and returns its path."""
+    if not Path("/usr/share/doc/libc6/copyright").exists():
+        raise CannotPackage("the image needs the licence files of Debian or Ubuntu: use `docker build`, and name the other forms here")
     with tempfile.TemporaryDirectory() as folder:
         tree = Path(folder) / "tree"
         prefix = Path(folder) / "installed"
