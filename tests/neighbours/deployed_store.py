@@ -172,7 +172,8 @@ def check_deployment(session: Session, deployment: Deployment) -> None:
     location = deployment.node_variables["TIDEMARK_STORE"]
     seaweedfs.check_store(session, f"{deployment.name}, restarted", location, events)
 
-    move_out, move_in = re.findall(r"\bmove --[^#\n]+", deployment.migration.replace("/var/lib/tidemark", str(data)))
+    commands = (recipe("deploy/README.md", "move --to") + deployment.migration).replace("/var/lib/tidemark", str(data))
+    move_out, move_in = dict.fromkeys(re.findall(r"\bmove --.+", commands))
     run(session, move_out)
     store.kill()
     shutil.rmtree(container.volume)
