@@ -16,6 +16,7 @@ const TITLES: Record<string, string> = {
   visit_views: "Views of visits",
   visit_ms: "Time of visits",
   visit_duration_ms: "Time per visit",
+  revenue_cents: "Revenue cents, any currency",
   link_clicks: "Clicks on links",
 };
 
