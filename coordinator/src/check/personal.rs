@@ -25,13 +25,13 @@ pub(super) struct PersonalField {
     looks_like: &'static str,
 }
 
-/// Returns the readable dimensions of an event whose values look personal.
+/// Returns the readable dimensions and values of an event that look personal.
 pub(super) fn fields(event: &v1::Event, subject: &Subject) -> Vec<PersonalField> {
     let mut fields = Vec::new();
     for entry in event.dimensions.iter().filter(|entry| !entry.value.is_empty()) {
         let name = text(&entry.key);
         // Bylines and referrers often have public addresses. A sender may take `reader` for the place of a person.
-        if DEFAULT_DIMENSIONS.contains(&name) && name != "reader" {
+        if DEFAULT_DIMENSIONS.contains(&name) && name != "reader" && !subject.schema.is_own_default(name) {
             continue;
         }
         let Some(looks_like) = classify(name, text(&entry.value)) else { continue };
@@ -40,10 +40,13 @@ pub(super) fn fields(event: &v1::Event, subject: &Subject) -> Vec<PersonalField>
         } else if subject.field_access.check_name(name).is_ok() {
             fields.push(PersonalField { name: format!("{MORE_PREFIX}{name}"), looks_like });
         }
-        if fields.len() == MAX_NAMES {
-            break;
+    }
+    for name in event.values.iter().map(|entry| text(&entry.key)) {
+        if subject.schema.reads_value(name) && is_personal(name) {
+            fields.push(PersonalField { name: name.to_owned(), looks_like: "personal data" });
         }
     }
+    fields.truncate(MAX_NAMES);
     fields
 }
 

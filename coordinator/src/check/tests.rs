@@ -318,3 +318,21 @@ fn a_site_without_events_gets_every_clue() {
     assert_eq!(clues(Vec::new()), ["similar-site", "posts-unknown", "do-not-track"]);
     assert_eq!(clues(readers(1)), ["do-not-track"]);
 }
+
+#[test]
+fn own_names_of_the_schema_can_be_personal() {
+    let event = Sent::plain("view", "/")
+        .with("tag", "ann@example.com")
+        .with("author", "desk@example.com")
+        .value("user_id", 7);
+    let measures = vec!["users=distribution(user_id)".parse().unwrap()];
+    let own = Schema::new(vec!["tag".to_owned(), "author".to_owned()], measures)
+        .unwrap()
+        .with_own_defaults(&["tag".to_owned()]);
+    for (schema, expected) in [(Schema::default(), 0), (own, 2)] {
+        let report =
+            sample(Subject { schema: Arc::new(schema), ..subject() }, vec![event.clone()], Vec::new())
+                .judge(NOW);
+        assert_eq!(names(&report).iter().filter(|name| *name == "personal-values").count(), expected);
+    }
+}

@@ -17,14 +17,26 @@ const PERSONAL: [&str; 7] = [
     "email emailaddress emailaddr mail mailaddress",
     "name fullname firstname middlename lastname givenname familyname surname",
     "phone phonenumber phoneno telephone telephonenumber tel mobilephone mobilenumber cellphone",
-    "address addressline street streetaddress postaladdress mailingaddress homeaddress shippingaddress deliveryaddress",
+    "address addressline street streetaddress postaladdress mailingaddress homeaddress deliveryaddress",
     "ip ipv ipaddress ipaddr clientip remoteip remoteaddr remoteaddress",
     "userid uid distinctid",
     "customerid customernumber",
 ];
 
 /// Words that may stand before a personal name: `user_email`, but not `product_name`.
-const OWNERS: [&str; 7] = ["", "user", "customer", "visitor", "contact", "billing", "traits"];
+const OWNERS: [&str; 11] = [
+    "",
+    "user",
+    "customer",
+    "visitor",
+    "reader",
+    "subscriber",
+    "member",
+    "contact",
+    "billing",
+    "shipping",
+    "traits",
+];
 
 tidemark_server::settings! {
     /// Names outside the schema that callers without the scope `events` may query.
@@ -109,7 +121,7 @@ mod tests {
     #[test]
     fn only_whole_names_are_personal() {
         let personal = "email E-Mail $email emailAddress user.email name first_name username phone phone_number address \
-                        address_line_2 billing_address ip IPv6 client_ip user_id userId USER-ID customer_id customerID";
+                        address_line_2 billing_address shipping_phone subscriber_email ip IPv6 client_ip user_id userId USER-ID customer_id customerID";
         for name in personal.split(' ') {
             assert!(is_personal(name), "{name}");
         }
