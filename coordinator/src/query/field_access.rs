@@ -42,7 +42,7 @@ tidemark_server::settings! {
     /// Names outside the schema that callers without the scope `events` may query.
     #[derive(Clone, Debug)]
     pub struct FieldAccess {
-        /// Dimensions and values outside the schema that a query may read without the scope events; * is all
+        /// Names outside the schema that need only the scope query; * is all
         ///
         /// plan,tax allows only more.plan and measures like sum(tax), and an empty list allows none. Personal names such as email always need
         /// the scope. Give all coordinators the same list.
