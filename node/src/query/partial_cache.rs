@@ -6,6 +6,7 @@
 //! The cache is limited by queries and bytes. A site evicts its own entries, the least recently used first.
 //! Queries that are not repeated are dropped after [`IDLE`].
 
+use super::job::JobOwner;
 use crate::query::query_context::OpenPositions;
 use crate::shard::{ShardReader, ShardView};
 use std::collections::{BTreeMap, HashMap};
@@ -240,8 +241,8 @@ async fn drop_idle(cache: Weak<PartialCache>) {
 
 #[cfg(test)]
 mod tests {
-    use super::job::JobOwner;
     use super::*;
+    use tidemark_server::work::budget::Owner;
 
     fn key(query: usize) -> CacheKey {
         CacheKey { query: query as u128, shards: Vec::new() }
@@ -301,11 +302,9 @@ mod tests {
             store(&cache, 0, "modest", 1) && store(&cache, 1, "greedy", 3) && store(&cache, 2, "greedy", 3)
         );
         assert!(!store(&cache, 3, "greedy", 7));
-        assert!(cache.entry(
-            key(3),
-            &JobOwner::new(Some("greedy").is_too_large.load(Ordering::Relaxed)),
-            false
-        ));
+        assert!(
+            cache.entry(key(3), &JobOwner::new(Some("greedy"), false)).is_too_large.load(Ordering::Relaxed)
+        );
         assert_eq!([0, 1, 2].map(|query| has(&cache, query)), [true, false, true]);
     }
 }
