@@ -92,12 +92,11 @@ async fn run_on_store(program: &Path, data: &Path, arguments: &[&str]) -> String
     String::from_utf8(output.stderr).unwrap()
 }
 
-async fn upgrade_and_go_back(keeps_data_folder: bool) {
+async fn upgrade_and_go_back(old: &Path, keeps_data_folder: bool) {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.4.0", "going back", folder.path()) else { return };
     let new = program();
     let mut data = folder.path().join("data");
-    let node = Single::start(&old, &data, 12, &[]).await;
+    let node = Single::start(old, &data, 12, &[]).await;
     node.post(&["a"]).await;
     node.cold_answer("d11").await;
     node.process.terminate().await;
@@ -113,11 +112,11 @@ async fn upgrade_and_go_back(keeps_data_folder: bool) {
     node.post(&["a"]).await;
     assert_eq!(node.answer("loyalty").await["rows"], json!([["a", 2]]));
     node.process.terminate().await;
-    run_on_store(&old, &data, &["verify"]).await;
+    run_on_store(old, &data, &["verify"]).await;
     let warnings = run_on_store(&new, &data, &["rebuild", "--site", "*"]).await;
     assert!(warnings.contains("only raw events have tag, "), "{warnings}");
 
-    let node = Single::start(&old, &data, 12, &[]).await;
+    let node = Single::start(old, &data, 12, &[]).await;
     assert_eq!(node.cold_answer("d11").await["rows"], json!([["a", 2]]));
     node.process.terminate().await;
 
@@ -129,7 +128,9 @@ async fn upgrade_and_go_back(keeps_data_folder: bool) {
 
 #[tokio::test]
 async fn files_get_all_dimensions_only_after_the_time_to_go_back_and_lose_no_values() {
-    tokio::join!(upgrade_and_go_back(true), upgrade_and_go_back(false));
+    let folder = tempfile::tempdir().unwrap();
+    let Some(old) = unpack_release("0.4.0", "going back", folder.path()) else { return };
+    tokio::join!(upgrade_and_go_back(&old, true), upgrade_and_go_back(&old, false));
 }
 
 #[tokio::test]
