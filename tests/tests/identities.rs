@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 use super::decided_once::blocks_with;
+use super::months::until_files;
 use prost::Message as _;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -116,6 +117,29 @@ async fn a_retry_counts_once_after_an_earlier_release_has_run_beyond_the_moment(
     restart_with_scopes(&mut cluster, Some(v1::IdentityScopes { scoped_from_ms, ..Default::default() }))
         .await;
     assert_eq!(post(&cluster, &numbered(PRODUCER, 1), &to_json(&sent)).await, REPEATED);
+    assert_eq!(views(&cluster, A).await, PAGES);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_post_counts_once_with_a_new_folder_on_the_store_of_an_earlier_release() {
+    let clock = noon();
+    let mut cluster = Cluster::start(1, SHARDS, clock.clone(), |node, coordinator| {
+        quick(node, coordinator);
+        (node.times.accept_late, node.times.accept_old) = (DAY, 100 * DAY);
+    })
+    .await;
+    let sent = events(A, clock.now().as_unix_ms());
+    send_blocks(&cluster.url(0), blocks_with(sent.clone(), 1, clock.now(), SHARDS)).await;
+    commit(&cluster, &clock).await;
+    cluster.stop_node(0).await;
+    for folder in ["n0", "history/rules"] {
+        std::fs::remove_dir_all(cluster.folder.path().join(folder)).unwrap();
+    }
+    advance(&clock, 6 * DAY);
+    cluster.start_node(0).await;
+    until_files(&cluster.folder.path().join("history"), "rules", 1).await;
+    assert_eq!(post(&cluster, &numbered(PRODUCER, 1), &to_json(&sent)).await.0, PAGES);
+    commit(&cluster, &clock).await;
     assert_eq!(views(&cluster, A).await, PAGES);
 }
 

@@ -138,6 +138,12 @@ impl Acceptance {
         self.change_scopes(now, |scopes| scopes.note_sender(sites, now));
     }
 
+    /// Notes that the store has identities of a release up to 0.4.0, from before `rollback_end`. New data folders do not tell that.
+    pub(crate) fn note_upgraded_store(&self, rollback_end: Option<EventTime>, now: EventTime) {
+        let until = rollback_end.unwrap_or(now).min(now);
+        self.change_scopes(now, |scopes| scopes.scoped_from_ms() == 0 && scopes.note_mixed(until));
+    }
+
     fn note_earlier_release(&self, now: EventTime) {
         self.change_scopes(now, |scopes| scopes.note_earlier_release(now.plus(self.keep_rollback)));
     }

@@ -47,6 +47,9 @@ impl Rollback {
         if self.end_in_store.get().is_none() {
             let history = self.history.catalog()?.current();
             let recorded = rollback_end(self.history.store(), &history).await.ok()?;
+            if recorded != Some(EventTime::EPOCH) {
+                self.acceptance.note_upgraded_store(recorded, self.clock.now());
+            }
             self.end_in_store.get_or_init(|| recorded.unwrap_or_else(|| self.clock.now().plus(self.keep)));
         }
         self.end()
