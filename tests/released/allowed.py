@@ -3,6 +3,9 @@
 An entry has the releases that differ, the subject of a row in docs/upgrading.md, and patterns for `CASE: FIELD`. `*` stands for any text.
 """
 
+from cases import fields
+from rights import PERSONAL
+
 ALL = "0.1.0 0.3.0 0.4.0"
 UP_TO_0_3 = "0.1.0 0.3.0"
 
@@ -37,6 +40,9 @@ DIFFERENCES = [
             '*{"section":" a "}: counted',
             '*{"section":1e3}: counted',
             'edge "referrer":"www.example.org": counted',
+            *fields('edge "url":"@": events.url', "/a;jsessionid=5F3A", "/%25C3%25A9"),
+            *fields('edge *{"section":@}: events.dimensions.section', '" a "', "1e3"),
+            'edge "referrer":"www.example.org": events.dimensions.*',
         ],
     ),
     (
@@ -49,8 +55,37 @@ DIFFERENCES = [
             'post *"1.24E+05"}: body.ignored',
         ],
     ),
-    ("0.1.0", "other products' trackers", ["edge GET /matomo.php*c_n=*: counted"]),
+    ("0.1.0", "other products' trackers", ["edge GET /matomo.php*c_n=*: counted", "edge GET /matomo.php*c_n=*: events.*"]),
     ("0.1.0", "`node --single --accept-late 1h`", ["node file 'accept_late = \"1h\"': *"]),
     (UP_TO_0_3, "defaults", ["command verify *: body.values", "help demo: --days.default"]),
     ("0.1.0", "`/s.js` at an edge", ["access GET /s.js at edge *: status"]),
+    ("0.1.0", "`tidemark receipt`", ["access receipt *: query* for *"]),
+    ("0.1.0", "`title`, `author` and other new defaults", ["table events: rows.*/a.more"]),
+    (UP_TO_0_3, "views", fields("event @: events.*", '"dimensions":{"title":"Page not found"}', '*"kind":"view"', "* of a prefetch")),
+    (UP_TO_0_3, "previews and error pages", ["event *preview=true*: events.dimensions.request"]),
+    (UP_TO_0_3, "places", ["event with the headers of Cloud*: events.dimensions.country"]),
+    (UP_TO_0_3, "columns of Delta tables", ["table *: positions.*"]),
+    (
+        UP_TO_0_3,
+        "names outside the schema",
+        fields("field *more.@ for *: revealed", "plan with query", "product_name with query", "* with query,events"),
+    ),
+    # The rest restores the behaviour of 0.3.0, whose comparison checks the new values.
+    ("0.4.0", "personal names", fields("field *more.@* with query for *: revealed", *PERSONAL)),
+    ("0.4.0", "more than four own dimensions", fields("1* own dimensions: @", "displaced", "advises the given flag")),
+    ("0.4.0", "your own `tag`, `subdivision` or `visit_entry`", ["own names without values: events.dimensions.*"]),
+    (
+        "0.4.0",
+        "previews and error pages",
+        ["event *how to fix it*: events.*", *fields('event *preview=true*"@": events.kind', "share", "purchase")],
+    ),
+    (
+        "0.4.0",
+        "values of servers at an edge",
+        [
+            *fields('event "dimensions":{"@":*: events.dimensions.@', "author", "published_at", "title"),
+            "event of the tracker 0.3.0*: events.dimensions.author",
+            "*: *.edge.example/a*.author",
+        ],
+    ),
 ]

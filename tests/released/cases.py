@@ -5,6 +5,8 @@ import json
 import time
 import zlib
 
+COMMITS = {"0.1.0": "ec409e9", "0.3.0": "a1bc9359", "0.4.0": "faf0d1fa"}
+
 # A past hour, so that no answer depends on the open bucket. All programs get the same one.
 START = (int(time.time()) // 3600 - 5) * 3600
 
@@ -137,12 +139,27 @@ QUERY_BODIES: list[dict] = [
     {"filters": [{"dimension": "section", "contains": "x" * 70_000}]},
 ]
 
+# Valid bodies, with which a request gets as far as the check of its site. Notes, goals and links need a site with an event.
+ROUTE_BODIES = {
+    "POST /v1/events?": '{"site":"a.example","url":"/"}',
+    **dict.fromkeys(["POST /v1/query?", "POST /v1/explain"], '{"site":"a.example"}'),
+    "POST /v1/notes?site=a.example": json.dumps({"text": "Sent", "time": at(0)}),
+    "POST /v1/goals?site=a.example": '{"name":"Orders","kind":"order"}',
+    "POST /v1/shared-links?site=a.example": '{"name":"Desk","expires":"2100-01-01"}',
+}
+
 # Each goes to a coordinator, a node and an edge.
 ROUTES = [
     *fields("GET @", "/", "/start", "/healthz", "/readyz", "/session", "/sign-in", "/v1/receipts?site=a.example&format=arrow"),
     *fields("GET @", "/tidemark.js", "/s.js", "/overlay.js", "/v1/describe", "/v1/flow", "/v1/alerts", "/t.gif"),
     *fields("GET /v1/@?site=a.example", "query", "watch", "events", "events/follow", "events/refused", "notes", "check", "most-read"),
     *("HEAD /healthz", "POST /v1/events", "POST /v1/query", "OPTIONS /v1/query", "POST /v1/compare", "POST /v1/events/refused/resend"),
+    *fields("GET /v1/@?site=a.example", "explain", "goals", "shared-links", "check/follow"),
+    *fields("GET /v1/@?site=*", "query", "events", "events/refused"),
+    *fields("POST /v1/@?site=a.example", "compare", "events/refused/resend"),
+    *fields("DELETE /v1/@?site=a.example&id=0", "notes", "goals", "shared-links"),
+    *("POST /v1/alerts/test", "POST /session", "DELETE /session", "GET /metrics"),
+    *ROUTE_BODIES,
 ]
 
 # Flags of `tidemark query`, beside a site and a range.

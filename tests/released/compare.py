@@ -16,10 +16,15 @@ from pathlib import Path
 from typing import Any
 
 import allowed
+import cases
+import edges
+import outputs
+import rights
 import scenarios
 from session import Session
 
 HERE = Path(__file__).resolve().parent
+SCENARIOS = {scenario.__name__: scenario for module in (scenarios, edges, rights, outputs) for scenario in module.ALL}
 
 
 def allowed_patterns(version: str) -> list[str]:
@@ -85,16 +90,16 @@ def judge(old: dict, new: dict, patterns: list[str]) -> tuple[list[str], list[st
 
 def observe(program: Path, releases: dict[str, Path], folder: Path, chosen: list[str]) -> dict:
     results: dict = {}
-    for scenario in [getattr(scenarios, name) for name in chosen] or scenarios.ALL:
+    for name in chosen or SCENARIOS:
         with Session(program, Path(tempfile.mkdtemp(dir=folder)), releases) as session:
-            scenario(session)
+            SCENARIOS[name](session)
             results |= session.results
     return results
 
 
 def compare(program: Path, folder: Path, chosen: list[str]) -> bool:
     releases = {}
-    for version in scenarios.COMMITS:
+    for version in cases.COMMITS:
         unpacked = subprocess.run([HERE / "unpack", version, folder / version], capture_output=True, text=True)
         if unpacked.returncode == 0:
             releases[version] = folder / version
@@ -102,13 +107,14 @@ def compare(program: Path, folder: Path, chosen: list[str]) -> bool:
             print(f"SKIPPED the comparison with {version}: {unpacked.stderr.strip()}")
     if not releases:
         return True
+    has_all_cases = outputs.install_duckdb() and not chosen
     with ThreadPoolExecutor() as pool:
         runs = {version: pool.submit(observe, old, {version: old}, folder, chosen) for version, old in releases.items()}
         new = observe(program, releases, folder, chosen)
     is_compatible = True
     for version, run in runs.items():
         failures, unused = judge(run.result(), new, allowed_patterns(version))
-        if not chosen:
+        if has_all_cases:
             failures += [f"{pattern}: no longer differs, so remove it from allowed.py" for pattern in unused]
         print(f"{version}: {len(run.result())} cases, {len(failures)} failures", *dict.fromkeys(failures), sep="\n  ")
         is_compatible &= not failures

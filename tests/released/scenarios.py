@@ -10,8 +10,6 @@ import cases
 from cases import RANGE, at
 from session import Server, Session, names, request, until
 
-COMMITS = {"0.1.0": "ec409e9", "0.3.0": "a1bc9359", "0.4.0": "faf0d1fa"}
-
 
 def counted(node: Server, site: str) -> list:
     """Returns the numbers of a site, from a complete answer."""
@@ -71,23 +69,6 @@ def counters(session: Session) -> None:
     record_metrics(session, "coordinator", node.http, *of_posts, *of_node)
 
 
-def posts_at_an_edge(session: Session) -> None:
-    listed = posts("POST /v1/collect", '{"site":"SITE","events":[{@}]}')
-    listed += [(line, line, body, {}, str.encode) for line, body in cases.TRACKERS.items()]
-    sites = [f"s{number}.example" for number in range(len(listed))]
-    node = session.node()
-    edge = session.edge(node, f"--address-rate 0 --batch-age 1ms --sites {','.join(sites)}")
-    replies = {}
-    for site, (name, line, body, headers, convert) in zip(sites, listed, strict=True):
-        headers = {"User-Agent": cases.BROWSER, "Origin": f"https://{site}"} | headers
-        replies[name] = request(edge.http, expand(line, site), convert(expand(body, site)), headers)
-    record_metrics(session, "edge", edge.http)
-    # An edge delivers its events before it ends.
-    session.record("stop edge", {"exit": edge.stop()})
-    for site, (name, reply) in zip(sites, replies.items(), strict=True):
-        session.record(f"edge {name}", reply | {"counted": counted(node, site)})
-
-
 def record_metrics(session: Session, member: str, address: str, *counters: str) -> None:
     reply = request(address, "GET /metrics")
     session.record(f"metrics of {member}", reply | {"totals": {name: reply["totals"].get(name) for name in counters}})
@@ -136,35 +117,6 @@ def client_commands(session: Session, node: Server, prefix: str, program: Path) 
     session.record(f"{prefix} receipt", session.command(f"receipt --json {selection} --node {node.grpc}", program))
     for line in ["members", "placement"]:
         session.record(f"{prefix} {line}", session.command(f"{line} --node {node.grpc}", program))
-
-
-def routes(session: Session) -> None:
-    """Requests each route without tokens, and with tokens of several kinds."""
-    tokens = {"no token": "", "a wrong token": "tmk_wrong"}
-    for site, scope in [("*", "admin"), ("a.example", "query,events"), ("b.example", "query"), ("*", "ingest")]:
-        made = session.run(f"token make --tokens tokens --site '{site}' --scope {scope}")
-        tokens[f"{scope} for {site}"] = re.findall(r"tmk_\S+", made.stdout)[0]
-    node = session.node()
-    counted(node, "a.example")
-    edge = session.edge(node, "--sites a.example")
-    secured = session.node("--tokens tokens")
-    secured_edge = session.edge(node, "--sites a.example --tokens tokens")
-    members = [("coordinator", node.http, secured.http), ("node", node.grpc, secured.grpc), ("edge", edge.http, secured_edge.http)]
-    for member, address, secured_address in members:
-        for line in [*cases.ROUTES, "GET /metrics"]:
-            reply = request(address, line)
-            # Nothing relies on a route that a member does not have.
-            if reply["type"] == "application/grpc" or reply["status"] in (404, 405):
-                continue
-            form = {"status": reply["status"], "type": reply["type"], "body": names(reply.get("body"))}
-            session.record(f"route {line} at {member}", form)
-            for name, token in tokens.items():
-                status = request(secured_address, line, None, {"Authorization": f"Bearer {token}"} if token else {})["status"]
-                session.record(f"access {line} at {member} with {name}", {"status": status})
-    for line in ["GET /nothing", "GET /v1/query/", "PUT /v1/events"]:
-        session.record(f"route {line}", request(node.http, line))
-    headers = {"Authorization": f"Bearer {tokens['query for b.example']}"}
-    session.record("duty", {"status": request(secured.grpc, "GET /duties/alerts", None, headers)["status"]})
 
 
 def problems(session: Session) -> None:
@@ -231,11 +183,28 @@ def settings(session: Session) -> None:
         record_start(session, f"edge file {text!r}", session.edge(node, "--config settings.toml"))
 
 
+def own_dimensions(session: Session) -> None:
+    """Adds as many dimensions as 0.3.0 had room for, and some more."""
+    defaults = request(session.node().http, "GET /v1/describe")["body"]["dimensions"]
+    can_add = "--add-dimensions" in session.run("node --help").stdout
+    for count in [4, 12, 15]:
+        own = [f"own_{number}" for number in range(count)]
+        node = session.node(f"--add-dimensions {','.join(own)}" if can_add else f"--dimensions {','.join(defaults + own)}")
+        if node.process.poll() is not None:
+            continue
+        request(node.http, "POST /v1/events", {"site": "a.example", "url": "/", "dimensions": dict.fromkeys(own, "a")})
+        schema = request(node.http, "GET /v1/describe")["body"]["dimensions"]
+        result = {"dimensions": dict.fromkeys(schema), "displaced": [name for name in defaults if name not in schema]}
+        result["rows"] = complete_answer(node, f"GET /v1/query?site=a.example&groupBy={own[-1]}")["rows"]
+        session.record(f"{count} own dimensions", result | {"advises the given flag": "use only --add-dimensions" in node.log})
+        node.process.kill()
+
+
 def example_files(session: Session) -> None:
     """Starts each kind of member with the example file of a release."""
     for version in session.releases:
         for name in ["tidemark", "edge", "coordinator"]:
-            show = ["git", "show", f"{COMMITS[version]}:deploy/{name}.toml"]
+            show = ["git", "show", f"{cases.COMMITS[version]}:deploy/{name}.toml"]
             shown = subprocess.run(show, cwd=Path(__file__).parent, capture_output=True)
             if shown.returncode != 0:
                 print(f"SKIPPED example files: this checkout lacks the commit of {version}")
@@ -268,4 +237,4 @@ def command_lines(session: Session) -> None:
         session.record(f"help{command}", flags)
 
 
-ALL = [counters, settings, queries, posts_at_an_edge, posts_at_a_coordinator, problems, routes, imports, example_files, command_lines]
+ALL = [counters, settings, queries, posts_at_a_coordinator, problems, own_dimensions, imports, example_files, command_lines]

@@ -91,12 +91,16 @@ def parse_metrics(text: str) -> dict:
 class Server:
     def __init__(self, process: subprocess.Popen, log: Path):
         self.process = process
+        self.log_file = log
         until(f"{process.args!r} starts", lambda: process.poll() is not None or re.search("is listening.*\n", log.read_text()))
-        self.log = log.read_text()
         self.grpc = self.address("the node serves")
         self.http = self.address("is listening")
         if process.poll() is None:
             until(f"{process.args!r} is ready", lambda: request(self.http, "GET /readyz")["status"] == 200)
+
+    @property
+    def log(self) -> str:
+        return self.log_file.read_text()
 
     def address(self, message: str) -> str:
         match = re.search(message + r".*?(127\.0\.0\.1:\d+)", self.log)
@@ -132,12 +136,12 @@ class Session(contextlib.ExitStack):
         ended = self.run(line, program)
         return {"exit": ended.returncode} | (parse_csv(ended.stdout) if "--csv" in line else {"body": parse_json(ended.stdout)})
 
-    def serve(self, line: str, environment: dict | None = None) -> Server:
+    def serve(self, line: str, environment: dict | None = None, program: Path | None = None) -> Server:
         """Starts a server, and waits until it is ready or has ended."""
         self.servers += 1
         log = self.folder / f"server-{self.servers}.log"
         with log.open("w") as file:
-            arguments = [str(self.program), *shlex.split(line)]
+            arguments = [str(program or self.program), *shlex.split(line)]
             process = subprocess.Popen(arguments, cwd=self.folder, env=self.environment | (environment or {}), stdout=file, stderr=file)
         self.enter_context(process)
         self.callback(process.kill)
@@ -147,5 +151,5 @@ class Session(contextlib.ExitStack):
         data = "" if "--data" in flags else f"--data data-{self.servers}"
         return self.serve(f"node --single --id n --shards 2 --listen 127.0.0.1:0 --http 127.0.0.1:0 {data} {flags}", environment)
 
-    def edge(self, node: Server, flags: str) -> Server:
-        return self.serve(f"edge --listen 127.0.0.1:0 --to {node.grpc} --spool spool-{self.servers} {flags}")
+    def edge(self, node: Server, flags: str, program: Path | None = None) -> Server:
+        return self.serve(f"edge --listen 127.0.0.1:0 --to {node.grpc} --spool spool-{self.servers} {flags}", program=program)
