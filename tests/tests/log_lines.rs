@@ -152,7 +152,15 @@ async fn a_failed_start_is_logged_as_json() {
 async fn a_filter_may_name_the_module_of_an_earlier_release() {
     let data = tempfile::tempdir().unwrap();
     let node = ["node", "--single", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
-    let flags = ["--data", data.path().to_str().unwrap(), "--log", "off,tidemark::serve=info"];
+    // That module warns of a schema without the defaults.
+    let flags = [
+        "--data",
+        data.path().to_str().unwrap(),
+        "--dimensions",
+        "country",
+        "--log",
+        "off,tidemark::serve=info",
+    ];
     let mut process = LoggedProcess::start(&[&node[..], &flags].concat());
     assert_eq!(process.next().await.unwrap()["target"], "tidemark::commands::serve");
 }
