@@ -199,6 +199,7 @@ fn values_of_a_server_stay_as_they_were_sent() {
 fn a_title_tells_an_error_only_if_the_status_is_unknown() {
     for (title, status, expected) in [
         ("Page not found – Harbour News", 0, 404),
+        ("Page not found - Harbour Daily News Online", 0, 404),
         ("Page not found &#8211; Harbour | All that floats", 0, 404),
         ("harbour.example | Page not found", 0, 404),
         ("Page not found - how to fix it", 0, 0),

@@ -73,7 +73,7 @@ impl<'a> SiteNames<'a> {
     /// Returns true for `Harbour News` on `harbour.example`.
     fn resembles(&self, text: &str) -> bool {
         let words: Vec<&str> = text.split_whitespace().collect();
-        words.len() <= 3
+        (words.len() <= 3 || self.contains(words[0]))
             && words.iter().all(|word| word.starts_with(char::is_uppercase))
             && words.iter().any(|word| self.contains(word))
     }
