@@ -134,7 +134,7 @@ impl Feeds {
         let mut listed = Stories::default();
         for feed in &self.0 {
             let feed = feed.lock().await;
-            is_complete &= feed.failures == 0;
+            is_complete &= feed.failures == 0 && !feed.lacks_older_pages;
             all.add(feed.archive.stories());
             listed.add(feed.archive.listed());
         }
@@ -162,6 +162,8 @@ struct Feed {
     failures: u32,
     older_pages_read_at: Option<EventTime>,
     older_pages_failures: u32,
+    /// True if the older pages have failed since the start, or since a gap.
+    lacks_older_pages: bool,
     /// Subjects of the warnings since a time.
     warned: HashSet<String>,
     warned_since: Option<EventTime>,
@@ -179,6 +181,7 @@ impl Feed {
             failures: 0,
             older_pages_read_at: None,
             older_pages_failures: 0,
+            lacks_older_pages: false,
             warned: HashSet::new(),
             warned_since: None,
         }
@@ -220,6 +223,8 @@ impl Feed {
         {
             self.older_pages_read_at = Some(now);
             older = fetcher.older_pages(first, time).await;
+            self.lacks_older_pages =
+                fetcher.is_interrupted && (self.lacks_older_pages || self.archive.has_gap_before(first));
             self.older_pages_failures =
                 if fetcher.is_interrupted { self.older_pages_failures.saturating_add(1) } else { 0 };
         }
@@ -230,6 +235,9 @@ impl Feed {
         {
             let remedy = "make the list with the address of the news sitemap";
             tracing::warn!(feed = %self.address, reason, remedy, "sitemap index is read only in part");
+        }
+        if self.lacks_older_pages && self.may_warn("older pages") {
+            tracing::warn!(feed = %self.address, "cannot read all older pages: retrying");
         }
         self.archive.update(current?, older, now);
         failure.map_or(Ok(()), Err)

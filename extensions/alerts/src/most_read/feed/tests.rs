@@ -147,9 +147,11 @@ async fn older_pages_are_retried_soon_after_a_failure() {
     site.put("/a", "page");
     site.put("/feed", rss(&[("/b", "B")]).replace("<item>", "<link rel='next' href='/older'/><item>"));
     site.put("/older", "busy");
-    assert_eq!(site.list(&["/feed"], 0).await, "B");
+    assert_eq!(site.list(&["/feed"], 0).await, "B?");
     site.put("/older", rss(&[("/a", "A")]));
     assert_eq!(site.list(&["/feed"], 30).await, "AB");
+    site.put("/older", "busy");
+    assert_eq!(site.list(&["/feed"], 3_630).await, "AB");
 }
 
 #[tokio::test]
