@@ -687,13 +687,14 @@ async fn a_full_spool_answers_with_retry_after_and_retried_events_count_once() {
     rig.rows(100 * sent, &["views"], &[]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_site_over_its_quota_leaves_half_of_the_spool_to_others() {
+/// Posts beyond a quota until the edge refuses. Returns the number of accepted events, and the refusal.
+async fn exceed_quota(sites: &[&str]) -> (TestEdge, u64, (u16, String)) {
     let clock = TestClock::at(NOW);
     // The clock stands still, so each site has only its burst.
     let cluster =
         Cluster::start(1, 4, clock.clone(), |node, _| node.site_quotas.events_per_second = 10).await;
-    let mut rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |config| {
+    let rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |config| {
+        config.sites = Sites::parse(sites.iter().copied()).unwrap();
         config.spool_limit_bytes = 512 << 10;
         config.address_rate = 1_000_000;
     })
@@ -709,6 +710,17 @@ async fn a_site_over_its_quota_leaves_half_of_the_spool_to_others() {
         }
         accepted += 10;
     };
+    (rig, accepted, refusal)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_site_of_an_edge_has_the_whole_spool_beyond_its_quota() {
+    assert_eq!(exceed_quota(&["shop.example"]).await.2, (503, "unavailable".to_owned()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_site_over_its_quota_leaves_half_of_the_spool_to_others() {
+    let (mut rig, accepted, refusal) = exceed_quota(&["shop.example", "other.example=*"]).await;
     assert_eq!(refusal, (429, "site_rate".to_owned()));
     let other = json!({"site": "other.example", "events": [{"url": "/"}]});
     let other = rig.client.post(rig.url("/v1/collect")).json(&other).header("user-agent", CHROME);

@@ -74,10 +74,16 @@ impl EventBatcher {
         forget: PeriodicWork,
         rules: watch::Sender<Arc<IntakeRules>>,
         own_defaults: OwnDefaults,
+        is_shared: bool,
     ) -> Self {
         Self {
             blocked_by: producer.blocked_by(),
-            sites_to_pause: producer.sites_to_pause(),
+            // The only site of an edge may have the whole spool.
+            sites_to_pause: if is_shared {
+                producer.sites_to_pause()
+            } else {
+                watch::Sender::default().subscribe()
+            },
             producer,
             work,
             age,

@@ -123,6 +123,7 @@ impl Intake {
             rules: rules.subscribe(),
         };
         let producer_config = producer_config(config);
+        let is_shared = config.sites.only().is_none();
         let age = config.batch_age.min(MAX_BATCH_AGE);
         let own_defaults = own_defaults::OwnDefaults::load(&config.spool);
         let task = async move {
@@ -136,7 +137,7 @@ impl Intake {
             for damage in &spooled.damaged {
                 tracing::error!(?damage, "spool is damaged: some events are lost");
             }
-            EventBatcher::new(producer, work, age, forget, rules, own_defaults)
+            EventBatcher::new(producer, work, age, forget, rules, own_defaults, is_shared)
                 .run(receiver, &may_be_full)
                 .await;
             Ok(())
