@@ -161,7 +161,8 @@ mod tests {
                 "",
                 "tag subdivision visit_entry currency loyalty",
             ),
-            ("tag subdivision city reader currency loyalty", "", ""),
+            ("tag subdivision city visit_entry currency loyalty", "", ""),
+            ("subdivision city tag reader", "", ""),
             ("tag visit_entry visit_story", "", ""),
             ("default.tag city", "", "city"),
         ] {

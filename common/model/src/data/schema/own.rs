@@ -10,6 +10,8 @@ use crate::data::visits::{VISIT_ENTRY, VISIT_STORY};
 pub(super) const EARLY_DEFAULTS: usize = 20;
 /// Number of later defaults that a list does not have by chance.
 const COPIED_FROM: usize = 6;
+/// Smaller sets that it does not have by chance either.
+const COPIED_SETS: [&[&str]; 2] = [&[VISIT_ENTRY, VISIT_STORY], &["tag", "subdivision", "city", "reader"]];
 
 fn is_later_default(name: &str) -> bool {
     DEFAULT_DIMENSIONS[EARLY_DEFAULTS..].contains(&name)
@@ -18,7 +20,7 @@ fn is_later_default(name: &str) -> bool {
 /// Returns true if the author of a whole list of dimensions knew the defaults of 0.4.0, and so means them by their names.
 pub(super) fn knows_later_defaults(list: &[String]) -> bool {
     let later: Vec<&str> = list.iter().map(String::as_str).filter(|name| is_later_default(name)).collect();
-    later.len() >= COPIED_FROM || (later.contains(&VISIT_ENTRY) && later.contains(&VISIT_STORY))
+    later.len() >= COPIED_FROM || COPIED_SETS.iter().any(|set| set.iter().all(|name| later.contains(name)))
 }
 
 impl Schema {
