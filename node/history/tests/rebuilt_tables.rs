@@ -20,6 +20,7 @@ use tidemark_history::store::paths::ObjectPath;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::event::visitor_hash;
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 
@@ -176,6 +177,28 @@ async fn a_rebuilt_site_takes_late_events_and_forgets_visitors() {
     rebuild_day(&world, None).await;
     assert_rebuilt(&world, |_| true).await;
     assert_eq!(hidden().await, before);
+}
+
+#[tokio::test]
+async fn a_narrow_day_is_widened_once_and_only_if_it_loses_nothing() {
+    let [wide, renamed] = ["d", "e"].map(|prefix| {
+        let mut dimensions = Schema::default().dimensions().to_vec();
+        dimensions.extend((0..5).map(|at| format!("{prefix}{at}")));
+        Arc::new(Schema::new(dimensions, old_schema().measures().to_vec()).unwrap())
+    });
+    let mut world = World::of_tables(4, 100).await;
+    world.schema = Arc::new(wide.narrow());
+    world.commit(&events(1, 20, day(), &[0])).await;
+    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    let cases = [(&renamed, 100, false), (&wide, 99, false), (&wide, 100, true), (&wide, 100, false)];
+    for (seed, (schema, dimension_values, is_rebuilt)) in (2..).zip(cases) {
+        let compactor = world.compactor_with(CompactorSettings { dimension_values, ..world.settings(seed) });
+        assert_eq!(
+            compactor.widen(&stored_day(&world), schema).await.unwrap().is_some(),
+            is_rebuilt,
+            "{seed}"
+        );
+    }
 }
 
 #[tokio::test]

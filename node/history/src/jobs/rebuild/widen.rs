@@ -11,7 +11,7 @@ use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, NARROW_DIMENSIONS, Schema
 use tidemark_model::data::time::BucketStart;
 
 impl Compactor {
-    /// Rebuilds a compacted day if it has such files. Returns `None` if it has none, or if it would lose a name that `schema` lacks.
+    /// Rebuilds a compacted day if it has such files. Returns `None` if it has none, or with a warning if it is damaged or would lose names.
     ///
     /// # Errors
     /// See [`RebuildError`]. Retries are idempotent.
@@ -22,16 +22,21 @@ impl Compactor {
     ) -> Result<Option<Rebuilt>, RebuildError> {
         let DayForm::Compacted { cold, .. } = day.form() else { return Ok(None) };
         let mut has_narrow_files = false;
+        let stored_limit = day.record().and_then(|record| record.value_limit);
+        let mut would_lose = stored_limit.is_some_and(|limit| limit > self.loader.limit);
         for segment in cold {
             let footer = self.loader.segment_store.cold_footer(segment).await.map_err(CompactError::from)?;
             let stored = footer.schema();
-            if !is_part_of(stored, schema) {
-                return Ok(None);
-            }
+            would_lose |= !is_part_of(stored, schema);
             has_narrow_files |= lacked_room(stored, schema);
         }
-        // Repairing damage is the operator's decision.
-        if !has_narrow_files || !day.damage().is_empty() {
+        if !has_narrow_files {
+            return Ok(None);
+        }
+        // Losing names or repairing damage is the operator's decision.
+        if would_lose || !day.damage().is_empty() {
+            let remedy = "run tidemark rebuild before its raw events expire: docs/upgrading.md";
+            tracing::warn!(day = %day.start(), remedy, "a day lacks columns for some dimensions");
             return Ok(None);
         }
         self.rebuild(None, first_bucket(day.start()), BucketStart::containing(day.start().end()), schema)
