@@ -106,7 +106,7 @@ test("without tokens the dialog says that everything is open, and it names a wro
   const dialog = await openDialog(page);
   await expect(dialog).toContainText("can also see everything else");
   await dialog.getByLabel("Name").fill("Board");
-  await dialog.getByLabel("Embed on").fill("*.example.com");
+  await dialog.getByLabel("Embed on").fill("*.com");
   await dialog.getByRole("button", { name: "Make link" }).click();
   await expect(dialog.getByRole("alert")).toContainText("is not a website");
   await page.keyboard.press("Escape");

@@ -126,7 +126,7 @@ test("each co-author has the views of a story, and a link under its headline", a
 test("times of publication and clicks on links are neither cards nor charts, and have names as filters", async ({ page }) => {
   await open(page, "panel.content=section&where.published_at=2026-12-24T18:05:00Z&where.previous_url=/caf%25C3%25A9");
   await expect(page.getByTestId("chip")).toContainText(["Published 24 Dec 2026, 18:05", "Previous page /café"]);
-  await expect(page.locator("[data-panel=content] .panel-tabs button")).toHaveText(["Sections", "Authors", "Tags", "Headlines"]);
+  await expect(page.locator("[data-panel=content] .panel-tabs button")).toHaveText(["Sections", "Authors", "Tags", "Headlines", "Currency", "First pages", "Last stories"]);
   await expect(page.locator(".measures")).toContainText("Shares");
   await expect(page.locator(".measures")).not.toContainText(/click|continued/i);
 });
