@@ -163,7 +163,10 @@ impl<'a> AwkwardSite<'a> {
                     doomed.extend((0..MAX_QUERIES).map(|_| self.expensive_query()));
                     doomed.push(self.unfinished_post());
                     let lifetime = Duration::from_millis(30 + self.below(150));
-                    let _ = timeout(lifetime, join_all(doomed.into_iter().map(RequestBuilder::send))).await;
+                    // A server closes a connection on which many streams are reset, so these get their own.
+                    let http = self.tenant.cluster.secured.http();
+                    let replies = doomed.into_iter().map(|request| http.execute(request.build().unwrap()));
+                    let _ = timeout(lifetime, join_all(replies)).await;
                 }
             }
         }

@@ -39,10 +39,10 @@ async fn compare(quiet: &SharedCluster, shared: &SharedCluster, seed: u64) {
     let now = SystemClock.now();
     let mut alone = OrdinarySite::open(quiet.tenant('a', seed), now).await;
     let mut beside = OrdinarySite::open(shared.tenant('a', seed), now).await;
-    let neighbour = AwkwardSite::new(shared.tenant('b', seed), random.next());
     let nuisances = Nuisance::draw(seed);
     for &nuisance in &nuisances {
         println!("seed {seed}: {nuisance:?}");
+        let neighbour = AwkwardSite::new(shared.tenant('b', seed), random.next());
         let round = Round::draw(&mut random, now);
         let expected = alone.play(&round).await;
         neighbour.prepare(nuisance, &round).await;
