@@ -137,6 +137,7 @@ async fn an_old_post_counts_once_with_a_new_folder_on_the_store_of_an_earlier_re
     }
     advance(&clock, 6 * DAY);
     cluster.start_node(0).await;
+    cluster.until_history_is_read().await;
     until_files(&cluster.folder.path().join("history"), "rules", 1).await;
     assert_eq!(post(&cluster, &numbered(PRODUCER, 1), &to_json(&sent)).await.0, PAGES);
     commit(&cluster, &clock).await;
