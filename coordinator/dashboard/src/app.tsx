@@ -24,7 +24,7 @@ import type { Schema } from "./state/schema";
 import { useSharedLink } from "./state/shared-link";
 import { siteZone } from "./state/zone";
 
-const FirstEvent = lazy(async () => (await import("./parts/first-event")).FirstEvent);
+const FirstEvent = lazy(async () => (await import("./views/setup/first-event")).FirstEvent);
 const TrafficView = lazy(async () => (await import("./views/traffic")).TrafficView);
 const UrlView = lazy(async () => (await import("./views/url")).UrlView);
 const ChooseUrl = lazy(async () => (await import("./views/url")).ChooseUrl);

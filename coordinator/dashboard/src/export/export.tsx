@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import type { Answer, Query } from "../live";
-import { type Scope, hasTitles, titlesOf } from "../views/traffic/queries";
+import { type Scope, hasTitles, titlesOf } from "../queries";
 import { Icon } from "../parts/icon";
 import { Menu } from "../parts/menu";
 import { allRows } from "./all-rows";

@@ -2,7 +2,7 @@
 //
 // Does not own: the buttons (export.tsx), headings and units (spreadsheet.ts).
 
-import type { Scope } from "../views/traffic/queries";
+import type { Scope } from "../queries";
 import { datesOf } from "../state/ranges";
 import type { Entry } from "../answers/answer";
 import { valueName } from "../text/names";

@@ -3,7 +3,7 @@
 // Does not own: the CSV format and its protection against formulas (saved-file.ts).
 
 import { own } from "../data/own";
-import type { Scope } from "../views/traffic/queries";
+import type { Scope } from "../queries";
 import { mainMeasure } from "../state/schema";
 import { zoneTitle } from "../state/zone";
 import { type Entry, number, text } from "../answers/answer";

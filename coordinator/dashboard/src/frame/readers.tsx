@@ -12,8 +12,8 @@ import { READER_DIMENSIONS, READER_GROUPS, isChosen, onlyFilters, readerFilters,
 import { type Schema, hasBots, mainMeasure } from "../state/schema";
 import { stepLabel } from "../text/format";
 import { MISSING } from "../text/missing";
-import type { Ask } from "../views/usual/asking";
-import { usePolled } from "../views/usual/polled";
+import type { Ask } from "../queries/asking";
+import { usePolled } from "../queries/polled";
 import { VIEW_TRAITS } from "./views";
 
 /** Views that can show the requests of bots. */

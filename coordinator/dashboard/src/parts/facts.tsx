@@ -2,7 +2,7 @@
 
 import { own } from "../data/own";
 import type { Answer, LiveState } from "../live";
-import { UNLISTED, VISIT_PAGES } from "../views/traffic/panels";
+import { UNLISTED, VISIT_PAGES } from "../queries/panels";
 import { useSharedLink } from "../state/shared-link";
 import { zoneTitle } from "../state/zone";
 import { completenessOf } from "../answers/completeness";

@@ -1,6 +1,6 @@
 // Row of the main numbers of a time range, each against the usual.
 //
-// Does not own: the queries (views/traffic/queries.ts), the verdicts (views/usual/period.ts).
+// Does not own: the queries (queries/index.ts), the verdicts (queries/usual/period.ts).
 
 import type { ComponentChildren } from "preact";
 import { type Entry, entries, figure, number } from "../answers/answer";
@@ -9,10 +9,10 @@ import type { Answer } from "../live";
 import { isAdditive } from "../state/schema";
 import { NONE, exact } from "../text/format";
 import { countName, isPerCount, measureFormat, perCount, titleFor } from "../text/measures";
-import { type Scope, countOf, figuresOf, hasActive } from "../views/traffic/queries";
-import type { Usual } from "../views/usual/hooks";
-import { UsualMark } from "../views/usual/mark";
-import { countStanding, valueStanding } from "../views/usual/period";
+import { type Scope, countOf, figuresOf, hasActive } from "../queries";
+import type { Usual } from "../queries/usual/hooks";
+import { UsualMark } from "./usual/mark";
+import { countStanding, valueStanding } from "../queries/usual/period";
 import { errorOf } from "./facts";
 import { memo } from "./memo";
 import { Trend } from "./trend";

@@ -1,4 +1,4 @@
-// Relative change of a number against one earlier period. It has no colour: only the usual gives a verdict (views/usual/mark.tsx).
+// Relative change of a number against one earlier period. It has no colour: only the usual gives a verdict (usual/mark.tsx).
 
 import { trend } from "../answers/answer";
 import { NONE, percent } from "../text/format";

@@ -3,7 +3,7 @@
 //! Owns: the statistics, and the rules for differences that are worth telling.
 //! Does not own: queries (`read`).
 //!
-//! The dashboard has the same rules in `views/usual`. Change both together, so that a mail and the page behind its link agree.
+//! The dashboard has the same rules in `queries/usual`. Change both together, so that a mail and the page behind its link agree.
 
 use super::Compared;
 use crate::reading::rows::Rows;

@@ -4,8 +4,8 @@
 
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { type Queries, useLive } from "../../live";
-import { type Scope, countOf } from "../traffic/queries";
-import { useScope } from "../traffic/scope";
+import { type Scope, countOf } from "../../queries";
+import { useScope } from "../../queries/scope";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { MISSING } from "../../text/missing";
 import { Export } from "../../export/export";
@@ -14,11 +14,11 @@ import { counted, exact } from "../../text/format";
 import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
 import { countName, measureFormat, measureTitle } from "../../text/measures";
 import { OTHER, dimensionTitle, valueName } from "../../text/names";
-import { useArrowKeys } from "../../parts/arrow-keys";
+import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { linkTo } from "../../parts/link";
 import { Tabs } from "../../parts/tabs";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
-import { SortHead } from "../../parts/sort";
+import { SortHead } from "../../parts/lists/sort";
 import { Trend } from "../../parts/trend";
 import type { Address } from "../../state/address";
 import { NARROW, useMedia } from "../../state/hooks";

@@ -3,12 +3,12 @@
 // Owns: their queries, their numbers and their order. Does not own: the table (index.tsx).
 
 import type { Answer, Query } from "../../live";
-import { type Scope, ALL_URLS, countOf, filtersOf, pageColumns } from "../traffic/queries";
+import { type Scope, ALL_URLS, countOf, filtersOf, pageColumns } from "../../queries";
 import { type Entry, entries, number, text, trend } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
 import { publicationOf, valueName } from "../../text/names";
-import { sortRows } from "../../parts/order";
-import type { Direction } from "../../parts/sort";
+import { sortRows } from "../../parts/lists/order";
+import type { Direction } from "../../parts/lists/sort";
 
 const MAX_ROWS = 2_000;
 

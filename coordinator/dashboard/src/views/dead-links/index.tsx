@@ -2,16 +2,16 @@
 
 import { useMemo, useState } from "preact/hooks";
 import { type Query, useLive } from "../../live";
-import { type Scope, filtersOf, pageColumns } from "../traffic/queries";
+import { type Scope, filtersOf, pageColumns } from "../../queries";
 import { pageLink } from "../links/demo";
-import { useScope } from "../traffic/scope";
+import { useScope } from "../../queries/scope";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
 import { AnswerFacts, Gap } from "../../parts/facts";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
-import { useArrowKeys } from "../../parts/arrow-keys";
-import { useOrder } from "../../parts/order";
-import { SortHead } from "../../parts/sort";
+import { useArrowKeys } from "../../parts/lists/arrow-keys";
+import { useOrder } from "../../parts/lists/order";
+import { SortHead } from "../../parts/lists/sort";
 import { during } from "../../state/ranges";
 import { exact } from "../../text/format";
 import { OTHER, readableUrl, valueName } from "../../text/names";

@@ -4,9 +4,9 @@ import { groupRows, number, text } from "../../answers/answer";
 import { own } from "../../data/own";
 import type { Filters } from "../../state/address";
 import { dateAfter, dateOf } from "../../state/zone";
-import { type Scope, countOf, filtersOf } from "../traffic/queries";
-import { type Byline, bylineOf, mainValues } from "../url/byline";
-import { type Ask, storedRows } from "../usual/asking";
+import { type Scope, countOf, filtersOf } from "../../queries";
+import { type Byline, bylineOf, mainValues } from "../../queries/byline";
+import { type Ask, storedRows } from "../../queries/asking";
 
 const DIMENSIONS = ["title", "published_at", "section", "author", "tag"];
 /** Days and pages of one query. A page has a row for each pair of an author and a tag. */

@@ -2,15 +2,15 @@
 
 import type { LiveState } from "../../live";
 import type { ViewProps } from "../../parts/problems";
-import { StoryName } from "../../parts/story-name";
+import { StoryName } from "../../parts/lists/story-name";
 import { Tabs } from "../../parts/tabs";
-import { ValueIcon } from "../../parts/value-icon";
+import { ValueIcon } from "../../parts/lists/value-icon";
 import { toggleFilter } from "../../state/address";
 import { type Navigate, useNow } from "../../state/hooks";
 import type { Schema } from "../../state/schema";
 import { dimensionTitle, valueName } from "../../text/names";
-import type { Scope } from "../traffic/queries";
-import type { Polled } from "../usual/polled";
+import type { Scope } from "../../queries";
+import type { Polled } from "../../queries/polled";
 import type { Bylines } from "./bylines";
 import { deskRows, useDeskVisitors, usedDesks } from "./desks";
 import type { Credit, Question } from "./goal";

@@ -5,9 +5,9 @@
 import { useMemo, useRef } from "preact/hooks";
 import { groupRows, number } from "../../answers/answer";
 import { type Schema, desksOf } from "../../state/schema";
-import { type Ask, storedRows } from "../usual/asking";
-import { renewalSeconds } from "../usual/period";
-import { type Polled, usePolled } from "../usual/polled";
+import { type Ask, storedRows } from "../../queries/asking";
+import { renewalSeconds } from "../../queries/usual/period";
+import { type Polled, usePolled } from "../../queries/polled";
 import { type Bylines, storyValues } from "./bylines";
 import { type Question, convertingQuery } from "./goal";
 import { type GoalRow, OTHERS, summed } from "./rows";

@@ -6,8 +6,8 @@ import type { Queries, Query } from "../../live";
 import type { Filters } from "../../state/address";
 import { onlyFilters } from "../../state/readers";
 import type { Schema } from "../../state/schema";
-import { type Scope, countOf, filtersOf } from "../traffic/queries";
-import type { PeriodSubject } from "../usual/period";
+import { type Scope, countOf, filtersOf } from "../../queries";
+import type { PeriodSubject } from "../../queries/usual/period";
 
 export type Target = { kind: string } | { url: string };
 export type Goal = Target & { id: string; name: string };

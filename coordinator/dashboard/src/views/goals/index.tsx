@@ -8,7 +8,7 @@ import { Menu } from "../../parts/menu";
 import type { ViewProps } from "../../parts/problems";
 import { Tabs } from "../../parts/tabs";
 import { readableUrl } from "../../text/names";
-import { usePolled } from "../usual/polled";
+import { usePolled } from "../../queries/polled";
 import type { Goal, Target } from "./goal";
 import "./goals.css";
 import { GoalPicker, targetKey } from "./picker";

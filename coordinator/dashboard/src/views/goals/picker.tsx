@@ -6,8 +6,8 @@ import { type Schema, mainMeasure } from "../../state/schema";
 import { counted } from "../../text/format";
 import { inWords } from "../../text/measures";
 import { linkOf, readableUrl, typedUrl } from "../../text/names";
-import { type Ask, completeRows } from "../usual/asking";
-import { usePolled } from "../usual/polled";
+import { type Ask, completeRows } from "../../queries/asking";
+import { usePolled } from "../../queries/polled";
 import { type Goal, type Target, hasKindField } from "./goal";
 
 /** Kinds that the tracker and imports send by themselves. */

@@ -1,9 +1,9 @@
 // Cache of the bylines that a report shows.
 
 import { useMemo, useRef } from "preact/hooks";
-import type { Scope } from "../traffic/queries";
-import type { Ask } from "../usual/asking";
-import { type Polled, usePolled } from "../usual/polled";
+import type { Scope } from "../../queries";
+import type { Ask } from "../../queries/asking";
+import { type Polled, usePolled } from "../../queries/polled";
 import { type Bylines, loadBylines } from "./bylines";
 
 const LOOK_MS = 300;

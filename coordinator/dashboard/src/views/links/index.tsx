@@ -2,16 +2,16 @@
 
 import { useEffect, useMemo } from "preact/hooks";
 import { useLive } from "../../live";
-import { useScope } from "../traffic/scope";
+import { useScope } from "../../queries/scope";
 import { figure } from "../../answers/answer";
 import { AnswerFacts, Gap, errorOf } from "../../parts/facts";
 import { NONE, exact, share } from "../../text/format";
 import { readableUrl } from "../../text/names";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
-import { useArrowKeys } from "../../parts/arrow-keys";
-import { SortHead } from "../../parts/sort";
+import { useArrowKeys } from "../../parts/lists/arrow-keys";
+import { SortHead } from "../../parts/lists/sort";
 import { linkTo } from "../../parts/link";
-import { useOrder } from "../../parts/order";
+import { useOrder } from "../../parts/lists/order";
 import { bookmarklet, openOverlay, overlayPage, serveOverlay } from "./overlay";
 import { LinksPanel } from "./panel";
 import { type Answers, followedLinks, hasLinks, readerFilters, shareOfReaders } from "./queries";

@@ -7,7 +7,7 @@
 import SOURCE from "../../../../../edge/tracker/overlay.js?raw";
 import { type Answer, type Query, SERVER, client, refusalOf } from "../../live";
 import { answerOf } from "../../live/change";
-import { filtersOf } from "../traffic/queries";
+import { filtersOf } from "../../queries";
 import { entries, text } from "../../answers/answer";
 import { pageOf } from "../../text/names";
 import { DEMO_SITE, demoPage, fromDemoPage } from "./demo";

@@ -2,18 +2,18 @@
 
 import type { ComponentChildren } from "preact";
 import type { Queries } from "../../live";
-import type { Scope } from "../traffic/queries";
-import { type Page, UrlName } from "../traffic/url-name";
+import type { Page, Scope } from "../../queries";
+import { UrlName } from "../traffic/url-name";
 import { titlesByPage } from "../traffic/url-table";
 import { entries } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
-import { useArrowKeys } from "../../parts/arrow-keys";
-import { SortHead } from "../../parts/sort";
+import { useArrowKeys } from "../../parts/lists/arrow-keys";
+import { SortHead } from "../../parts/lists/sort";
 import { Gap } from "../../parts/facts";
 import { NONE, exact, share } from "../../text/format";
 import { type Address, toggleFilter } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
-import { useOrder } from "../../parts/order";
+import { useOrder } from "../../parts/lists/order";
 import { type Answers, CAPPED, type FollowedLink, followedLinks, isCapped, readerFilters } from "./queries";
 import { ARROWS, TREND_LEGEND, type Trends, explainTrend, findTrends } from "./trends";
 import { MIN_CLICKS, type Verdict } from "./verdicts";

@@ -5,7 +5,7 @@
 // A click is a view whose previous page is this one.
 
 import type { Answer, Query } from "../../live";
-import { MORE_VALUES, type Scope, filtersOf, hasTitles, titlesOf } from "../traffic/queries";
+import { MORE_VALUES, type Scope, filtersOf, hasTitles, titlesOf } from "../../queries";
 import { titlesByPage } from "../traffic/url-table";
 import { entries, figure, number, text } from "../../answers/answer";
 import type { Filters } from "../../state/address";

@@ -2,7 +2,7 @@
 
 import type { Query } from "../../live";
 import { isRising } from "../traffic/page-orders";
-import { filtersOf, hasTitles } from "../traffic/queries";
+import { filtersOf, hasTitles } from "../../queries";
 import { titlesByPage } from "../traffic/url-table";
 import { entries, number, text } from "../../answers/answer";
 import { clock } from "../../text/format";

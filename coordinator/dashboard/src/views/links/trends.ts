@@ -1,7 +1,7 @@
 // Links that go up and down: the queries and the rule behind every arrow, in the table and in the overlay.
 
 import type { Query } from "../../live";
-import { ALL_URLS } from "../traffic/queries";
+import { ALL_URLS } from "../../queries";
 import { exact } from "../../text/format";
 import { type Answers, type PageScope, countsBy, isCapped, linkQueries } from "./queries";
 import { BEFORE_RECENT, RECENT } from "./recent";

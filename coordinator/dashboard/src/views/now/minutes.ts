@@ -2,7 +2,7 @@
 
 import { entries, number, seconds } from "../../answers/answer";
 import type { Answer, Query } from "../../live";
-import { type Scope, countOf, filtersOf } from "../traffic/queries";
+import { type Scope, countOf, filtersOf } from "../../queries";
 
 const MINUTES = 30;
 /** Minutes that the rate is the mean of. */

@@ -8,7 +8,7 @@ import { Estimated } from "../../parts/figures";
 import { useNow } from "../../state/hooks";
 import { NONE, clock, counted, exact, fine, percent, wordsAfter } from "../../text/format";
 import { measureTitle } from "../../text/measures";
-import { type Scope, countOf, filtersOf, hasActive } from "../traffic/queries";
+import { type Scope, countOf, filtersOf, hasActive } from "../../queries";
 import { type Minute, minutesQuery, perMinute, recentMinutes } from "./minutes";
 
 const GROUPS = [

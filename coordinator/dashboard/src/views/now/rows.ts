@@ -5,10 +5,9 @@
 import { type Entry, entries, groupRows, number, sum, text } from "../../answers/answer";
 import type { LiveState, Queries } from "../../live";
 import { perCount } from "../../text/measures";
-import { type Scope, countOf, filtersOf, hasActive, pageColumns } from "../traffic/queries";
-import type { Page } from "../traffic/url-name";
+import { type Page, type Scope, countOf, filtersOf, hasActive, pageColumns } from "../../queries";
 import { keyOf, pageOf } from "../traffic/url-table";
-import { type Byline, bylineOf } from "../url/byline";
+import { type Byline, bylineOf } from "../../queries/byline";
 
 /** Number of pages among which the stories are found. */
 const PAGES = 200;

@@ -3,26 +3,26 @@
 import { useMemo } from "preact/hooks";
 import { Export } from "../../export/export";
 import type { LiveState } from "../../live";
-import { useArrowKeys } from "../../parts/arrow-keys";
+import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { Gap } from "../../parts/facts";
 import { Icon } from "../../parts/icon";
 import { linkTo } from "../../parts/link";
-import { useOrder } from "../../parts/order";
+import { useOrder } from "../../parts/lists/order";
 import type { ViewProps } from "../../parts/problems";
-import { SortHead } from "../../parts/sort";
-import { StoryName } from "../../parts/story-name";
+import { SortHead } from "../../parts/lists/sort";
+import { StoryName } from "../../parts/lists/story-name";
 import { Tabs } from "../../parts/tabs";
-import { ValueIcon } from "../../parts/value-icon";
+import { ValueIcon } from "../../parts/lists/value-icon";
 import { useNow } from "../../state/hooks";
 import { NONE, duration, exact } from "../../text/format";
 import { measureTitle } from "../../text/measures";
 import { valueName } from "../../text/names";
-import { type Scope, countOf } from "../traffic/queries";
+import { type Scope, countOf } from "../../queries";
 import { openSearch } from "../../frame/search";
-import type { Standing } from "../usual/curves";
-import { useStoryStandings } from "../usual/hooks";
-import { UsualMark, VERDICTS } from "../usual/mark";
-import { MAX_AGE } from "../usual/story";
+import type { Standing } from "../../queries/usual/curves";
+import { useStoryStandings } from "../../queries/usual/hooks";
+import { UsualMark, VERDICTS } from "../../parts/usual/mark";
+import { MAX_AGE } from "../../queries/usual/story";
 import { type PageNow, pagesNow } from "./rows";
 
 /** Name of the choice in the address. */

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { DataFile, useDataFile } from "../../data/data-file";
-import { ValueIcon } from "../../parts/value-icon";
+import { ValueIcon } from "../../parts/lists/value-icon";
 import { counted, exact } from "../../text/format";
 import { measureTitle } from "../../text/measures";
 import { placeName } from "../../text/places";

@@ -2,8 +2,8 @@
 
 import { useEffect, useMemo } from "preact/hooks";
 import { type Query, useLive } from "../../live";
-import { type Scope, countOf, filtersOf, hasActive, hasTitles, pageColumns } from "../traffic/queries";
-import { useScope } from "../traffic/scope";
+import { type Scope, countOf, filtersOf, hasActive, hasTitles, pageColumns } from "../../queries";
+import { useScope } from "../../queries/scope";
 import { keyOf, titlesByPage } from "../traffic/url-table";
 import { entries, figure, number, text } from "../../answers/answer";
 import { FilterChips } from "../../frame/filter-chips";
@@ -16,7 +16,7 @@ import { Problems, type ViewProps, useConnectionReport } from "../../parts/probl
 import { type Address, toggleFilter } from "../../state/address";
 import { minutesQuery, perMinute, recentMinutes } from "../now/minutes";
 import { ORIGIN, rankedSources } from "../now/rows";
-import { DayPanel } from "../usual/day-panel";
+import { DayPanel } from "../../parts/usual/day-panel";
 
 const PAGES = 8;
 const SOURCES = 4;

@@ -2,8 +2,8 @@
 
 import { useMemo } from "preact/hooks";
 import { type Answer, type Query, useLive } from "../../live";
-import { type Scope, countOf, filtersOf, hasActive } from "../traffic/queries";
-import { useScope } from "../traffic/scope";
+import { type Scope, countOf, filtersOf, hasActive } from "../../queries";
+import { useScope } from "../../queries/scope";
 import { seriesBy, sparkLabel } from "../traffic/url-table";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
@@ -13,12 +13,12 @@ import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers
 import { measureTitle } from "../../text/measures";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { atPace } from "../../answers/series";
-import { Sparkline } from "../../parts/sparkline";
+import { Sparkline } from "../../parts/charts/sparkline";
 import { Trend } from "../../parts/trend";
 import { Export } from "../../export/export";
-import { useArrowKeys } from "../../parts/arrow-keys";
-import { useOrder } from "../../parts/order";
-import { SortButton } from "../../parts/sort";
+import { useArrowKeys } from "../../parts/lists/arrow-keys";
+import { useOrder } from "../../parts/lists/order";
+import { SortButton } from "../../parts/lists/sort";
 import { linkTo } from "../../parts/link";
 import { readerFilters } from "../../state/readers";
 

@@ -3,15 +3,15 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Answer } from "../../live";
 import { type Entry, number, text } from "../../answers/answer";
-import { useArrowKeys } from "../../parts/arrow-keys";
-import { type SortKey, useOrder } from "../../parts/order";
-import { SortHead } from "../../parts/sort";
+import { useArrowKeys } from "../../parts/lists/arrow-keys";
+import { type SortKey, useOrder } from "../../parts/lists/order";
+import { SortHead } from "../../parts/lists/sort";
 import { perCount } from "../../text/measures";
 import { counted } from "../../text/format";
 import type { Address } from "../../state/address";
-import { type Scope, allColumns, countOf } from "./queries";
+import { type Page, type Scope, allColumns, countOf } from "../../queries";
 import type { SearchResult } from "./search";
-import { type Page, UrlName } from "./url-name";
+import { UrlName } from "./url-name";
 import { NumberCells, NumberHeads, keyOf, pageOf, shownColumns } from "./url-table";
 
 /** Number of rows rendered above and below the visible ones. */

@@ -7,16 +7,16 @@ import type { Answer } from "../../live";
 import { Gap } from "../../parts/facts";
 import { memo } from "../../parts/memo";
 import { More } from "../../parts/more";
-import { NoteList } from "../../parts/notes";
-import { TimeChart } from "../../parts/time-chart";
+import { NoteList } from "../../parts/charts/notes";
+import { TimeChart } from "../../parts/charts/time-chart";
 import { type Navigate, useNow } from "../../state/hooks";
 import { useNotes } from "../../state/notes";
 import { STEP_SECONDS, during, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
 import { isAdditive, offeredMeasuresOf } from "../../state/schema";
 import { useSharedLink } from "../../state/shared-link";
 import { measureTitle, titleFor } from "../../text/measures";
-import type { Usual } from "../usual/hooks";
-import { type Scope, countOf } from "./queries";
+import type { Usual } from "../../queries/usual/hooks";
+import { type Scope, countOf } from "../../queries";
 
 /** Number of measures with a button. The others are in a menu. */
 const MEASURE_BUTTONS = 3;

@@ -5,14 +5,14 @@ import { figure } from "../../answers/answer";
 import { everyStep, seriesOf } from "../../answers/series";
 import { Export } from "../../export/export";
 import type { Answer } from "../../live";
-import { Chart } from "../../parts/chart";
+import { Chart } from "../../parts/charts/chart";
 import { Gap, errorOf } from "../../parts/facts";
 import { memo } from "../../parts/memo";
 import { useNow } from "../../state/hooks";
 import { STEP_SECONDS } from "../../state/ranges";
 import { capital, duration, stepLabel } from "../../text/format";
 import { distributionTitle } from "../../text/measures";
-import { type Scope, loadOf } from "./queries";
+import { type Scope, loadOf } from "../../queries";
 
 const LOAD_HEIGHT = 190;
 

@@ -1,12 +1,12 @@
 // Orders of the table of top pages: by the numbers of the range, by the visitors of this moment, by growth, or by the time per view.
 //
-// Owns: the choice of the pages, and their order. Does not own: the numbers beside them (queries.ts, url-table.tsx).
+// Owns: the choice of the pages, and their order. Does not own: the numbers beside them (queries/index.ts, url-table.tsx).
 
 import type { Answer, Query } from "../../live";
 import { type Entry, entries, number } from "../../answers/answer";
 import { isAdditive } from "../../state/schema";
 import { perCount } from "../../text/measures";
-import { type Scope, TOP_URLS, columnsOf, countOf, filtersOf, hasActive, pageColumns, topUrlsQuery, urlDetailQueries } from "./queries";
+import { type Scope, TOP_URLS, columnsOf, countOf, filtersOf, hasActive, pageColumns, topUrlsQuery, urlDetailQueries } from "../../queries";
 
 /** Name of the table in the address of the page. */
 const PANEL = "pages";

@@ -1,6 +1,6 @@
 // Search for pages by address or headline.
 //
-// Owns: the queries for headlines, and the merge of both kinds of matches. Does not own: the query by address (queries.ts).
+// Owns: the queries for headlines, and the merge of both kinds of matches. Does not own: the query by address (queries/index.ts).
 //
 // Filters of the cluster are case-sensitive, and all of them must hold. So the browser matches the headlines, and a further query
 // fetches the numbers of the matching pages.
@@ -8,7 +8,7 @@
 import type { Answer, Query } from "../../live";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { OTHER, linkOf } from "../../text/names";
-import { type Scope, allUrlsQuery, hasTitles, isFound, titlesOf } from "./queries";
+import { type Scope, allUrlsQuery, hasTitles, isFound, titlesOf } from "../../queries";
 import { keyOf, titlesByPage } from "./url-table";
 
 type Answers = Record<string, Answer | undefined>;

@@ -2,14 +2,9 @@
 //
 // Texts of visitors and sites are in `bdi` elements, here and in the other tables, so that those from right to left turn nothing else around.
 
+import type { Page } from "../../queries";
 import { valueName } from "../../text/names";
 import { type Address, formatAddress } from "../../state/address";
-
-export interface Page {
-  /** Empty for the site of the address. */
-  site: string;
-  url: string;
-}
 
 interface Props {
   page: Page;

@@ -13,9 +13,8 @@ import { type Address, toggleFilter } from "../../state/address";
 import { NARROW, type Navigate, useMedia } from "../../state/hooks";
 import { AllUrls } from "./all-urls";
 import { ORDER_TITLES, type PageOrder, orderOf, orderedPages, ordersOf, withOrder } from "./page-orders";
-import { type Scope, allUrlsQuery, countOf, isFound } from "./queries";
+import { type Page, type Scope, allUrlsQuery, countOf, isFound } from "../../queries";
 import { MAX_HEADLINE_PAGES, searchResult } from "./search";
-import type { Page } from "./url-name";
 import { UrlTable, pageOf, titlesByPage } from "./url-table";
 
 /** Pause after the last key before a search starts. */

@@ -3,21 +3,21 @@
 import { useMemo } from "preact/hooks";
 import type { Answer } from "../../live";
 import { type Entry, entries, groupRows, number, text } from "../../answers/answer";
-import { useArrowKeys } from "../../parts/arrow-keys";
+import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { errorOf } from "../../parts/facts";
 import { NONE, exact } from "../../text/format";
 import { countName, isPerCount, measureFormat, measureTitle, perCount } from "../../text/measures";
 import { OTHER } from "../../text/names";
 import { type Series, atPace, seriesOf } from "../../answers/series";
-import { Sparkline } from "../../parts/sparkline";
-import { type Direction, SortHead } from "../../parts/sort";
+import { Sparkline } from "../../parts/charts/sparkline";
+import { type Direction, SortHead } from "../../parts/lists/sort";
 import type { Navigate } from "../../state/hooks";
 import type { Address } from "../../state/address";
 import { STEP_SECONDS, during } from "../../state/ranges";
 import { isAdditive } from "../../state/schema";
 import { ORDER_TITLES, type PageOrder, gainOf, leadingMeasure, orderOf, orderedPages, sizeOf, withOrder } from "./page-orders";
-import { type Scope, columnsOf, countOf, hasActive, pageColumns } from "./queries";
-import { type Page, UrlName } from "./url-name";
+import { type Page, type Scope, columnsOf, countOf, hasActive, pageColumns } from "../../queries";
+import { UrlName } from "./url-name";
 
 interface Props {
   answers: Record<string, Answer | undefined>;

@@ -1,15 +1,15 @@
 // Cards of dimensions in a view. A card whose first dimension has no values shows the next one that has some, or is left out.
 //
-// Owns: the search for those dimensions. Does not own: the assignment of dimensions to cards (panels.ts), a card (parts/breakdown.tsx).
+// Owns: the search for those dimensions. Does not own: the assignment of dimensions to cards (queries/panels.ts), a card (parts/lists/breakdown.tsx).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { LiveState, Queries } from "../../live";
-import { Breakdown, hasValues, panelAnswers, panelFilters } from "../../parts/breakdown";
+import { Breakdown, hasValues, panelAnswers, panelFilters } from "../../parts/lists/breakdown";
 import type { Navigate } from "../../state/hooks";
-import type { Ask } from "../usual/asking";
-import { usePolled } from "../usual/polled";
-import { type PanelChoice, panelsOf, substitutes } from "./panels";
-import { type Scope, panelQueries, valuesQuery } from "./queries";
+import type { Ask } from "../../queries/asking";
+import { usePolled } from "../../queries/polled";
+import { type PanelChoice, panelsOf, substitutes } from "../../queries/panels";
+import { type Scope, panelQueries, valuesQuery } from "../../queries";
 
 type Answers = LiveState["answers"];
 

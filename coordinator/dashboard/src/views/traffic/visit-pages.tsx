@@ -9,13 +9,13 @@ import { Gap } from "../../parts/facts";
 import { exact } from "../../text/format";
 import { measureFormat } from "../../text/measures";
 import { memo } from "../../parts/memo";
-import { SortHead } from "../../parts/sort";
+import { SortHead } from "../../parts/lists/sort";
 import { type Address, toggleFilter } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
-import { useArrowKeys } from "../../parts/arrow-keys";
+import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { Tabs } from "../../parts/tabs";
-import { MORE_VALUES, type Scope, TOP_VALUES, filtersOf, hasTitles, pageColumns } from "./queries";
-import { type Page, UrlName } from "./url-name";
+import { type Page, MORE_VALUES, type Scope, TOP_VALUES, filtersOf, hasTitles, pageColumns } from "../../queries";
+import { UrlName } from "./url-name";
 import { distinctTitles, keyOf, pageOf, titlesByPage } from "./url-table";
 
 /** Name of the panel in the address, and of its queries. */

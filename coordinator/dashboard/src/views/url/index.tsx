@@ -7,11 +7,11 @@ import { useLive } from "../../live";
 import { Lines } from "../traffic/lines";
 import { Load } from "../traffic/load";
 import { awaited, useCards, usePanels } from "../traffic/use-panels";
-import { figuresSubject, useUsualPeriod } from "../usual/hooks";
-import { StoryPanel } from "../usual/story-panel";
-import { TOP_VALUES, countOf, overviewQueries, titleQuery } from "../traffic/queries";
+import { figuresSubject, useUsualPeriod } from "../../queries/usual/hooks";
+import { StoryPanel } from "../../parts/usual/story-panel";
+import { TOP_VALUES, countOf, overviewQueries, titleQuery } from "../../queries";
 import { pageLink } from "../links/demo";
-import { useScope } from "../traffic/scope";
+import { useScope } from "../../queries/scope";
 import { entries, text } from "../../answers/answer";
 import { AnswerFacts } from "../../parts/facts";
 import { dateAndTime } from "../../text/format";
@@ -22,7 +22,7 @@ import { Figures } from "../../parts/figures";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { READER_DIMENSIONS, readerFilters } from "../../state/readers";
 import { during } from "../../state/ranges";
-import { type Byline, bylineOf, bylineQuery } from "./byline";
+import { type Byline, bylineOf, bylineQuery } from "../../queries/byline";
 
 export function UrlView({ address, schema, navigate, onConnection }: ViewProps) {
   const { site, url, where } = address;

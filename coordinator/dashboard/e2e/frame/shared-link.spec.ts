@@ -1,0 +1,114 @@
+// Shared links: an editor makes one, a guest opens it, a website embeds it, and it ends.
+
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type Page, expect, test } from "@playwright/test";
+import { expectAccessible } from "../support/axe-scan";
+import { SITE, TestCluster } from "../support/cluster";
+import { useAssets } from "../support/dashboard";
+
+const ASSETS = process.env["TIDEMARK_E2E_ASSETS"];
+const ANN = { site: SITE, url: "/ann", visitor: "a", dimensions: { author: "Ann", title: "Harbour opens", country: "DE", published_at: new Date().toISOString() } };
+const BEN = { site: SITE, url: "/ben", visitor: "b", dimensions: { author: "Ben", title: "Bridge closes" } };
+
+let cleanups: (() => unknown)[] = [];
+
+test.afterEach(async () => {
+  for (const cleanup of cleanups.reverse()) await cleanup();
+  cleanups = [];
+});
+
+/** Unlike `useAssets` alone, it keeps the coordinator's headers, and its page for an ended link. */
+async function useSharedAssets(page: Page): Promise<void> {
+  if (ASSETS === undefined) return;
+  await useAssets(page);
+  await page.route(/\/v1\/shared\/\w+\/(\?|$)/, async (route) => {
+    const response = await route.fetch();
+    await route.fulfill({ response, ...(response.ok() && { body: readFileSync(join(ASSETS, "index.html")) }) });
+  });
+}
+
+async function openDialog(page: Page) {
+  await page.getByTestId("share").click();
+  await page.getByRole("button", { name: "Share with others" }).click();
+  return page.getByRole("dialog", { name: `Share ${SITE} with others` });
+}
+
+test("a guest sees one author, also in a frame of the named website, until the link is revoked", async ({ page, browser }) => {
+  const folder = mkdtempSync(join(tmpdir(), "tidemark-link-"));
+  const tokens = ["--tokens", join(folder, "tokens")];
+  const make = ["token", "make", ...tokens, "--site", SITE, "--scope", "ingest,query"];
+  const token = execFileSync(process.env["TIDEMARK_PROGRAM"] ?? "", make, { encoding: "utf8" }).trim();
+  const cluster = await TestCluster.single(...tokens, "--proxy-path", "/stats");
+  let embedCode = "";
+  const website = createServer((_, response) => response.setHeader("content-type", "text/html").end(embedCode));
+  await new Promise<void>((resolve) => website.listen(0, "127.0.0.1", resolve));
+  const { port } = website.address() as AddressInfo;
+  const guest = await browser.newPage();
+  cleanups.push(() => rmSync(folder, { recursive: true }), () => cluster.end(), () => website.close(), () => guest.close());
+  const post = { method: "POST", headers: { authorization: `Bearer ${token}` }, body: JSON.stringify([ANN, BEN]) };
+  expect((await fetch(cluster.url("/v1/events"), post)).ok).toBe(true);
+
+  await useAssets(page);
+  await page.goto(cluster.url(`/stats/?site=${SITE}&view=traffic&where.author=Ann`));
+  await page.getByLabel("Token").fill(token);
+  await page.getByRole("button", { name: "Sign in" }).click();
+  const dialog = await openDialog(page);
+  await expect(dialog.getByLabel("Author", { exact: true })).toHaveValue("Ann");
+  await dialog.getByLabel("Name").fill("For <Ann>");
+  await dialog.getByLabel("Embed on").fill(`http://localhost:${port}`);
+  await expectAccessible(page);
+  await dialog.getByRole("button", { name: "Make link" }).click();
+  const link = await dialog.getByLabel("Link", { exact: true }).inputValue();
+  expect(link).toContain(cluster.url("/stats/v1/shared/"));
+  embedCode = await dialog.getByLabel("Embed code").inputValue();
+  await expectAccessible(page);
+
+  await useSharedAssets(guest);
+  const refused: string[] = [];
+  guest.on("response", (response) => {
+    const message = response.headers()["grpc-message"];
+    if (response.status() >= 400 || message) refused.push(`${response.url()} ${message}`);
+  });
+  for (const [view, shown] of Object.entries({ now: "Harbour opens", traffic: "Harbour opens", "url&url=/ann": "Harbour opens", places: "Germany" })) {
+    await guest.goto(`${link}?view=${view}`);
+    await expect(guest.getByRole("main")).toContainText(shown);
+    await expect(guest.getByRole("main")).not.toContainText("Bridge closes");
+  }
+  await expect(guest.getByTestId("share")).toHaveCount(0);
+  expect(refused).toEqual([]);
+
+  const frame = guest.frameLocator("iframe");
+  await guest.goto(`http://127.0.0.1:${port}/page`);
+  await expect.poll(() => guest.frames()[1]?.url()).toContain("chrome-error:");
+  await guest.goto(`http://localhost:${port}/page`);
+  await expect(frame.getByRole("main")).toContainText("Harbour opens");
+  expect(await guest.context().cookies()).toEqual([]);
+
+  await dialog.getByRole("button", { name: "Revoke For <Ann>" }).click();
+  await dialog.getByRole("button", { name: "Yes, revoke" }).click();
+  await expect(dialog).toContainText("This site has no shared links");
+  await expect(frame.getByRole("heading", { name: "This link has ended" })).toBeVisible();
+  await guest.goto(link);
+  await expectAccessible(guest);
+});
+
+test("without tokens the dialog says that everything is open, and it names a wrong website", async ({ page }) => {
+  const cluster = await TestCluster.single();
+  cleanups.push(() => cluster.end());
+  await cluster.send([ANN]);
+  await useAssets(page);
+  await page.goto(cluster.url(`/?site=${SITE}`));
+  const dialog = await openDialog(page);
+  await expect(dialog).toContainText("can also see everything else");
+  await dialog.getByLabel("Name").fill("Board");
+  await dialog.getByLabel("Embed on").fill("*.com");
+  await dialog.getByRole("button", { name: "Make link" }).click();
+  await expect(dialog.getByRole("alert")).toContainText("is not a website");
+  await page.keyboard.press("Escape");
+  await expect(page.getByTestId("share")).toBeFocused();
+});

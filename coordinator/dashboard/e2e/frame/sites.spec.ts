@@ -1,0 +1,55 @@
+// Sites without events, invalid sites, and refusals of the coordinator.
+
+import { expect, test } from "@playwright/test";
+import { Dashboard, useAssets } from "../support/dashboard";
+import { SITE, TestCluster } from "../support/cluster";
+
+let cluster: TestCluster;
+test.beforeAll(async () => {
+  cluster = await TestCluster.single();
+  await cluster.send([{ url: "/a", visitor: "a" }]);
+});
+test.afterAll(() => cluster.end());
+
+test("a site without events shows how to send the first one, and goes live", async ({ page }) => {
+  const dashboard = await Dashboard.open(page, cluster);
+  await page.goto(cluster.url("/?view=traffic&site=other.example"));
+  await expect(dashboard.curl()).toContainText('"site":"other.example"');
+  await expect(page.getByRole("heading", { level: 1 })).toContainText("other.example");
+  await dashboard.mark();
+  await cluster.send([{ site: "other.example", url: "/first", visitor: "a" }]);
+  await expect(dashboard.viewsOf("/first")).toHaveText("1");
+  await dashboard.expectMarked();
+});
+
+test("an address without a site gets the name of the site that it shows", async ({ page }) => {
+  await useAssets(page);
+  await page.goto(cluster.url("/?range=today"));
+  await expect(page).toHaveURL(cluster.url(`/?site=${SITE}&view=traffic&range=today`));
+});
+
+test("a mistyped site leads to the similar one", async ({ page }) => {
+  const dashboard = await Dashboard.open(page, cluster);
+  await page.goto(cluster.url("/?view=traffic&site=exampel.com"));
+  await page.getByTestId("similar").getByRole("link", { name: SITE }).click();
+  await expect(dashboard.viewsOf("/a")).toHaveText("1");
+});
+
+test("an invalid site is an error", async ({ page }) => {
+  const dashboard = await Dashboard.open(page, cluster);
+  await page.goto(cluster.url("/?site=no%20site"));
+  await expect(page.getByTestId("error")).toContainText("no site");
+  await expect(dashboard.curl()).toHaveCount(0);
+});
+
+test("a refusal of the coordinator is shown with its reason, and retried", async ({ page }) => {
+  let refuses = true;
+  const headers = { "content-type": "application/grpc-web+proto", "grpc-status": "8", "grpc-message": "too many questions are open" };
+  await page.route(/Analytics\/Subscribe/, (route) => (refuses ? route.fulfill({ status: 200, headers, body: "" }) : route.continue()));
+  const dashboard = await Dashboard.open(page, cluster);
+  await expect(dashboard.away()).toContainText("does not answer for now");
+  await expect(dashboard.away()).toContainText("too many questions are open");
+  refuses = false;
+  await expect(dashboard.viewsOf("/a")).toHaveText("1");
+  await expect(dashboard.away()).toBeHidden();
+});

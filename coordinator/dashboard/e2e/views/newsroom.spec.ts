@@ -1,0 +1,196 @@
+// Goals, readers, the yardstick and the keyboard, on a newspaper whose numbers are known by hand.
+
+import { readFileSync } from "node:fs";
+import { type Page, expect, test } from "@playwright/test";
+import { expectAccessible } from "../support/axe-scan";
+import { SITE, type TestCluster } from "../support/cluster";
+import { saveCsv, useAssets } from "../support/dashboard";
+import { startNewsroom } from "../support/newsroom";
+
+test.use({ contextOptions: { reducedMotion: "reduce" } });
+
+let cluster: TestCluster;
+test.beforeAll(async () => {
+  cluster = await startNewsroom();
+});
+test.afterAll(() => cluster.end());
+
+async function open(page: Page, query: string, site = SITE): Promise<void> {
+  await useAssets(page);
+  await page.goto(cluster.url(`/?site=${site}&${query}`));
+}
+
+function purchase(site: string, story: string, visitor: string) {
+  return { site, url: "/thanks", kind: "purchase", visitor, dimensions: { visit_story: story, visit_entry: story } };
+}
+
+async function openPurchases(page: Page, site: string): Promise<void> {
+  await fetch(cluster.url(`/v1/goals?site=${site}`), { method: "POST", body: JSON.stringify({ name: "Purchases", kind: "purchase" }) });
+  await open(page, "view=goals", site);
+}
+
+const rows = (page: Page, dimension: string) => page.getByTestId(`goal-${dimension}`).getByTestId("goal-row");
+
+test("a list sorts, is one tab stop, and has arrow keys", async ({ page }) => {
+  await open(page, "");
+  const links = page.getByTestId("story").getByRole("link");
+  await expect(links).toHaveCount(3);
+  await page.getByLabel("Export Read now").focus();
+  for (const key of ["Tab", "ArrowDown"]) await page.keyboard.press(key);
+  await expect(links.nth(1)).toBeFocused();
+  await page.keyboard.press("Tab");
+  await expect(page.getByRole("link", { name: "All pages of today" })).toBeFocused();
+  for (const key of ["Shift+Tab", "Home", "Enter"]) await page.keyboard.press(key);
+  await expect(page.getByTestId("story-readers")).toHaveText(["8", "20", "60"]);
+  for (const key of ["End", "Enter"]) await page.keyboard.press(key);
+  await expect(page.getByTestId("usual")).toContainText(/Better than usual60 views.*15 to 25/);
+  await expect(page.getByTestId("url-view")).toContainText("/bridge");
+  await expect(page.getByTestId("load-p50")).toHaveText("800 ms");
+});
+
+test("a day after an exceptional one is good in the figures, the chart and on the board", async ({ page }) => {
+  await open(page, "range=today");
+  const mark = page.getByTestId("mark").first();
+  await expect(mark).toHaveAttribute("title", /Usual: 90 to 110/);
+  await expect(mark).toHaveAttribute("data-tone", "good");
+  await expect(page.getByTestId("chart").getByRole("img")).toHaveAccessibleName(/shows the usual/);
+  await expect(page.getByRole("main")).not.toContainText("week before");
+  await open(page, "view=board");
+  await expect(page.getByTestId("board")).toContainText(/Better than usual.*90 to 110/);
+});
+
+test("today stands beside a day of two weeks ago, hour by hour", async ({ page }) => {
+  await open(page, "view=days");
+  const today = await page.getByLabel("Day", { exact: true }).inputValue();
+  await page.getByLabel("Beside").fill(new Date(Date.parse(today) - 14 * 86_400_000).toISOString().slice(0, 10));
+  await expect(page.getByRole("region", { name: "Totals" })).toContainText("Views315110");
+  await expect(page.getByRole("region", { name: "Views per hour" }).getByRole("img")).toBeVisible();
+});
+
+test("the filter of readers follows to other views, and says if a site does not name them", async ({ page }) => {
+  await open(page, "view=traffic");
+  await page.getByTestId("readers").click();
+  await page.getByRole("button", { name: /^Subscribers/ }).click();
+  await expect(page.getByTestId("total-views")).toHaveText("8");
+  await page.getByRole("link", { name: "Authors" }).click();
+  await expect(page.getByTestId("author-row").getByRole("link")).toHaveText(["Cy Diaz"]);
+  await expect(page.getByTestId("untold")).toHaveCount(0);
+  await page.getByRole("button", { name: "30 days" }).click();
+  await expect(page.getByTestId("untold")).toContainText("No such readers are known before");
+  await cluster.send([{ site: "plain.example", url: "/" }]);
+  await open(page, "where.reader=subscriber", "plain.example");
+  await expect(page.getByTestId("untold")).toContainText("do not say who is a subscriber");
+});
+
+test("a goal has its figures, and tables that add up to them", async ({ page }) => {
+  await open(page, "view=goals&range=today");
+  await expect(page.locator(".figure-value")).toHaveText(["7", "6", "1.9%", "€59.40 + ¥990"]);
+  await expect(page.getByTestId("mark").first()).toHaveText("▼ 42% below usual");
+  await expect(rows(page, "author")).toHaveText(["Ann Lee656.3%€49.50 + ¥990", "Bo Chen4315%€39.60", "No story11–€9.90"]);
+  await expect(rows(page, "visit_story").last()).toContainText("€9.90");
+  expect(readFileSync(await (await saveCsv(page, "Subscriptions by story")).path(), "utf8").trim().split("\r\n")).toEqual([
+    "Headline,Story,Conversions,Converting visitors,Conversion rate (%),Revenue EUR,Revenue JPY",
+    "Where the budget goes,/budget,4,3,15,39.6,0",
+    "Bridge closes,/bridge,2,2,3.333,9.9,990",
+    ",No story,1,1,,9.9,0",
+  ]);
+  await page.getByRole("button", { name: "Tags" }).click();
+  await expect(rows(page, "tag")).toHaveText([/^money4/, /^schools4/, /^traffic2/, /^No story1/]);
+  await page.getByRole("button", { name: "First page" }).click();
+  await expect(rows(page, "visit_entry")).toHaveText([/^\/5/, /^Bridge closes.*ago2/]);
+  await expect(rows(page, "tag").first(), "no rate: not all readers of a tag began there").toHaveText("traffic22€9.90 + ¥990");
+});
+
+test("authors keep their stories if a choice changes no query", async ({ page }) => {
+  await open(page, "view=authors&range=30d");
+  const table = page.getByTestId("authors-view");
+  await expect(table).toContainText("New stories");
+  await table.getByRole("button", { name: "Authors", pressed: true }).click();
+  await expect(page).toHaveURL(/=author(&|$)/);
+  await expect(table).toContainText("New stories");
+});
+
+test("a visitor whom two stories of an author have won counts once for the author, live", async ({ page }) => {
+  const site = "twice.example";
+  const read = (url: string, visitor: string) => ({ site, url, visitor, dimensions: { author: "Ann" } });
+  await cluster.send([read("/a", "v"), read("/b", "v"), read("/a", "w"), read("/b", "x"), read("/c", "y"), purchase(site, "/a", "v"), purchase(site, "/b", "v")]);
+  await openPurchases(page, site);
+  const cells = rows(page, "author").getByRole("cell");
+  await expect(cells).toHaveText(["2", "1", "25%"]);
+  await cluster.send([purchase(site, "/a", "w")]);
+  await expect(cells).toHaveText(["3", "2", "50%"]);
+  await rows(page, "author").getByRole("button").click();
+  await expect(page.locator(".figure-value")).toHaveText(["3", "2", "50%"]);
+});
+
+test("the 21st author with several stories has conversions, and no made-up visitors", async ({ page }) => {
+  const site = "many.example";
+  const events = Array.from({ length: 42 }, (_, n) => [{ site, url: `/${n}`, visitor: "v", dimensions: { author: `Author ${n % 21}` } }, purchase(site, `/${n}`, "v")]);
+  await cluster.send(events.flat());
+  await openPurchases(page, site);
+  await page.getByTestId("goal-author").getByRole("button", { name: "Show all" }).click();
+  await expect(rows(page, "author").filter({ hasText: /21100%$/ })).toHaveCount(20);
+  await expect(rows(page, "author").filter({ hasText: /2––$/ })).toHaveCount(1);
+});
+
+test("a goal reaches back, and does not call an unknown visit one without a story", async ({ page }) => {
+  await open(page, "view=goals&range=30d");
+  await expect(rows(page, "visit_story")).toHaveText([/^Derby.*ago9/, /^Where/, /^Bridge/, /^No story1/, /^Visit not known36/]);
+});
+
+test("filters of a goal mean the story and the visit that won it", async ({ page }) => {
+  await open(page, "view=goals&where.author=Bo+Chen");
+  await expect(page.locator(".figure-value")).toHaveText(["4", "3", "15%", "€39.60"]);
+  await open(page, "view=goals&where.source=Facebook&where.channel=link");
+  await expect(page.getByTestId("total-conversions")).toHaveText("2");
+  await expect(page.getByTestId("goals-view")).toContainText("Goals ignore the filter by channel");
+  await open(page, "view=goals&where.author=Nobody");
+  await expect(page.getByTestId("no-conversions")).toBeVisible();
+});
+
+test("with purchases as the measure, the cards say nothing false", async ({ page }) => {
+  await open(page, "measure=purchases");
+  await expect(page.locator("[data-panel=sources]").getByTestId("entry")).toHaveText([/^Google4/, /^Facebook2/, /^Direct or unknown1/]);
+  await expect(page.getByTestId("url-row").getByRole("link")).toHaveText(["/thanks"]);
+  await expect(page.getByRole("main")).not.toContainText(/No links|No sections/);
+});
+
+test("an editor picks a page or an event as a goal, sees it live, and removes it", async ({ page }) => {
+  await cluster.send([{ url: "/", kind: "Sign up, free" }]);
+  await open(page, "view=goals");
+  for (const [offer, name, conversions] of [["/thanks 6 views", "Thanks", "6"], ["Sign up, free 1 event", "Sign up, free", "1"]] as const) {
+    await page.getByRole("button", { name: "Add goal" }).click();
+    await page.getByRole("radio", { name: offer }).check();
+    await expectAccessible(page);
+    await page.getByRole("button", { name: "Save goal" }).click();
+    await expect(page.getByRole("button", { name, pressed: true })).toBeVisible();
+    await expect(page.getByTestId("total-conversions")).toHaveText(conversions);
+  }
+  await cluster.send([{ url: "/", kind: "Sign up, free", dimensions: { visit_story: "/derby" } }]);
+  await expect(rows(page, "author").first()).toHaveText("Cy Diaz1");
+  await page.getByTestId("goal-menu").click();
+  await page.getByRole("button", { name: "Remove this goal" }).click();
+  await expect(page.getByTestId("total-conversions")).toHaveText("7");
+});
+
+test("the new views fit a small phone, and are accessible in the dark", async ({ page }) => {
+  await page.emulateMedia({ colorScheme: "dark" });
+  await page.setViewportSize({ width: 320, height: 700 });
+  for (const [view, last] of [["now", "mark"], ["traffic", "mark"], ["goals", "mark"], ["authors", "author-row"]] as const) {
+    await open(page, view === "now" ? "" : `view=${view}&range=today`);
+    await expect(page.getByTestId(last).first()).toBeVisible();
+    const widths = await page.evaluate(() => [document.documentElement, ...document.querySelectorAll(".table-scroll")].map((box) => box.scrollWidth - box.clientWidth));
+    expect(Math.max(...widths), view).toBe(0);
+    await expectAccessible(page);
+  }
+});
+
+test("a chosen range ends at its time, also on a page that was opened before", async ({ page }) => {
+  await open(page, "view=days");
+  const today = await page.getByLabel("Day", { exact: true }).inputValue();
+  await page.clock.install({ time: Date.now() - 5 * 3_600_000 });
+  await open(page, `range=${today}T06:00..${today}T10:00`);
+  await expect(page.getByTestId("active")).toBeVisible();
+  await page.clock.setSystemTime(Date.now());
+  await expect(page.getByTestId("total-views")).toHaveText("220");
+});

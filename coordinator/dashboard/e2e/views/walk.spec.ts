@@ -1,0 +1,78 @@
+// An editor's six questions, each answered within two clicks from the first screen of a small laptop.
+
+import { gzipSync } from "node:zlib";
+import { expect, test } from "@playwright/test";
+import { expectAccessible } from "../support/axe-scan";
+import type { TestCluster } from "../support/cluster";
+import { useAssets } from "../support/dashboard";
+import { startNewsroom } from "../support/newsroom";
+
+const FIRST_PAINT_BYTES = 125_000;
+
+test.use({ viewport: { width: 1280, height: 720 }, contextOptions: { reducedMotion: "reduce" } });
+
+let cluster: TestCluster;
+test.beforeAll(async () => {
+  cluster = await startNewsroom();
+});
+test.afterAll(() => cluster.end());
+test.beforeEach(async ({ page }) => {
+  await useAssets(page);
+  await page.goto(cluster.url("/"));
+});
+test.afterEach(async ({ page }) => {
+  await expect(page.locator(".is-old")).toHaveCount(0);
+  await expectAccessible(page);
+});
+
+test("what is read now, and is it a good day", async ({ page }) => {
+  const stories = page.getByTestId("story");
+  await expect(stories).toHaveText([
+    "60Bridge closesAnn Lee · News · 1 h agoFacebook1 min 34 s▲ Better",
+    "20Where the budget goesAnn Lee, Bo Chen · Politics · 1 h agoGoogle46 sAs usual",
+    "8Derby ends levelCy Diaz · Sport · 1 h agoNewsletter–▼ Weaker",
+  ]);
+  await expect(page.getByRole("region", { name: "Right now" })).toContainText("889% subscribers9% loyal");
+  await expect(page.getByTestId("minutes").locator('[data-views="88"]')).toHaveCount(1);
+  await expect(page.getByTestId("minutes").locator('[data-views="0"]')).toHaveCount(29);
+  await expect(page.getByTestId("usual")).toContainText(/Better than usual315 views until .*Usual by then: 90 to 110/);
+  for (const part of [stories.last(), page.getByTestId("minutes"), page.getByTestId("usual")]) await expect(part).toBeInViewport({ ratio: 1 });
+
+  // These are all scripts of the finished screen, which includes those that follow the first paint.
+  const scripts = await page.evaluate(() => {
+    const names = performance.getEntriesByType("resource").map(({ name }) => name);
+    return Promise.all(names.filter((name) => name.endsWith(".js")).map(async (name) => (await fetch(name)).text()));
+  });
+  const bytes = scripts.reduce((sum, script) => sum + gzipSync(script).length, 0);
+  console.log(`scripts of the first screen: ${bytes} bytes compressed`);
+  expect(bytes).toBeGreaterThan(FIRST_PAINT_BYTES / 10);
+  expect(bytes).toBeLessThan(FIRST_PAINT_BYTES);
+});
+
+test("what do loyal readers read", async ({ page }) => {
+  await page.getByTestId("readers").click();
+  await page.getByRole("button", { name: "Loyal Came on at least 5 of the last 14 days" }).click();
+  await expect(page.getByTestId("story").getByRole("link")).toHaveText(["Derby ends level"]);
+  await expect(page.getByTestId("active")).toHaveText("8");
+  // Earlier weeks do not say who was loyal, which is not the same as having no loyal readers.
+  await expect(page.getByTestId("usual")).toContainText("There is no usual yet");
+});
+
+test("which story won the most subscribers this week, and where do they come from", async ({ page }) => {
+  await page.getByRole("link", { name: "Goals" }).click();
+  await page.getByRole("button", { name: "This week" }).click();
+  await expect(page.getByRole("heading", { name: "Conversions, this week" })).toBeVisible();
+  const stories = page.getByTestId("goal-visit_story");
+  await expect(stories.getByRole("rowheader")).toHaveText([/^Where the budget goesAnn Lee, Bo Chen · Politics/, /^Bridge closes/, "No story"]);
+  await expect(stories.getByTestId("conversions")).toHaveText(["4", "2", "1"]);
+  const sources = page.getByTestId("goal-visit_source");
+  await expect(sources.getByRole("rowheader")).toHaveText(["Google", "Facebook", "Direct or unknown"]);
+  for (const card of [stories, sources]) await expect(card.getByTestId("goal-row").first()).toBeInViewport({ ratio: 1 });
+});
+
+test("how did one author do", async ({ page }) => {
+  await page.getByRole("link", { name: "Authors" }).click();
+  await page.getByRole("link", { name: "Ann Lee" }).click();
+  await expect(page.getByTestId("total-views")).toHaveText("80");
+  await expect(page.getByTestId("url-row").getByRole("link")).toHaveText(["Bridge closes", "Where the budget goes"]);
+});

@@ -1,0 +1,66 @@
+// Chart of one measure over a time range, in front of the usual. A click or a drag shows a part of the range.
+
+import { useMemo } from "preact/hooks";
+import { type Series, addedUp } from "../../answers/series";
+import type { Navigate } from "../../state/hooks";
+import type { Note } from "../../state/notes";
+import { type Range, STEP_SECONDS, spanName } from "../../state/ranges";
+import { isAdditive } from "../../state/schema";
+import { capital, stepLabel } from "../../text/format";
+import { axisFormat, measureFormat } from "../../text/measures";
+import type { Usual } from "../../queries/usual/hooks";
+import { usualBackground } from "../usual/panel";
+import { usualSteps } from "../../queries/usual/period";
+import { Chart, type Line } from "./chart";
+
+/** Height of the legend. */
+const LEGEND_PIXELS = 22;
+
+interface Props {
+  title: string;
+  measure: string;
+  series: Series | undefined;
+  range: Range;
+  usual: Usual;
+  height: number;
+  /** True for running sums, in which rare events make a calm line. */
+  isAddedUp?: boolean;
+  notes?: readonly Note[];
+  navigate: Navigate;
+}
+
+export function TimeChart({ title, measure, series, range, usual: { value: period }, height, isAddedUp = false, notes = [], navigate }: Props) {
+  const halves = useMemo(() => (period && series ? usualSteps(period, series.times, isAdditive(measure) ? 0 : null, isAddedUp) : []), [period, series?.times.join()]);
+  if (!series) return <div style={{ height: `${height + LEGEND_PIXELS}px` }} />;
+  const step = STEP_SECONDS[range.granularity];
+  const format = measureFormat(measure);
+  const { band, lines } = usualBackground(halves);
+  const hasEarlier = period === null && series.then.some((value) => value !== null);
+  const behind: Line[] = hasEarlier ? [{ label: capital(range.versusLabel), colour: "--then", values: series.then, isReference: true }] : lines;
+  return (
+    <Chart
+      label={describe(title, series, step, hasEarlier ? range.versusLabel : band && "the usual", format)}
+      times={series.times}
+      stepSeconds={step}
+      running={series.running}
+      height={height}
+      format={format}
+      axis={axisFormat(measure)}
+      notes={notes}
+      onSpan={(first, last) => navigate({ range: spanName(series.times, first, last, step) })}
+      band={band}
+      lines={[...behind, { label: title, colour: "--accent", values: isAddedUp ? addedUp(series.now) : series.now, pace: isAdditive(measure) && !isAddedUp ? series.pace : null, filled: !band }]}
+    />
+  );
+}
+
+/** Describes a chart for screen readers. */
+function describe(title: string, series: Series, step: number, versusLabel: string | undefined, format: (value: number | null) => string): string {
+  const ended = series.now.slice(0, series.running);
+  const most = Math.max(0, ...ended.map((value) => value ?? 0));
+  const at = series.times[ended.indexOf(most)];
+  const peak = at === undefined || most === 0 ? "nothing yet" : `highest ${format(most)}, ${stepLabel(at, step)}`;
+  const latest = series.running < series.now.length ? `, ${format(series.now[series.running] ?? 0)} so far since ${stepLabel(series.times[series.running] ?? 0, step)}` : "";
+  const compared = versusLabel === undefined ? "" : ` A second line shows ${versusLabel}.`;
+  return `${title} over time: ${peak}${latest}.${compared}`;
+}

@@ -1,0 +1,208 @@
+// Panel with the largest values of a dimension, and a choice of related dimensions. A click on a value filters by it.
+
+import { own } from "../../data/own";
+import type { Answer } from "../../live";
+import type { PanelChoice } from "../../queries/panels";
+import { type Scope, TOP_VALUES, valuesQuery } from "../../queries";
+import type { Navigate } from "../../state/hooks";
+import { type Filters, toggleFilter } from "../../state/address";
+import { during } from "../../state/ranges";
+import { isAdditive, isConversion } from "../../state/schema";
+import { type Entry, entries, figure, number, text } from "../../answers/answer";
+import { Export, SaveAll, moreRows } from "../../export/export";
+import { Gap } from "../facts";
+import { exact, share } from "../../text/format";
+import { measureFormat, measureTitle } from "../../text/measures";
+import { memo } from "../memo";
+import { useArrowKeys } from "./arrow-keys";
+import { useOrder } from "./order";
+import { Tabs } from "../tabs";
+import { ValueIcon } from "./value-icon";
+import { MISSING } from "../../text/missing";
+import { usePlaceNames } from "../../text/places";
+import { SortButton } from "./sort";
+import { OTHER, dimensionTitle, valueName } from "../../text/names";
+
+/** Number of dimensions with a button. With more of them, there is a list. */
+const MAX_TABS = 4;
+/** Number of letters of all buttons that fit into one line of a card. */
+const TAB_LETTERS = 24;
+/** Dimensions whose missing value means a direct visit. That of others is a remainder, and comes last. */
+const HAS_DIRECT = ["source", "visit_source", "referrer", "referrer_url"];
+
+interface Props {
+  panel: PanelChoice;
+  scope: Scope;
+  /** Values of the chosen dimension, those of the fallback, and the number from pages of the site itself. */
+  answer: Answer | undefined;
+  fallback: Answer | undefined;
+  internal: Answer | undefined;
+  /** Number to which the shares refer. */
+  total: number | null;
+  /** Values of the panel's dimension, and of the fallback, that are selected as filters. */
+  chosen: readonly string[] | undefined;
+  /** True if any filter is selected. */
+  isFiltered: boolean;
+  isOpened: boolean;
+  onOpened: (name: string) => void;
+  navigate: Navigate;
+}
+
+export const Breakdown = memo((props: Props) => {
+  const { panel, scope, total, chosen = [], isFiltered, isOpened, onOpened, navigate } = props;
+  const { name } = panel;
+  const { measure } = scope;
+  const { answer, dimension } = withValues(props);
+  // Events of other kinds have values without views.
+  const rows = entries(answer).filter((row) => number(row[measure]) !== 0);
+  const isEmpty = rows.every((row) => text(row, dimension) === "");
+  // With a filter or a rare kind of event, other values may exist. Direct visits are a result.
+  const isWhole = scope.audience === "people" && !isFiltered && !isConversion(scope.schema, measure) && !["source", "visit_source"].includes(dimension);
+  const missing = isWhole ? (own(MISSING, dimension) ?? `No values for “${dimensionTitle(dimension)}” ${during(scope.range)}.`) : undefined;
+  const isRemainder = (row: Entry) => text(row, dimension) === "" && !HAS_DIRECT.includes(dimension);
+  const sortKeys = { name: (row: Entry) => (isRemainder(row) ? null : valueName(dimension, text(row, dimension))), size: (row: Entry) => (isRemainder(row) ? null : number(row[measure])) };
+  const { sorted: shown, head } = useOrder(isEmpty && missing ? [] : isOpened ? rows : rows.slice(0, TOP_VALUES), sortKeys, "size");
+  const keys = useArrowKeys();
+  usePlaceNames(dimension === "subdivision");
+  const internal = figure(props.internal, measure);
+  const all = moreRows(answer, () => valuesQuery(scope, dimension));
+  const most = Math.max(...shown.map((row) => sortKeys.size(row) ?? 0), 0) || 1;
+  const title = titleOf(dimension, scope);
+  const row = (value: number | null) => <Numbers value={value} total={total} measure={measure} />;
+  return (
+    <section class="panel" aria-label={title} data-testid={`table-${dimension}`} data-panel={name}>
+      <div class="panel-head">
+        <Choice panel={panel} dimension={dimension} scope={scope} onChoose={(dimension) => navigate(({ panels }) => ({ panels: { ...panels, [name]: dimension } }))} />
+        {!isEmpty && <Export name={title} scope={scope} rows={() => rows} all={all} />}
+      </div>
+      <Gap answer={answer} />
+      {answer && answer.facts?.complete !== false && isEmpty && (rows.length > 0 ? missing : !internal) && (
+        <p class="nothing">{(rows.length > 0 ? missing : undefined) ?? `Nothing was counted ${during(scope.range)}.`}</p>
+      )}
+      <ul class={isOpened ? "entries opened" : "entries"} {...keys}>
+        {shown.length > 0 && (
+          <li class="entries-head">
+            <SortButton title={dimensionTitle(dimension)} {...head("name")} />
+            <SortButton title={scope.audience === "bots" ? "Requests" : measureTitle(measure)} {...head("size")} />
+          </li>
+        )}
+        {shown.map((entry) => {
+          const value = text(entry, dimension);
+          const count = number(entry[measure]);
+          const isChosen = chosen.includes(value);
+          const label = valueName(dimension, value);
+          const content = (
+            <>
+              <span class="entry-bar" style={{ width: `${(100 * (sortKeys.size(entry) ?? 0)) / most}%` }} />
+              <ValueIcon dimension={dimension} value={value} />
+              <span class="entry-name">
+                <bdi>{label}</bdi>
+              </span>
+              {row(count)}
+            </>
+          );
+          return (
+            <li key={value} class={isRemainder(entry) ? "muted" : undefined}>
+              {value === OTHER ? (
+                <div class="entry" title="Values beyond the limit of the cluster">{content}</div>
+              ) : (
+                <button
+                  type="button"
+                  class="entry"
+                  data-testid="entry"
+                  data-dimension={dimension}
+                  data-value={value}
+                  aria-pressed={isChosen}
+                  title={isChosen ? "Remove this filter" : `Show only: ${label}`}
+                  onClick={() => navigate(({ where }) => ({ where: toggleFilter(where, dimension, value) }))}
+                >
+                  {content}
+                </button>
+              )}
+            </li>
+          );
+        })}
+      </ul>
+      {internal !== null && internal > 0 && isAdditive(measure) && (
+        <div class="entry apart" title="Readers who came from another page of this site" data-testid="internal">
+          <span class="entry-name">From this site</span>
+          {row(internal)}
+        </div>
+      )}
+      {isOpened && all && (
+        <p class="nothing" data-testid="cut">
+          These are the first {exact(rows.length)}. There are more.{" "}
+          <SaveAll name={title} scope={scope} all={all}>Save all as CSV</SaveAll>
+        </p>
+      )}
+      {!isEmpty && (
+        <div class="panel-foot">
+          {(rows.length > TOP_VALUES || isOpened) && (
+            <button type="button" class="small-button" aria-expanded={isOpened} onClick={() => onOpened(isOpened ? "" : name)}>
+              {isOpened ? "Show less" : "Show all"}
+            </button>
+          )}
+          {dimension === "country" && (
+            <a class="credit" href="https://db-ip.com" target="_blank" rel="noreferrer" title="Source of the built-in table of countries">
+              IP Geolocation by DB-IP
+            </a>
+          )}
+        </div>
+      )}
+    </section>
+  );
+});
+
+/** Returns the properties of a panel that come from the filters. */
+export function panelFilters({ dimension, fallback = "" }: PanelChoice, where: Filters) {
+  return { chosen: own(where, dimension) ?? own(where, fallback), isFiltered: Object.keys(where).length > 0 };
+}
+
+/** Returns the properties of a panel that come from the answers of the view. */
+export function panelAnswers({ name }: PanelChoice, answers: Record<string, Answer | undefined>, measure: string) {
+  return {
+    answer: answers[`panel.${name}`],
+    fallback: answers[`panel.${name}.fallback`],
+    internal: answers[`panel.${name}.internal`],
+    total: figure(answers["totals"], measure),
+  };
+}
+
+function Numbers({ value, total, measure }: { value: number | null; total: number | null; measure: string }) {
+  // A visitor can have several values, so shares of visitors would not add up.
+  const hasShare = measure !== "visitors" && isAdditive(measure);
+  return (
+    <>
+      <span data-testid="count">{measureFormat(measure)(value)}</span>
+      {hasShare && <span class="entry-share">{total ? share(Math.min(1, (value ?? 0) / total)) : ""}</span>}
+    </>
+  );
+}
+
+/** Returns the answer of the panel, or that of its fallback if only the fallback has values. */
+function withValues({ panel, answer, fallback, scope: { measure } }: Props): { answer: Answer | undefined; dimension: string } {
+  const { dimension, fallback: other } = panel;
+  return other !== undefined && !hasValues(answer, dimension, measure) && hasValues(fallback, other, measure) ? { answer: fallback, dimension: other } : { answer, dimension };
+}
+
+export function hasValues(answer: Answer | undefined, dimension: string, measure: string): boolean {
+  return entries(answer).some((row) => text(row, dimension) !== "" && number(row[measure]) !== 0);
+}
+
+function titleOf(dimension: string, { audience }: Pick<Scope, "audience">): string {
+  return audience === "bots" && dimension === "browser" ? "Bots" : dimensionTitle(dimension, true);
+}
+
+interface ChoiceProps {
+  panel: PanelChoice;
+  dimension: string;
+  scope: Scope;
+  onChoose: (dimension: string) => void;
+}
+
+/** Title of the panel, which is also the choice of its dimension. */
+function Choice({ panel: { dimensions }, dimension, scope, onChoose }: ChoiceProps) {
+  const fits = (at: number) => dimensions.slice(0, at + 1).map((name) => titleOf(name, scope)).join("").length <= TAB_LETTERS;
+  const tabs = dimensions.slice(0, dimensions.length > MAX_TABS ? MAX_TABS - 1 : MAX_TABS).filter((_, at) => at === 0 || fits(at));
+  return <Tabs options={dimensions.map((name) => [name, titleOf(name, scope)])} buttons={tabs.length} value={dimension} onChoose={onChoose} />;
+}

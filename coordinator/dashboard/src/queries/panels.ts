@@ -1,0 +1,86 @@
+// Panels of dimensions: each shows one of several related dimensions.
+//
+// Owns: the assignment of dimensions to panels. Each dimension of the schema has a place, and an `UNLISTED` one only if the address names it. Does not own: the queries (index.ts).
+
+import { READER_DIMENSIONS } from "../state/readers";
+import { type Schema, isConversion } from "../state/schema";
+import type { Scope } from "./index";
+
+export interface PanelChoice {
+  name: string;
+  /** Dimensions to choose from. */
+  dimensions: string[];
+  /** Chosen dimension. */
+  dimension: string;
+  /** Dimension to show instead if the chosen one has no values. Only for a panel without an explicit choice. */
+  fallback: string | undefined;
+}
+
+const SOURCES = ["source", "channel", "campaign", "referrer", "referrer_url"];
+/** Sources of whole visits. They also hold for pages that readers reached from another page of the site. */
+const VISIT_SOURCES = ["visit_source", "visit_campaign"];
+const PLACES = ["country", "subdivision", "region", "city", "language"];
+const DEVICES = ["device", "browser", "os"];
+const READERS = ["reader", "visitor_type", "loyalty"];
+const REQUESTS = ["request", "status"];
+/** Dimensions of the content in the order of their tabs, before those of the configuration. */
+const BYLINE = ["section", "author", "tag"];
+/** Dimensions that serve other parts of the page: their values are times, addresses and positions, which make no list. */
+export const UNLISTED = ["published_at", "previous_url", "link_place"];
+export const VISIT_PAGES = ["visit_entry", "visit_story"];
+/** Last tabs of the content. As defaults they serve the Goals view, but a schema may have own dimensions of these names. */
+const OF_GOALS = ["currency", ...VISIT_PAGES];
+/** Dimensions that are the same for all events of a visit, unless its reader signs in. */
+const OF_VISIT = [...VISIT_SOURCES, ...PLACES, ...DEVICES, ...READER_DIMENSIONS, "visit_entry"];
+/** Measures of whole visits. Pages and sources have only a part of a visit's time and views. */
+const PER_VISIT = ["visit_duration_ms", "views_per_visit"];
+
+/** Returns the panels of a view, those with sources first. */
+export function panelsOf(schema: Schema, { site, audience, panels, measure, isPage }: Pick<Scope, "site" | "audience" | "panels" | "measure" | "isPage">): PanelChoice[] {
+  const known = schema.dimensions.filter((name) => canDivide(measure, name));
+  const has = (names: string[]) => names.filter((name) => known.includes(name));
+  const configured = known.filter((name) => ![SOURCES, VISIT_SOURCES, PLACES, DEVICES, READERS, REQUESTS, BYLINE, UNLISTED, OF_GOALS, "title"].flat().includes(name));
+  // A page has its section and its author under its headline.
+  const content = [...(isPage ? [] : has(BYLINE)), ...configured, ...has(isPage ? ["title", "tag"] : ["title"]), ...(PER_VISIT.includes(measure) ? [] : has(OF_GOALS))];
+  const groups: [name: string, dimensions: string[]][] =
+    audience === "bots"
+      ? [
+          ["bots", has(["browser"])],
+          ["kinds", has(REQUESTS)],
+          ["sites", site === "*" ? ["site"] : []],
+          ["places", has(PLACES)],
+        ]
+      : [
+          ["sources", has(isConversion(schema, measure) ? [...VISIT_SOURCES, ...SOURCES] : [...SOURCES, ...VISIT_SOURCES])],
+          ["sites", site === "*" ? ["site"] : []],
+          ["content", content],
+          ["places", has(PLACES)],
+          ["devices", has([...DEVICES, ...REQUESTS])],
+          ["others", has(READERS)],
+        ];
+  // A bookmark keeps its list, also if a later release has moved the tab to another panel.
+  return groups.flatMap(([name, dimensions]) => choosePanel(name, [...new Set([...dimensions, ...has([panels[name] ?? ""])])], panels));
+}
+
+/** Returns the panel with the dimension that the address names, or none if it has no dimensions. */
+export function choosePanel(name: string, dimensions: string[], panels: Scope["panels"]): PanelChoice[] {
+  const dimension = dimensions.find((dimension) => dimension === panels[name]) ?? dimensions[0];
+  return dimension === undefined ? [] : [{ name, dimensions, dimension, fallback: undefined }];
+}
+
+/** Returns the dimensions that are worth a card in place of an empty one. Events that are posted as JSON may have a referrer, and no source. */
+export function substitutes({ dimensions, dimension }: PanelChoice, { schema, measure }: Scope): string[] {
+  if (dimension === "visit_source" && isConversion(schema, measure)) return [];
+  if (["source", "visit_source"].includes(dimension)) return dimensions.filter((name) => name !== dimension && ["source", "referrer"].includes(name));
+  return dimensions.filter((name) => name !== dimension && !["title", ...VISIT_PAGES, ...REQUESTS].includes(name));
+}
+
+/** Returns true if each value of the dimension has a number of the measure. */
+export function canDivide(measure: string, dimension: string): boolean {
+  return !PER_VISIT.includes(measure) || OF_VISIT.includes(dimension);
+}
+
+/** Returns true for dimensions that say where readers come from. Pages of the site itself are listed apart for them. */
+export function isSource(dimension: string): boolean {
+  return SOURCES.includes(dimension);
+}

@@ -1,0 +1,69 @@
+// Hook for results of several queries that depend on each other, and so do not fit the stream of a view.
+
+import { ConnectError } from "@connectrpc/connect";
+import { useEffect, useState } from "preact/hooks";
+import { client, refusalOf } from "../live";
+import { cellsOf } from "../live/change";
+import { type Ask, IncompleteError, withRetries } from "./asking";
+
+const FIRST_RETRY_MS = 1_000;
+const LONGEST_RETRY_MS = 30_000;
+const HIDDEN_MS = 1_000;
+const LOADING = {};
+
+export interface Polled<T> {
+  /** Last complete result. */
+  value?: T | undefined;
+  /** Reason why the last attempt failed, without a full stop. */
+  problem?: string;
+}
+
+/** Calls `load` now and after each pause, while the page is visible. `key` identifies all inputs of `load`. */
+export function usePolled<T>(load: (ask: Ask, now: number) => Promise<T>, key: string, pauseMs: number): Polled<T> {
+  const [state, setState] = useState<Polled<T> & { key: string }>({ key });
+  useEffect(() => {
+    let timer: ReturnType<typeof setTimeout>;
+    let retryMs = FIRST_RETRY_MS;
+    const stop = new AbortController();
+    const ask = withRetries(async (query) => {
+      const { columns, rows, facts } = await client.query(query, { signal: stop.signal });
+      return { columns, rows: rows.map(cellsOf), facts };
+    });
+    const poll = async () => {
+      let pause = document.hidden ? HIDDEN_MS : pauseMs;
+      try {
+        if (!document.hidden) {
+          const value = await load(ask, Date.now() / 1_000);
+          if (stop.signal.aborted) return;
+          setState((before) => (before.key === key && before.value === value && before.problem === undefined ? before : { key, value }));
+        }
+        retryMs = FIRST_RETRY_MS;
+      } catch (error) {
+        if (stop.signal.aborted) return;
+        setState((before) => ({ key, value: before.key === key ? before.value : undefined, problem: problemOf(error) }));
+        pause = isTemporary(error) ? retryMs : Math.max(pauseMs, LONGEST_RETRY_MS);
+        retryMs = Math.min(2 * retryMs, LONGEST_RETRY_MS);
+      }
+      if (!stop.signal.aborted) timer = setTimeout(poll, pause);
+    };
+    void poll();
+    return () => {
+      stop.abort();
+      clearTimeout(timer);
+    };
+  }, [key, pauseMs]);
+  return state.key === key ? state : LOADING;
+}
+
+function isTemporary(error: unknown): boolean {
+  return error instanceof IncompleteError ? error.completeness.isTemporary : error instanceof ConnectError && refusalOf(error) === undefined;
+}
+
+function problemOf(error: unknown): string {
+  if (error instanceof IncompleteError && !error.completeness.isTemporary) {
+    const [reason] = error.completeness.reasons;
+    if (reason?.includes("whole days")) return "The hours of these days are no longer stored";
+  }
+  if (error instanceof ConnectError) return refusalOf(error) ?? "The server does not answer at the moment";
+  return error instanceof Error ? error.message : String(error);
+}

@@ -1,0 +1,21 @@
+// Settings of a view, from the address of the page, the schema and the current day.
+
+import { useMemo } from "preact/hooks";
+import type { Address, Filters } from "../state/address";
+import { useNow, useToday } from "../state/hooks";
+import { rangeOf } from "../state/ranges";
+import type { Schema } from "../state/schema";
+import { type Scope, measureOf } from "./index";
+
+/** Returns the same object until a setting changes. */
+export function useScope(address: Address, schema: Schema, filters: Filters = address.where): Scope {
+  const { site, range, audience, panels, measure } = address;
+  const isPage = address.view === "url";
+  const today = useToday(`${site} ${range}`);
+  const current = rangeOf(range, { ...today, now: useNow() });
+  return useMemo(
+    () => ({ site, where: filters, audience, panels, schema, isPage, measure: measureOf(schema, { measure, audience, where: filters }), range: current }),
+    // A chosen range can end while the page is open.
+    [site, range, audience, panels, measure, filters, schema, isPage, today, current.end],
+  );
+}
