@@ -2,7 +2,9 @@ import { defineConfig } from "vite";
 import { generateData } from "./src/data/generate.mjs";
 import { generateNotices } from "./src/data/notices.mjs";
 
-/** uPlot makes a number format for the browser's language when it loads, which throws for a language like `en-US@posix`. */
+/**
+ * uPlot makes a number format for the browser's language when it loads, which throws for a language like `en-US@posix`.
+ */
 function withEnglishCharts(code: string, id: string): string | undefined {
   return id.endsWith("/uPlot.esm.js") ? code.replace("nav.language", '"en"') : undefined;
 }
@@ -32,6 +34,10 @@ export default defineConfig({
     // The bookmarklet contains the overlay.
     fs: { allow: [".", "../../edge/tracker"] },
     // For `npm run dev` next to a running demo.
-    proxy: { "/tidemark.v1": "http://127.0.0.1:8100", "/v1": "http://127.0.0.1:8100", "/session": "http://127.0.0.1:8100" },
+    proxy: {
+      "/tidemark.v1": "http://127.0.0.1:8100",
+      "/v1": "http://127.0.0.1:8100",
+      "/session": "http://127.0.0.1:8100",
+    },
   },
 });

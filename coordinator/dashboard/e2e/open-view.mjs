@@ -1,7 +1,7 @@
 // Opens a view for the benchmark of views (tests/bench/peers/views.py): node open-view.mjs ADDRESS
 //
-// It prints a line once the view shows no card as loading or incomplete. Details may follow without such a sign, so it then waits for the end of
-// its input, and prints the milliseconds from the request for the page until its last change.
+// It prints a line once the view shows no card as loading or incomplete. Details may follow without such a sign, so it
+// then waits for the end of its input, and prints the milliseconds from the request for the page until its last change.
 
 import { once } from "node:events";
 import { chromium } from "@playwright/test";
@@ -18,7 +18,11 @@ await page.addInitScript(() => {
 await page.goto(process.argv[2]);
 const isComplete = () => {
   const text = document.querySelector("main")?.textContent;
-  return text && !text.includes("Loading …") && !document.querySelector("[data-testid=pending], [data-testid=partial], [role=alert]");
+  return (
+    text &&
+    !text.includes("Loading …") &&
+    !document.querySelector("[data-testid=pending], [data-testid=partial], [role=alert]")
+  );
 };
 const untilComplete = () => page.waitForFunction(isComplete, undefined, { polling: 200, timeout: 60_000 });
 await untilComplete();

@@ -48,7 +48,9 @@ const REFUSED: Connection = { state: "refused" };
 export function App() {
   const [wanted, navigate] = useAddress();
   const link = useSharedLink();
-  const address: Address = link ? { ...wanted, site: link.site, view: VIEW_TRAITS[wanted.view].isShared ? wanted.view : "now" } : wanted;
+  const address: Address = link
+    ? { ...wanted, site: link.site, view: VIEW_TRAITS[wanted.view].isShared ? wanted.view : "now" }
+    : wanted;
   const [theme, toggleTheme] = useTheme();
   const { sites, isComplete, isUnreachable, refusal: refusalOfSites, refresh } = useSites(address.site);
   const schema = useSchema();
@@ -62,7 +64,8 @@ export function App() {
   const isMissing = isSite(site) && sites?.includes(site) === false && zone !== undefined && zone.refusal === undefined;
   const isEmpty = !link && sites !== undefined && isComplete && (sites.length === 0 || isMissing);
   useKeys(navigate, toggleTheme, setHelping);
-  // The first site of the list changes when another site sends its first event, so a link without a site would change its meaning.
+  // The first site of the list changes when another site sends its first event, so a link without a site would change
+  // its meaning.
   useEffect(() => {
     if (address.site === "" && site !== "") navigate({ site }, "replace");
   }, [address.site, site]);
@@ -79,7 +82,8 @@ export function App() {
   const connection = refusal !== undefined ? REFUSED : hasStream(address, site, isEmpty) ? streamed : polled;
   const isBoard = address.view === "board";
   const where = applicableFilters(address);
-  const toggle = (dimension: string, value: string) => navigate({ where: toggleFilter(address.where, dimension, value) });
+  const toggle = (dimension: string, value: string) =>
+    navigate({ where: toggleFilter(address.where, dimension, value) });
   return (
     <>
       {!isBoard && (
@@ -110,7 +114,17 @@ export function App() {
           </div>
         )}
         {schema && <ReaderNotice address={{ ...address, site, where }} schema={schema} />}
-        <View key={siteZone()} hasZone={zone !== undefined} refusal={refusal} address={{ ...address, site }} schema={schema} sites={sites} isEmpty={isEmpty} navigate={navigate} onConnection={setConnection} />
+        <View
+          key={siteZone()}
+          hasZone={zone !== undefined}
+          refusal={refusal}
+          address={{ ...address, site }}
+          schema={schema}
+          sites={sites}
+          isEmpty={isEmpty}
+          navigate={navigate}
+          onConnection={setConnection}
+        />
       </main>
       <Help isOpen={isHelping} onClose={() => setHelping(false)} />
     </>
@@ -152,7 +166,8 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
   }
   if (address.view === "check") return <CheckView site={address.site} navigate={navigate} />;
   if (refusal !== undefined) return <Refusal reason={refusal} />;
-  if (isEmpty) return <FirstEvent address={address} schema={schema} isAlone={sites?.length === 0} navigate={navigate} />;
+  if (isEmpty)
+    return <FirstEvent address={address} schema={schema} isAlone={sites?.length === 0} navigate={navigate} />;
   if (address.site === "" || !schema || !hasZone) return <p role="status">Loading …</p>;
   const options = { address, schema, sites: sites ?? NO_SITES, navigate, onConnection };
   if (address.view === "sites") return <SitesView {...options} />;

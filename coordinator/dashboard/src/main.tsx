@@ -12,10 +12,20 @@ import "./style/views.css";
 
 const SignIn = lazy(async () => (await import("./frame/sign-in")).SignIn);
 
-/** The views do not wait for the state of the session, because most people are signed in. Those of a shared link need its site and filter. */
+/**
+ * The views do not wait for the state of the session, because most people are signed in. Those of a shared link need
+ * its site and filter.
+ */
 function Page() {
   const session = useSession();
-  if (IS_SHARED_PAGE && session === undefined) return <main class="page"><p class="pending" role="status">Loading …</p></main>;
+  if (IS_SHARED_PAGE && session === undefined)
+    return (
+      <main class="page">
+        <p class="pending" role="status">
+          Loading …
+        </p>
+      </main>
+    );
   return session?.state === "signed_out" ? <SignIn session={session} /> : <App />;
 }
 

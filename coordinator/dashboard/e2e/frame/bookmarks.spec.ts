@@ -1,4 +1,5 @@
-// Bookmarks of all releases show what they showed. The tables have what each release wrote into addresses: add rows, and change none.
+// Bookmarks of all releases show what they showed. The tables have what each release wrote into addresses: add rows,
+// and change none.
 
 import { expect, test } from "@playwright/test";
 import { formatAddress, parseAddress } from "../../src/state/address";
@@ -10,11 +11,22 @@ import { useAssets } from "../support/dashboard";
 const SOURCES = "source channel campaign referrer referrer_url visit_source visit_campaign";
 /** Own dimensions of a user. 0.4.0 made all but the first a default. */
 const OWN = "plan tag subdivision reader visit_entry visit_story currency loyalty";
-const EARLY = { sources: SOURCES, places: "country region city language", devices: "device browser os", others: "visitor_type request status" };
+const EARLY = {
+  sources: SOURCES,
+  places: "country region city language",
+  devices: "device browser os",
+  others: "visitor_type request status",
+};
 const TABS = {
   "0.1.0": { ...EARLY, content: `section author title published_at previous_url link_place ${OWN}` },
   "0.3.0": { ...EARLY, content: `section author title ${OWN}` },
-  "0.4.0": { sources: SOURCES, content: "section author tag plan title", places: "country subdivision region city language", devices: "device browser os request status", others: "reader visitor_type" },
+  "0.4.0": {
+    sources: SOURCES,
+    content: "section author tag plan title",
+    places: "country subdivision region city language",
+    devices: "device browser os request status",
+    others: "reader visitor_type",
+  },
 };
 const TABS_OF_BOTS = { bots: "browser", kinds: "request status", places: "country subdivision region city language" };
 const VIEWS = "now url flow sites board events compare days links authors check dead traffic goals places";
@@ -24,11 +36,33 @@ let cluster: TestCluster;
 let schema: Schema;
 
 test.beforeAll(async () => {
-  cluster = await TestCluster.single("--add-dimensions", "plan,region,language,currency,loyalty", "--add-measures", "revenue_cents=sum(revenue_cents, purchase)");
-  const described = (await (await fetch(cluster.url("/v1/describe"))).json()) as { dimensions: string[]; measures: { name: string; kind: string }[] };
-  schema = { dimensions: described.dimensions, measures: new Map(described.measures.map(({ name, kind }) => [name, kind])) };
-  const dimensions = { section: "News", author: "Ann", published_at: new Date().toISOString(), country: "DE", status: "200", request: "page", currency: "points", loyalty: "gold" };
-  await cluster.send([{ url: "/a", visitor: "ann", dimensions, values: { visit_start: 1, visit_view: 1, engaged_ms: 9_000 } }]);
+  cluster = await TestCluster.single(
+    "--add-dimensions",
+    "plan,region,language,currency,loyalty",
+    "--add-measures",
+    "revenue_cents=sum(revenue_cents, purchase)",
+  );
+  const described = (await (await fetch(cluster.url("/v1/describe"))).json()) as {
+    dimensions: string[];
+    measures: { name: string; kind: string }[];
+  };
+  schema = {
+    dimensions: described.dimensions,
+    measures: new Map(described.measures.map(({ name, kind }) => [name, kind])),
+  };
+  const dimensions = {
+    section: "News",
+    author: "Ann",
+    published_at: new Date().toISOString(),
+    country: "DE",
+    status: "200",
+    request: "page",
+    currency: "points",
+    loyalty: "gold",
+  };
+  await cluster.send([
+    { url: "/a", visitor: "ann", dimensions, values: { visit_start: 1, visit_view: 1, engaged_ms: 9_000 } },
+  ]);
 });
 test.afterAll(() => cluster.end());
 
@@ -40,9 +74,18 @@ function panelsAt(bookmark: string) {
 
 for (const [release, tabs] of Object.entries(TABS)) {
   test(`each tab of ${release} opens its list`, () => {
-    for (const [view, panels] of [["", tabs], ["view=url&url=/a", tabs], ["audience=bots", TABS_OF_BOTS]] as const) {
+    for (const [view, panels] of [
+      ["", tabs],
+      ["view=url&url=/a", tabs],
+      ["audience=bots", TABS_OF_BOTS],
+    ] as const) {
       for (const [panel, dimensions] of Object.entries(panels)) {
-        const shown = dimensions.split(" ").map((dimension) => panelsAt(`${view}&panel.${panel}=${dimension}`).find(({ name }) => name === panel)?.dimension);
+        const shown = dimensions
+          .split(" ")
+          .map(
+            (dimension) =>
+              panelsAt(`${view}&panel.${panel}=${dimension}`).find(({ name }) => name === panel)?.dimension,
+          );
         expect(shown.join(" "), `${view} ${panel}`).toBe(dimensions);
       }
     }
@@ -50,14 +93,20 @@ for (const [release, tabs] of Object.entries(TABS)) {
 }
 
 test("an own name that became a default is still offered", () => {
-  for (const view of ["traffic", "url"]) expect(panelsAt(`view=${view}`).flatMap(({ dimensions }) => dimensions)).toEqual(expect.arrayContaining(OWN.split(" ")));
+  for (const view of ["traffic", "url"])
+    expect(panelsAt(`view=${view}`).flatMap(({ dimensions }) => dimensions)).toEqual(
+      expect.arrayContaining(OWN.split(" ")),
+    );
   expect(offeredMeasuresOf(schema)).toContain("revenue_cents");
   expect(panelsAt("panel.content=unknown")).toEqual(panelsAt("view=traffic"));
 });
 
 test("each parameter keeps its meaning", () => {
   const bookmarks: [string, Record<string, unknown>][] = [
-    ["site=*&where.country=DE&where.country=AT&every=5000", { site: "*", where: { country: ["DE", "AT"] }, every: 5000 }],
+    [
+      "site=*&where.country=DE&where.country=AT&every=5000",
+      { site: "*", where: { country: ["DE", "AT"] }, every: 5000 },
+    ],
     ["measure=load_ms.p95", { view: "traffic", measure: "load_ms.p95" }],
     ["all=1&search=storm", { view: "traffic", all: true, search: "storm" }],
     ["view=url&url=/a%3Fb%3D1", { url: "/a?b=1" }],
@@ -76,12 +125,19 @@ test("each parameter keeps its meaning", () => {
 
 test("a browser shows the lists and orders of bookmarks", async ({ page }) => {
   await useAssets(page);
-  const row = (dimension: string, value: string) => page.locator(`[data-dimension="${dimension}"][data-value="${value}"]`);
+  const row = (dimension: string, value: string) =>
+    page.locator(`[data-dimension="${dimension}"][data-value="${value}"]`);
   const tab = (name: RegExp) => page.getByRole("button", { name, pressed: true });
   for (const [bookmark, shown] of [
-    ["panel.others=status&panel.content=currency&panel.pages=rising&panel.visits=exit", [row("status", "200"), row("currency", "points"), tab(/rising/i), tab(/exit/i)]],
+    [
+      "panel.others=status&panel.content=currency&panel.pages=rising&panel.visits=exit",
+      [row("status", "200"), row("currency", "points"), tab(/rising/i), tab(/exit/i)],
+    ],
     ["view=url&url=/a&panel.others=request&panel.content=section", [row("request", "page"), row("section", "News")]],
-    ["view=authors&panel.authors=section&panel.order=visitors", [tab(/sections/i), page.locator("[aria-sort=ascending]", { hasText: "Visitors" })]],
+    [
+      "view=authors&panel.authors=section&panel.order=visitors",
+      [tab(/sections/i), page.locator("[aria-sort=ascending]", { hasText: "Visitors" })],
+    ],
     ["panel.now.side=country&panel.now.pages=pages", [row("country", "DE"), tab(/all pages/i)]],
   ] as const) {
     await page.goto(cluster.url(`/?site=${SITE}&${bookmark}`));

@@ -59,7 +59,9 @@ test.describe("acknowledged events show soon", () => {
       });
       delays.sort((a, b) => a - b);
       const p = (share: number) => Math.round(delays[Math.ceil(delays.length * share) - 1] ?? Number.NaN);
-      console.log(`${SITE}: shown at ${cadence} after p50 ${p(0.5)} ms, p99 ${p(0.99)} ms, at most ${p(1)} ms of ${PROBES}`);
+      console.log(
+        `${SITE}: shown at ${cadence} after p50 ${p(0.5)} ms, p99 ${p(0.99)} ms, at most ${p(1)} ms of ${PROBES}`,
+      );
       // Other programs on the machine delay single updates by seconds, but not most of them.
       expect(p(0.5)).toBeLessThan(within);
     });

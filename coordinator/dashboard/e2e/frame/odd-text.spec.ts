@@ -6,14 +6,39 @@ import { SITE, type TestCluster } from "../support/cluster";
 import { Dashboard, useAssets } from "../support/dashboard";
 import { startNewsroom } from "../support/newsroom";
 
-const NAMED = ["title", "author", "section", "tag", "source", "channel", "campaign", "referrer", "country", "city", "device", "browser", "published_at", "visit_source", "previous_url", "currency"];
+const NAMED = [
+  "title",
+  "author",
+  "section",
+  "tag",
+  "source",
+  "channel",
+  "campaign",
+  "referrer",
+  "country",
+  "city",
+  "device",
+  "browser",
+  "published_at",
+  "visit_source",
+  "previous_url",
+  "currency",
+];
 
 let cluster: TestCluster;
 
 test.beforeAll(async () => {
   cluster = await startNewsroom();
   for (const text of ["W".repeat(1_000), "W".repeat(1_000), "X".repeat(200), "constructor", "__proto__"]) {
-    const view = { url: "/page/1", visitor: text.slice(0, 9), dimensions: { ...Object.fromEntries(NAMED.map((name) => [name, text])), visit_story: "/page/1", visit_entry: "/page/1" } };
+    const view = {
+      url: "/page/1",
+      visitor: text.slice(0, 9),
+      dimensions: {
+        ...Object.fromEntries(NAMED.map((name) => [name, text])),
+        visit_story: "/page/1",
+        visit_entry: "/page/1",
+      },
+    };
     await cluster.send([view, { ...view, kind: "subscribe", values: { revenue_cents: 1 } }]);
   }
 });
@@ -40,7 +65,8 @@ for (const view of ["goals", "url"] as const) {
   test(`long values do not widen the view ${view}`, async ({ page }) => {
     await Dashboard.open(page, cluster, "", view);
     await expect(page.locator("main")).toContainText("WWWWW");
-    if (view === "goals") await expect(page.getByTestId("total-revenue")).toContainText("€59.40 + ¥990 + 0.05 (invalid currency)");
+    if (view === "goals")
+      await expect(page.getByTestId("total-revenue")).toContainText("€59.40 + ¥990 + 0.05 (invalid currency)");
     else await expect(page.locator(".byline").first()).toContainText("WWWWW");
     for (const width of [1_440, 390]) {
       await page.setViewportSize({ width, height: 900 });
@@ -50,7 +76,11 @@ for (const view of ["goals", "url"] as const) {
 }
 
 test("an amount stays short with many currencies and digits", () => {
-  const money = new Map([["GBP", 1], ["EUR", 1e11], ["USD", 1e11 - 1]]);
+  const money = new Map([
+    ["GBP", 1],
+    ["EUR", 1e11],
+    ["USD", 1e11 - 1],
+  ]);
   expect(formatMoney(money)).toBe("£0.01 + €1B + $999,999,999.99");
   expect(formatMoney(money.set("JPY", 2))).toBe("€1B + $999,999,999.99 + ¥2 + 1 more");
 });

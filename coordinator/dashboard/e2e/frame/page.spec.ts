@@ -77,9 +77,14 @@ test.describe("with some events", () => {
         const cards = [...document.querySelectorAll(".view .panel")].map((card) => card.getBoundingClientRect());
         const right = Math.max(...cards.map((card) => card.right));
         const bottom = Math.max(...cards.map((card) => card.bottom));
-        const isCovered = (x: number, y: number) => x > right || y > bottom || cards.some((card) => card.left <= x && x <= card.right && card.top <= y && y <= card.bottom);
+        const isCovered = (x: number, y: number) =>
+          x > right ||
+          y > bottom ||
+          cards.some((card) => card.left <= x && x <= card.right && card.top <= y && y <= card.bottom);
         // The points are just beyond the gap to the right of a card, and below it.
-        return cards.filter((card) => !isCovered(card.right + 16, card.top + 2) || !isCovered(card.left + 2, card.bottom + 16)).length;
+        return cards.filter(
+          (card) => !isCovered(card.right + 16, card.top + 2) || !isCovered(card.left + 2, card.bottom + 16),
+        ).length;
       });
       expect(holes, view).toBe(0);
     }
@@ -96,7 +101,9 @@ test.describe("with some events", () => {
 
   test("a view does not dim when a card finds another dimension", async ({ page }) => {
     await page.addInitScript(() => {
-      const observer = new MutationObserver(() => document.querySelector(".is-old") && document.body.setAttribute("data-dimmed", ""));
+      const observer = new MutationObserver(
+        () => document.querySelector(".is-old") && document.body.setAttribute("data-dimmed", ""),
+      );
       observer.observe(document, { subtree: true, attributeFilter: ["class"] });
     });
     await Dashboard.open(page, cluster, "", "traffic");

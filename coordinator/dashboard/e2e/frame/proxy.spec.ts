@@ -33,7 +33,9 @@ async function startProxy(cluster: TestCluster, keepsPath: boolean, refused: str
 }
 
 for (const keepsPath of [false, true]) {
-  test(`the page, its live answers, files and links work behind a proxy that ${keepsPath ? "keeps" : "removes"} its path`, async ({ page }) => {
+  test(`the page, its live answers, files and links work behind a proxy that ${keepsPath ? "keeps" : "removes"} its path`, async ({
+    page,
+  }) => {
     const cluster = await TestCluster.single(...(keepsPath ? ["--proxy-path", PATH] : []));
     const refused: string[] = [];
     const proxy = await startProxy(cluster, keepsPath, refused);
@@ -48,7 +50,11 @@ for (const keepsPath of [false, true]) {
 
       await expect(page.getByTestId("url-row")).toHaveCount(18);
       const saving = saveCsv(page, "Pages");
-      expect(readFileSync(await (await saving).path(), "utf8").trim().split("\r\n")).toHaveLength(22);
+      expect(
+        readFileSync(await (await saving).path(), "utf8")
+          .trim()
+          .split("\r\n"),
+      ).toHaveLength(22);
 
       await page.getByTestId("url-link").first().click();
       await expect(page.getByTestId("url-view")).toBeVisible();
@@ -58,7 +64,9 @@ for (const keepsPath of [false, true]) {
       await expect(page.getByTestId("event").first()).toBeVisible();
       await page.getByTestId("tools").click();
       await page.getByRole("link", { name: "Other product" }).click();
-      await page.getByLabel("Export", { exact: true }).setInputFiles({ name: "a.csv", mimeType: "text/csv", buffer: Buffer.from("a,b\n1,2\n") });
+      await page
+        .getByLabel("Export", { exact: true })
+        .setInputFiles({ name: "a.csv", mimeType: "text/csv", buffer: Buffer.from("a,b\n1,2\n") });
       await page.getByRole("button", { name: "Compare" }).click();
       await expect(page.getByTestId("error")).toContainText("date,page,views");
       await page.goto(`${home}?site=new.example`);

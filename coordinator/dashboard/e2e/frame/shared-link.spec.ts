@@ -12,7 +12,12 @@ import { SITE, TestCluster } from "../support/cluster";
 import { useAssets } from "../support/dashboard";
 
 const ASSETS = process.env["TIDEMARK_E2E_ASSETS"];
-const ANN = { site: SITE, url: "/ann", visitor: "a", dimensions: { author: "Ann", title: "Harbour opens", country: "DE", published_at: new Date().toISOString() } };
+const ANN = {
+  site: SITE,
+  url: "/ann",
+  visitor: "a",
+  dimensions: { author: "Ann", title: "Harbour opens", country: "DE", published_at: new Date().toISOString() },
+};
 const BEN = { site: SITE, url: "/ben", visitor: "b", dimensions: { author: "Ben", title: "Bridge closes" } };
 
 let cleanups: (() => unknown)[] = [];
@@ -38,7 +43,10 @@ async function openDialog(page: Page) {
   return page.getByRole("dialog", { name: `Share ${SITE} with others` });
 }
 
-test("a guest sees one author, also in a frame of the named website, until the link is revoked", async ({ page, browser }) => {
+test("a guest sees one author, also in a frame of the named website, until the link is revoked", async ({
+  page,
+  browser,
+}) => {
   const folder = mkdtempSync(join(tmpdir(), "tidemark-link-"));
   const tokens = ["--tokens", join(folder, "tokens")];
   const make = ["token", "make", ...tokens, "--site", SITE, "--scope", "ingest,query"];
@@ -49,7 +57,12 @@ test("a guest sees one author, also in a frame of the named website, until the l
   await new Promise<void>((resolve) => website.listen(0, "127.0.0.1", resolve));
   const { port } = website.address() as AddressInfo;
   const guest = await browser.newPage();
-  cleanups.push(() => rmSync(folder, { recursive: true }), () => cluster.end(), () => website.close(), () => guest.close());
+  cleanups.push(
+    () => rmSync(folder, { recursive: true }),
+    () => cluster.end(),
+    () => website.close(),
+    () => guest.close(),
+  );
   const post = { method: "POST", headers: { authorization: `Bearer ${token}` }, body: JSON.stringify([ANN, BEN]) };
   expect((await fetch(cluster.url("/v1/events"), post)).ok).toBe(true);
 
@@ -74,7 +87,12 @@ test("a guest sees one author, also in a frame of the named website, until the l
     const message = response.headers()["grpc-message"];
     if (response.status() >= 400 || message) refused.push(`${response.url()} ${message}`);
   });
-  for (const [view, shown] of Object.entries({ now: "Harbour opens", traffic: "Harbour opens", "url&url=/ann": "Harbour opens", places: "Germany" })) {
+  for (const [view, shown] of Object.entries({
+    now: "Harbour opens",
+    traffic: "Harbour opens",
+    "url&url=/ann": "Harbour opens",
+    places: "Germany",
+  })) {
     await guest.goto(`${link}?view=${view}`);
     await expect(guest.getByRole("main")).toContainText(shown);
     await expect(guest.getByRole("main")).not.toContainText("Bridge closes");

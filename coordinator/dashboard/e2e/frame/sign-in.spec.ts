@@ -2,7 +2,14 @@
 
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { type IncomingMessage, type OutgoingHttpHeaders, type RequestListener, type Server, createServer, request as send } from "node:http";
+import {
+  type IncomingMessage,
+  type OutgoingHttpHeaders,
+  type RequestListener,
+  type Server,
+  createServer,
+  request as send,
+} from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -47,7 +54,10 @@ function documented(part: string): string {
 }
 
 function token(...args: string[]): string {
-  return execFileSync(program, ["token", ...args, "--tokens", join(folder, "tokens")], { encoding: "utf8", stdio: "pipe" }).trim();
+  return execFileSync(program, ["token", ...args, "--tokens", join(folder, "tokens")], {
+    encoding: "utf8",
+    stdio: "pipe",
+  }).trim();
 }
 
 /** Starts the node, or kills and restarts it. */
@@ -55,12 +65,30 @@ async function start(settings = ""): Promise<void> {
   await node?.kill();
   const file = join(folder, "node.toml");
   writeFileSync(file, settings);
-  const places = ["--id", "one", "--listen", "127.0.0.1:0", "--http", http, "--data", join(folder, "data"), "--tokens", join(folder, "tokens")];
-  node = await Process.start(["node", "--single", "--shards", "2", "--config", file, ...places], "coordinator is listening");
+  const places = [
+    "--id",
+    "one",
+    "--listen",
+    "127.0.0.1:0",
+    "--http",
+    http,
+    "--data",
+    join(folder, "data"),
+    "--tokens",
+    join(folder, "tokens"),
+  ];
+  node = await Process.start(
+    ["node", "--single", "--shards", "2", "--config", file, ...places],
+    "coordinator is listening",
+  );
 }
 
 async function view(site = SITE): Promise<void> {
-  const post = { method: "POST", headers: { authorization: `Bearer ${sending}` }, body: JSON.stringify([{ site, url: "/a" }]) };
+  const post = {
+    method: "POST",
+    headers: { authorization: `Bearer ${sending}` },
+    body: JSON.stringify([{ site, url: "/a" }]),
+  };
   await until("the event is accepted", async () => (await fetch(`http://${http}/v1/events`, post)).ok);
 }
 
@@ -72,14 +100,23 @@ async function serve(listener: RequestListener): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-/** Starts a proxy that serves the node below /stats, replaces the host like nginx, and adds headers. Returns its port. */
-function startProxy(added: OutgoingHttpHeaders = {}, onStatus = (_request: IncomingMessage, _status: number) => {}): Promise<number> {
+/**
+ * Starts a proxy that serves the node below /stats, replaces the host like nginx, and adds headers. Returns its port.
+ */
+function startProxy(
+  added: OutgoingHttpHeaders = {},
+  onStatus = (_request: IncomingMessage, _status: number) => {},
+): Promise<number> {
   return serve((request, response) => {
     const { url = "", method, headers } = request;
-    const sent = send(`http://${http}${url.replace(/^\/stats/, "")}`, { method, headers: { ...headers, ...added, host: http } }, (reply) => {
-      onStatus(request, reply.statusCode ?? 0);
-      reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers));
-    });
+    const sent = send(
+      `http://${http}${url.replace(/^\/stats/, "")}`,
+      { method, headers: { ...headers, ...added, host: http } },
+      (reply) => {
+        onStatus(request, reply.statusCode ?? 0);
+        reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers));
+      },
+    );
     sent.on("error", () => response.destroy());
     response.on("close", () => sent.destroy());
     request.pipe(sent);
@@ -121,7 +158,9 @@ async function withProvider(more = ""): Promise<[TestProvider, string]> {
   return [provider, `${more}\n${settings}${documented("[groups.")}`];
 }
 
-test("one sign-in with a token serves all tabs, outlasts a restart, and ends by signing out or with the token", async ({ context }) => {
+test("one sign-in with a token serves all tabs, outlasts a restart, and ends by signing out or with the token", async ({
+  context,
+}) => {
   const ours = token("make", "--site", SITE, "--scope", "query");
   await start();
   await view();
@@ -134,7 +173,9 @@ test("one sign-in with a token serves all tabs, outlasts a restart, and ends by 
   for (const tab of tabs) await expect(views(tab)).toHaveText("1");
   expect(first.url()).toBe(home + LINK);
   expect(await first.evaluate(() => document.cookie + JSON.stringify([localStorage, sessionStorage]))).toBe("[{},{}]");
-  expect(await context.cookies()).toMatchObject([{ httpOnly: true, sameSite: "Lax", value: expect.not.stringContaining(ours.slice(17)) }]);
+  expect(await context.cookies()).toMatchObject([
+    { httpOnly: true, sameSite: "Lax", value: expect.not.stringContaining(ours.slice(17)) },
+  ]);
 
   await start();
   await view();
@@ -151,9 +192,12 @@ test("one sign-in with a token serves all tabs, outlasts a restart, and ends by 
   await expect(views(first)).toHaveCount(0);
 });
 
-// Chromium resolves names below localhost by itself, and treats them like HTTPS: it sends `sec-fetch-site`. Plain HTTP lacks the header.
+// Chromium resolves names below localhost by itself, and treats them like HTTPS: it sends `sec-fetch-site`. Plain HTTP
+// lacks the header.
 for (const isPlain of [false, true]) {
-  test(`pages of other sites and subdomains cannot post with the session ${isPlain ? "over plain HTTP" : "in a secure context"}`, async ({ page }) => {
+  test(`pages of other sites and subdomains cannot post with the session ${isPlain ? "over plain HTTP" : "in a secure context"}`, async ({
+    page,
+  }) => {
     const ours = token("make", "--site", SITE, "--scope", "query,ingest");
     await start();
     await view();
@@ -169,22 +213,33 @@ for (const isPlain of [false, true]) {
     // Playwright approves all preflights while it intercepts requests.
     await page.unrouteAll();
 
-    const foreignPort = await serve((_, response) => response.writeHead(200, { "content-type": "text/html" }).end(`<a href="${dashboard}${LINK}">Numbers</a>`));
+    const foreignPort = await serve((_, response) =>
+      response.writeHead(200, { "content-type": "text/html" }).end(`<a href="${dashboard}${LINK}">Numbers</a>`),
+    );
     const event = JSON.stringify([{ site: SITE, url: "/forged" }]);
     // A subdomain gets the cookie sent along. Another site does not.
-    for (const [host, status] of [["blog.news.localhost", 403], ["other.localhost", 401]] as const) {
+    for (const [host, status] of [
+      ["blog.news.localhost", 403],
+      ["other.localhost", 401],
+    ] as const) {
       statuses.clear();
       await page.goto(`http://${host}:${foreignPort}/page`);
       await page.evaluate(
         async ({ dashboard, event, ours }) => {
-          const post = (path: string, request: RequestInit) => fetch(dashboard + path, { method: "POST", credentials: "include", ...request }).catch(() => undefined);
+          const post = (path: string, request: RequestInit) =>
+            fetch(dashboard + path, { method: "POST", credentials: "include", ...request }).catch(() => undefined);
           await post("v1/events", { mode: "no-cors", body: event });
           await post("session", { mode: "no-cors", body: JSON.stringify({ token: ours }) });
           await post("tidemark.v1.Analytics/Query", { mode: "no-cors" });
           // These two fail at their preflight.
           await post("session", { method: "DELETE" });
-          await post("tidemark.v1.Analytics/Sites", { headers: { "content-type": "application/grpc-web", "x-requested-with": "tidemark" } });
-          Object.assign(document.body.appendChild(document.createElement("form")), { method: "POST", action: `${dashboard}v1/events?form` }).submit();
+          await post("tidemark.v1.Analytics/Sites", {
+            headers: { "content-type": "application/grpc-web", "x-requested-with": "tidemark" },
+          });
+          Object.assign(document.body.appendChild(document.createElement("form")), {
+            method: "POST",
+            action: `${dashboard}v1/events?form`,
+          }).submit();
         },
         { dashboard, event, ours },
       );
@@ -200,19 +255,37 @@ for (const isPlain of [false, true]) {
     }
     // The coordinator refuses a call of gRPC-Web also if a proxy approves its preflight.
     const cookie = (await page.context().cookies()).map(({ name, value }) => `${name}=${value}`).join("; ");
-    const headers = { cookie, "content-type": "application/grpc-web", "sec-fetch-site": "same-site", "x-requested-with": "tidemark" };
-    const call = await fetch(`${home}tidemark.v1.Analytics/Sites`, { method: "POST", headers, body: new Uint8Array(5) });
+    const headers = {
+      cookie,
+      "content-type": "application/grpc-web",
+      "sec-fetch-site": "same-site",
+      "x-requested-with": "tidemark",
+    };
+    const call = await fetch(`${home}tidemark.v1.Analytics/Sites`, {
+      method: "POST",
+      headers,
+      body: new Uint8Array(5),
+    });
     expect(decodeURIComponent(call.headers.get("grpc-message") ?? "")).toContain("other origins");
 
     await page.goto(`http://other.localhost:${foreignPort}/page`);
     await page.getByRole("link").click();
     await expect(views(page)).toHaveText("1");
-    expect(await page.evaluate(async (body) => (await fetch("v1/events", { method: "POST", headers: { "x-requested-with": "tidemark" }, body })).status, event)).toBe(200);
+    expect(
+      await page.evaluate(
+        async (body) =>
+          (await fetch("v1/events", { method: "POST", headers: { "x-requested-with": "tidemark" }, body })).status,
+        event,
+      ),
+    ).toBe(200);
     await expect(views(page)).toHaveText("2");
   });
 }
 
-test("a company account leads back to the link, and its groups decide about sites and events", async ({ context, page }) => {
+test("a company account leads back to the link, and its groups decide about sites and events", async ({
+  context,
+  page,
+}) => {
   home = `http://127.0.0.1:${await startProxy()}/stats/`;
   const [provider, settings] = await withProvider();
   await start(settings);
@@ -239,7 +312,10 @@ test("a company account leads back to the link, and its groups decide about site
   await expect(page.getByTestId("error")).toContainText("no access");
   await page.goto(`${home}?site=${SHOP}&view=events`);
   await expect(page.getByTestId("event")).toHaveAttribute("data-url", "/a");
-  for (const [site, status] of [[SITE, 403], [SHOP, 200]] as const) {
+  for (const [site, status] of [
+    [SITE, 403],
+    [SHOP, 200],
+  ] as const) {
     expect((await page.request.get(`${home}v1/check?site=${site}`)).status(), site).toBe(status);
   }
 
@@ -311,7 +387,10 @@ test("the headers of a proxy sign people in, and those of other peers do not", a
 });
 
 for (const way of ["a company account", "a proxy"]) {
-  test(`an editor who is signed in by ${way} shares a link that needs no sign-in, and outlasts a restart`, async ({ page, request }) => {
+  test(`an editor who is signed in by ${way} shares a link that needs no sign-in, and outlasts a restart`, async ({
+    page,
+    request,
+  }) => {
     const [provider, ofProvider] = await withProvider();
     await provider.start();
     const settings = way === "a proxy" ? documented("proxy_addresses") + documented("[groups.") : ofProvider;
@@ -326,11 +405,14 @@ for (const way of ["a company account", "a proxy"]) {
     await page.getByRole("button", { name: "Make link" }).click();
     const link = await page.getByLabel("Link", { exact: true }).inputValue();
     // The editor's own rights do not widen the link.
-    for (const query of [`site=${SHOP}`, `site=${SITE}&measures=revenue_cents`]) expect((await page.request.get(`${link}v1/query?${query}`)).ok(), query).toBe(false);
+    for (const query of [`site=${SHOP}`, `site=${SITE}&measures=revenue_cents`])
+      expect((await page.request.get(`${link}v1/query?${query}`)).ok(), query).toBe(false);
 
     await start(settings);
     const query = `v1/query?site=${SITE}&measures=views`;
-    await expect.poll(async () => (await (await request.get(home + link.slice(link.indexOf("v1/shared/")) + query)).json()).rows).toEqual([[1]]);
+    await expect
+      .poll(async () => (await (await request.get(home + link.slice(link.indexOf("v1/shared/")) + query)).json()).rows)
+      .toEqual([[1]]);
     expect((await request.get(home + query)).status()).toBe(401);
   });
 }

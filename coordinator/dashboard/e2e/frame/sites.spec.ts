@@ -44,8 +44,14 @@ test("an invalid site is an error", async ({ page }) => {
 
 test("a refusal of the coordinator is shown with its reason, and retried", async ({ page }) => {
   let refuses = true;
-  const headers = { "content-type": "application/grpc-web+proto", "grpc-status": "8", "grpc-message": "too many questions are open" };
-  await page.route(/Analytics\/Subscribe/, (route) => (refuses ? route.fulfill({ status: 200, headers, body: "" }) : route.continue()));
+  const headers = {
+    "content-type": "application/grpc-web+proto",
+    "grpc-status": "8",
+    "grpc-message": "too many questions are open",
+  };
+  await page.route(/Analytics\/Subscribe/, (route) =>
+    refuses ? route.fulfill({ status: 200, headers, body: "" }) : route.continue(),
+  );
   const dashboard = await Dashboard.open(page, cluster);
   await expect(dashboard.away()).toContainText("does not answer for now");
   await expect(dashboard.away()).toContainText("too many questions are open");

@@ -17,7 +17,9 @@ let node: Process;
 let home = "";
 
 function make(site: string, scope: string): string {
-  return execFileSync(program, ["token", "make", "--tokens", tokens, "--site", site, "--scope", scope], { encoding: "utf8" }).trim();
+  return execFileSync(program, ["token", "make", "--tokens", tokens, "--site", site, "--scope", scope], {
+    encoding: "utf8",
+  }).trim();
 }
 
 test.beforeAll(async () => {
@@ -29,8 +31,15 @@ test.beforeAll(async () => {
     "coordinator is listening",
   );
   await until("events are taken", async () => {
-    const body = JSON.stringify([{ site: SITE, url: "/a" }, { site: OTHER, url: "/b" }]);
-    const sent = await fetch(`${home}v1/events`, { method: "POST", headers: { authorization: `Bearer ${sending}` }, body });
+    const body = JSON.stringify([
+      { site: SITE, url: "/a" },
+      { site: OTHER, url: "/b" },
+    ]);
+    const sent = await fetch(`${home}v1/events`, {
+      method: "POST",
+      headers: { authorization: `Bearer ${sending}` },
+      body,
+    });
     return sent.ok;
   });
 });

@@ -32,7 +32,11 @@ export interface Event {
 export const SITE = "example.com";
 
 /** Waits until `condition` returns a result. */
-export async function until<T>(what: string, condition: () => Promise<T | undefined | false>, within = TIMEOUT_MS): Promise<T> {
+export async function until<T>(
+  what: string,
+  condition: () => Promise<T | undefined | false>,
+  within = TIMEOUT_MS,
+): Promise<T> {
   const deadline = performance.now() + within;
   for (;;) {
     const met = await condition();
@@ -52,7 +56,10 @@ export class Process {
   /** Starts the program and waits until it logs `ready`. */
   static async start(args: string[], ready: string): Promise<Process> {
     const program = process.env["TIDEMARK_PROGRAM"];
-    if (!program) throw new Error("TIDEMARK_PROGRAM is not set: run `cargo test -p tidemark-tests --test serial dashboard -- --ignored`");
+    if (!program)
+      throw new Error(
+        "TIDEMARK_PROGRAM is not set: run `cargo test -p tidemark-tests --test serial dashboard -- --ignored`",
+      );
     const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
     const logged: string[] = [];
     const started = new Process(child, logged);
@@ -156,8 +163,18 @@ export class TestCluster {
   /** Starts an edge in front of a single node, behind one proxy. Returns its address. */
   async startEdge(): Promise<string> {
     const ready = "the edge is listening";
-    const to = ["--to", `http://${this.running.get("single")?.address(NODE_READY)}`, "--sites", SITE, "--trusted-proxies", "1"];
-    const edge = await Process.start(["edge", "--listen", "127.0.0.1:0", "--spool", join(this.folder, "edge"), ...to], ready);
+    const to = [
+      "--to",
+      `http://${this.running.get("single")?.address(NODE_READY)}`,
+      "--sites",
+      SITE,
+      "--trusted-proxies",
+      "1",
+    ];
+    const edge = await Process.start(
+      ["edge", "--listen", "127.0.0.1:0", "--spool", join(this.folder, "edge"), ...to],
+      ready,
+    );
     this.running.set("edge", edge);
     await until("the edge is ready", async () => (await fetch(`http://${edge.address(ready)}/readyz`)).ok);
     return edge.address(ready);

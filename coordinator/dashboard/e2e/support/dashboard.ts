@@ -6,7 +6,21 @@ import { join } from "node:path";
 import { type Download, type Locator, type Page, expect } from "@playwright/test";
 import { SITE, type TestCluster } from "./cluster";
 
-export const VIEWS = ["now", "traffic", "goals", "url", "flow", "sites", "board", "events", "compare", "days", "links", "authors", "check"] as const;
+export const VIEWS = [
+  "now",
+  "traffic",
+  "goals",
+  "url",
+  "flow",
+  "sites",
+  "board",
+  "events",
+  "compare",
+  "days",
+  "links",
+  "authors",
+  "check",
+] as const;
 export type View = (typeof VIEWS)[number];
 
 /** Properties that tests add to the window of the page. */
@@ -32,7 +46,8 @@ function assetOf(url: string): string {
 
 /** Serves the page from TIDEMARK_E2E_ASSETS, if it is set. */
 export async function useAssets(page: Page): Promise<void> {
-  if (ASSETS !== undefined) await page.route(IS_ASSET, (route) => route.fulfill({ path: assetOf(route.request().url()) }));
+  if (ASSETS !== undefined)
+    await page.route(IS_ASSET, (route) => route.fulfill({ path: assetOf(route.request().url()) }));
 }
 
 /** Chooses an item of a menu. */
@@ -67,10 +82,26 @@ export class Dashboard {
 
   /** Waits until the view shows numbers. */
   async settled(): Promise<void> {
-    const shown = { now: "[data-testid=story]", traffic: ".uplot", goals: "[data-testid=goal-picker]", url: ".uplot", flow: ".flow-ring", sites: "[data-site] .spark", board: ".uplot", events: "[data-testid=event]", compare: ".compare-form", check: "[data-testid=event]", days: ".uplot", links: "[data-testid=link-figures]", authors: "[data-testid=facts]" }[this.view];
+    const shown = {
+      now: "[data-testid=story]",
+      traffic: ".uplot",
+      goals: "[data-testid=goal-picker]",
+      url: ".uplot",
+      flow: ".flow-ring",
+      sites: "[data-site] .spark",
+      board: ".uplot",
+      events: "[data-testid=event]",
+      compare: ".compare-form",
+      check: "[data-testid=event]",
+      days: ".uplot",
+      links: "[data-testid=link-figures]",
+      authors: "[data-testid=facts]",
+    }[this.view];
     await expect(this.page.locator(shown).first()).toBeVisible();
-    if (this.view !== "board") await expect(this.page.getByTestId("connection")).toHaveAttribute("data-state", "connected");
-    if (!["goals", "flow", "board", "events", "compare", "check"].includes(this.view)) await expect(this.page.getByTestId("facts")).toBeVisible();
+    if (this.view !== "board")
+      await expect(this.page.getByTestId("connection")).toHaveAttribute("data-state", "connected");
+    if (!["goals", "flow", "board", "events", "compare", "check"].includes(this.view))
+      await expect(this.page.getByTestId("facts")).toBeVisible();
   }
 
   rows(): Locator {

@@ -30,9 +30,13 @@ const LAZY_LIST = `new IntersectionObserver(([end], observer) => {
   }
 }).observe(document.querySelector("footer"));`;
 
-/** Page with a tight grid of stories 1 to 6, each with a picture, and a dense list of stories 5 to 12. Stories 9 and 10 fill their lines. */
+/**
+ * Page with a tight grid of stories 1 to 6, each with a picture, and a dense list of stories 5 to 12. Stories 9 and 10
+ * fill their lines.
+ */
 function frontPage(): string {
-  const link = (n: number, name = "") => `<a class="${name}" href="/item/${n}">${name === "picture" ? "" : `Item ${n} ${"is big news ".repeat(2 + (n % 4))}`}</a>`;
+  const link = (n: number, name = "") =>
+    `<a class="${name}" href="/item/${n}">${name === "picture" ? "" : `Item ${n} ${"is big news ".repeat(2 + (n % 4))}`}</a>`;
   const cards = [1, 2, 3, 4, 5, 6].map((n) => `<div>${link(n, "picture")}<h2>${link(n)}</h2></div>`);
   const list = [5, 6, 7, 8, 9, 10, 11, 12].map((n) => link(n, n === 9 || n === 10 ? "full" : ""));
   return `<div class="grid">${cards.join("")}</div><div class="dense">${list.join("")}</div>`;
@@ -50,7 +54,9 @@ export class NewsSite {
     private readonly edge: string,
     private readonly dashboard: string,
   ) {
-    const flags = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout - -subj /CN=test".split(" ");
+    const flags = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout - -subj /CN=test".split(
+      " ",
+    );
     const pem = execFileSync("openssl", flags, { stdio: ["ignore", "pipe", "ignore"] });
     this.server = createServer({ key: pem, cert: pem }, (asked, reply) => this.serve(asked, reply));
   }
@@ -64,7 +70,11 @@ export class NewsSite {
   /** Returns the flags that lead Chromium to this server, for every host. */
   browserFlags(): string[] {
     const { port } = this.server.address() as AddressInfo;
-    return [`--host-resolver-rules=MAP * 127.0.0.1:${port}, EXCLUDE 127.0.0.1`, "--ignore-certificate-errors", "--no-proxy-server"];
+    return [
+      `--host-resolver-rules=MAP * 127.0.0.1:${port}, EXCLUDE 127.0.0.1`,
+      "--ignore-certificate-errors",
+      "--no-proxy-server",
+    ];
   }
 
   end(): void {
@@ -75,24 +85,43 @@ export class NewsSite {
   private serve(asked: IncomingMessage, reply: ServerResponse): void {
     const { method, headers, url = "" } = asked;
     if (url.startsWith("/r/")) {
-      const passed = request(`http://${this.edge}${url.slice(2)}`, { method, headers: { ...headers, "x-forwarded-for": "203.0.113.7" } });
+      const passed = request(`http://${this.edge}${url.slice(2)}`, {
+        method,
+        headers: { ...headers, "x-forwarded-for": "203.0.113.7" },
+      });
       passed.on("response", (answer) => answer.pipe(reply.writeHead(answer.statusCode ?? 502, answer.headers)));
       asked.pipe(passed.on("error", () => reply.destroy()));
       return;
     }
     const path = url.replace(/\?.*/, "");
     // Browsers mark a reload with this header.
-    if (headers.referer === HOME && headers["sec-fetch-mode"] === "navigate" && headers["cache-control"] !== "max-age=0") {
+    if (
+      headers.referer === HOME &&
+      headers["sec-fetch-mode"] === "navigate" &&
+      headers["cache-control"] !== "max-age=0"
+    ) {
       this.followed.set(path, (this.followed.get(path) ?? 0) + 1);
     }
     reply.setHeader("cross-origin-opener-policy", this.openerPolicy);
-    reply.writeHead(path === "/gone" ? 404 : 200, { "content-type": "text/html; charset=utf-8", "content-security-policy": this.isStrictest ? STRICTEST : POLICY });
+    reply.writeHead(path === "/gone" ? 404 : 200, {
+      "content-type": "text/html; charset=utf-8",
+      "content-security-policy": this.isStrictest ? STRICTEST : POLICY,
+    });
     reply.end(headers.host === SITE ? this.page(path) : "<!doctype html><title>Another site</title>");
   }
 
   private page(path: string): string {
-    const stories = Array.from({ length: STORIES }, (_, n) => `<li><a href="/story/${n + 1}?from=home">Story ${n + 1} has a headline that fills the line of a phone</a>`);
-    const content = path === "/" ? `<ul>${stories.join("")}</ul><footer>End</footer><script nonce="n">${LAZY_LIST}</script>` : path === "/front" ? frontPage() : "<p>Text";
+    const stories = Array.from(
+      { length: STORIES },
+      (_, n) =>
+        `<li><a href="/story/${n + 1}?from=home">Story ${n + 1} has a headline that fills the line of a phone</a>`,
+    );
+    const content =
+      path === "/"
+        ? `<ul>${stories.join("")}</ul><footer>End</footer><script nonce="n">${LAZY_LIST}</script>`
+        : path === "/front"
+          ? frontPage()
+          : "<p>Text";
     return `<!doctype html><meta name="viewport" content="width=device-width"><title>${path === "/" ? "The Post" : `Story ${path.slice(7)}`}</title>
       <style nonce="n">${STYLE}</style><script nonce="n" async src="/r/s.js" data-site="${SITE}" ${this.namesDashboard ? `data-dashboard="${this.dashboard}"` : ""}></script>
       <header><a href="/">The Post</a></header>${content}`;

@@ -22,19 +22,71 @@ function story(title: string, author: string, section: string, tag: string, publ
  */
 function events(now: number): Event[] {
   const bridge = story("Bridge closes", "Ann Lee", "News", "traffic", now - 70 * MINUTE);
-  const budget = story("Where the budget goes", "Ann Lee\u001fBo Chen", "Politics", "money\u001fschools", now - 70 * MINUTE);
+  const budget = story(
+    "Where the budget goes",
+    "Ann Lee\u001fBo Chen",
+    "Politics",
+    "money\u001fschools",
+    now - 70 * MINUTE,
+  );
   const derby = story("Derby ends level", "Cy Diaz", "Sport", "football", now - 70 * MINUTE);
-  const from = (source: string, entry: string) => ({ source, channel: "link", visit_source: source, visit_entry: entry, reader: "anonymous", visitor_type: "new", country: "DE", device: "mobile" });
+  const from = (source: string, entry: string) => ({
+    source,
+    channel: "link",
+    visit_source: source,
+    visit_entry: entry,
+    reader: "anonymous",
+    visitor_type: "new",
+    country: "DE",
+    device: "mobile",
+  });
   const loyal = { reader: "subscriber", visitor_type: "returning", loyalty: "loyal" };
-  const buy = (visitor: string, visit_story: string, visit_source: string, visit_entry: string, currency = "EUR"): Event[] => {
-    const thanks = { url: "/thanks", visitor, time: now - 40 * MINUTE, dimensions: { channel: "internal", visit_story, visit_source, visit_entry } };
-    return [thanks, { ...thanks, kind: "subscribe", dimensions: { ...thanks.dimensions, currency }, values: { revenue_cents: 990 } }];
+  const buy = (
+    visitor: string,
+    visit_story: string,
+    visit_source: string,
+    visit_entry: string,
+    currency = "EUR",
+  ): Event[] => {
+    const thanks = {
+      url: "/thanks",
+      visitor,
+      time: now - 40 * MINUTE,
+      dimensions: { channel: "internal", visit_story, visit_source, visit_entry },
+    };
+    return [
+      thanks,
+      { ...thanks, kind: "subscribe", dimensions: { ...thanks.dimensions, currency }, values: { revenue_cents: 990 } },
+    ];
   };
-  const older = (url: string, views: number, published: number) => repeat(views, { url, visitor: url, time: published + 10 * MINUTE, dimensions: story(url, "Di Park", "News", "", published) });
+  const older = (url: string, views: number, published: number) =>
+    repeat(views, {
+      url,
+      visitor: url,
+      time: published + 10 * MINUTE,
+      dimensions: story(url, "Di Park", "News", "", published),
+    });
   return [
-    ...repeat(60, { url: "/bridge", visitor: "bridge", time: now, dimensions: { ...bridge, ...from("Facebook", "/bridge") }, values: { engaged_ms: 94_000, load_ms: 800 } }),
-    ...repeat(20, { url: "/budget", visitor: "budget", time: now, dimensions: { ...budget, ...from("Google", "/") }, values: { engaged_ms: 46_000 } }),
-    ...repeat(8, { url: "/derby", visitor: "derby", time: now, dimensions: { ...derby, ...from("Newsletter", "/derby"), ...loyal } }),
+    ...repeat(60, {
+      url: "/bridge",
+      visitor: "bridge",
+      time: now,
+      dimensions: { ...bridge, ...from("Facebook", "/bridge") },
+      values: { engaged_ms: 94_000, load_ms: 800 },
+    }),
+    ...repeat(20, {
+      url: "/budget",
+      visitor: "budget",
+      time: now,
+      dimensions: { ...budget, ...from("Google", "/") },
+      values: { engaged_ms: 46_000 },
+    }),
+    ...repeat(8, {
+      url: "/derby",
+      visitor: "derby",
+      time: now,
+      dimensions: { ...derby, ...from("Newsletter", "/derby"), ...loyal },
+    }),
     // Counting begins with the first story. The others have 10, 12, ... 30 views: the quartiles are 15 and 25.
     ...older("/first", 1, now - 8 * HOUR),
     ...Array.from({ length: 11 }, (_, n) => older(`/older/${n}`, 10 + 2 * n, now - 5 * HOUR)).flat(),
@@ -43,10 +95,20 @@ function events(now: number): Event[] {
     ...buy("bridge 0", "/bridge", "Facebook", "/bridge"),
     ...buy("bridge 1", "/bridge", "Facebook", "/bridge", "JPY"),
     ...buy("/first 0", "", "", "/"),
-    ...repeat(9, { url: "/thanks", kind: "subscribe", visitor: "last week", time: now - 7 * DAY - HOUR, dimensions: { visit_story: "/derby", visit_entry: "/derby" } }),
-    ...[14, 21, 28].flatMap((days) => repeat(12, { url: "/thanks", kind: "subscribe", visitor: "earlier", time: now - days * DAY - HOUR })),
+    ...repeat(9, {
+      url: "/thanks",
+      kind: "subscribe",
+      visitor: "last week",
+      time: now - 7 * DAY - HOUR,
+      dimensions: { visit_story: "/derby", visit_entry: "/derby" },
+    }),
+    ...[14, 21, 28].flatMap((days) =>
+      repeat(12, { url: "/thanks", kind: "subscribe", visitor: "earlier", time: now - days * DAY - HOUR }),
+    ),
     // The first day of the site does not count.
-    ...[1_000, 110, 100, 90, 80, 1].flatMap((views, week) => repeat(views, { url: "/", visitor: "earlier", time: now - 7 * (week + 1) * DAY - HOUR })),
+    ...[1_000, 110, 100, 90, 80, 1].flatMap((views, week) =>
+      repeat(views, { url: "/", visitor: "earlier", time: now - 7 * (week + 1) * DAY - HOUR }),
+    ),
   ];
 }
 
@@ -54,9 +116,19 @@ function events(now: number): Event[] {
 export async function startNewsroom(): Promise<TestCluster> {
   const behind = new Date().getUTCHours() - 12;
   const zone = `Etc/GMT${behind < 0 ? "" : "+"}${behind}`;
-  const cluster = await TestCluster.single("--accept-late", "50d", "--site-timezone", `*=${zone}`, "--add-measures", "purchases=count(subscribe)");
+  const cluster = await TestCluster.single(
+    "--accept-late",
+    "50d",
+    "--site-timezone",
+    `*=${zone}`,
+    "--add-measures",
+    "purchases=count(subscribe)",
+  );
   await cluster.send(events(Date.now()));
-  const reply = await fetch(cluster.url(`/v1/goals?site=${SITE}`), { method: "POST", body: JSON.stringify({ name: "Subscriptions", kind: "subscribe" }) });
+  const reply = await fetch(cluster.url(`/v1/goals?site=${SITE}`), {
+    method: "POST",
+    body: JSON.stringify({ name: "Subscriptions", kind: "subscribe" }),
+  });
   if (reply.ok) return cluster;
   await cluster.end();
   throw new Error(`the goal was refused with status ${reply.status}`);

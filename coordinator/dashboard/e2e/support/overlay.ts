@@ -9,8 +9,12 @@ export const LABELS = "#tidemark-overlay [data-place]";
 
 export async function openOverlay(dashboard: Page): Promise<Page> {
   // Tests of a dashboard that is not built into the program use the overlay of the same sources.
-  if (process.env["TIDEMARK_E2E_ASSETS"]) await dashboard.context().route("**/overlay.js", (route) => route.fulfill({ path: SOURCE }));
-  const [page] = await Promise.all([dashboard.waitForEvent("popup"), dashboard.getByRole("button", { name: "Open overlay" }).click()]);
+  if (process.env["TIDEMARK_E2E_ASSETS"])
+    await dashboard.context().route("**/overlay.js", (route) => route.fulfill({ path: SOURCE }));
+  const [page] = await Promise.all([
+    dashboard.waitForEvent("popup"),
+    dashboard.getByRole("button", { name: "Open overlay" }).click(),
+  ]);
   return page;
 }
 
@@ -23,7 +27,9 @@ export function coveredTexts(page: Page): Promise<(string | null)[]> {
       const range = document.createRange();
       range.selectNodeContents(element);
       const boxes = labels.filter((label) => label !== element).map((label) => label.getBoundingClientRect());
-      return [...range.getClientRects()].some((a) => boxes.some((b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom));
+      return [...range.getClientRects()].some((a) =>
+        boxes.some((b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom),
+      );
     });
     return covered.map((element) => element.textContent);
   });

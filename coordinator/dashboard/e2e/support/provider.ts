@@ -41,7 +41,10 @@ export class TestProvider {
       conformIdTokenClaims: !groupsInIdToken,
       features: { devInteractions: { enabled: false }, userinfo: { enabled: !groupsInIdToken } },
       ttl: { AccessToken: 600, Grant: 600, IdToken: 600, Interaction: 600, Session: 600 },
-      findAccount: (_, id) => ({ accountId: id, claims: () => ({ sub: id, name: `${id} <b>Example</b>`, groups: this.groups.get(id) }) }),
+      findAccount: (_, id) => ({
+        accountId: id,
+        claims: () => ({ sub: id, name: `${id} <b>Example</b>`, groups: this.groups.get(id) }),
+      }),
     });
     const serve = provider.callback();
     const server = createServer((request, response) => {

@@ -4,7 +4,12 @@ import { expect, test } from "@playwright/test";
 import { applyChange, cellsOf, classOf } from "../../src/live/change";
 
 const value = (cell: string | number | null) => ({
-  kind: cell === null ? { case: undefined } : typeof cell === "string" ? { case: "text", value: cell } : { case: "integer", value: BigInt(cell) },
+  kind:
+    cell === null
+      ? { case: undefined }
+      : typeof cell === "string"
+        ? { case: "text", value: cell }
+        : { case: "integer", value: BigInt(cell) },
 });
 const row = (...cells: (string | number | null)[]) => ({ values: cells.map(value) });
 const placed = (at: number, ...cells: (string | number | null)[]) => ({ at, row: row(...cells) });
@@ -13,18 +18,28 @@ const change = (fields: object) => ({ added: [], changed: [], gone: [], ...field
 const answer = (...rows: (string | number | null)[][]) => ({ columns: ["url", "views"], rows, facts: undefined });
 
 test("a change removes, moves and adds rows", () => {
-  const next = applyChange(answer(["/a", 9], ["/b", 5], ["/c", 3]), change({
-    gone: [row("/a")],
-    changed: [placed(0, "/c", 7)],
-    added: [placed(2, "/d", 1)],
-  }));
-  expect(next?.rows).toEqual([["/c", 7], ["/b", 5], ["/d", 1]]);
+  const next = applyChange(
+    answer(["/a", 9], ["/b", 5], ["/c", 3]),
+    change({
+      gone: [row("/a")],
+      changed: [placed(0, "/c", 7)],
+      added: [placed(2, "/d", 1)],
+    }),
+  );
+  expect(next?.rows).toEqual([
+    ["/c", 7],
+    ["/b", 5],
+    ["/d", 1],
+  ]);
 });
 
 test("the key of a row is its leading texts, and a missing number is null", () => {
   const before = answer(["2026-01-01T00:00:00Z", "/a", null], ["2026-01-01T00:05:00Z", "/a", 2]);
   const next = applyChange(before, change({ changed: [placed(1, "2026-01-01T00:05:00Z", "/a", 3)] }));
-  expect(next?.rows).toEqual([["2026-01-01T00:00:00Z", "/a", null], ["2026-01-01T00:05:00Z", "/a", 3]]);
+  expect(next?.rows).toEqual([
+    ["2026-01-01T00:00:00Z", "/a", null],
+    ["2026-01-01T00:05:00Z", "/a", 3],
+  ]);
   expect(cellsOf(row("x", null) as never)).toEqual(["x", null]);
 });
 
@@ -34,10 +49,13 @@ test("replaced classes are removed with all their rows", () => {
   const classes = [2, 5];
   const sent = rows.map((cells, at) => ({ cells, at })).filter(({ cells }) => classes.includes(classOf(cells, of)));
   expect(sent.length).toBeGreaterThan(0);
-  const next = applyChange(answer(...rows), change({
-    replaced: { of, classes },
-    added: sent.map(({ cells, at }) => placed(at, ...cells)),
-  }));
+  const next = applyChange(
+    answer(...rows),
+    change({
+      replaced: { of, classes },
+      added: sent.map(({ cells, at }) => placed(at, ...cells)),
+    }),
+  );
   expect(next?.rows).toEqual(rows);
 });
 

@@ -9,7 +9,8 @@ import { shownText } from "../../src/text/shown-text";
 test("URLs are decoded, except for invisible and bidirectional characters", () => {
   expect(readableUrl("/%E6%97%A5%E6%9C%AC/%F0%9F%8C%8A?q=a%2Fb")).toBe("/日本/🌊?q=a%2Fb");
   expect(typedUrl("/%7Eann/caf%c3%a9#top")).toBe("/~ann/caf%C3%A9");
-  for (const kept of ["/a%20b", "/a%0Ab", "/%E2%80%AEgpj.exe", "/%E6%97", "/100%"]) expect(readableUrl(kept)).toBe(kept);
+  for (const kept of ["/a%20b", "/a%0Ab", "/%E2%80%AEgpj.exe", "/%E6%97", "/100%"])
+    expect(readableUrl(kept)).toBe(kept);
   expect(valueName("url", "")).toBe("(none)");
 });
 
@@ -23,7 +24,10 @@ test("typed and pasted URLs are converted to the canonical form", () => {
 
 test("a pasted link names its site and page", () => {
   const link = (text: string) => linkOf(text) ?? {};
-  expect(link("https://www.Shop.example/%7Eann/?utm_source=x&page=2#top")).toEqual({ site: "shop.example", url: "/~ann/?page=2" });
+  expect(link("https://www.Shop.example/%7Eann/?utm_source=x&page=2#top")).toEqual({
+    site: "shop.example",
+    url: "/~ann/?page=2",
+  });
   expect(link(" www.shop.example ")).toEqual({ site: "shop.example", url: "/" });
   expect(link("http://shop.example:8080/a?fbclid=x")).toEqual({ site: "shop.example", url: "/a" });
   for (const text of ["/list?page=2", "storm", "https://", "a b"]) expect(linkOf(text), text).toBeUndefined();
@@ -55,6 +59,8 @@ test("a link leads only to the site of the URL", () => {
 });
 
 test("texts are shown as the program shows them", () => {
-  const cases: [string, string][] = JSON.parse(readFileSync(new URL("../../../../tests/data/shown-texts.json", import.meta.url), "utf8"));
+  const cases: [string, string][] = JSON.parse(
+    readFileSync(new URL("../../../../tests/data/shown-texts.json", import.meta.url), "utf8"),
+  );
   for (const [sent, shown] of cases) expect(shownText(sent)).toBe(shown);
 });

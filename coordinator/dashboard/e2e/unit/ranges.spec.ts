@@ -16,8 +16,18 @@ const withoutOldHours = (name: string) => rangeOf(name, { ...todayOf(NOW), hasOl
 test.beforeEach(() => setSiteZone("America/New_York"));
 
 test("days begin at midnight of the site", () => {
-  expect(range("today")).toMatchObject({ from: at(24), to: "now", granularity: "1h", compared: { from: at(24), to: "-5m" } });
-  expect(range("yesterday")).toMatchObject({ from: at(23), to: at(24), granularity: "1h", compared: { from: at(23), to: at(24) } });
+  expect(range("today")).toMatchObject({
+    from: at(24),
+    to: "now",
+    granularity: "1h",
+    compared: { from: at(24), to: "-5m" },
+  });
+  expect(range("yesterday")).toMatchObject({
+    from: at(23),
+    to: at(24),
+    granularity: "1h",
+    compared: { from: at(23), to: at(24) },
+  });
   expect(range("week")).toMatchObject({ from: at(21), to: "now", granularity: "1h" });
   expect(range("month")).toMatchObject({ from: at(1), to: "now", granularity: "1d", versus: "month" });
   setSiteZone("America/New_York", "sunday");
@@ -51,13 +61,22 @@ test("periods without five-minute rows are compared in whole days", () => {
 test("any two dates are a range", () => {
   expect(range("2026-12-22..2026-12-23")).toMatchObject({ from: at(22), to: at(24), granularity: "1h" });
   expect(range("2026-12-22..2026-12-23").label).toMatch(/^22\s?–\s?23 Dec$/);
-  expect(range("2026-12-23T18:00..2026-12-23T20:00")).toMatchObject({ from: at(23, 18), to: at(23, 20), granularity: "5m" });
-  expect(range("2026-12-01T18:00..2026-12-03")).toMatchObject({ from: at(1, 18), granularity: "1h", comparesSteps: true });
+  expect(range("2026-12-23T18:00..2026-12-23T20:00")).toMatchObject({
+    from: at(23, 18),
+    to: at(23, 20),
+    granularity: "5m",
+  });
+  expect(range("2026-12-01T18:00..2026-12-03")).toMatchObject({
+    from: at(1, 18),
+    granularity: "1h",
+    comparesSteps: true,
+  });
   expect(withoutOldHours("2026-12-01T18:00..2026-12-03")).toMatchObject({ from: at(1), to: at(4), granularity: "1d" });
   expect(range("2026-12-22..2026-12-24").to).toBe("now");
   expect(range("2026-12-24T15:00..2026-12-24T16:00")).toMatchObject({ to: "now", granularity: "5m" });
   expect(isRange("2026-12-24..2026-12-24")).toBe(true);
-  for (const wrong of ["2026-12-24..2026-12-23", "2026-12-24", "now", "", "2026-99-99..2026-99-99"]) expect(isRange(wrong), wrong).toBe(false);
+  for (const wrong of ["2026-12-24..2026-12-23", "2026-12-24", "now", "", "2026-99-99..2026-99-99"])
+    expect(isRange(wrong), wrong).toBe(false);
 });
 
 test("a range that has ended has all its steps, and none that is running", () => {
@@ -93,7 +112,8 @@ test("a step or a part of a chart is a range of its own", () => {
   expect(spanName(day, 287, 287, 300)).toBe("2026-12-23T23:00..2026-12-24T00:00");
   expect(spanName(day.slice(168, 180), 1, 1, 300)).toBe("2026-12-23T14:05..2026-12-23T14:10");
   expect(spanName(steps(30, 86_400), 28, 29, 86_400)).toBe("2026-12-22..2026-12-23");
-  for (const name of ["2026-12-23T23:00..2026-12-24T00:00", "2026-12-22..2026-12-23"]) expect(isRange(name), name).toBe(true);
+  for (const name of ["2026-12-23T23:00..2026-12-24T00:00", "2026-12-22..2026-12-23"])
+    expect(isRange(name), name).toBe(true);
 });
 
 test("each range leads to the periods before and after it", () => {
@@ -102,9 +122,15 @@ test("each range leads to the periods before and after it", () => {
   const after = (name: string) => neighbourOf(range(name), "after", today);
   expect([before("today"), after("today")]).toEqual(["yesterday", undefined]);
   expect([before("yesterday"), after("yesterday")]).toEqual(["2026-12-22..2026-12-22", "today"]);
-  expect([before("week"), after("2026-12-14..2026-12-20")]).toEqual(["2026-12-14..2026-12-20", "2026-12-21..2026-12-27"]);
+  expect([before("week"), after("2026-12-14..2026-12-20")]).toEqual([
+    "2026-12-14..2026-12-20",
+    "2026-12-21..2026-12-27",
+  ]);
   expect([before("month"), after("month")]).toEqual(["2026-11-01..2026-11-30", undefined]);
-  expect([before("2026-03-01..2026-03-31"), after("2026-01-01..2026-01-31")]).toEqual(["2026-02-01..2026-02-28", "2026-02-01..2026-02-28"]);
+  expect([before("2026-03-01..2026-03-31"), after("2026-01-01..2026-01-31")]).toEqual([
+    "2026-02-01..2026-02-28",
+    "2026-02-01..2026-02-28",
+  ]);
   expect(before("1h")).toBe("2026-12-24T13:30..2026-12-24T14:30");
   expect(before("2026-12-23T14:00..2026-12-23T15:00")).toBe("2026-12-23T13:00..2026-12-23T14:00");
   expect(before("2026-12-24T15:00..2026-12-24T16:00")).toBe("2026-12-24T14:00..2026-12-24T15:00");

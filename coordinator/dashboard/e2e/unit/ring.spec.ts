@@ -11,7 +11,9 @@ function shard(id: number, ...owners: string[]): Shard {
 
 /** Assigns owners in rotation, so that neighbouring shards have different ones. */
 function shards(nodes: string[]): Shard[] {
-  return Array.from({ length: SHARDS }, (_, id) => shard(id, nodes[id % nodes.length] ?? "", nodes[(id + 1) % nodes.length] ?? ""));
+  return Array.from({ length: SHARDS }, (_, id) =>
+    shard(id, nodes[id % nodes.length] ?? "", nodes[(id + 1) % nodes.length] ?? ""),
+  );
 }
 
 const ids = (slots: Shard[]) => slots.map(({ id }) => id);

@@ -22,25 +22,36 @@ test("the name of a file has site, dates and filters, in any script", () => {
   expect(name("yesterday", "*")).toBe("all-sites-Pages-2026-12-22.csv");
   expect(name("1h")).toBe("example.com-Pages-2026-12-23-0907-to-2026-12-23-1007.csv");
   expect(name("2026-12-01..2026-12-03", "उदाहरण.भारत")).toBe("उदाहरण.भारत-Pages-2026-12-01-to-2026-12-03.csv");
-  expect(name("today", "例え.jp", { country: ["DE"], section: ["Straße & Verkehr"] })).toBe("例え.jp-Pages-2026-12-23-Germany-Straße-Verkehr.csv");
+  expect(name("today", "例え.jp", { country: ["DE"], section: ["Straße & Verkehr"] })).toBe(
+    "例え.jp-Pages-2026-12-23-Germany-Straße-Verkehr.csv",
+  );
   expect(name("today", "a.example", { title: ["x".repeat(300)] })).toHaveLength(84);
 });
 
 test("a file is UTF-8 for spreadsheets, and its texts are no formulas", () => {
   const rows = ["Straße", "=1+1", " =1+1", "＝SUM(1)", 'a "b", c', "-"].map((title) => ({ title, views: -1 }));
   expect(csvOf(rows)).toBe(
-    ["\ufefftitle,views", "Straße,-1", "'=1+1,-1", "' =1+1,-1", "'＝SUM(1),-1", '"a ""b"", c",-1', "'-,-1", ""].join("\r\n"),
+    ["\ufefftitle,views", "Straße,-1", "'=1+1,-1", "' =1+1,-1", "'＝SUM(1),-1", '"a ""b"", c",-1', "'-,-1", ""].join(
+      "\r\n",
+    ),
   );
 });
 
 test("an export of all rows keeps filters for values with commas", () => {
-  const filters = [{ dimension: "title", in: ["Berlin, Germany", 'The "best"', "Rome"] }, { dimension: "channel", notIn: ["internal"] }];
+  const filters = [
+    { dimension: "title", in: ["Berlin, Germany", 'The "best"', "Rome"] },
+    { dimension: "channel", notIn: ["internal"] },
+  ];
   const parameters = new URLSearchParams(exportPath({ site: "a.example", filters }).split("?")[1]);
   expect(parameters.getAll("filter")).toEqual(['title="Berlin, Germany","The ""best""",Rome', "channel!=internal"]);
 });
 
 test("a series has a row for each day, in the time of the site", () => {
-  const answer = { columns: ["time", "views", "load_ms.p50"], rows: [["2026-10-25T00:00:00+02:00", 7, 80]], facts: undefined };
+  const answer = {
+    columns: ["time", "views", "load_ms.p50"],
+    rows: [["2026-10-25T00:00:00+02:00", 7, 80]],
+    facts: undefined,
+  };
   setSiteZone("Europe/Berlin");
   const range = rangeOf("2026-10-24..2026-10-26", todayOf(NOW));
   expect(everyStep(answer, { range, step: 86_400, nowSeconds: NOW }).map((row) => Object.values(row))).toEqual([
@@ -51,12 +62,22 @@ test("a series has a row for each day, in the time of the site", () => {
 });
 
 test("a file has the words of the screen, and times in minutes", () => {
-  const scope = { audience: "people", range: rangeOf("today", todayOf(NOW)), schema: { dimensions: ["country"], measures: new Map([["views", "count"]]) } } as const;
-  expect(sheetOf([{ url: "/caf%C3%A9", views: 4, engaged_ms: 360_000, bounce_rate: 0.256 }], scope, { titles: new Map([["/caf%C3%A9", "Coffee"]]) })).toEqual([
-    { Headline: "Coffee", Page: "/café", Views: 4, "Time per view (minutes)": 1.5, "Bounce rate (%)": 25.6 },
+  const scope = {
+    audience: "people",
+    range: rangeOf("today", todayOf(NOW)),
+    schema: { dimensions: ["country"], measures: new Map([["views", "count"]]) },
+  } as const;
+  expect(
+    sheetOf([{ url: "/caf%C3%A9", views: 4, engaged_ms: 360_000, bounce_rate: 0.256 }], scope, {
+      titles: new Map([["/caf%C3%A9", "Coffee"]]),
+    }),
+  ).toEqual([{ Headline: "Coffee", Page: "/café", Views: 4, "Time per view (minutes)": 1.5, "Bounce rate (%)": 25.6 }]);
+  expect(sheetOf([{ country: "DE", engaged_ms: 360_000 }], scope)).toEqual([
+    { Country: "Germany", "Time spent (minutes)": 6 },
   ]);
-  expect(sheetOf([{ country: "DE", engaged_ms: 360_000 }], scope)).toEqual([{ Country: "Germany", "Time spent (minutes)": 6 }]);
-  expect(sheetOf([{ time: "2026-12-23T10:05:00Z", "versus.views": 2 }], scope)).toEqual([{ "Time (UTC)": "2026-12-23 10:05", "Views, a week before": 2 }]);
+  expect(sheetOf([{ time: "2026-12-23T10:05:00Z", "versus.views": 2 }], scope)).toEqual([
+    { "Time (UTC)": "2026-12-23 10:05", "Views, a week before": 2 },
+  ]);
 });
 
 test("texts of an export are read back unchanged", () => {
@@ -67,7 +88,9 @@ test("texts of an export are read back unchanged", () => {
 });
 
 test("cells are those of the coordinator, and are read back unchanged", () => {
-  const cases: [string, string][] = JSON.parse(readFileSync(new URL("../../../../tests/data/csv-cells.json", import.meta.url), "utf8"));
+  const cases: [string, string][] = JSON.parse(
+    readFileSync(new URL("../../../../tests/data/csv-cells.json", import.meta.url), "utf8"),
+  );
   for (const [title, cell] of cases) {
     const csv = `title,views\r\n${cell},4\r\n`;
     expect(csvOf([{ title, views: 4 }])).toBe(`\ufeff${csv}`);

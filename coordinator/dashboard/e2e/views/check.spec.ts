@@ -34,7 +34,10 @@ test("the check leads from an empty cluster over a mistake to a verdict", async 
   const verdict = page.getByTestId("verdict");
   await expect(verdict).toHaveAttribute("data-verdict", "waiting");
 
-  await fetch(`http://${edge}/v1/collect`, { method: "POST", body: JSON.stringify({ site: "exampel.com", events: [{ url: HOME }] }) });
+  await fetch(`http://${edge}/v1/collect`, {
+    method: "POST",
+    body: JSON.stringify({ site: "exampel.com", events: [{ url: HOME }] }),
+  });
   await expect(page.locator("[data-finding=other-site]")).toContainText(`data-site="${SITE}"`);
   await expect(verdict).toHaveAttribute("data-verdict", "problems");
 

@@ -27,7 +27,9 @@ test("an export shows the difference, its causes, and the lines that cannot be u
   await dashboard.settled();
   // Text of a file is never markup.
   const name = "/<img src=x onerror=alert(1)>";
-  await page.getByLabel("Export").setInputFiles(file(`date,page,views\n${TODAY},/news/,3\n${TODAY},"${name}",4\n${TODAY},/news,many\n`));
+  await page
+    .getByLabel("Export")
+    .setInputFiles(file(`date,page,views\n${TODAY},/news/,3\n${TODAY},"${name}",4\n${TODAY},/news,many\n`));
   await page.getByRole("button", { name: "Compare", exact: true }).click();
   await expect(page.getByTestId("comparison")).toContainText("Views here2");
   await expect(page.locator('[data-testid=cause][data-name="bots"]')).toContainText("−1");

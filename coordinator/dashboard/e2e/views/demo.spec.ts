@@ -12,7 +12,10 @@ let demo: Process;
 test.afterAll(() => demo?.kill());
 
 test("the overlay shows the clicks of the demo's readers on the demo's homepage", async ({ page: dashboard }) => {
-  demo = await Process.start(["demo", "--days", "0", "--rate", "1", "--log", "info", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"], READY);
+  demo = await Process.start(
+    ["demo", "--days", "0", "--rate", "1", "--log", "info", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"],
+    READY,
+  );
   await useAssets(dashboard);
   await dashboard.goto(`http://${demo.address(READY)}/?site=demo.example&view=links`);
   await expect(dashboard.getByTestId("link").nth(9)).toBeVisible();
@@ -23,8 +26,13 @@ test("the overlay shows the clicks of the demo's readers on the demo's homepage"
   await expect(lead).toHaveCount(2);
   await expect(page.locator(`${LABELS}[data-href$="old-harbour"]`).first()).toBeVisible();
   await expect(page.locator(LABELS).nth(9)).toBeAttached();
-  await expect(page.locator(LABELS).filter({ hasText: "in all" }), "the places of the clicks are those of the page").toHaveCount(0);
-  await expect(page.locator("#tidemark-overlay details"), "an open box would cover headlines").not.toHaveAttribute("open");
+  await expect(
+    page.locator(LABELS).filter({ hasText: "in all" }),
+    "the places of the clicks are those of the page",
+  ).toHaveCount(0);
+  await expect(page.locator("#tidemark-overlay details"), "an open box would cover headlines").not.toHaveAttribute(
+    "open",
+  );
   for (const width of [1280, 800, 390]) {
     await page.setViewportSize({ width, height: 2_200 });
     await expect.poll(() => coveredTexts(page)).toEqual([]);

@@ -12,14 +12,30 @@ const MANY = 20;
 let cluster: TestCluster;
 test.beforeAll(async () => {
   cluster = await TestCluster.single();
-  const of = (channel: string, source: string, section: string): Event["dimensions"] => ({ channel, source, section, device: "mobile" });
+  const of = (channel: string, source: string, section: string): Event["dimensions"] => ({
+    channel,
+    source,
+    section,
+    device: "mobile",
+  });
   const read = (url: string, count: number, dimensions: Event["dimensions"]): Event[] =>
     Array.from({ length: count }, (_, n) => ({ url, visitor: `${url}${n}`, dimensions: dimensions ?? {} }));
   await cluster.send([
     ...read(PAGE, 5, of("search", "Google", "politics")),
     ...read("/sport/final", 3, of("internal", "", "sport")),
-    { url: PAGE, visitor: `${PAGE}0`, kind: "engage", dimensions: of("search", "Google", "politics") ?? {}, values: { engaged_ms: 100_000 } },
-    { url: "/robots", visitor: "bot", kind: "http_request", dimensions: { device: "bot", browser: "Googlebot", request: "search engine" } },
+    {
+      url: PAGE,
+      visitor: `${PAGE}0`,
+      kind: "engage",
+      dimensions: of("search", "Google", "politics") ?? {},
+      values: { engaged_ms: 100_000 },
+    },
+    {
+      url: "/robots",
+      visitor: "bot",
+      kind: "http_request",
+      dimensions: { device: "bot", browser: "Googlebot", request: "search engine" },
+    },
     { site: "other.example", url: "/elsewhere", visitor: "a" },
     ...Array.from({ length: MANY }, (_, n) => ({ site: "many.example", url: `/story,${n}`, visitor: "a" })),
   ]);
@@ -73,7 +89,12 @@ test("entry and exit pages are there with their rates, also on a phone", async (
 test("the time per visit is shown only where a filter selects whole visits", async ({ page }) => {
   const visit = { site: "parts.example", visitor: "a" };
   await cluster.send([
-    { ...visit, url: "/", dimensions: { device: "desktop", source: "Google" }, values: { visit_start: 1, visit_view: 1 } },
+    {
+      ...visit,
+      url: "/",
+      dimensions: { device: "desktop", source: "Google" },
+      values: { visit_start: 1, visit_view: 1 },
+    },
     { ...visit, url: "/next", dimensions: { device: "desktop" }, values: { visit_view: 1, visit_ms: 80_000 } },
   ]);
   await page.goto(cluster.url("/?view=traffic&site=parts.example&where.device=desktop"));
@@ -99,7 +120,9 @@ test("a table can be saved, and its file names the site, the day and the filter"
   await expect(dashboard.entry("politics")).toBeVisible();
   const saving = saveCsv(page, "Sections");
   const file = await saving;
-  expect(file.suggestedFilename()).toBe(`example.com-Sections-${new Date().toISOString().slice(0, 10)}-politics-storm-vote.csv`);
+  expect(file.suggestedFilename()).toBe(
+    `example.com-Sections-${new Date().toISOString().slice(0, 10)}-politics-storm-vote.csv`,
+  );
   expect(readFileSync(await file.path(), "utf8")).toBe("\ufeffSection,Views\r\npolitics,5\r\n");
 });
 
@@ -107,7 +130,9 @@ test("a saved series has a row for each step, also for those without views", asy
   await Dashboard.open(page, cluster, "&range=1h");
   await expect(page.getByTestId("total-views")).toHaveText("8");
   const saving = saveCsv(page, "Views over time");
-  const [head, ...rows] = readFileSync(await (await saving).path(), "utf8").trim().split("\r\n");
+  const [head, ...rows] = readFileSync(await (await saving).path(), "utf8")
+    .trim()
+    .split("\r\n");
   const views = rows.map((row) => row.split(",")[(head ?? "").split(",").indexOf("Views")]);
   expect([12, 13]).toContain(rows.length);
   expect(views).toContain("0");
@@ -172,7 +197,12 @@ test("dates are chosen in a dialog, and kept in the address", async ({ page }) =
 test("pages are listed by their readers of this moment, and by growth", async ({ page }) => {
   const site = "rising.example";
   const read = (url: string, count: number, minutesAgo: number): Event[] =>
-    Array.from({ length: count }, (_, n) => ({ site, url, visitor: `${url}${n}`, time: Date.now() - minutesAgo * 60_000 }));
+    Array.from({ length: count }, (_, n) => ({
+      site,
+      url,
+      visitor: `${url}${n}`,
+      time: Date.now() - minutesAgo * 60_000,
+    }));
   await cluster.send([...read("/fading", 12, 45), ...read("/fading", 2, 0), ...read("/growing", 9, 0)]);
   const dashboard = await Dashboard.open(page, cluster);
   await page.goto(cluster.url(`/?view=traffic&site=${site}`));
@@ -192,7 +222,15 @@ test("pages are listed by their readers of this moment, and by growth", async ({
 test("pages are listed by the time that a reader spends on them", async ({ page }) => {
   const site = "reading.example";
   const read = (url: string, views: number, seconds: number): Event[] =>
-    Array.from({ length: views }, (_, n) => ["view", "engage"].map((kind) => ({ site, url, visitor: `${n}`, kind, values: { engaged_ms: kind === "view" ? 0 : seconds * 1_000 } }))).flat();
+    Array.from({ length: views }, (_, n) =>
+      ["view", "engage"].map((kind) => ({
+        site,
+        url,
+        visitor: `${n}`,
+        kind,
+        values: { engaged_ms: kind === "view" ? 0 : seconds * 1_000 },
+      })),
+    ).flat();
   await cluster.send([...read("/headline", 40, 5), ...read("/essay", 12, 95), ...read("/forgotten", 2, 600)]);
   const dashboard = await Dashboard.open(page, cluster);
   await page.goto(cluster.url(`/?view=traffic&site=${site}`));
@@ -216,7 +254,10 @@ test("pages are listed by the time that a reader spends on them", async ({ page 
 test("a campaign is two clicks away", async ({ page }) => {
   const site = "letters.example";
   const dimensions = { campaign: "morning-letter", source: "newsletter" };
-  await cluster.send([...["a", "b"].map((visitor) => ({ site, url: "/letter", visitor, dimensions })), { site, url: "/other", visitor: "c" }]);
+  await cluster.send([
+    ...["a", "b"].map((visitor) => ({ site, url: "/letter", visitor, dimensions })),
+    { site, url: "/other", visitor: "c" },
+  ]);
   const dashboard = await Dashboard.open(page, cluster);
   await page.goto(cluster.url(`/?view=traffic&site=${site}`));
   await expect(dashboard.total()).toHaveText("3");
@@ -261,7 +302,8 @@ test("a chart of a day has steps of an hour, and one of six hours has steps of f
   const site = "village.example";
   const [minute, hour] = [60_000, 3_600_000];
   const past = (Math.floor(Date.now() / hour) - 3) * hour;
-  const read = (count: number, time: number): Event[] => Array.from({ length: count }, (_, n) => ({ site, url: "/fair", visitor: `${time}${n}`, time }));
+  const read = (count: number, time: number): Event[] =>
+    Array.from({ length: count }, (_, n) => ({ site, url: "/fair", visitor: `${time}${n}`, time }));
   await cluster.send([2, 12, 22, 32].flatMap((after) => read(1, past + after * minute)));
   await Dashboard.open(page, cluster);
   await page.goto(cluster.url(`/?view=traffic&site=${site}`));
@@ -272,10 +314,19 @@ test("a chart of a day has steps of an hour, and one of six hours has steps of f
 });
 
 test("two days stand side by side", async ({ page }) => {
-  test.skip(Date.now() % 86_400_000 < 360_000, "the first step of yesterday counts only in part until that of today has ended");
+  test.skip(
+    Date.now() % 86_400_000 < 360_000,
+    "the first step of yesterday counts only in part until that of today has ended",
+  );
   const site = "days.example";
   const date = (daysAgo: number) => new Date(Date.now() - daysAgo * 86_400_000).toISOString().slice(0, 10);
-  const read = (count: number, daysAgo: number): Event[] => Array.from({ length: count }, (_, n) => ({ site, url: "/quiz", visitor: `${n}`, time: `${date(daysAgo)}T00:00:00Z` }));
+  const read = (count: number, daysAgo: number): Event[] =>
+    Array.from({ length: count }, (_, n) => ({
+      site,
+      url: "/quiz",
+      visitor: `${n}`,
+      time: `${date(daysAgo)}T00:00:00Z`,
+    }));
   await cluster.send([...read(4, 1), ...read(3, 0)]);
   await useAssets(page);
   await page.goto(cluster.url(`/?view=traffic&site=${site}`));
@@ -351,7 +402,12 @@ test("the board shows what is read now, and Escape leaves it", async ({ page }) 
 });
 
 test("a schema without views shows its own numbers, and titles of pages", async ({ page }) => {
-  const shop = await TestCluster.single("--dimensions", "colour,title", "--measures", "orders=count(order),paid=sum(cents)");
+  const shop = await TestCluster.single(
+    "--dimensions",
+    "colour,title",
+    "--measures",
+    "orders=count(order),paid=sum(cents)",
+  );
   try {
     await shop.send([
       { url: "/cart", kind: "order", dimensions: { colour: "red", title: "Your cart" }, values: { cents: 1_200 } },
@@ -362,11 +418,24 @@ test("a schema without views shows its own numbers, and titles of pages", async 
     await expect(dashboard.viewsOf("/cart")).toHaveText("2");
     await expect(dashboard.entry("red")).toBeVisible();
     await expect(dashboard.rows()).toContainText("Your cart");
-    await shop.send(Array.from({ length: MANY }, (_, n) => ({ url: `/item/${n}`, kind: "order", dimensions: n === 0 ? {} : { title: `=Item, "${n}"` } })));
+    await shop.send(
+      Array.from({ length: MANY }, (_, n) => ({
+        url: `/item/${n}`,
+        kind: "order",
+        dimensions: n === 0 ? {} : { title: `=Item, "${n}"` },
+      })),
+    );
     await expect(dashboard.rows()).toHaveCount(18);
     const saving = saveCsv(page, "Pages");
-    const lines = readFileSync(await (await saving).path(), "utf8").trim().split("\r\n");
-    expect(lines.slice(0, 4)).toEqual(["Headline,Page,Orders", "Your cart,/cart,2", ",/item/0,1", `"'=Item, ""1""",/item/1,1`]);
+    const lines = readFileSync(await (await saving).path(), "utf8")
+      .trim()
+      .split("\r\n");
+    expect(lines.slice(0, 4)).toEqual([
+      "Headline,Page,Orders",
+      "Your cart,/cart,2",
+      ",/item/0,1",
+      `"'=Item, ""1""",/item/1,1`,
+    ]);
     await page.getByRole("searchbox").fill("your CART");
     await expect(page).toHaveURL(/search=your/);
     // The view without a title counts too.

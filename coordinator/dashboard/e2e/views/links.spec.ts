@@ -17,8 +17,17 @@ function times(count: number, event: (n: number) => Event): Event[] {
 }
 
 test("a link is marked if its clicks differ from those of its place by more than chance", () => {
-  const earlier = new Map([[1, 500], [2, 300], [3, 150], [4, 50]]);
-  const marks = (...clicks: number[]) => judge(clicks.map((clicks, index) => ({ places: [index + 1], clicks })), earlier)?.map(({ mark }) => mark);
+  const earlier = new Map([
+    [1, 500],
+    [2, 300],
+    [3, 150],
+    [4, 50],
+  ]);
+  const marks = (...clicks: number[]) =>
+    judge(
+      clicks.map((clicks, index) => ({ places: [index + 1], clicks })),
+      earlier,
+    )?.map(({ mark }) => mark);
   expect(marks(100, 60, 30, 10)).toEqual(["", "", "", ""]);
   expect(marks(100, 15, 30, 10)).toEqual(["", "less", "", ""]);
   expect(marks(100, 60, 30, 900), "a hit does not make the others weak").toEqual(["", "", "", "more"]);
@@ -28,10 +37,18 @@ test("a link is marked if its clicks differ from those of its place by more than
 });
 
 test("clicks are divided among the links to a page only if the counts by place agree with those by page", () => {
-  const targets = [{ places: [1, 2, 5], clicks: 45 }, { places: [3], clicks: 30 }, { places: [4], clicks: 2 }];
-  const spots = (...clicks: number[]) => findSpots(targets, new Map(clicks.map((count, index) => [index + 1, count])), new Set([1]))[0];
+  const targets = [
+    { places: [1, 2, 5], clicks: 45 },
+    { places: [3], clicks: 30 },
+    { places: [4], clicks: 2 },
+  ];
+  const spots = (...clicks: number[]) =>
+    findSpots(targets, new Map(clicks.map((count, index) => [index + 1, count])), new Set([1]))[0];
   expect(spots(5, 40, 30, 2, 0), "the picture counts for its headline").toEqual([{ place: 2, clicks: 45, links: 1 }]);
-  expect(spots(0, 10, 30, 2, 35)).toEqual([{ place: 5, clicks: 35, links: 1 }, { place: 2, clicks: 10, links: 1 }]);
+  expect(spots(0, 10, 30, 2, 35)).toEqual([
+    { place: 5, clicks: 35, links: 1 },
+    { place: 2, clicks: 10, links: 1 },
+  ]);
   const undivided = [{ place: 2, clicks: 45, links: 2 }];
   expect(spots(), "a log has no places").toEqual(undivided);
   expect(spots(0, 30, 30, 2, 5), "too many clicks are missing").toEqual(undivided);
@@ -55,9 +72,11 @@ test.describe("a news site", () => {
     await cluster?.end();
   });
 
-  const rows = async (query: string) => ((await (await fetch(cluster.url(`/v1/query?site=${SITE}&${query}`))).json()) as { rows: [string, number][] }).rows;
+  const rows = async (query: string) =>
+    ((await (await fetch(cluster.url(`/v1/query?site=${SITE}&${query}`))).json()) as { rows: [string, number][] }).rows;
   const views = async () => (await rows("groupBy=site"))[0]?.[1];
-  const label = (page: Page, story: number) => page.locator(`#tidemark-overlay [data-href$="/story/${story}${story > 12 ? "" : "?from=home"}"]`);
+  const label = (page: Page, story: number) =>
+    page.locator(`#tidemark-overlay [data-href$="/story/${story}${story > 12 ? "" : "?from=home"}"]`);
   const openLinks = async (width = 1440, query = "") => {
     const page = await (await browser.newContext({ viewport: { width, height: 800 } })).newPage();
     await Dashboard.open(page, cluster, query, "links");
@@ -78,28 +97,60 @@ test.describe("a news site", () => {
       await step(story === 2 ? page.getByRole("link", { name: "The Post" }).click() : page.goBack());
     }
     await page.close();
-    expect([...site.followed]).toEqual([["/story/1", 2], ["/story/2", 1]]);
+    expect([...site.followed]).toEqual([
+      ["/story/1", 2],
+      ["/story/2", 1],
+    ]);
     expect(await rows("groupBy=url&filter=previous_url=/")).toEqual([...site.followed]);
-    expect(await rows("groupBy=link_place&measures=link_clicks&filter=url=/&filter=link_place!=")).toEqual([["2", 2], ["3", 1]]);
+    expect(await rows("groupBy=link_place&measures=link_clicks&filter=url=/&filter=link_place!=")).toEqual([
+      ["2", 2],
+      ["3", 1],
+    ]);
   });
 
   test("the dashboard shows clicks, shares of readers, and stories that rise elsewhere", async () => {
-    const clicks = (story: number, count: number) => times(count, (n) => ({ url: `/story/${story}`, visitor: `r${n}`, dimensions: { previous_url: "/", title: `Story ${story}` } }));
-    const earlier = (story: number, count: number) => times(count, () => ({ url: "/", kind: "link_click", time: Date.now() - 90 * MINUTE_MS, dimensions: { link_place: String(story + 1) } }));
+    const clicks = (story: number, count: number) =>
+      times(count, (n) => ({
+        url: `/story/${story}`,
+        visitor: `r${n}`,
+        dimensions: { previous_url: "/", title: `Story ${story}` },
+      }));
+    const earlier = (story: number, count: number) =>
+      times(count, () => ({
+        url: "/",
+        kind: "link_click",
+        time: Date.now() - 90 * MINUTE_MS,
+        dimensions: { link_place: String(story + 1) },
+      }));
     await cluster.send([
       ...times(199, (n) => ({ url: "/", visitor: `r${n}` })),
       ...[earlier(1, 200), earlier(2, 120), earlier(3, 80), earlier(4, 20), earlier(14, 4)].flat(),
       ...[clicks(1, 98), clicks(2, 9), clicks(3, 40), clicks(4, 50), clicks(14, 2)].flat(),
-      ...[clicks(1, 200), clicks(2, 120), clicks(3, 80), clicks(4, 20), clicks(5, 30)].flat().map((click) => ({ ...click, time: Date.now() - 45 * MINUTE_MS })),
-      ...times(60, (n) => ({ url: "/whale", visitor: `w${n}`, dimensions: { title: "A <b>whale</b>\u202e in the harbour" } })),
+      ...[clicks(1, 200), clicks(2, 120), clicks(3, 80), clicks(4, 20), clicks(5, 30)]
+        .flat()
+        .map((click) => ({ ...click, time: Date.now() - 45 * MINUTE_MS })),
+      ...times(60, (n) => ({
+        url: "/whale",
+        visitor: `w${n}`,
+        dimensions: { title: "A <b>whale</b>\u202e in the harbour" },
+      })),
       // Pages that are no links to the site must not take the place of a story.
-      ...["//", "///", "//[", "//other.example/", "//a:b"].flatMap((path) => times(61, () => ({ url: `https://${SITE}${path}` }))),
+      ...["//", "///", "//[", "//other.example/", "//a:b"].flatMap((path) =>
+        times(61, () => ({ url: `https://${SITE}${path}` })),
+      ),
     ]);
     const page = await openLinks();
     const first = page.getByTestId("link").first();
     await expect(first.getByRole("cell")).toHaveText(["100", "49.5%", "Steady"]);
     await page.getByRole("button", { name: "Trend" }).click();
-    await expect(page.getByTestId("link")).toHaveText([/Story 4.*▲ Rising/, /Story 1.*Steady/, /Story 3.*Steady/, /Story 14/, /Story 2.*▼ Falling/, /Story 5.*▼ Falling/]);
+    await expect(page.getByTestId("link")).toHaveText([
+      /Story 4.*▲ Rising/,
+      /Story 1.*Steady/,
+      /Story 3.*Steady/,
+      /Story 14/,
+      /Story 2.*▼ Falling/,
+      /Story 5.*▼ Falling/,
+    ]);
     await page.getByRole("button", { name: "Clicks", exact: true }).click();
     await first.getByRole("link").focus();
     await page.keyboard.press("ArrowDown");
@@ -111,7 +162,9 @@ test.describe("a news site", () => {
     await cluster.send(clicks(1, 1));
     await expect(first.getByRole("cell").first()).toHaveText("101");
     await page.goto(cluster.url(`/?site=${SITE}&view=url&url=/story/2`));
-    await expect(page.getByRole("region", { name: "Where readers go next" }).getByTestId("link")).toHaveText([/The Post/]);
+    await expect(page.getByRole("region", { name: "Where readers go next" }).getByTestId("link")).toHaveText([
+      /The Post/,
+    ]);
     await page.context().close();
   });
 
@@ -125,7 +178,10 @@ test.describe("a news site", () => {
       await expect(label(page, 4)).toHaveText("▲ 50 · 25%");
       await expect(page.locator("#tidemark-overlay a")).toHaveText(["A <b>whale</b> in the harbour"]);
       await expect(label(page, 5)).toHaveText("▼ 0");
-      await expect(page.getByText(/for its place:/)).toHaveText(["Strong for its place: Story 4", "Weak for its place: Story 2"]);
+      await expect(page.getByText(/for its place:/)).toHaveText([
+        "Strong for its place: Story 4",
+        "Weak for its place: Story 2",
+      ]);
       await expect(label(page, 1)).toBeInViewport({ ratio: 1 });
       await page.screenshot({ path: test.info().outputPath("overlay.png") });
       await page.evaluate(() => scrollTo(0, 100));
@@ -134,7 +190,11 @@ test.describe("a news site", () => {
       await page.getByText("End", { exact: true }).scrollIntoViewIfNeeded();
       await page.getByRole("link", { name: "Story 14" }).evaluate((link) => link.scrollIntoView({ block: "center" }));
       await expect(label(page, 14)).toBeVisible();
-      const distance = async () => Math.abs(((await label(page, 14).boundingBox())?.y ?? 0) - ((await page.getByRole("link", { name: "Story 14" }).boundingBox())?.y ?? 99));
+      const distance = async () =>
+        Math.abs(
+          ((await label(page, 14).boundingBox())?.y ?? 0) -
+            ((await page.getByRole("link", { name: "Story 14" }).boundingBox())?.y ?? 99),
+        );
       await expect.poll(distance).toBeLessThan(15);
       expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBeLessThanOrEqual(width);
       await page.getByRole("button", { name: "Close the overlay" }).click();
@@ -146,10 +206,22 @@ test.describe("a news site", () => {
 
   test("a click counts at the link that was clicked, for the chosen readers, and no label covers a headline", async () => {
     const clicks = (item: number, place: number, count: number, visitor_type = "returning") => [
-      ...times(count, (n) => ({ url: `/item/${item}`, visitor: `f${n}`, dimensions: { previous_url: "/front", visitor_type } })),
-      ...times(count, (n) => ({ url: "/front", kind: "link_click", visitor: `f${n}`, dimensions: { link_place: String(place), visitor_type } })),
+      ...times(count, (n) => ({
+        url: `/item/${item}`,
+        visitor: `f${n}`,
+        dimensions: { previous_url: "/front", visitor_type },
+      })),
+      ...times(count, (n) => ({
+        url: "/front",
+        kind: "link_click",
+        visitor: `f${n}`,
+        dimensions: { link_place: String(place), visitor_type },
+      })),
     ];
-    const grid = [1, 2, 3, 4, 5, 6].flatMap((item) => [...clicks(item, 2 * item, 2), ...clicks(item, 2 * item + 1, 10)]);
+    const grid = [1, 2, 3, 4, 5, 6].flatMap((item) => [
+      ...clicks(item, 2 * item, 2),
+      ...clicks(item, 2 * item + 1, 10),
+    ]);
     const list = [7, 8, 9, 10, 11, 12].flatMap((item) => clicks(item, item + 9, 11));
     await cluster.send([...grid, ...list, ...clicks(6, 15, 3, "new")]);
     const dashboard = await openLinks(1440, "&of=/front");
@@ -179,10 +251,27 @@ test.describe("a news site", () => {
   test("the overlay skips an invalid address from a dashboard of an earlier release", async () => {
     const dashboard = await openLinks();
     const missing = ["//", "/kept"].map((href) => ({ href, title: href, text: "" }));
-    await dashboard.evaluate((missing) => addEventListener("message", (event) => {
-      event.stopImmediatePropagation();
-      event.source?.postMessage({ tidemark: "report", summary: "", notes: [], labels: { [`${event.origin}/story/1?from=home`]: { text: "7", hint: "", mark: "" } }, missing }, { targetOrigin: event.origin });
-    }, true), missing);
+    await dashboard.evaluate(
+      (missing) =>
+        addEventListener(
+          "message",
+          (event) => {
+            event.stopImmediatePropagation();
+            event.source?.postMessage(
+              {
+                tidemark: "report",
+                summary: "",
+                notes: [],
+                labels: { [`${event.origin}/story/1?from=home`]: { text: "7", hint: "", mark: "" } },
+                missing,
+              },
+              { targetOrigin: event.origin },
+            );
+          },
+          true,
+        ),
+      missing,
+    );
     const page = await openOverlay(dashboard);
     await expect(page.locator("#tidemark-overlay a")).toHaveText(["/kept"]);
     await expect(label(page, 1)).toHaveText("7");
@@ -198,7 +287,9 @@ test.describe("a news site", () => {
     page.on("pageerror", (error) => errors.push(error));
     for (const view of ["traffic", "url&url=//", "url&url=/%25", "links", "authors", "check"]) {
       await page.goto(cluster.url(`/?site=${SITE}&view=${view}`));
-      await expect(view === "traffic" ? page.getByTestId("facts") : page.locator("body"), view).toContainText("odd text");
+      await expect(view === "traffic" ? page.getByTestId("facts") : page.locator("body"), view).toContainText(
+        "odd text",
+      );
       expect(await page.locator("html").textContent(), view).not.toMatch(/[\u202e\u2028]/);
     }
     expect(errors).toEqual([]);
@@ -218,11 +309,18 @@ test.describe("a news site", () => {
     await page.context().close();
   });
 
-  for (const policy of [{ isStrictest: true }, { openerPolicy: "same-origin-allow-popups" }, { namesDashboard: false }]) {
+  for (const policy of [
+    { isStrictest: true },
+    { openerPolicy: "same-origin-allow-popups" },
+    { namesDashboard: false },
+  ]) {
     test(`a page that cannot load the overlay points to the bookmark, and does not count the editor: ${Object.keys(policy)}`, async () => {
       Object.assign(site, policy);
       const dashboard = await openLinks();
-      const [page] = await Promise.all([dashboard.context().waitForEvent("page"), dashboard.getByRole("button", { name: "Open overlay" }).click()]);
+      const [page] = await Promise.all([
+        dashboard.context().waitForEvent("page"),
+        dashboard.getByRole("button", { name: "Open overlay" }).click(),
+      ]);
       await expect(page.getByRole("status")).toContainText("bookmark");
       expect(await page.evaluate('tidemark("share")'), "the tracker returns the events that it counts").toBeUndefined();
       const bookmark = (await dashboard.getByTestId("bookmarklet").getAttribute("href")) ?? "";
@@ -235,9 +333,15 @@ test.describe("a news site", () => {
 
   test("one click leaves a browser out, and another counts it again", async () => {
     const dashboard = await openLinks();
-    for (const [name, isCounted] of [["Leave my visits out", false], ["Count my visits again", true]] as const) {
+    for (const [name, isCounted] of [
+      ["Leave my visits out", false],
+      ["Count my visits again", true],
+    ] as const) {
       await dashboard.getByTestId("tools").click();
-      const [page] = await Promise.all([dashboard.context().waitForEvent("page"), dashboard.getByRole("link", { name }).click()]);
+      const [page] = await Promise.all([
+        dashboard.context().waitForEvent("page"),
+        dashboard.getByRole("link", { name }).click(),
+      ]);
       await expect(page.getByRole("status")).toContainText(isCounted ? "is counted" : "is not counted");
       await expect(page).toHaveURL(HOME);
       await page.goto(`${HOME}staff/${isCounted}`);
@@ -252,7 +356,8 @@ test.describe("a news site", () => {
     await dashboard.getByTestId("tools").click();
     await dashboard.getByRole("link", { name: "Dead links" }).click();
     await expect(dashboard.getByText("No reader met a dead link")).toBeVisible();
-    for (const referer of [`${HOME}story/3`, FOREIGN, ""]) await (await dashboard.context().newPage()).goto(`${HOME}gone`, referer ? { referer } : {});
+    for (const referer of [`${HOME}story/3`, FOREIGN, ""])
+      await (await dashboard.context().newPage()).goto(`${HOME}gone`, referer ? { referer } : {});
     await expect(dashboard.getByTestId("dead-link")).toHaveCount(3);
     await dashboard.getByTestId("tools").click();
     await dashboard.screenshot({ path: test.info().outputPath("dead-links.png") });
@@ -271,7 +376,13 @@ test.describe("a news site", () => {
     const heard: string[] = [];
     await page.exposeFunction("hear", (origin: string) => heard.push(origin));
     await page.evaluate("addEventListener('message', ({ origin }) => hear(origin))");
-    const opened = async (address: string, name: string) => (await Promise.all([page.waitForEvent("popup"), page.evaluate(`void (window.opened = open("${address}", "${name}"))`)]))[0];
+    const opened = async (address: string, name: string) =>
+      (
+        await Promise.all([
+          page.waitForEvent("popup"),
+          page.evaluate(`void (window.opened = open("${address}", "${name}"))`),
+        ])
+      )[0];
     const home = await opened(HOME, "tidemark-overlay");
     await expect(home.getByText("Waiting for the dashboard")).toBeVisible();
     const dashboard = await opened(cluster.url(`/?site=${SITE}&view=links`), "dashboard");

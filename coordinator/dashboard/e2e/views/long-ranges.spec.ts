@@ -5,7 +5,8 @@ import { TestCluster } from "../support/cluster";
 import { Dashboard } from "../support/dashboard";
 
 let cluster: TestCluster;
-const send = (weight: number) => cluster.send([{ url: "/a", values: { weight }, dimensions: { author: "Ann", referrer: "blog.example" } }]);
+const send = (weight: number) =>
+  cluster.send([{ url: "/a", values: { weight }, dimensions: { author: "Ann", referrer: "blog.example" } }]);
 
 test.beforeAll(async () => {
   // One event stands for millions.

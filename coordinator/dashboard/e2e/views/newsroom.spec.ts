@@ -25,7 +25,10 @@ function purchase(site: string, story: string, visitor: string) {
 }
 
 async function openPurchases(page: Page, site: string): Promise<void> {
-  await fetch(cluster.url(`/v1/goals?site=${site}`), { method: "POST", body: JSON.stringify({ name: "Purchases", kind: "purchase" }) });
+  await fetch(cluster.url(`/v1/goals?site=${site}`), {
+    method: "POST",
+    body: JSON.stringify({ name: "Purchases", kind: "purchase" }),
+  });
   await open(page, "view=goals", site);
 }
 
@@ -86,9 +89,17 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await open(page, "view=goals&range=today");
   await expect(page.locator(".figure-value")).toHaveText(["7", "6", "1.9%", "€59.40 + ¥990"]);
   await expect(page.getByTestId("mark").first()).toHaveText("▼ 42% below usual");
-  await expect(rows(page, "author")).toHaveText(["Ann Lee656.3%€49.50 + ¥990", "Bo Chen4315%€39.60", "No story11–€9.90"]);
+  await expect(rows(page, "author")).toHaveText([
+    "Ann Lee656.3%€49.50 + ¥990",
+    "Bo Chen4315%€39.60",
+    "No story11–€9.90",
+  ]);
   await expect(rows(page, "visit_story").last()).toContainText("€9.90");
-  expect(readFileSync(await (await saveCsv(page, "Subscriptions by story")).path(), "utf8").trim().split("\r\n")).toEqual([
+  expect(
+    readFileSync(await (await saveCsv(page, "Subscriptions by story")).path(), "utf8")
+      .trim()
+      .split("\r\n"),
+  ).toEqual([
     "Headline,Story,Conversions,Converting visitors,Conversion rate (%),Revenue EUR,Revenue JPY",
     "Where the budget goes,/budget,4,3,15,39.6,0",
     "Bridge closes,/bridge,2,2,3.333,9.9,990",
@@ -98,7 +109,9 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await expect(rows(page, "tag")).toHaveText([/^money4/, /^schools4/, /^traffic2/, /^No story1/]);
   await page.getByRole("button", { name: "First page" }).click();
   await expect(rows(page, "visit_entry")).toHaveText([/^\/5/, /^Bridge closes.*ago2/]);
-  await expect(rows(page, "tag").first(), "no rate: not all readers of a tag began there").toHaveText("traffic22€9.90 + ¥990");
+  await expect(rows(page, "tag").first(), "no rate: not all readers of a tag began there").toHaveText(
+    "traffic22€9.90 + ¥990",
+  );
 });
 
 test("authors keep their stories if a choice changes no query", async ({ page }) => {
@@ -113,7 +126,15 @@ test("authors keep their stories if a choice changes no query", async ({ page })
 test("a visitor whom two stories of an author have won counts once for the author, live", async ({ page }) => {
   const site = "twice.example";
   const read = (url: string, visitor: string) => ({ site, url, visitor, dimensions: { author: "Ann" } });
-  await cluster.send([read("/a", "v"), read("/b", "v"), read("/a", "w"), read("/b", "x"), read("/c", "y"), purchase(site, "/a", "v"), purchase(site, "/b", "v")]);
+  await cluster.send([
+    read("/a", "v"),
+    read("/b", "v"),
+    read("/a", "w"),
+    read("/b", "x"),
+    read("/c", "y"),
+    purchase(site, "/a", "v"),
+    purchase(site, "/b", "v"),
+  ]);
   await openPurchases(page, site);
   const cells = rows(page, "author").getByRole("cell");
   await expect(cells).toHaveText(["2", "1", "25%"]);
@@ -125,7 +146,10 @@ test("a visitor whom two stories of an author have won counts once for the autho
 
 test("the 21st author with several stories has conversions, and no made-up visitors", async ({ page }) => {
   const site = "many.example";
-  const events = Array.from({ length: 42 }, (_, n) => [{ site, url: `/${n}`, visitor: "v", dimensions: { author: `Author ${n % 21}` } }, purchase(site, `/${n}`, "v")]);
+  const events = Array.from({ length: 42 }, (_, n) => [
+    { site, url: `/${n}`, visitor: "v", dimensions: { author: `Author ${n % 21}` } },
+    purchase(site, `/${n}`, "v"),
+  ]);
   await cluster.send(events.flat());
   await openPurchases(page, site);
   await page.getByTestId("goal-author").getByRole("button", { name: "Show all" }).click();
@@ -135,7 +159,13 @@ test("the 21st author with several stories has conversions, and no made-up visit
 
 test("a goal reaches back, and does not call an unknown visit one without a story", async ({ page }) => {
   await open(page, "view=goals&range=30d");
-  await expect(rows(page, "visit_story")).toHaveText([/^Derby.*ago9/, /^Where/, /^Bridge/, /^No story1/, /^Visit not known36/]);
+  await expect(rows(page, "visit_story")).toHaveText([
+    /^Derby.*ago9/,
+    /^Where/,
+    /^Bridge/,
+    /^No story1/,
+    /^Visit not known36/,
+  ]);
 });
 
 test("filters of a goal mean the story and the visit that won it", async ({ page }) => {
@@ -150,7 +180,11 @@ test("filters of a goal mean the story and the visit that won it", async ({ page
 
 test("with purchases as the measure, the cards say nothing false", async ({ page }) => {
   await open(page, "measure=purchases");
-  await expect(page.locator("[data-panel=sources]").getByTestId("entry")).toHaveText([/^Google4/, /^Facebook2/, /^Direct or unknown1/]);
+  await expect(page.locator("[data-panel=sources]").getByTestId("entry")).toHaveText([
+    /^Google4/,
+    /^Facebook2/,
+    /^Direct or unknown1/,
+  ]);
   await expect(page.getByTestId("url-row").getByRole("link")).toHaveText(["/thanks"]);
   await expect(page.getByRole("main")).not.toContainText(/No links|No sections/);
 });
@@ -158,7 +192,10 @@ test("with purchases as the measure, the cards say nothing false", async ({ page
 test("an editor picks a page or an event as a goal, sees it live, and removes it", async ({ page }) => {
   await cluster.send([{ url: "/", kind: "Sign up, free" }]);
   await open(page, "view=goals");
-  for (const [offer, name, conversions] of [["/thanks 6 views", "Thanks", "6"], ["Sign up, free 1 event", "Sign up, free", "1"]] as const) {
+  for (const [offer, name, conversions] of [
+    ["/thanks 6 views", "Thanks", "6"],
+    ["Sign up, free 1 event", "Sign up, free", "1"],
+  ] as const) {
     await page.getByRole("button", { name: "Add goal" }).click();
     await page.getByRole("radio", { name: offer }).check();
     await expectAccessible(page);
@@ -176,10 +213,19 @@ test("an editor picks a page or an event as a goal, sees it live, and removes it
 test("the new views fit a small phone, and are accessible in the dark", async ({ page }) => {
   await page.emulateMedia({ colorScheme: "dark" });
   await page.setViewportSize({ width: 320, height: 700 });
-  for (const [view, last] of [["now", "mark"], ["traffic", "mark"], ["goals", "mark"], ["authors", "author-row"]] as const) {
+  for (const [view, last] of [
+    ["now", "mark"],
+    ["traffic", "mark"],
+    ["goals", "mark"],
+    ["authors", "author-row"],
+  ] as const) {
     await open(page, view === "now" ? "" : `view=${view}&range=today`);
     await expect(page.getByTestId(last).first()).toBeVisible();
-    const widths = await page.evaluate(() => [document.documentElement, ...document.querySelectorAll(".table-scroll")].map((box) => box.scrollWidth - box.clientWidth));
+    const widths = await page.evaluate(() =>
+      [document.documentElement, ...document.querySelectorAll(".table-scroll")].map(
+        (box) => box.scrollWidth - box.clientWidth,
+      ),
+    );
     expect(Math.max(...widths), view).toBe(0);
     await expectAccessible(page);
   }

@@ -52,7 +52,9 @@ test("a click on the map shows the subdivisions and cities of a country, live", 
   await expect(names(page, "country")).toHaveCount(3);
 });
 
-test("the map loads only with its view, follows filters and range, and has no empty cards beside it", async ({ page }) => {
+test("the map loads only with its view, follows filters and range, and has no empty cards beside it", async ({
+  page,
+}) => {
   const requested: string[] = [];
   page.on("request", (request) => requested.push(request.url()));
   await open(page, "view=traffic");
@@ -69,7 +71,12 @@ test("the map loads only with its view, follows filters and range, and has no em
   expect(requested.join()).toMatch(/assets\/world-/);
   expect(requested.filter((url) => !url.startsWith(cluster.url("/")))).toEqual([]);
 
-  await open(page, `view=places&range=${Array(2).fill(new Date(Date.now() - 3 * 86_400_000).toISOString().slice(0, 10)).join("..")}`);
+  await open(
+    page,
+    `view=places&range=${Array(2)
+      .fill(new Date(Date.now() - 3 * 86_400_000).toISOString().slice(0, 10))
+      .join("..")}`,
+  );
   await expect(page.getByTestId("table-country")).toContainText("Nothing was counted");
   await expect(shaded).toHaveCount(0);
 });
@@ -89,5 +96,7 @@ test("icons add no text, and flags bring their own font", async ({ page }) => {
   await expect(entry(page, "constructor").locator(".value-icon")).toHaveAttribute("data-initial", "c");
   await expect(entry(page, "US").locator(".value-icon")).toHaveAttribute("data-flag", "🇺🇸");
   expect((await page.locator(".value-icon").allTextContents()).join("")).toBe("");
-  await expect.poll(() => page.evaluate(() => [...document.fonts].find(({ family }) => family === "Flags")?.status)).toBe("loaded");
+  await expect
+    .poll(() => page.evaluate(() => [...document.fonts].find(({ family }) => family === "Flags")?.status))
+    .toBe("loaded");
 });

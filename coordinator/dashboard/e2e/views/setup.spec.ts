@@ -33,7 +33,22 @@ test.afterEach(async () => {
 
 async function startNode(...settings: string[]): Promise<{ http: string; grpc: string }> {
   const ready = "coordinator is listening";
-  const node = await Process.start(["node", "--single", "--shards", "2", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--data", join(folder, "node"), ...settings], ready);
+  const node = await Process.start(
+    [
+      "node",
+      "--single",
+      "--shards",
+      "2",
+      "--listen",
+      "127.0.0.1:0",
+      "--http",
+      "127.0.0.1:0",
+      "--data",
+      join(folder, "node"),
+      ...settings,
+    ],
+    ready,
+  );
   cleanups.push(() => node.kill());
   return { http: node.address(ready), grpc: node.address("the node serves") };
 }
@@ -55,7 +70,11 @@ async function serve(listener: RequestListener): Promise<number> {
 }
 
 function makeToken(site: string, scope: string): string {
-  return execFileSync(process.env["TIDEMARK_PROGRAM"] ?? "", ["token", "make", "--tokens", join(folder, "tokens"), "--site", site, "--scope", scope], { encoding: "utf8", stdio: "pipe" }).trim();
+  return execFileSync(
+    process.env["TIDEMARK_PROGRAM"] ?? "",
+    ["token", "make", "--tokens", join(folder, "tokens"), "--site", site, "--scope", scope],
+    { encoding: "utf8", stdio: "pipe" },
+  ).trim();
 }
 
 async function signIn(page: Page, home: string, token: string): Promise<void> {
@@ -98,11 +117,23 @@ test("on one server, the edge is found behind the proxy, and a site that it lack
   const node = await startNode("--tokens", join(folder, "tokens"));
   let story = "";
   const website = `http://${NEWS}:${await serve((_, response) => response.setHeader("content-type", "text/html").end(story))}`;
-  const edge = await startEdge(["edge", "--to", `http://${node.grpc}`, "--sites", `${NEWS}=${website}`, "--tokens", join(folder, "tokens"), "--token-file", join(folder, "edge-token")]);
+  const edge = await startEdge([
+    "edge",
+    "--to",
+    `http://${node.grpc}`,
+    "--sites",
+    `${NEWS}=${website}`,
+    "--tokens",
+    join(folder, "tokens"),
+    "--token-file",
+    join(folder, "edge-token"),
+  ]);
   const proxy = await serve((request, response) => {
     const { url = "", method, headers } = request;
     const target = url.startsWith("/r/") ? edge + url.slice(2) : node.http + url;
-    const sent = send(`http://${target}`, { method, headers }, (reply) => reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers)));
+    const sent = send(`http://${target}`, { method, headers }, (reply) =>
+      reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers)),
+    );
     request.pipe(sent).on("error", () => response.destroy());
   });
   const home = `http://127.0.0.1:${proxy}/`;
@@ -130,13 +161,16 @@ test("without an edge the page asks for one, and its curl line sends a token", a
 
   await page.getByText("from a terminal").click();
   const curl = await page.getByTestId("curl").innerText();
-  await expect(run("sh", ["-c", curl], { env: { ...process.env, TIDEMARK_TOKEN: "" } })).rejects.toMatchObject({ stderr: expect.stringContaining("TIDEMARK_TOKEN") });
+  await expect(run("sh", ["-c", curl], { env: { ...process.env, TIDEMARK_TOKEN: "" } })).rejects.toMatchObject({
+    stderr: expect.stringContaining("TIDEMARK_TOKEN"),
+  });
   await run("sh", ["-c", curl], { env: { ...process.env, TIDEMARK_TOKEN: token } });
   await expect(page.getByText("/hello", { exact: true }).first()).toBeVisible();
 });
 
 test("typed addresses are completed or refused, and a site stays inside its attribute", () => {
-  for (const text of ["a.example/r", " https://a.example/r/ ", "https://a.example/r/s.js?x"]) expect(parseEdge(text)).toBe("https://a.example/r/");
+  for (const text of ["a.example/r", " https://a.example/r/ ", "https://a.example/r/s.js?x"])
+    expect(parseEdge(text)).toBe("https://a.example/r/");
   for (const text of ["", "a b", "ftp://a.example", "https://"]) expect(parseEdge(text)).toBeUndefined();
   expect(parseSite("https://WWW.Example.com/news")).toBe("example.com");
   expect(trackerLine("/", 'a"b', "/")).toContain('data-site="a&#34;b"');

@@ -14,8 +14,19 @@ const YESTERDAY = (Math.floor(NOW / DAY) - 1) * DAY;
 
 /** Returns the views of a story, all ten minutes after its publication. */
 function story(url: string, published: number, views: number, author: string, section: string): Event[] {
-  const dimensions = { title: `Headline of ${url}`, author, section, published_at: new Date(published).toISOString().replace(".000", "") };
-  return Array.from({ length: views }, (_, n) => ({ url, visitor: `${url} ${n}`, time: published + 10 * MINUTE, dimensions, values: { visit_view: 1 } }));
+  const dimensions = {
+    title: `Headline of ${url}`,
+    author,
+    section,
+    published_at: new Date(published).toISOString().replace(".000", ""),
+  };
+  return Array.from({ length: views }, (_, n) => ({
+    url,
+    visitor: `${url} ${n}`,
+    time: published + 10 * MINUTE,
+    dimensions,
+    values: { visit_view: 1 },
+  }));
 }
 
 let cluster: TestCluster;
@@ -23,18 +34,28 @@ test.beforeAll(async () => {
   cluster = await TestCluster.single("--accept-late", "40d");
   const first = story("/first", NOW - 20 * HOUR, 1, "Ann", "sport");
   const hit = story("/hit", NOW - HOUR, 40, "Bo", "sport");
-  const day = (time: number, views: number): Event[] => Array.from({ length: views }, (_, n) => ({ site: "days.example", url: "/", visitor: `${n}`, time: time + 9 * HOUR }));
+  const day = (time: number, views: number): Event[] =>
+    Array.from({ length: views }, (_, n) => ({
+      site: "days.example",
+      url: "/",
+      visitor: `${n}`,
+      time: time + 9 * HOUR,
+    }));
   await cluster.send([
     ...first,
     // 10, 12, ... 30 views: the quartiles are 15 and 25.
-    ...Array.from({ length: 11 }, (_, n) => story(`/sport/${n}`, NOW - (5 + (n % 2)) * HOUR, 10 + 2 * n, "Ann", "sport")).flat(),
+    ...Array.from({ length: 11 }, (_, n) =>
+      story(`/sport/${n}`, NOW - (5 + (n % 2)) * HOUR, 10 + 2 * n, "Ann", "sport"),
+    ).flat(),
     ...hit,
     ...hit.slice(0, 30).map(({ visitor: _, values: __, ...view }) => ({ ...view, kind: "view_continued" })),
     ...hit.slice(0, 1).map((view) => ({ ...view, kind: "engage", values: { engaged_ms: 20 * MINUTE } })),
     ...story("/flop", NOW - HOUR, 3, "=Cy", "culture"),
     // The first day of the site does not count. The quartiles of 20, 30 and 40 are 25 and 35.
     ...[12, 20, 30, 40, 500].flatMap((views, weeks) => day(YESTERDAY - 7 * weeks * DAY, views)),
-    ...story("/only", NOW - 2 * HOUR, 1, "", "").concat(story("/next", NOW - HOUR, 2, "", "")).map((view) => ({ ...view, site: "young.example" })),
+    ...story("/only", NOW - 2 * HOUR, 1, "", "")
+      .concat(story("/next", NOW - HOUR, 2, "", ""))
+      .map((view) => ({ ...view, site: "young.example" })),
   ]);
 });
 test.afterAll(() => cluster.end());
@@ -51,21 +72,31 @@ for (const width of [1440, 390]) {
     const expectToFit = async () => expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(width);
     await open(page, "view=traffic");
     await page.getByTestId("table-url").getByRole("link", { name: "Headline of /hit" }).click();
-    await expect(usual).toContainText(/Better than usual40 views in its first 1 h.*Usual at that age: 15 to 25\..*11 other stories of the section sport/);
+    await expect(usual).toContainText(
+      /Better than usual40 views in its first 1 h.*Usual at that age: 15 to 25\..*11 other stories of the section sport/,
+    );
     await expect(usual.locator(".uplot")).toBeVisible();
     await expectToFit();
 
     await page.getByRole("link", { name: "Authors" }).click();
     const names = page.getByTestId("author-row").getByRole("link");
     await expect(names).toHaveText(["Ann", "Bo", "=Cy"]);
-    await expect(page.getByTestId("author-row").nth(1).getByRole("cell")).toHaveText(width > 640 ? ["1", "1", "40", "40", "20 min", "30 s", "25%"] : ["40", "40"]);
-    await (width > 640 ? page.getByRole("button", { name: "Exit rate" }).click() : choose(page.getByTestId("columns"), "Exit rate"));
+    await expect(page.getByTestId("author-row").nth(1).getByRole("cell")).toHaveText(
+      width > 640 ? ["1", "1", "40", "40", "20 min", "30 s", "25%"] : ["40", "40"],
+    );
+    await (width > 640
+      ? page.getByRole("button", { name: "Exit rate" }).click()
+      : choose(page.getByTestId("columns"), "Exit rate"));
     await expect(names).toHaveText(["Ann", "=Cy", "Bo"]);
     await page.getByRole("button", { name: "Exit rate" }).click();
     await expect(names).toHaveText(["Bo", "Ann", "=Cy"]);
     await expectToFit();
     const saving = saveCsv(page, "Authors");
-    expect(readFileSync(await (await saving).path(), "utf8").trim().split("\r\n")).toEqual([
+    expect(
+      readFileSync(await (await saving).path(), "utf8")
+        .trim()
+        .split("\r\n"),
+    ).toEqual([
       "Author,Stories,New stories,Views,Visitors,Time spent (minutes),Time per view (minutes),Exit rate (%)",
       "Bo,1,1,40,40,20,0.5,25",
       "Ann,12,12,221,221,,,100",
@@ -75,7 +106,9 @@ for (const width of [1440, 390]) {
     await names.getByText("culture").click();
     await page.getByTestId("table-url").getByRole("link", { name: "Headline of /flop" }).click();
     // The section has too few stories. The site has the same eleven, because /hit is too young.
-    await expect(usual).toContainText(/Weaker than usual3 views.*15 to 25\..*11 other stories of the site.*Only filters of readers apply/);
+    await expect(usual).toContainText(
+      /Weaker than usual3 views.*15 to 25\..*11 other stories of the site.*Only filters of readers apply/,
+    );
 
     await open(page, `view=days&day=${new Date(YESTERDAY).toISOString().slice(0, 10)}`, "days.example");
     await expect(usual).toContainText(/Weaker than usual12 views\. Usual: 25 to 35\..*3 earlier/);
@@ -116,23 +149,41 @@ test("a card without an answer says so", async ({ page }) => {
 });
 
 test("each co-author has the views of a story, and a link under its headline", async ({ page }) => {
-  await cluster.send(story("/joint", NOW - HOUR, 3, "Ann Lee, Bo Chen", "").map((view) => ({ ...view, site: "joint.example" })));
+  await cluster.send(
+    story("/joint", NOW - HOUR, 3, "Ann Lee, Bo Chen", "").map((view) => ({ ...view, site: "joint.example" })),
+  );
   await open(page, "view=url&url=/joint&range=24h", "joint.example");
   await expect(page.getByTitle("All pages of this author")).toHaveText(["Ann Lee", "Bo Chen"]);
   await page.getByRole("link", { name: "Bo Chen" }).click();
   await expect(page.getByTestId("url-row").getByTestId("views")).toHaveText(["3"]);
 });
 
-test("times of publication and clicks on links are neither cards nor charts, and have names as filters", async ({ page }) => {
+test("times of publication and clicks on links are neither cards nor charts, and have names as filters", async ({
+  page,
+}) => {
   await open(page, "panel.content=section&where.published_at=2026-12-24T18:05:00Z&where.previous_url=/caf%25C3%25A9");
   await expect(page.getByTestId("chip")).toContainText(["Published 24 Dec 2026, 18:05", "Previous page /café"]);
-  await expect(page.locator("[data-panel=content] .panel-tabs button")).toHaveText(["Sections", "Authors", "Tags", "Headlines", "Currency", "First pages", "Last stories"]);
+  await expect(page.locator("[data-panel=content] .panel-tabs button")).toHaveText([
+    "Sections",
+    "Authors",
+    "Tags",
+    "Headlines",
+    "Currency",
+    "First pages",
+    "Last stories",
+  ]);
   await expect(page.locator(".measures")).toContainText("Shares");
   await expect(page.locator(".measures")).not.toContainText(/click|continued/i);
 });
 
 test("pages with the same title are listed by their addresses", async ({ page }) => {
-  await cluster.send(["/a", "/b", "/c"].map((url) => ({ site: "app.example", url, dimensions: { title: url === "/c" ? "Contact" : "My app" } })));
+  await cluster.send(
+    ["/a", "/b", "/c"].map((url) => ({
+      site: "app.example",
+      url,
+      dimensions: { title: url === "/c" ? "Contact" : "My app" },
+    })),
+  );
   await open(page, "view=traffic", "app.example");
   await expect(page.getByTestId("url-row").getByRole("link")).toHaveText(["/a", "/b", "Contact"]);
 });
@@ -144,5 +195,7 @@ test("exit pages of many days have their headlines", async ({ page }) => {
 
 test("authors have no numbers of stories while those are pending", () => {
   const totals = { columns: ["author", "views"], rows: [["Ann", 221]], facts: undefined };
-  expect(rowsOf({ totals }, "author", "views", 0, 1)).toMatchObject([{ author: "Ann", views: 221, stories: null, new_stories: null }]);
+  expect(rowsOf({ totals }, "author", "views", 0, 1)).toMatchObject([
+    { author: "Ann", views: 221, stories: null, new_stories: null },
+  ]);
 });

@@ -36,7 +36,8 @@ test("what is read now, and is it a good day", async ({ page }) => {
   await expect(page.getByTestId("minutes").locator('[data-views="88"]')).toHaveCount(1);
   await expect(page.getByTestId("minutes").locator('[data-views="0"]')).toHaveCount(29);
   await expect(page.getByTestId("usual")).toContainText(/Better than usual315 views until .*Usual by then: 90 to 110/);
-  for (const part of [stories.last(), page.getByTestId("minutes"), page.getByTestId("usual")]) await expect(part).toBeInViewport({ ratio: 1 });
+  for (const part of [stories.last(), page.getByTestId("minutes"), page.getByTestId("usual")])
+    await expect(part).toBeInViewport({ ratio: 1 });
 
   // These are all scripts of the finished screen, which includes those that follow the first paint.
   const scripts = await page.evaluate(() => {
@@ -63,11 +64,16 @@ test("which story won the most subscribers this week, and where do they come fro
   await page.getByRole("button", { name: "This week" }).click();
   await expect(page.getByRole("heading", { name: "Conversions, this week" })).toBeVisible();
   const stories = page.getByTestId("goal-visit_story");
-  await expect(stories.getByRole("rowheader")).toHaveText([/^Where the budget goesAnn Lee, Bo Chen · Politics/, /^Bridge closes/, "No story"]);
+  await expect(stories.getByRole("rowheader")).toHaveText([
+    /^Where the budget goesAnn Lee, Bo Chen · Politics/,
+    /^Bridge closes/,
+    "No story",
+  ]);
   await expect(stories.getByTestId("conversions")).toHaveText(["4", "2", "1"]);
   const sources = page.getByTestId("goal-visit_source");
   await expect(sources.getByRole("rowheader")).toHaveText(["Google", "Facebook", "Direct or unknown"]);
-  for (const card of [stories, sources]) await expect(card.getByTestId("goal-row").first()).toBeInViewport({ ratio: 1 });
+  for (const card of [stories, sources])
+    await expect(card.getByTestId("goal-row").first()).toBeInViewport({ ratio: 1 });
 });
 
 test("how did one author do", async ({ page }) => {

@@ -16,7 +16,10 @@ export interface Completeness {
   text: string;
   /** Each missing part with its reason. */
   reasons: string[];
-  /** True if some parts of the cluster did not answer. They are back by themselves, unlike data that is damaged or no longer kept. */
+  /**
+   * True if some parts of the cluster did not answer. They are back by themselves, unlike data that is damaged or no
+   * longer kept.
+   */
   isTemporary: boolean;
 }
 
@@ -36,17 +39,24 @@ export function completenessOf(answers: Record<string, Answer | undefined>): Com
   };
 }
 
-/** Returns an answer only if it is complete. A change between parts of two periods can have any size, and the wrong sign. */
+/**
+ * Returns an answer only if it is complete. A change between parts of two periods can have any size, and the wrong
+ * sign.
+ */
 export function ifComplete(answer: Answer | undefined): Answer | undefined {
   return answer?.facts?.complete === false ? undefined : answer;
 }
 
 function missingInWords(part: number, isEverywhere: boolean): string {
-  if (part >= 1) return isEverywhere ? "No numbers are available at the moment" : "Some numbers are missing at the moment";
+  if (part >= 1)
+    return isEverywhere ? "No numbers are available at the moment" : "Some numbers are missing at the moment";
   return part > 0 ? `About ${share(part)} of the data is missing` : "Some data may be missing";
 }
 
-/** Returns the largest part of the data that an answer lacks. It is 0 if only events of some time or some node may be missing. */
+/**
+ * Returns the largest part of the data that an answer lacks. It is 0 if only events of some time or some node may be
+ * missing.
+ */
 function missingShare(facts: Facts): number {
   const named = facts.missing.reduce((sum, { share }) => sum + share, 0);
   return named > 0 ? Math.min(1, named) : facts.shardsAsked > 0 ? 1 - facts.shardsAnswered / facts.shardsAsked : 0;

@@ -15,7 +15,9 @@ export function useLastAnswers(known: LiveState, names: readonly string[], key: 
   return answers;
 }
 
-/** Returns the last complete set of answers, with the settings that it belongs to, until all new answers have arrived. */
+/**
+ * Returns the last complete set of answers, with the settings that it belongs to, until all new answers have arrived.
+ */
 export function useConsistentAnswers<T>(known: LiveState, names: readonly string[], settings: T, key: string) {
   const kept = useRef<{ key: string; answers: Answers; settings: T } | undefined>(undefined);
   const isWhole = names.every((name) => known.answers[name]);
@@ -33,6 +35,7 @@ export function currentAnswers(known: LiveState, kept: Answers): Answers {
 
 /** Removes answers to which no part of the cluster has contributed. Their zeros would look like numbers. */
 function withData(answers: Answers): Answers {
-  const hasData = (answer: Answers[string]) => !answer?.facts || answer.facts.complete || answer.facts.shardsAnswered > 0;
+  const hasData = (answer: Answers[string]) =>
+    !answer?.facts || answer.facts.complete || answer.facts.shardsAnswered > 0;
   return Object.fromEntries(Object.entries(answers).filter(([, answer]) => hasData(answer)));
 }

@@ -37,7 +37,10 @@ interface Options extends Steps {
   earlier?: Answer | undefined;
 }
 
-/** Returns the series of a column over the whole range. The earlier period has no number for a step that is still running. */
+/**
+ * Returns the series of a column over the whole range. The earlier period has no number for a step that is still
+ * running.
+ */
 export function seriesOf(answer: Answer, { column, range, step, absent, nowSeconds, earlier }: Options): Series {
   const { columns, rows, facts } = answer;
   const [timeAt, at] = [columns.indexOf("time"), columns.indexOf(column)];
@@ -63,7 +66,8 @@ function timesOf({ columns, rows, facts }: Answer, { range, step, nowSeconds }: 
   const { first, last } = stepsOf(range, nowSeconds, step);
   // Events may be newer than the clock of the browser.
   const end = range.end === undefined ? Math.max(newest, Number.isNaN(runningFrom) ? last : runningFrom) : last;
-  // A step that began after the page was drawn moves the whole range. Otherwise the range would start with an empty step.
+  // A step that began after the page was drawn moves the whole range. Otherwise the range would start with an empty
+  // step.
   const moved = range.start === undefined ? Math.max(0, end - last) : 0;
   const count = Math.min(MAX_STEPS, Math.max(1, Math.round((end - first - moved) / step) + 1));
   return stepsUntil(end, count, step);
@@ -74,17 +78,29 @@ function positionOf(time: Cell | undefined, times: number[], step: number): numb
   return Math.round((seconds(time) - (times[0] ?? 0)) / step);
 }
 
-/** Returns the rows of an answer, and those that it lacks: steps without events have the number 0, or none if it cannot be added up. */
+/**
+ * Returns the rows of an answer, and those that it lacks: steps without events have the number 0, or none if it cannot
+ * be added up.
+ */
 export function everyStep(answer: Answer, steps: Steps): Entry[] {
   const rows = entries(answer);
   const times = timesOf(answer, steps);
   const known = new Set(rows.map((row) => positionOf(row["time"], times, steps.step)));
-  const absent = answer.columns.map((column) => [column, isAdditive(column.replace(/^versus\./, "")) ? 0 : null] as const);
-  const others = times.filter((_, at) => !known.has(at)).map((time): Entry => ({ ...Object.fromEntries(absent), time: timeText(time) }));
+  const absent = answer.columns.map(
+    (column) => [column, isAdditive(column.replace(/^versus\./, "")) ? 0 : null] as const,
+  );
+  const others = times
+    .filter((_, at) => !known.has(at))
+    .map((time): Entry => ({ ...Object.fromEntries(absent), time: timeText(time) }));
   return [...rows, ...others].sort((a, b) => seconds(a["time"]) - seconds(b["time"]));
 }
 
-function earlierNumbers({ columns, rows }: Answer, column: string, times: number[], running: number): (number | null)[] {
+function earlierNumbers(
+  { columns, rows }: Answer,
+  column: string,
+  times: number[],
+  running: number,
+): (number | null)[] {
   const [timeAt, at] = [columns.indexOf("time"), columns.indexOf(column)];
   const then = times.map((_, step): number | null => (at >= 0 && step < running ? 0 : null));
   const positions = new Map(times.map((time, step) => [time, step]));
@@ -97,8 +113,8 @@ function earlierNumbers({ columns, rows }: Answer, column: string, times: number
 }
 
 /**
- * Returns the number of the last full step's length: the running step, and the share of the step before that makes it whole. So a step that
- * has only begun does not look like a collapse.
+ * Returns the number of the last full step's length: the running step, and the share of the step before that makes it
+ * whole. So a step that has only begun does not look like a collapse.
  */
 export function paceOf(values: (number | null)[], running: number, elapsed: number): number | null {
   const [current, before] = [values[running], values[running - 1]];

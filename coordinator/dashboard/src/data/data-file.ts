@@ -25,7 +25,10 @@ export class DataFile<Content> {
 }
 
 /** Loads a file if it is needed, and renders the component again when it has arrived. */
-export function useDataFile<Content>(file: DataFile<Content>, isNeeded = true): { content: Content | undefined; hasFailed: boolean } {
+export function useDataFile<Content>(
+  file: DataFile<Content>,
+  isNeeded = true,
+): { content: Content | undefined; hasFailed: boolean } {
   const [outcome, setOutcome] = useState<"loaded" | "failed">();
   const { content } = file;
   useEffect(() => {

@@ -13,7 +13,9 @@ const BUNDLER = "rolldown";
 export function generateNotices() {
   const credits = read("../../NOTICE");
   const { packages } = JSON.parse(read("package-lock.json"));
-  const libraries = Object.keys(packages).filter((folder) => folder && !packages[folder].dev && !packages[folder].devOptional);
+  const libraries = Object.keys(packages).filter(
+    (folder) => folder && !packages[folder].dev && !packages[folder].devOptional,
+  );
   const others = [...Object.keys(packages[""].devDependencies), BUNDLER].filter((name) => !TOOLS.includes(name));
   const parts = ["==== Licence notices of the dashboard", credits];
   for (const folder of new Set([...libraries, ...others.map((name) => `node_modules/${name}`)])) {
@@ -21,7 +23,8 @@ export function generateNotices() {
     if (credits.includes(`---- ${name}:`)) continue;
     const files = licenceFiles(folder);
     const texts = files.length > 0 ? files : copyrightHeaders(folder);
-    if (texts.length === 0) throw new Error(`${name} has no licence text: add it to NOTICE, below "---- ${name}: LICENCE"`);
+    if (texts.length === 0)
+      throw new Error(`${name} has no licence text: add it to NOTICE, below "---- ${name}: LICENCE"`);
     parts.push(`---- ${name} ${packages[folder].version}: ${packages[folder].license}`, ...texts);
   }
   parts.push("---- Text of Apache-2.0", read("../../LICENSE"), "==== End of the dashboard's notices\n");

@@ -7,8 +7,24 @@ import { type Entry, number } from "../answers/answer";
 type Filters = NonNullable<Query["filters"]>;
 
 /** Returns the address of the export, relative to the page. */
-export function exportPath({ site = "", from = "", to = "", measures = [], groupBy = [], orderBy = "", filters = [] }: Query): string {
-  const parameters = new URLSearchParams({ site, from, to, measures: measures.join(), groupBy: groupBy.join(), limit: "all", format: "csv" });
+export function exportPath({
+  site = "",
+  from = "",
+  to = "",
+  measures = [],
+  groupBy = [],
+  orderBy = "",
+  filters = [],
+}: Query): string {
+  const parameters = new URLSearchParams({
+    site,
+    from,
+    to,
+    measures: measures.join(),
+    groupBy: groupBy.join(),
+    limit: "all",
+    format: "csv",
+  });
   if (orderBy !== "") parameters.set("orderBy", orderBy);
   for (const filter of filters) parameters.append("filter", conditionOf(filter));
   return `v1/query?${parameters}`;
@@ -27,13 +43,18 @@ function listed(value: string): string {
 /** Returns the rows with the largest first, or throws if a part of them is missing. */
 export async function allRows(query: Query): Promise<Entry[]> {
   const response = await fetch(exportPath(query), { headers: authorization() });
-  if (!response.ok || response.headers.get("x-tidemark-complete") === "false") throw new Error("the export is not complete");
+  if (!response.ok || response.headers.get("x-tidemark-complete") === "false")
+    throw new Error("the export is not complete");
   const order = query.orderBy || (query.measures?.[0] ?? "");
   // Large exports have no order.
-  return parseExport(await response.text(), query.groupBy ?? []).sort((a, b) => (number(b[order]) ?? 0) - (number(a[order]) ?? 0));
+  return parseExport(await response.text(), query.groupBy ?? []).sort(
+    (a, b) => (number(b[order]) ?? 0) - (number(a[order]) ?? 0),
+  );
 }
 
-/** Parses CSV of the coordinator. Columns other than `groups` are numbers. Texts lose the apostrophes that protect them. */
+/**
+ * Parses CSV of the coordinator. Columns other than `groups` are numbers. Texts lose the apostrophes that protect them.
+ */
 export function parseExport(csv: string, groups: readonly string[]): Entry[] {
   const rows: Entry[] = [];
   let columns: string[] | undefined;

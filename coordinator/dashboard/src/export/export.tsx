@@ -33,11 +33,19 @@ export function Export({ name, scope, rows, all, extra, ...options }: Props) {
             Save all rows as CSV
           </SaveAll>
         ) : (
-          <button type="button" data-closes onClick={() => save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows(), scope, options))))}>
+          <button
+            type="button"
+            data-closes
+            onClick={() => save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows(), scope, options))))}
+          >
             Save as CSV
           </button>
         )}
-        <button type="button" data-closes onClick={() => save(name, scope, "json", blob("application/json", `${JSON.stringify(rows(), null, 2)}\n`))}>
+        <button
+          type="button"
+          data-closes
+          onClick={() => save(name, scope, "json", blob("application/json", `${JSON.stringify(rows(), null, 2)}\n`))}
+        >
           Save {isPart && "these rows "}as JSON
         </button>
       </Menu>
@@ -68,7 +76,14 @@ export function SaveAll({ name, scope, all, extra = [], titles, children }: Save
     }
   };
   return (
-    <button type="button" class="small-button" disabled={state === "Saving …"} aria-label={children} title="Saves all rows, also those that are not shown" onClick={() => void start()}>
+    <button
+      type="button"
+      class="small-button"
+      disabled={state === "Saving …"}
+      aria-label={children}
+      title="Saves all rows, also those that are not shown"
+      onClick={() => void start()}
+    >
       <span role="status">{state || children}</span>
     </button>
   );

@@ -12,10 +12,25 @@ const MAX_LETTERS = 80;
 /** Excel reads a file without this mark in the letters of the system's language, not as UTF-8. */
 const BYTE_ORDER_MARK = "\ufeff";
 
-/** Returns the name of a file with its site, dates and filters: `example.com-Pages-2026-12-21-to-2026-12-23-sport.csv`. */
-export function fileName(name: string, { site, range, where, audience }: Pick<Scope, "site" | "range" | "where" | "audience">, type: string, now: number): string {
-  const filters = Object.entries(where).flatMap(([dimension, values]) => values.map((value) => valueName(dimension, value)));
-  const words = [site === "*" ? "all-sites" : site, name, datesOf(range, now), ...(audience === "bots" ? ["bots"] : []), ...filters];
+/**
+ * Returns the name of a file with its site, dates and filters: `example.com-Pages-2026-12-21-to-2026-12-23-sport.csv`.
+ */
+export function fileName(
+  name: string,
+  { site, range, where, audience }: Pick<Scope, "site" | "range" | "where" | "audience">,
+  type: string,
+  now: number,
+): string {
+  const filters = Object.entries(where).flatMap(([dimension, values]) =>
+    values.map((value) => valueName(dimension, value)),
+  );
+  const words = [
+    site === "*" ? "all-sites" : site,
+    name,
+    datesOf(range, now),
+    ...(audience === "bots" ? ["bots"] : []),
+    ...filters,
+  ];
   const letters = [...words.join(" ").replaceAll(/[^\p{L}\p{M}\p{N}_.]+/gu, "-")];
   return `${letters.slice(0, MAX_LETTERS).join("").replace(/-$/, "")}.${type}`;
 }
@@ -36,6 +51,8 @@ const BLANK = /^[\s\p{Cc}]/u;
 /** Quotes a cell as coordinator/src/output/csv_writer.rs does. An apostrophe in front keeps a text as it is. */
 function quoted(cell: unknown): string {
   if (typeof cell !== "string") return cell === null || cell === undefined ? "" : String(cell);
-  const harmless = cell.replaceAll(PARTS, (part, at: number) => (FORMULA.test(part) || (at === 0 && BLANK.test(part)) ? `'${part}` : part));
+  const harmless = cell.replaceAll(PARTS, (part, at: number) =>
+    FORMULA.test(part) || (at === 0 && BLANK.test(part)) ? `'${part}` : part,
+  );
   return /[",\r\n]/.test(harmless) ? `"${harmless.replaceAll('"', '""')}"` : harmless;
 }

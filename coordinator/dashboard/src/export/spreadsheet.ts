@@ -25,7 +25,11 @@ type Column = [heading: string, cell: (row: Entry) => string | number | null];
 const VERSUS = "versus.";
 
 /** Returns the rows with headings as their keys. */
-export function sheetOf(rows: Entry[], scope: SheetScope, { titles, columns: kept, headings }: SheetOptions = {}): Entry[] {
+export function sheetOf(
+  rows: Entry[],
+  scope: SheetScope,
+  { titles, columns: kept, headings }: SheetOptions = {},
+): Entry[] {
   const names = Object.keys(rows[0] ?? {}).filter((name) => kept?.includes(name) ?? true);
   const columns = names.map((name): Column => {
     const [heading, cell] = columnOf(name, names, scope);
@@ -43,16 +47,25 @@ function columnOf(name: string, names: string[], scope: SheetScope): Column {
     return [`Time (${zoneTitle()})`, (row) => text(row, name).slice(0, 16).replace("T", " ")];
   }
   if (name === "url" || name === "site" || schema.dimensions.includes(name)) {
-    return [audience === "bots" && name === "browser" ? "Bot" : dimensionTitle(name), (row) => valueName(name, text(row, name))];
+    return [
+      audience === "bots" && name === "browser" ? "Bot" : dimensionTitle(name),
+      (row) => valueName(name, text(row, name)),
+    ];
   }
   const count = mainMeasure(schema);
   const isOfPages = names.includes("url");
   if (isOfPages && name === "engaged_ms" && names.includes(count)) {
-    const perView = (row: Entry) => (row[name] && row[count] ? rounded(Number(row[name]) / Number(row[count]) / 60_000, 2) : null);
+    const perView = (row: Entry) =>
+      row[name] && row[count] ? rounded(Number(row[name]) / Number(row[count]) / 60_000, 2) : null;
     return [`Time per ${count === "views" ? "view" : measureTitle(count).toLowerCase()} (minutes)`, perView];
   }
   const measure = name.startsWith(VERSUS) ? name.slice(VERSUS.length) : name;
-  const title = audience === "bots" && measure === "requests" ? "Requests" : isOfPages && measure === "load_ms.p95" ? "Slow loads" : measureTitle(measure);
+  const title =
+    audience === "bots" && measure === "requests"
+      ? "Requests"
+      : isOfPages && measure === "load_ms.p95"
+        ? "Slow loads"
+        : measureTitle(measure);
   const { suffix, factor, digits } = unitOf(measure);
   const cell = (row: Entry) => {
     if (typeof row[name] === "string") return row[name];

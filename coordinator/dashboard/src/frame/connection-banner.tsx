@@ -20,7 +20,9 @@ export function ConnectionBanner({ connection }: { connection: Connection }) {
           <b>{refusal === undefined ? "No connection to the server." : "The server does not answer for now."}</b>
           <span>{refusal ?? "These are the last known numbers."}</span>
           {/* Hidden from screen readers, because it changes every second. */}
-          <span class="muted" aria-hidden="true">{left > 0 ? `Next attempt in ${left} s` : "Reconnecting …"}</span>
+          <span class="muted" aria-hidden="true">
+            {left > 0 ? `Next attempt in ${left} s` : "Reconnecting …"}
+          </span>
         </div>
       )}
     </div>

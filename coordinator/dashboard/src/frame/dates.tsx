@@ -42,8 +42,22 @@ export function DatesDialog({ isOpen, range, onClose, onRange }: Props) {
   const date = (name: string, label: string, value: string, time: string) => (
     <fieldset>
       <legend>{label}</legend>
-      <input class="field" type="date" name={name} required max={today} defaultValue={value || today} aria-label={`${label}: day`} />
-      <input class="field" type="time" name={`${name}-time`} defaultValue={time} aria-label={`${label}: time, optional`} />
+      <input
+        class="field"
+        type="date"
+        name={name}
+        required
+        max={today}
+        defaultValue={value || today}
+        aria-label={`${label}: day`}
+      />
+      <input
+        class="field"
+        type="time"
+        name={`${name}-time`}
+        defaultValue={time}
+        aria-label={`${label}: time, optional`}
+      />
     </fieldset>
   );
   return (
@@ -54,10 +68,16 @@ export function DatesDialog({ isOpen, range, onClose, onRange }: Props) {
           {date("from", "From", fromDate, fromTime)}
           {date("to", "To, including this day", toDate, toTime)}
           <p class="muted">The times are optional, and in {zoneTitle()}.</p>
-          <p class="form-error" role="alert">{error}</p>
+          <p class="form-error" role="alert">
+            {error}
+          </p>
           <p class="form-end">
-            <button type="button" class="quiet-button" onClick={onClose}>Cancel</button>
-            <button type="submit" class="button">Show</button>
+            <button type="button" class="quiet-button" onClick={onClose}>
+              Cancel
+            </button>
+            <button type="submit" class="button">
+              Show
+            </button>
           </p>
         </form>
       )}

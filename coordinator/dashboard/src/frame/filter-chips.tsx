@@ -31,7 +31,9 @@ export function FilterChips({ where, onToggle, onClear }: Props) {
               <span class="muted">{dimensionTitle(dimension)} </span>
               <bdi>{valueName(dimension, value)}</bdi>
             </span>
-            <span class="chip-cross" aria-hidden="true">×</span>
+            <span class="chip-cross" aria-hidden="true">
+              ×
+            </span>
             <span class="hidden">, remove this filter</span>
           </button>
         </li>

@@ -43,7 +43,9 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
   const isFlow = view === "flow";
   const link = useSharedLink();
   const hasSites = view === "sites" || (hasAll && (sites?.length ?? 0) > 1);
-  const offered = [...TABS, ...TOOLS].filter((name) => (link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites));
+  const offered = [...TABS, ...TOOLS].filter((name) =>
+    link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites,
+  );
   const tabs = offered.slice(0, useMedia(NARROW) ? PHONE_TABS : WIDE_TABS);
   const others = offered.slice(tabs.length);
   return (
@@ -52,7 +54,13 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
         <span class="brand">
           <Logo /> <span class="brand-name">Tidemark</span>
         </span>
-        {link ? <b class="site" data-testid="shared-scope">{[site, ...Object.values(link.where).flat()].join(" · ")}</b> : <Sites site={site} sites={sites} hasAll={hasAll} navigate={navigate} />}
+        {link ? (
+          <b class="site" data-testid="shared-scope">
+            {[site, ...Object.values(link.where).flat()].join(" · ")}
+          </b>
+        ) : (
+          <Sites site={site} sites={sites} hasAll={hasAll} navigate={navigate} />
+        )}
         <nav class="tabs" aria-label="Views">
           {tabs.map((name) => (
             <ViewLink key={name} view={name} address={address} navigate={navigate} />
@@ -66,24 +74,44 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
             </Menu>
           )}
         </nav>
-        {schema && site !== "" && !VIEW_TRAITS[view].ignoresFilters && <ReaderMenu address={address} schema={schema} navigate={navigate} />}
+        {schema && site !== "" && !VIEW_TRAITS[view].ignoresFilters && (
+          <ReaderMenu address={address} schema={schema} navigate={navigate} />
+        )}
         <div class="bar-end">
           <span class="state" data-state={connection.state} data-testid="connection">
             {STATES[connection.state]}
           </span>
           {!link && <Share address={{ ...address, site }} hasTimes={VIEW_TRAITS[view].hasRange ?? view === "days"} />}
           {!isFlow && (
-            <button type="button" class="icon-button wide-only" aria-label="Full-screen board" title="Full-screen board" onClick={() => openBoard(navigate)}>
+            <button
+              type="button"
+              class="icon-button wide-only"
+              aria-label="Full-screen board"
+              title="Full-screen board"
+              onClick={() => openBoard(navigate)}
+            >
               <Icon name="board" />
             </button>
           )}
-          <button type="button" class="icon-button" aria-label={theme === "dark" ? "Light colours" : "Dark colours"} title={theme === "dark" ? "Light colours" : "Dark colours"} onClick={onTheme}>
+          <button
+            type="button"
+            class="icon-button"
+            aria-label={theme === "dark" ? "Light colours" : "Dark colours"}
+            title={theme === "dark" ? "Light colours" : "Dark colours"}
+            onClick={onTheme}
+          >
             <svg viewBox="0 0 20 20" fill="none" stroke="currentColor" stroke-width="1.6" aria-hidden="true">
               <circle cx="10" cy="10" r="7" />
               <path d="M10 3a7 7 0 0 1 0 14z" fill="currentColor" />
             </svg>
           </button>
-          <button type="button" class="icon-button wide-only" aria-label="Help and keyboard shortcuts" title="Help and keyboard shortcuts" onClick={onHelp}>
+          <button
+            type="button"
+            class="icon-button wide-only"
+            aria-label="Help and keyboard shortcuts"
+            title="Help and keyboard shortcuts"
+            onClick={onHelp}
+          >
             ?
           </button>
           <Account />
@@ -95,7 +123,11 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
 
 function ViewLink({ view, address, navigate }: { view: ViewName } & Pick<Props, "address" | "navigate">) {
   return (
-    <a {...linkTo(address, { view, linksOf: "" }, navigate)} aria-current={view === address.view ? "page" : undefined} aria-keyshortcuts={viewKey(view)}>
+    <a
+      {...linkTo(address, { view, linksOf: "" }, navigate)}
+      aria-current={view === address.view ? "page" : undefined}
+      aria-keyshortcuts={viewKey(view)}
+    >
       {VIEW_TRAITS[view].title}
     </a>
   );
@@ -106,8 +138,12 @@ function OwnVisits({ home }: { home: string | undefined }) {
   if (home === undefined) return null;
   return (
     <>
-      <a class="menu-group" href={`${home}#tidemark-ignore`} target="_blank" rel="noreferrer">Leave my visits out</a>
-      <a href={`${home}#tidemark-count`} target="_blank" rel="noreferrer">Count my visits again</a>
+      <a class="menu-group" href={`${home}#tidemark-ignore`} target="_blank" rel="noreferrer">
+        Leave my visits out
+      </a>
+      <a href={`${home}#tidemark-count`} target="_blank" rel="noreferrer">
+        Count my visits again
+      </a>
     </>
   );
 }
@@ -125,7 +161,18 @@ function Sites({ site, sites, hasAll, navigate }: Pick<Props, "site" | "sites" |
   return (
     <label class="site">
       <span class="hidden">Site</span>
-      <select data-testid="site" value={site} onChange={(event) => navigate(({ where }) => ({ site: event.currentTarget.value, where: readerFilters(where), all: false, search: "" }))}>
+      <select
+        data-testid="site"
+        value={site}
+        onChange={(event) =>
+          navigate(({ where }) => ({
+            site: event.currentTarget.value,
+            where: readerFilters(where),
+            all: false,
+            search: "",
+          }))
+        }
+      >
         {listed.map((name) => (
           <option key={name} value={name} selected={name === site}>
             {name}
@@ -144,7 +191,14 @@ function Sites({ site, sites, hasAll, navigate }: Pick<Props, "site" | "sites" |
 /** Logo: waves, and the line that they reached. */
 export function Logo() {
   return (
-    <svg viewBox="0 0 20 20" fill="none" stroke="currentColor" stroke-width="2" stroke-linecap="round" aria-hidden="true">
+    <svg
+      viewBox="0 0 20 20"
+      fill="none"
+      stroke="currentColor"
+      stroke-width="2"
+      stroke-linecap="round"
+      aria-hidden="true"
+    >
       <path d="M2 5h16" />
       <path d="M2 11c2.7-3 5.3-3 8 0s5.3 3 8 0" />
       <path d="M2 16c2.7-3 5.3-3 8 0s5.3 3 8 0" opacity="0.5" />

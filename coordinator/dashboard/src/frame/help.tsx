@@ -45,20 +45,28 @@ export function Help({ isOpen, onClose }: { isOpen: boolean; onClose: () => void
       </dl>
       <h2>How to read the numbers</h2>
       <p class="muted">
-        Views and visitors are people who looked at pages. Files, feeds, errors and bots are left out; “Bots” in the menu of readers shows what bots read.
+        Views and visitors are people who looked at pages. Files, feeds, errors and bots are left out; “Bots” in the
+        menu of readers shows what bots read.
       </p>
       <p class="muted">
-        Usual is the middle half of the same time in the last eight weeks. For a story, it is that of other stories at the same age.
+        Usual is the middle half of the same time in the last eight weeks. For a story, it is that of other stories at
+        the same age.
       </p>
       <p class="muted">
-        A visit ends when its reader does nothing for half an hour. The bounce rate is the share of visits with a single page.
+        A visit ends when its reader does nothing for half an hour. The bounce rate is the share of visits with a single
+        page.
       </p>
       <p class="muted">
-        The dashed end of a line is still running. It shows the current pace, so the line does not drop whenever a new step begins.
+        The dashed end of a line is still running. It shows the current pace, so the line does not drop whenever a new
+        step begins.
       </p>
       <form method="dialog">
-        <button type="submit" class="button">Close</button>{" "}
-        <a class="button" href={notices} target="_blank" rel="noreferrer">Open source licences</a>
+        <button type="submit" class="button">
+          Close
+        </button>{" "}
+        <a class="button" href={notices} target="_blank" rel="noreferrer">
+          Open source licences
+        </a>
       </form>
     </dialog>
   );

@@ -25,9 +25,20 @@ export function Ranges({ range, navigate }: { range: string; navigate: Navigate 
             {rangeOf(name, today).label}
           </button>
         ))}
-        <More id="more-ranges" label="Other time ranges" options={[...options, [CHOOSE_DATES, "Choose dates …"]]} value={range} onChoose={(name) => (name === CHOOSE_DATES ? setChoosing(true) : navigate({ range: name }))} />
+        <More
+          id="more-ranges"
+          label="Other time ranges"
+          options={[...options, [CHOOSE_DATES, "Choose dates …"]]}
+          value={range}
+          onChoose={(name) => (name === CHOOSE_DATES ? setChoosing(true) : navigate({ range: name }))}
+        />
       </div>
-      <DatesDialog isOpen={isChoosing} range={range} onClose={() => setChoosing(false)} onRange={(range) => navigate({ range })} />
+      <DatesDialog
+        isOpen={isChoosing}
+        range={range}
+        onClose={() => setChoosing(false)}
+        onRange={(range) => navigate({ range })}
+      />
     </>
   );
 }

@@ -35,7 +35,14 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
     }
   };
   const icon = (
-    <svg viewBox="0 0 20 20" fill="none" stroke="currentColor" stroke-width="1.6" stroke-linecap="round" aria-hidden="true">
+    <svg
+      viewBox="0 0 20 20"
+      fill="none"
+      stroke="currentColor"
+      stroke-width="1.6"
+      stroke-linecap="round"
+      aria-hidden="true"
+    >
       <path d="M8 12l4-4M9 5.5l1.5-1.5a3.9 3.9 0 0 1 5.5 5.5L14.5 11M11 14.5L9.5 16A3.9 3.9 0 0 1 4 10.5L5.5 9" />
     </svg>
   );
@@ -46,7 +53,11 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
           Copy link
         </button>
         {hasTimes && (
-          <button type="button" title="The link has fixed times, so it shows the same period tomorrow" onClick={() => void copy(atThisMoment(address))}>
+          <button
+            type="button"
+            title="The link has fixed times, so it shows the same period tomorrow"
+            onClick={() => void copy(atThisMoment(address))}
+          >
             Copy link to this moment
           </button>
         )}
@@ -55,8 +66,19 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
             Share with others …
           </button>
         )}
-        {uncopied?.source === source && <input key={uncopied.link} class="field" readOnly aria-label="Link to copy" value={uncopied.link} ref={(field) => field?.select()} />}
-        <span class="muted" role="status">{isCopied ? "Copied" : ""}</span>
+        {uncopied?.source === source && (
+          <input
+            key={uncopied.link}
+            class="field"
+            readOnly
+            aria-label="Link to copy"
+            value={uncopied.link}
+            ref={(field) => field?.select()}
+          />
+        )}
+        <span class="muted" role="status">
+          {isCopied ? "Copied" : ""}
+        </span>
       </Menu>
       {isSharing && <SharingDialog site={address.site} where={address.where} onClose={() => setSharing(false)} />}
     </>

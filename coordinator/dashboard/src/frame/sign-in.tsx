@@ -10,16 +10,25 @@ const ASK = "the person who looks after Tidemark";
 const PROBLEMS = new Map([
   ["signed_out", "You are signed out."],
   ["ended_session", "Your session has ended. Sign in again to continue where you were."],
-  ["unconfirmed_session", "Tidemark cannot check your session at the moment. This page continues by itself, or you can sign in again."],
+  [
+    "unconfirmed_session",
+    "Tidemark cannot check your session at the moment. This page continues by itself, or you can sign in again.",
+  ],
   ["unknown_token", "This token is not known here. Check that you copied all of it: it begins with tmk_."],
   ["revoked_token", `Your token was revoked. Ask ${ASK} for a new one.`],
   ["expired_token", `Your token has expired. Ask ${ASK} for a new one.`],
   ["token_without_numbers", `This token is meant for a program, and shows no numbers. Ask ${ASK} for one of your own.`],
   ["no_group", `Your account has no access to any site yet. Ask ${ASK} to add you to a group that has.`],
   ["expired_attempt", "Signing in took too long, or your browser blocks cookies for this site. Please try again."],
-  ["provider_refused", `Signing in was cancelled, or your company does not allow it for your account. Try again, or ask ${ASK}.`],
+  [
+    "provider_refused",
+    `Signing in was cancelled, or your company does not allow it for your account. Try again, or ask ${ASK}.`,
+  ],
   ["provider_unreachable", "Your company's sign-in does not answer at the moment. Try again in a minute."],
-  ["provider_error", `Signing in with your company account did not work. If it happens again, tell ${ASK}: its log has the reason.`],
+  [
+    "provider_error",
+    `Signing in with your company account did not work. If it happens again, tell ${ASK}: its log has the reason.`,
+  ],
   ["no_cookie", "Your browser did not keep you signed in. Allow cookies for this site, and try again."],
   ["unreachable", "Tidemark does not answer at the moment. Try again in a minute."],
 ]);
@@ -39,9 +48,22 @@ export function SignIn({ session }: { session: SignedOut }) {
   const form = (
     <form onSubmit={enter}>
       <label for="token">Token</label>
-      <input id="token" class="field" type="password" autocomplete="current-password" required value={token} onInput={(event) => setToken(event.currentTarget.value)} />
-      <p class="muted">A token is a long password that begins with tmk_. You get it from {ASK}. This browser then stays signed in until you sign out.</p>
-      <button type="submit" class="button">Sign in</button>
+      <input
+        id="token"
+        class="field"
+        type="password"
+        autocomplete="current-password"
+        required
+        value={token}
+        onInput={(event) => setToken(event.currentTarget.value)}
+      />
+      <p class="muted">
+        A token is a long password that begins with tmk_. You get it from {ASK}. This browser then stays signed in until
+        you sign out.
+      </p>
+      <button type="submit" class="button">
+        Sign in
+      </button>
     </form>
   );
   const isOtherAccount = problem === "no_group";

@@ -32,5 +32,7 @@ export const VIEW_TRAITS: Record<ViewName, ViewTraits> = {
 /** Returns the filters that apply to the view. */
 export function applicableFilters({ view, where }: Address): Filters {
   if (VIEW_TRAITS[view].ignoresFilters) return {};
-  return view === "links" ? readerFilters(where) : onlyFilters(where, (dimension) => view !== "url" || dimension !== "url");
+  return view === "links"
+    ? readerFilters(where)
+    : onlyFilters(where, (dimension) => view !== "url" || dimension !== "url");
 }

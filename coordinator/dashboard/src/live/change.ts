@@ -47,8 +47,7 @@ export function applyChange(answer: Answer, change: Change): Answer | undefined 
   const { of, classes } = change.replaced ?? { of: 1, classes: [] };
   if (of === 0) return undefined;
   const replaced = new Set(classes);
-  const stays = (row: Cell[]) =>
-    !leaving.has(keyOf(row)) && (replaced.size === 0 || !replaced.has(classOf(row, of)));
+  const stays = (row: Cell[]) => !leaving.has(keyOf(row)) && (replaced.size === 0 || !replaced.has(classOf(row, of)));
   const rows = mergeRows(answer.rows.filter(stays), placed);
   return rows && { columns: answer.columns, rows, facts: change.facts };
 }

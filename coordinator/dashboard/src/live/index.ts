@@ -22,11 +22,16 @@ export const SERVER = new URL(".", location.href).href;
 export const client = createClient(Analytics, createGrpcWebTransport({ baseUrl: SERVER, interceptors: [withSession] }));
 
 /**
- * Returns answers to these queries, and keeps them up to date. Call it once per page, because all queries share one stream. Answers to
- * unchanged queries stay available while others load. An answer is the same object until it changes.
+ * Returns answers to these queries, and keeps them up to date. Call it once per page, because all queries share one
+ * stream. Answers to unchanged queries stay available while others load. An answer is the same object until it changes.
  */
 export function useLive(queries: Queries, everyMs = 1_000): LiveState {
-  const [state, setState] = useState<LiveState>({ answers: {}, queries: {}, error: undefined, connection: { state: "connecting" } });
+  const [state, setState] = useState<LiveState>({
+    answers: {},
+    queries: {},
+    error: undefined,
+    connection: { state: "connecting" },
+  });
   const live = useRef<LiveQueries | undefined>(undefined);
   const last = useRef(queries);
   if (!isSame(last.current, queries)) last.current = queries;

@@ -5,7 +5,10 @@ import { IS_SHARED_PAGE } from "./token";
 
 const PERMANENT = [Code.InvalidArgument, Code.Unimplemented];
 
-/** Texts for people, by a part of the server's text. The server speaks of tokens and scopes, which a person may not have. */
+/**
+ * Texts for people, by a part of the server's text. The server speaks of tokens and scopes, which a person may not
+ * have.
+ */
 const NO_ACCESS = [
   ["not valid for this site", "this site"],
   ["not valid for all sites", "all sites together"],
@@ -22,7 +25,8 @@ export function denialOf(message: string): string {
 /** Returns the text of a refusal, or undefined for any other error. */
 export function refusalOf(error: unknown): string | undefined {
   const { code, rawMessage } = ConnectError.from(error);
-  if (code === Code.Unauthenticated) return IS_SHARED_PAGE ? "This link is not available at the moment." : "You are not signed in.";
+  if (code === Code.Unauthenticated)
+    return IS_SHARED_PAGE ? "This link is not available at the moment." : "You are not signed in.";
   if (code === Code.PermissionDenied) return denialOf(rawMessage);
   return PERMANENT.includes(code) ? rawMessage : undefined;
 }

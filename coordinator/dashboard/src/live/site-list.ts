@@ -5,10 +5,22 @@ import { authorization } from "./token";
 const TIMEOUT_MS = 20_000;
 
 /** Reads or changes a list, and returns all its items. The message of an error says what to do. */
-export async function requestList<Item>(list: "notes" | "goals", method: string, parameters: Record<string, string>, body?: object): Promise<Item[]> {
-  const options = { method, headers: authorization(), body: body ? JSON.stringify(body) : null, signal: AbortSignal.timeout(TIMEOUT_MS) };
+export async function requestList<Item>(
+  list: "notes" | "goals",
+  method: string,
+  parameters: Record<string, string>,
+  body?: object,
+): Promise<Item[]> {
+  const options = {
+    method,
+    headers: authorization(),
+    body: body ? JSON.stringify(body) : null,
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  };
   const response = await fetch(`v1/${list}?${new URLSearchParams(parameters)}`, options).catch(() => undefined);
-  const reply: ({ message?: string } & Partial<Record<typeof list, Item[]>>) | undefined = await response?.json().catch(() => undefined);
+  const reply: ({ message?: string } & Partial<Record<typeof list, Item[]>>) | undefined = await response
+    ?.json()
+    .catch(() => undefined);
   const items = reply?.[list];
   if (items) return items;
   if (response?.status === 404) throw new Error(`the server is too old for shared ${list}`);

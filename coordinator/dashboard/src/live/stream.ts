@@ -3,7 +3,8 @@
 // Owns: the current answers, their resume tokens, and reconnecting the stream.
 // Does not own: applying changes (change.ts), the queries (the views).
 //
-// Browsers open at most six connections to a host, so a page has only one stream. When the queries change, the stream is opened again.
+// Browsers open at most six connections to a host, so a page has only one stream. When the queries change, the stream
+// is opened again.
 // Unchanged queries resume, and their answers stay on the screen until newer ones arrive.
 
 import { create, toBinary } from "@bufbuild/protobuf";
@@ -66,7 +67,10 @@ export class LiveQueries {
   private readonly cache = new Map<string, CachedAnswer>();
   private queries: [name: string, key: string, query: Query][] = [];
   private stream: AbortController | undefined;
-  /** Earlier stream, which stays open until its successor has subscribed. Otherwise the coordinator would drop the answers in progress. */
+  /**
+   * Earlier stream, which stays open until its successor has subscribed. Otherwise the coordinator would drop the
+   * answers in progress.
+   */
   private replaced: AbortController | undefined;
   private state: LiveState = { answers: {}, queries: {}, error: undefined, connection: { state: "connecting" } };
   private isHidden = false;
@@ -85,13 +89,22 @@ export class LiveQueries {
 
   /** Replaces the queries. */
   setQueries(requested: Queries): void {
-    const queries = Object.entries(requested).map(([name, query]): [string, string, Query] => [name, keyOf(query), query]);
-    if (queries.length === this.queries.length && queries.every(([name, key], at) => this.queries[at]?.[0] === name && this.queries[at]?.[1] === key)) {
+    const queries = Object.entries(requested).map(([name, query]): [string, string, Query] => [
+      name,
+      keyOf(query),
+      query,
+    ]);
+    if (
+      queries.length === this.queries.length &&
+      queries.every(([name, key], at) => this.queries[at]?.[0] === name && this.queries[at]?.[1] === key)
+    ) {
       this.update({ queries: requested });
       return;
     }
     const keys = new Set(queries.map(([, key]) => key));
-    const awaitsAnswers = this.state.connection.state === "connected" && this.queries.some(([, key]) => keys.has(key) && !this.cache.has(key));
+    const awaitsAnswers =
+      this.state.connection.state === "connected" &&
+      this.queries.some(([, key]) => keys.has(key) && !this.cache.has(key));
     this.queries = queries;
     for (const key of [...this.cache.keys()]) if (!keys.has(key)) this.cache.delete(key);
     this.update({ error: undefined, queries: requested });
@@ -147,7 +160,9 @@ export class LiveQueries {
         this.update({ error: end.error, connection: { state: "refused" } });
         return;
       }
-      this.update({ connection: { state: "lost", retryAtMs: Date.now() + pauseMs, ...(end.refusal && { refusal: end.refusal }) } });
+      this.update({
+        connection: { state: "lost", retryAtMs: Date.now() + pauseMs, ...(end.refusal && { refusal: end.refusal }) },
+      });
       await sleep(pauseMs, stopped);
       pauseMs = Math.min(pauseMs * 2, LONGEST_PAUSE_MS);
     }

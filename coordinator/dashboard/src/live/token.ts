@@ -16,7 +16,10 @@ export function onUnauthenticated(callback: () => void): void {
   events.addEventListener(UNAUTHENTICATED, callback);
 }
 
-/** Returns the header that pages of other origins cannot send. Over plain HTTP, the coordinator recognises its own page by it. */
+/**
+ * Returns the header that pages of other origins cannot send. Over plain HTTP, the coordinator recognises its own page
+ * by it.
+ */
 export function authorization(): Record<string, string> {
   return { "x-requested-with": "tidemark" };
 }

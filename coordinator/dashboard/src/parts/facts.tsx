@@ -45,19 +45,33 @@ function technicalFacts({ region, insteadOf, freshnessMs, late, ignored }: Facts
   if (insteadOf !== "") lines.push(`From region ${region} instead of ${insteadOf}.`);
   if (freshnessMs !== undefined) lines.push(`Latest event ${duration(Number(freshnessMs))} before this answer.`);
   if (Number(late) > 0) lines.push(`${counted(Number(late), "events")} counted after a late arrival.`);
-  if (ignored.length > 0) lines.push(`Your pages send ${ignored.join(", ")}. To see it here, add it to the setting add_dimensions or add_measures.`);
+  if (ignored.length > 0)
+    lines.push(
+      `Your pages send ${ignored.join(", ")}. To see it here, add it to the setting add_dimensions or add_measures.`,
+    );
   return lines;
 }
 
 export function Pending() {
-  return <p class="pending" data-testid="pending">Waiting for the numbers …</p>;
+  return (
+    <p class="pending" data-testid="pending">
+      Waiting for the numbers …
+    </p>
+  );
 }
 
-/** Line in a panel whose own answer is missing or incomplete. The banner has the reasons, but may be scrolled out of sight. */
+/**
+ * Line in a panel whose own answer is missing or incomplete. The banner has the reasons, but may be scrolled out of
+ * sight.
+ */
 export function Gap({ answer }: { answer: Answer | undefined }) {
   if (!answer) return <Pending />;
   const { isComplete, text } = completenessOf({ answer });
-  return isComplete ? null : <p class="gap" data-testid="gap">{text}.</p>;
+  return isComplete ? null : (
+    <p class="gap" data-testid="gap">
+      {text}.
+    </p>
+  );
 }
 
 interface FactsProps {
@@ -70,7 +84,9 @@ interface FactsProps {
 /** Line with the facts of a view: the completeness of all answers, and the events of the totals. */
 export function AnswerFacts({ facts, answers }: FactsProps) {
   if (!facts) return null;
-  const capped = facts.capped.filter((dimension) => ![...UNLISTED, ...VISIT_PAGES].includes(dimension)).map((dimension) => dimensionTitle(dimension, true).toLowerCase());
+  const capped = facts.capped
+    .filter((dimension) => ![...UNLISTED, ...VISIT_PAGES].includes(dimension))
+    .map((dimension) => dimensionTitle(dimension, true).toLowerCase());
   return (
     <div class="facts" data-testid="facts">
       <span>{completenessOf(answers).text}</span>

@@ -35,13 +35,24 @@ export const Figures = memo((props: Props) => {
         if (measure !== scope.measure && !isCount(measure) && totals && value === null) return null;
         const title = isPerCount(measure) ? `Time per ${countName(count)}` : titleFor(measure, scope.audience);
         return (
-          <Figure key={measure} id={`total-${measure}`} title={title} value={totals ? measureFormat(measure)(value ?? (isCount(measure) ? 0 : null)) : NONE} error={errorOf(totals?.facts, measure)}>
+          <Figure
+            key={measure}
+            id={`total-${measure}`}
+            title={title}
+            value={totals ? measureFormat(measure)(value ?? (isCount(measure) ? 0 : null)) : NONE}
+            error={errorOf(totals?.facts, measure)}
+          >
             <Comparison {...props} measure={measure} />
           </Figure>
         );
       })}
       {hasActive(scope) && (
-        <Figure id="active" title="Reading now" value={active ? exact(figure(active, "active") ?? 0) : NONE} error={errorOf(active?.facts, "active")}>
+        <Figure
+          id="active"
+          title="Reading now"
+          value={active ? exact(figure(active, "active") ?? 0) : NONE}
+          error={errorOf(active?.facts, "active")}
+        >
           last five minutes
         </Figure>
       )}
@@ -55,13 +66,26 @@ function Comparison({ totals, ended, usual: { value: period, problem }, scope, m
   if (!ifComplete(totals)) return null;
   if (problem !== undefined) return measure === count ? <span title={problem}>usual not known</span> : null;
   if (period) {
-    const standing = isCount(measure) ? countStanding(period, measure) : valueStanding(period, (row) => read(row, measure, count));
-    return <UsualMark standing={standing} format={measureFormat(measure)} isLowerBetter={LOWER_IS_BETTER.test(measure)} />;
+    const standing = isCount(measure)
+      ? countStanding(period, measure)
+      : valueStanding(period, (row) => read(row, measure, count));
+    return (
+      <UsualMark standing={standing} format={measureFormat(measure)} isLowerBetter={LOWER_IS_BETTER.test(measure)} />
+    );
   }
   // Without earlier events, only the count says so.
-  if (period === undefined || !ifComplete(ended) || (measure !== count && !figure(ended, `versus.${count}`))) return null;
+  if (period === undefined || !ifComplete(ended) || (measure !== count && !figure(ended, `versus.${count}`)))
+    return null;
   const [row] = entries(ended);
-  return <Trend now={read(row, measure, count)} then={read(row, measure, count, "versus.")} versusLabel={scope.range.versusLabel} measure={measure} isLong />;
+  return (
+    <Trend
+      now={read(row, measure, count)}
+      then={read(row, measure, count, "versus.")}
+      versusLabel={scope.range.versusLabel}
+      measure={measure}
+      isLong
+    />
+  );
 }
 
 function isCount(measure: string): boolean {

@@ -1,4 +1,5 @@
-// Components that are rendered only if a property has changed. A view has many panels, and most updates change few of them.
+// Components that are rendered only if a property has changed. A view has many panels, and most updates change few of
+// them.
 
 import { Component, type ComponentChildren, type FunctionComponent, h } from "preact";
 

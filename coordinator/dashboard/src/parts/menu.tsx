@@ -37,7 +37,13 @@ export function Menu({ id, summary, label, isCurrent = false, children }: Props)
   }, []);
   return (
     <details class="menu" ref={menu} onToggle={({ currentTarget }) => keepOnScreen(currentTarget)}>
-      <summary class={label === undefined ? "menu-text" : "icon-button"} data-testid={id} data-current={isCurrent} aria-label={label} title={label}>
+      <summary
+        class={label === undefined ? "menu-text" : "icon-button"}
+        data-testid={id}
+        data-current={isCurrent}
+        aria-label={label}
+        title={label}
+      >
         {summary}
       </summary>
       <div class="menu-list">{children}</div>

@@ -15,7 +15,16 @@ interface Props {
 export function More({ label, options, value, onChoose, id = "more" }: Props) {
   const chosen = options.find(([option]) => option === value)?.[1];
   return (
-    <Menu id={id} isCurrent={chosen !== undefined} summary={<>{chosen ?? "More"}<span class="hidden">: {label}</span></>}>
+    <Menu
+      id={id}
+      isCurrent={chosen !== undefined}
+      summary={
+        <>
+          {chosen ?? "More"}
+          <span class="hidden">: {label}</span>
+        </>
+      }
+    >
       {options.map(([option, text]) => (
         <button key={option} type="button" data-closes aria-pressed={option === value} onClick={() => onChoose(option)}>
           {text}

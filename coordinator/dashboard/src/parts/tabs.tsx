@@ -18,11 +18,21 @@ export function Tabs<Name extends string>({ options, value, buttons = options.le
     <div class="panel-tabs">
       <h2 class="hidden">{heading}</h2>
       {options.slice(0, buttons).map(([name, title, hint]) => (
-        <button key={name} type="button" aria-pressed={name === value} title={hint} data-testid="panel-tab" data-dimension={name} onClick={() => onChoose(name)}>
+        <button
+          key={name}
+          type="button"
+          aria-pressed={name === value}
+          title={hint}
+          data-testid="panel-tab"
+          data-dimension={name}
+          onClick={() => onChoose(name)}
+        >
           {title}
         </button>
       ))}
-      {others.length > 0 && <More label="Other tables" options={others} value={value} onChoose={(name) => onChoose(name as Name)} />}
+      {others.length > 0 && (
+        <More label="Other tables" options={others} value={value} onChoose={(name) => onChoose(name as Name)} />
+      )}
     </div>
   );
 }

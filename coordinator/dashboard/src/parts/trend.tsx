@@ -1,4 +1,5 @@
-// Relative change of a number against one earlier period. It has no colour: only the usual gives a verdict (usual/mark.tsx).
+// Relative change of a number against one earlier period. It has no colour: only the usual gives a verdict
+// (usual/mark.tsx).
 
 import { trend } from "../answers/answer";
 import { NONE, percent } from "../text/format";
@@ -36,7 +37,9 @@ export function Trend({ now, then, versusLabel, measure, isLong = false }: Props
   return (
     <>
       <span class="change" title={`${format(now)}, and ${format(then)} ${versusLabel}`}>
-        <span class="arrow" aria-hidden="true">{way === "up" ? "▲ " : way === "down" ? "▼ " : ""}</span>
+        <span class="arrow" aria-hidden="true">
+          {way === "up" ? "▲ " : way === "down" ? "▼ " : ""}
+        </span>
         {way !== "level" && <span class="hidden">{way} </span>}
         {percent(change)}
       </span>

@@ -10,7 +10,10 @@ export type Ask = (query: Query) => Promise<Answer>;
 
 const RETRIES = 2;
 
-/** Repeats a query that some servers did not answer. The first read of an old day may time out, and would end a whole series of queries. */
+/**
+ * Repeats a query that some servers did not answer. The first read of an old day may time out, and would end a whole
+ * series of queries.
+ */
 export function withRetries(ask: Ask): Ask {
   return async (query) => {
     let answer = await ask(query);
@@ -32,7 +35,10 @@ export function completeRows(answer: Answer): Entry[] {
   return entries(answer);
 }
 
-/** Returns the rows of an answer, or undefined if a part of them is no longer stored. Throws if a part is missing for now. */
+/**
+ * Returns the rows of an answer, or undefined if a part of them is no longer stored. Throws if a part is missing for
+ * now.
+ */
 export function storedRows(answer: Answer): Entry[] | undefined {
   const { isComplete, isTemporary } = completenessOf({ answer });
   return isComplete || isTemporary ? completeRows(answer) : undefined;

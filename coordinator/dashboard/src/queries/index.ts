@@ -40,7 +40,9 @@ type Queries = Record<string, Query>;
 
 export function filtersOf(where: Filters, audience: Address["audience"] = "people"): QueryFilters {
   const filters: QueryFilters = Object.entries(where).map(([dimension, values]) => ({ dimension, in: [...values] }));
-  return audience === "bots" ? [...filters.filter(({ dimension }) => dimension !== "device"), { dimension: "device", in: ["bot"] }] : filters;
+  return audience === "bots"
+    ? [...filters.filter(({ dimension }) => dimension !== "device"), { dimension: "device", in: ["bot"] }]
+    : filters;
 }
 
 /** Returns the count that all views show: views of people, or requests of bots. */
@@ -49,7 +51,10 @@ export function countOf({ schema, audience }: Pick<Scope, "schema" | "audience">
 }
 
 /** Returns the measure of the address if it exists, or else the main one. Bots have requests only. */
-export function measureOf(schema: Schema, { measure, audience, where }: Pick<Address, "measure" | "audience" | "where">): string {
+export function measureOf(
+  schema: Schema,
+  { measure, audience, where }: Pick<Address, "measure" | "audience" | "where">,
+): string {
   const main = countOf({ schema, audience });
   const isPossible = measuresOf(schema).includes(measure) && hasNumber(measure, where);
   return audience === "people" && isPossible ? measure : main;
@@ -67,7 +72,9 @@ export function scopeOfUrls(scope: Scope): Scope {
 
 /** Returns the measures of the figures: the count, and those of people and their visits. */
 export function figuresOf(scope: Pick<Scope, "schema" | "audience" | "measure" | "where">): string[] {
-  const ofVisits = ["bounce_rate", scope.where["url"] ? "exit_rate" : "visit_duration_ms"].filter((name) => hasNumber(name, scope.where));
+  const ofVisits = ["bounce_rate", scope.where["url"] ? "exit_rate" : "visit_duration_ms"].filter((name) =>
+    hasNumber(name, scope.where),
+  );
   return unique(countOf(scope), ...ofPeople(scope, "visitors", "engaged_ms", ...ofVisits), scope.measure);
 }
 
@@ -78,7 +85,9 @@ function ofPeople({ schema, audience }: Pick<Scope, "schema" | "audience">, ...m
 
 /** Returns the percentiles of the load time, if the schema has it. */
 export function loadOf({ schema, audience }: Pick<Scope, "schema" | "audience">): string[] {
-  return audience === "people" && schema.measures.get("load_ms") === "distribution" ? PERCENTILES.map((of) => `load_ms.${of}`) : [];
+  return audience === "people" && schema.measures.get("load_ms") === "distribution"
+    ? PERCENTILES.map((of) => `load_ms.${of}`)
+    : [];
 }
 
 const unique = (...names: string[]) => [...new Set(names)];
@@ -108,7 +117,10 @@ export function hasActive({ schema, audience, range }: Pick<Scope, "schema" | "a
   return range.end === undefined && audience === "people" && schema.measures.has("active");
 }
 
-/** Returns a query for each panel, named `panel.` and the panel, and those for its fallback and for pages of the site itself. */
+/**
+ * Returns a query for each panel, named `panel.` and the panel, and those for its fallback and for pages of the site
+ * itself.
+ */
 export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string): Queries {
   const queries: Queries = {};
   for (const { name, dimension, fallback } of panels) {
@@ -128,7 +140,16 @@ export function valuesQuery(scope: Scope, dimension: string, limit = MORE_VALUES
   const { site, range, where, audience, measure } = scope;
   const filters = filtersOf(where, audience);
   if (isApart(scope, dimension)) filters.push({ dimension: "channel", notIn: ["internal"] });
-  return { site, from: range.from, to: range.to, granularity: "all", measures: [measure], filters, groupBy: [dimension], limit };
+  return {
+    site,
+    from: range.from,
+    to: range.to,
+    granularity: "all",
+    measures: [measure],
+    filters,
+    groupBy: [dimension],
+    limit,
+  };
 }
 
 /** Returns true if visitors who come from another page of the site are listed apart. */
@@ -141,7 +162,9 @@ export function columnsOf(scope: Pick<Scope, "schema" | "audience" | "measure">)
   return unique(countOf(scope), ...ofPeople(scope, "visitors", "engaged_ms"), scope.measure);
 }
 
-/** Returns the measures of the list of all pages. Percentiles of a page need all its events, so only this list has them. */
+/**
+ * Returns the measures of the list of all pages. Percentiles of a page need all its events, so only this list has them.
+ */
 export function allColumns(scope: Scope): string[] {
   return unique(...columnsOf(scope), ...loadOf(scope).filter((name) => name.endsWith("p95")));
 }
@@ -154,7 +177,14 @@ export function pageColumns({ site }: Pick<Scope, "site">): string[] {
 /** Returns the query for the URLs with the largest numbers. */
 export function topUrlsQuery(scope: Scope): Query {
   const { site, range, where, audience, measure } = scope;
-  const whole = { site, filters: filtersOf(where, audience), from: range.from, to: range.to, granularity: "all", groupBy: pageColumns(scope) };
+  const whole = {
+    site,
+    filters: filtersOf(where, audience),
+    from: range.from,
+    to: range.to,
+    granularity: "all",
+    groupBy: pageColumns(scope),
+  };
   return { ...whole, measures: columnsOf(scope), orderBy: measure, limit: TOP_URLS };
 }
 
@@ -185,12 +215,20 @@ export function hasTitles({ dimensions }: Schema): boolean {
 
 /** Returns the query for the title of a single page. */
 export function titleQuery(scope: Scope): Queries {
-  return hasTitles(scope.schema) ? { title: { ...valuesQuery(scope, "title", 2), measures: [countOf(scope)] } as Query } : {};
+  return hasTitles(scope.schema)
+    ? { title: { ...valuesQuery(scope, "title", 2), measures: [countOf(scope)] } as Query }
+    : {};
 }
 
 /** Returns the query for the titles of the pages of another query. */
 export function titlesOf(query: Query, scope: Scope): Query {
-  return { ...query, granularity: "all", measures: [countOf(scope)], orderBy: "", groupBy: [...pageColumns(scope), "title"] } as Query;
+  return {
+    ...query,
+    granularity: "all",
+    measures: [countOf(scope)],
+    orderBy: "",
+    groupBy: [...pageColumns(scope), "title"],
+  } as Query;
 }
 
 /** Returns the queries for all URLs that a search finds, and for their titles. */

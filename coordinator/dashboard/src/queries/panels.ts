@@ -1,6 +1,8 @@
 // Panels of dimensions: each shows one of several related dimensions.
 //
-// Owns: the assignment of dimensions to panels. Each dimension of the schema has a place, and an `UNLISTED` one only if the address names it. Does not own: the queries (index.ts).
+// Owns: the assignment of dimensions to panels. Each dimension of the schema has a place, and an `UNLISTED` one only if
+// the address names it.
+// Does not own: the queries (index.ts).
 
 import { READER_DIMENSIONS } from "../state/readers";
 import { type Schema, isConversion } from "../state/schema";
@@ -25,10 +27,14 @@ const READERS = ["reader", "visitor_type", "loyalty"];
 const REQUESTS = ["request", "status"];
 /** Dimensions of the content in the order of their tabs, before those of the configuration. */
 const BYLINE = ["section", "author", "tag"];
-/** Dimensions that serve other parts of the page: their values are times, addresses and positions, which make no list. */
+/**
+ * Dimensions that serve other parts of the page: their values are times, addresses and positions, which make no list.
+ */
 export const UNLISTED = ["published_at", "previous_url", "link_place"];
 export const VISIT_PAGES = ["visit_entry", "visit_story"];
-/** Last tabs of the content. As defaults they serve the Goals view, but a schema may have own dimensions of these names. */
+/**
+ * Last tabs of the content. As defaults they serve the Goals view, but a schema may have own dimensions of these names.
+ */
 const OF_GOALS = ["currency", ...VISIT_PAGES];
 /** Dimensions that are the same for all events of a visit, unless its reader signs in. */
 const OF_VISIT = [...VISIT_SOURCES, ...PLACES, ...DEVICES, ...READER_DIMENSIONS, "visit_entry"];
@@ -36,12 +42,25 @@ const OF_VISIT = [...VISIT_SOURCES, ...PLACES, ...DEVICES, ...READER_DIMENSIONS,
 const PER_VISIT = ["visit_duration_ms", "views_per_visit"];
 
 /** Returns the panels of a view, those with sources first. */
-export function panelsOf(schema: Schema, { site, audience, panels, measure, isPage }: Pick<Scope, "site" | "audience" | "panels" | "measure" | "isPage">): PanelChoice[] {
+export function panelsOf(
+  schema: Schema,
+  { site, audience, panels, measure, isPage }: Pick<Scope, "site" | "audience" | "panels" | "measure" | "isPage">,
+): PanelChoice[] {
   const known = schema.dimensions.filter((name) => canDivide(measure, name));
   const has = (names: string[]) => names.filter((name) => known.includes(name));
-  const configured = known.filter((name) => ![SOURCES, VISIT_SOURCES, PLACES, DEVICES, READERS, REQUESTS, BYLINE, UNLISTED, OF_GOALS, "title"].flat().includes(name));
+  const configured = known.filter(
+    (name) =>
+      ![SOURCES, VISIT_SOURCES, PLACES, DEVICES, READERS, REQUESTS, BYLINE, UNLISTED, OF_GOALS, "title"]
+        .flat()
+        .includes(name),
+  );
   // A page has its section and its author under its headline.
-  const content = [...(isPage ? [] : has(BYLINE)), ...configured, ...has(isPage ? ["title", "tag"] : ["title"]), ...(PER_VISIT.includes(measure) ? [] : has(OF_GOALS))];
+  const content = [
+    ...(isPage ? [] : has(BYLINE)),
+    ...configured,
+    ...has(isPage ? ["title", "tag"] : ["title"]),
+    ...(PER_VISIT.includes(measure) ? [] : has(OF_GOALS)),
+  ];
   const groups: [name: string, dimensions: string[]][] =
     audience === "bots"
       ? [
@@ -51,7 +70,10 @@ export function panelsOf(schema: Schema, { site, audience, panels, measure, isPa
           ["places", has(PLACES)],
         ]
       : [
-          ["sources", has(isConversion(schema, measure) ? [...VISIT_SOURCES, ...SOURCES] : [...SOURCES, ...VISIT_SOURCES])],
+          [
+            "sources",
+            has(isConversion(schema, measure) ? [...VISIT_SOURCES, ...SOURCES] : [...SOURCES, ...VISIT_SOURCES]),
+          ],
           ["sites", site === "*" ? ["site"] : []],
           ["content", content],
           ["places", has(PLACES)],
@@ -59,7 +81,9 @@ export function panelsOf(schema: Schema, { site, audience, panels, measure, isPa
           ["others", has(READERS)],
         ];
   // A bookmark keeps its list, also if a later release has moved the tab to another panel.
-  return groups.flatMap(([name, dimensions]) => choosePanel(name, [...new Set([...dimensions, ...has([panels[name] ?? ""])])], panels));
+  return groups.flatMap(([name, dimensions]) =>
+    choosePanel(name, [...new Set([...dimensions, ...has([panels[name] ?? ""])])], panels),
+  );
 }
 
 /** Returns the panel with the dimension that the address names, or none if it has no dimensions. */
@@ -68,10 +92,14 @@ export function choosePanel(name: string, dimensions: string[], panels: Scope["p
   return dimension === undefined ? [] : [{ name, dimensions, dimension, fallback: undefined }];
 }
 
-/** Returns the dimensions that are worth a card in place of an empty one. Events that are posted as JSON may have a referrer, and no source. */
+/**
+ * Returns the dimensions that are worth a card in place of an empty one. Events that are posted as JSON may have a
+ * referrer, and no source.
+ */
 export function substitutes({ dimensions, dimension }: PanelChoice, { schema, measure }: Scope): string[] {
   if (dimension === "visit_source" && isConversion(schema, measure)) return [];
-  if (["source", "visit_source"].includes(dimension)) return dimensions.filter((name) => name !== dimension && ["source", "referrer"].includes(name));
+  if (["source", "visit_source"].includes(dimension))
+    return dimensions.filter((name) => name !== dimension && ["source", "referrer"].includes(name));
   return dimensions.filter((name) => name !== dimension && !["title", ...VISIT_PAGES, ...REQUESTS].includes(name));
 }
 

@@ -35,12 +35,18 @@ export function usePolled<T>(load: (ask: Ask, now: number) => Promise<T>, key: s
         if (!document.hidden) {
           const value = await load(ask, Date.now() / 1_000);
           if (stop.signal.aborted) return;
-          setState((before) => (before.key === key && before.value === value && before.problem === undefined ? before : { key, value }));
+          setState((before) =>
+            before.key === key && before.value === value && before.problem === undefined ? before : { key, value },
+          );
         }
         retryMs = FIRST_RETRY_MS;
       } catch (error) {
         if (stop.signal.aborted) return;
-        setState((before) => ({ key, value: before.key === key ? before.value : undefined, problem: problemOf(error) }));
+        setState((before) => ({
+          key,
+          value: before.key === key ? before.value : undefined,
+          problem: problemOf(error),
+        }));
         pause = isTemporary(error) ? retryMs : Math.max(pauseMs, LONGEST_RETRY_MS);
         retryMs = Math.min(2 * retryMs, LONGEST_RETRY_MS);
       }
@@ -56,7 +62,9 @@ export function usePolled<T>(load: (ask: Ask, now: number) => Promise<T>, key: s
 }
 
 function isTemporary(error: unknown): boolean {
-  return error instanceof IncompleteError ? error.completeness.isTemporary : error instanceof ConnectError && refusalOf(error) === undefined;
+  return error instanceof IncompleteError
+    ? error.completeness.isTemporary
+    : error instanceof ConnectError && refusalOf(error) === undefined;
 }
 
 function problemOf(error: unknown): string {

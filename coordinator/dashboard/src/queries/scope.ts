@@ -14,7 +14,16 @@ export function useScope(address: Address, schema: Schema, filters: Filters = ad
   const today = useToday(`${site} ${range}`);
   const current = rangeOf(range, { ...today, now: useNow() });
   return useMemo(
-    () => ({ site, where: filters, audience, panels, schema, isPage, measure: measureOf(schema, { measure, audience, where: filters }), range: current }),
+    () => ({
+      site,
+      where: filters,
+      audience,
+      panels,
+      schema,
+      isPage,
+      measure: measureOf(schema, { measure, audience, where: filters }),
+      range: current,
+    }),
     // A chosen range can end while the page is open.
     [site, range, audience, panels, measure, filters, schema, isPage, today, current.end],
   );

@@ -6,7 +6,23 @@
 import { own } from "../data/own";
 import { isRange } from "./ranges";
 
-export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days", "links", "authors", "check", "dead", "traffic", "goals", "places"] as const;
+export const VIEWS = [
+  "now",
+  "url",
+  "flow",
+  "sites",
+  "board",
+  "events",
+  "compare",
+  "days",
+  "links",
+  "authors",
+  "check",
+  "dead",
+  "traffic",
+  "goals",
+  "places",
+] as const;
 export type ViewName = (typeof VIEWS)[number];
 
 const LETTERS: Partial<Record<ViewName, string>> = { traffic: "r", goals: "g", places: "p" };
@@ -113,7 +129,9 @@ export function formatAddress(address: Address): string {
     put("search", address.search);
   }
   if (address.every > 0) put("every", String(address.every));
-  const text = new URLSearchParams([...parameters].filter(([name]) => address.view !== "now" || !NOT_OF_NOW.test(name))).toString();
+  const text = new URLSearchParams(
+    [...parameters].filter(([name]) => address.view !== "now" || !NOT_OF_NOW.test(name)),
+  ).toString();
   // Slashes are valid in a query string, and easier to read.
   return text === "" ? "" : `?${text.replaceAll("%2F", "/")}`;
 }

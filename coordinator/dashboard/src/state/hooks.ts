@@ -39,10 +39,16 @@ export function useAddress(): [Address, Navigate] {
 const EMPTY_POLL_MS = 2_000;
 const SITES_POLL_MS = 60_000;
 
-/** Returns the next address with the objects of the last one where they are equal, because queries follow from their identity. */
+/**
+ * Returns the next address with the objects of the last one where they are equal, because queries follow from their
+ * identity.
+ */
 function withSameParts(before: Address, next: Address): Address {
   const keep = <T>(old: T, other: T) => (JSON.stringify(old) === JSON.stringify(other) ? old : other);
-  const values = Object.entries(next.where).map(([dimension, values]) => [dimension, keep(own(before.where, dimension) ?? [], values)]);
+  const values = Object.entries(next.where).map(([dimension, values]) => [
+    dimension,
+    keep(own(before.where, dimension) ?? [], values),
+  ]);
   return { ...next, where: keep(before.where, Object.fromEntries(values)), panels: keep(before.panels, next.panels) };
 }
 
@@ -136,7 +142,8 @@ export function useSchema(): Schema | undefined {
         const { dimensions, measures } = await client.describe({}, { signal: stop.signal });
         setSchema({ dimensions, measures: new Map(measures.map(({ name, kind }) => [name, kind])) });
       } catch (error) {
-        if (!stop.signal.aborted) timer = setTimeout(ask, refusalOf(error) === undefined ? EMPTY_POLL_MS : SITES_POLL_MS);
+        if (!stop.signal.aborted)
+          timer = setTimeout(ask, refusalOf(error) === undefined ? EMPTY_POLL_MS : SITES_POLL_MS);
       }
     };
     void ask();
@@ -173,11 +180,16 @@ export function useSiteZone(site: string, schema: Schema | undefined): SiteFacts
     let timer: ReturnType<typeof setTimeout>;
     const stop = new AbortController();
     client.query({ site, measures: [measure], from: "-5m", limit: 1 }, { signal: stop.signal }).then(
-      ({ facts }) => setZones((zones) => ({ ...zones, [site]: { timezone: facts?.timezone ?? "", weekStart: facts?.weekStart ?? "" } })),
+      ({ facts }) =>
+        setZones((zones) => ({
+          ...zones,
+          [site]: { timezone: facts?.timezone ?? "", weekStart: facts?.weekStart ?? "" },
+        })),
       (error: unknown) => {
         if (stop.signal.aborted) return;
         const refusal = refusalOf(error);
-        if (refusal !== undefined) setZones((zones) => ({ ...zones, [site]: { timezone: "", weekStart: "", refusal } }));
+        if (refusal !== undefined)
+          setZones((zones) => ({ ...zones, [site]: { timezone: "", weekStart: "", refusal } }));
         else timer = setTimeout(() => setTurn((turn) => turn + 1), ZONE_RETRY_MS);
       },
     );
@@ -203,7 +215,10 @@ export interface Sites {
   refresh: () => void;
 }
 
-/** Returns the list of sites. Polls more often while the list is empty, or does not include the wanted site. An empty string means any site. */
+/**
+ * Returns the list of sites. Polls more often while the list is empty, or does not include the wanted site. An empty
+ * string means any site.
+ */
 export function useSites(wanted: string): Sites {
   const [sites, setSites] = useState<string[]>();
   const [isComplete, setComplete] = useState(false);
@@ -252,7 +267,10 @@ function together(a: string[] | undefined, b: string[]): string[] | undefined {
 
 const TICK_MS = 5_000;
 
-/** Returns the current time in seconds since the Unix epoch, updated regularly, because some numbers change as time passes. */
+/**
+ * Returns the current time in seconds since the Unix epoch, updated regularly, because some numbers change as time
+ * passes.
+ */
 export function useNow(): number {
   const [now, setNow] = useState(() => Date.now() / 1_000);
   useEffect(() => {

@@ -93,7 +93,12 @@ class NotesClient {
 
   #request(method: string, parameters: Record<string, string>, body?: object): Promise<void> {
     const send = async () => {
-      const notes = await requestList<{ id: string; time: string; text: string }>("notes", method, { site: this.#site, ...parameters }, body);
+      const notes = await requestList<{ id: string; time: string; text: string }>(
+        "notes",
+        method,
+        { site: this.#site, ...parameters },
+        body,
+      );
       this.#shared = notes.map((note) => ({ ...note, time: Date.parse(note.time) / 1_000 }));
     };
     const sent = this.#queue.then(send, send);

@@ -82,13 +82,29 @@ const DAYS: Record<string, { label: string; words: string; days: number }> = {
 };
 
 /** All named ranges, in the order of the list. */
-export const RANGE_NAMES = ["30m", "1h", "6h", "24h", "today", "yesterday", "week", "7d", "month", "30d", "1y", "2y"] as const;
+export const RANGE_NAMES = [
+  "30m",
+  "1h",
+  "6h",
+  "24h",
+  "today",
+  "yesterday",
+  "week",
+  "7d",
+  "month",
+  "30d",
+  "1y",
+  "2y",
+] as const;
 /** Ranges with a button on wide screens. */
 export const COMMON_RANGES = ["24h", "today", "yesterday", "week", "30d"] as const;
 
 const CHOSEN = /^(\d{4}-\d\d-\d\d)(T\d\d:\d\d)?\.\.(\d{4}-\d\d-\d\d)(T\d\d:\d\d)?$/;
 
-/** Returns true for the name of a range, or for two dates like `2026-12-01..2026-12-24`. Both may have a time: `2026-12-01T18:00`. */
+/**
+ * Returns true for the name of a range, or for two dates like `2026-12-01..2026-12-24`. Both may have a time:
+ * `2026-12-01T18:00`.
+ */
 export function isRange(name: string): boolean {
   if ((RANGE_NAMES as readonly string[]).includes(name)) return true;
   const [, first, from, last, to] = CHOSEN.exec(name) ?? [];
@@ -97,8 +113,8 @@ export function isRange(name: string): boolean {
 }
 
 /**
- * Returns the name of the range from one step of a chart to another, both included. A single step of five minutes is widened to its hour,
- * unless the chart shows no more than that.
+ * Returns the name of the range from one step of a chart to another, both included. A single step of five minutes is
+ * widened to its hour, unless the chart shows no more than that.
  */
 export function spanName(times: readonly number[], first: number, last: number, step: number): string {
   const [from = 0, to = 0] = [times[first], times[last]];
@@ -112,14 +128,28 @@ export function rangeOf(name: string, today: Today): Range {
   if (rolling) {
     const from = name === "30m" ? "-30m" : `-${name}`;
     const compared = { from, to: LAST_ENDED_STEP };
-    return { name, ...rolling, from, to: "now", start: undefined, end: undefined, granularity: fineSteps(rolling.seconds), ...periodOf(PERIODS.week), compared, comparesSteps: true };
+    return {
+      name,
+      ...rolling,
+      from,
+      to: "now",
+      start: undefined,
+      end: undefined,
+      granularity: fineSteps(rolling.seconds),
+      ...periodOf(PERIODS.week),
+      compared,
+      comparesSteps: true,
+    };
   }
   const days = DAYS[name];
   const { date, start } = today;
   if (days) return between({ name, ...days }, startOfDay(dateAfter(date, 1 - days.days)), undefined, today);
-  if (name === "yesterday") return between({ name, label: "Yesterday", words: "yesterday" }, startOfDay(dateAfter(date, -1)), start, today);
-  if (name === "week") return between({ name, label: "This week", words: "this week" }, startOfDay(weekOf(date)), undefined, today);
-  if (name === "month") return between({ name, label: "This month", words: "this month" }, startOfDay(monthOf(date)), undefined, today);
+  if (name === "yesterday")
+    return between({ name, label: "Yesterday", words: "yesterday" }, startOfDay(dateAfter(date, -1)), start, today);
+  if (name === "week")
+    return between({ name, label: "This week", words: "this week" }, startOfDay(weekOf(date)), undefined, today);
+  if (name === "month")
+    return between({ name, label: "This month", words: "this month" }, startOfDay(monthOf(date)), undefined, today);
   const [, first, from, last, to] = CHOSEN.exec(name) ?? [];
   if (first !== undefined && last !== undefined) return chosen(name, [first, from], [last, to], today);
   return between({ name: "today", label: "Today", words: "today" }, start, undefined, today);
@@ -159,7 +189,13 @@ function oldestFine(today: Today): number {
 
 type Named = Pick<Range, "name" | "label" | "words">;
 
-function between({ name, label, words }: Named, start: number, end: number | undefined, today: Today, chosenEnd = Number.POSITIVE_INFINITY): Range {
+function between(
+  { name, label, words }: Named,
+  start: number,
+  end: number | undefined,
+  today: Today,
+  chosenEnd = Number.POSITIVE_INFINITY,
+): Range {
   const latest = end ?? Math.min(chosenEnd, startOfDay(dateAfter(today.date, 1)));
   const days = (latest - start) / DAY;
   const granularity = isCoarse(start, latest, today) ? "1d" : fineSteps(latest - start);
@@ -193,16 +229,23 @@ function comparedDays(start: number, end: number | undefined, today: Today): Ran
   return from < to ? { from: isoTime(from), to: isoTime(to) } : undefined;
 }
 
-/** Returns the dates of a range, like `2026-12-21 to 2026-12-23`. If it does not have whole days, they have a time, like `2026-12-21 1005`. */
+/**
+ * Returns the dates of a range, like `2026-12-21 to 2026-12-23`. If it does not have whole days, they have a time, like
+ * `2026-12-21 1005`.
+ */
 export function datesOf({ start, end, seconds }: Range, now: number): string {
   const isMidnight = (time: number) => stepStart(time, DAY) === time;
   const isDays = start !== undefined && isMidnight(start) && (end === undefined || isMidnight(end));
   const [from, last] = [start ?? now - seconds, (end ?? now) - (isDays ? 1 : 0)];
-  const [first, to] = [from, last].map((time) => (isDays ? dateOf(time) : inputOf(time).replace("T", " ").replace(":", "")));
+  const [first, to] = [from, last].map((time) =>
+    isDays ? dateOf(time) : inputOf(time).replace("T", " ").replace(":", ""),
+  );
   return first === to ? `${first}` : `${first} to ${to}`;
 }
 
-/** Returns the name of the period of the same length before a range, or after it. Undefined after a range that ends now. */
+/**
+ * Returns the name of the period of the same length before a range, or after it. Undefined after a range that ends now.
+ */
 export function neighbourOf(range: Range, way: "before" | "after", today: Today): string | undefined {
   const { name, start, end, seconds } = range;
   if (way === "after" && (end === undefined || end > today.now)) return undefined;
@@ -231,18 +274,25 @@ export function neighbourOf(range: Range, way: "before" | "after", today: Today)
   return `${from}..${dateAfter(from, days - 1)}`;
 }
 
-/** Returns the name of a range with fixed times. A range until now ends with the running step: five minutes, or a day if it is shown in days. */
+/**
+ * Returns the name of a range with fixed times. A range until now ends with the running step: five minutes, or a day if
+ * it is shown in days.
+ */
 export function fixedRange(name: string, today: Today): string {
   const { start, end, seconds, granularity } = rangeOf(name, today);
   if (end !== undefined && CHOSEN.test(name)) return name;
   const step = STEP_SECONDS["5m"];
   const from = start ?? stepStart(today.now - seconds, step);
-  if (end !== undefined || granularity === "1d") return `${dateOf(from)}..${end === undefined ? today.date : dateOf(end - 1)}`;
+  if (end !== undefined || granularity === "1d")
+    return `${dateOf(from)}..${end === undefined ? today.date : dateOf(end - 1)}`;
   return `${inputOf(from)}..${inputOf(stepStart(today.now, step) + step)}`;
 }
 
 /** Returns the two dates of a comparison in order. The defaults are today, and the same weekday a week before. */
-export function comparedDates({ day, versus }: { day: string; versus: string }, today: Today): { later: string; earlier: string } {
+export function comparedDates(
+  { day, versus }: { day: string; versus: string },
+  today: Today,
+): { later: string; earlier: string } {
   const first = day || today.date;
   const second = versus || dateAfter(first, -PERIODS.week.days);
   return first < second ? { later: second, earlier: first } : { later: first, earlier: second };

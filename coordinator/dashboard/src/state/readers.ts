@@ -18,7 +18,12 @@ export const READER_GROUPS: readonly (readonly ReaderGroup[])[] = [
   ],
   [
     { dimension: "visitor_type", value: "new", name: "New", meaning: "First visit in this browser" },
-    { dimension: "visitor_type", value: "returning", name: "Returning", meaning: "Were here before; includes the loyal" },
+    {
+      dimension: "visitor_type",
+      value: "returning",
+      name: "Returning",
+      meaning: "Were here before; includes the loyal",
+    },
     { dimension: "loyalty", value: "loyal", name: "Loyal", meaning: "Came on at least 5 of the last 14 days" },
   ],
 ];

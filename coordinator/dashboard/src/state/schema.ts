@@ -1,6 +1,7 @@
 // Dimensions and measures of the cluster.
 //
-// Owns: the choice of defaults. Does not own: the request for them (hooks.ts), their titles (text/names.ts, text/measures.ts).
+// Owns: the choice of defaults.
+// Does not own: the request for them (hooks.ts), their titles (text/names.ts, text/measures.ts).
 
 /** Kind of a measure: "count", "sum", "unique", "distribution", "difference", "ratio" or "active". */
 export type MeasureKind = string;
@@ -55,9 +56,13 @@ export function hasBots({ dimensions, measures }: Schema): boolean {
 }
 
 /** Default measures whose events have the source and the story that they belong to. */
-const OF_READING = /^(views|visitors|requests|engaged_ms|bytes|shares|link_clicks|visits|bounces|exits)$|^(load_ms\.|visit_|views_per|continued_|bounce_|exit_)/;
+const OF_READING =
+  /^(views|visitors|requests|engaged_ms|bytes|shares|link_clicks|visits|bounces|exits)$|^(load_ms\.|visit_|views_per|continued_|bounce_|exit_)/;
 
-/** Returns true for a measure such as purchases, whose events happen some pages after the link and the story that led to them. */
+/**
+ * Returns true for a measure such as purchases, whose events happen some pages after the link and the story that led to
+ * them.
+ */
 export function isConversion(schema: Schema, measure: string): boolean {
   return measure !== mainMeasure(schema) && !OF_READING.test(measure);
 }

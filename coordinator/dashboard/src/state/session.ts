@@ -147,7 +147,11 @@ export function providerLink(signInUrl: string, prompt?: "none" | "login"): stri
 /** Signs in and reloads the page, or returns the name of the problem. */
 export async function signIn(token: string): Promise<string | undefined> {
   try {
-    const response = await fetch("session", { method: "POST", headers: authorization(), body: JSON.stringify({ token }) });
+    const response = await fetch("session", {
+      method: "POST",
+      headers: authorization(),
+      body: JSON.stringify({ token }),
+    });
     if (!response.ok) return ((await response.json()) as { code: string }).code;
   } catch {
     return "unreachable";

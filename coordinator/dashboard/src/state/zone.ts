@@ -3,7 +3,15 @@
 // Owns: the conversion between moments and the site's clocks. Does not own: the choice of the zone (hooks.ts).
 
 const DAY = 86_400;
-const FIELDS = { year: "numeric", month: "numeric", day: "numeric", hour: "numeric", minute: "numeric", second: "numeric", hourCycle: "h23" } as const;
+const FIELDS = {
+  year: "numeric",
+  month: "numeric",
+  day: "numeric",
+  hour: "numeric",
+  minute: "numeric",
+  second: "numeric",
+  hourCycle: "h23",
+} as const;
 
 /** First days of weeks, as the cluster names them, in the order of `Date.getUTCDay`. */
 const WEEKDAYS = ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
@@ -55,12 +63,16 @@ export function siteFormat(options: Intl.DateTimeFormatOptions): Intl.DateTimeFo
 
 /** Returns the time on the site's clocks, as the Unix seconds at which clocks in UTC show it. */
 export function wallClock(seconds: number): number {
-  const parts = Object.fromEntries(fields.formatToParts(seconds * 1_000).map(({ type, value }) => [type, Number(value)]));
+  const parts = Object.fromEntries(
+    fields.formatToParts(seconds * 1_000).map(({ type, value }) => [type, Number(value)]),
+  );
   const { year = 0, month = 1, day = 1, hour = 0, minute = 0, second = 0 } = parts;
   return Date.UTC(year, month - 1, day, hour, minute, second) / 1_000;
 }
 
-/** Returns the moment of a date and time of the site. A time that a change of the clocks skips is that of the change. */
+/**
+ * Returns the moment of a date and time of the site. A time that a change of the clocks skips is that of the change.
+ */
 export function momentOf(date: string, time = "00:00"): number {
   const wall = Date.parse(`${date}T${time}Z`) / 1_000;
   if (Number.isNaN(wall)) return wall;
@@ -113,7 +125,10 @@ export function stepStart(seconds: number, step: number): number {
   return step >= DAY ? startOfDay(dateOf(whole)) : whole - (wallClock(whole) % step);
 }
 
-/** Returns the starts of `count` steps, the last of which starts at `last`. Days with a change of the clocks have other lengths. */
+/**
+ * Returns the starts of `count` steps, the last of which starts at `last`. Days with a change of the clocks have other
+ * lengths.
+ */
 export function stepsUntil(last: number, count: number, step: number): number[] {
   const date = step >= DAY ? dateOf(last) : "";
   return Array.from({ length: count }, (_, n) => {

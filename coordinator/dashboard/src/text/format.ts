@@ -23,7 +23,10 @@ export function fine(number: number | null | undefined): string {
 
 const PLURAL = /\b(view|visitor|visit|request|event|page|reason|share|click|reader|conversion)s\b/;
 
-/** Returns the words that follow a formatted number: "view" after "1". Names from the configuration have no known singular. */
+/**
+ * Returns the words that follow a formatted number: "view" after "1". Names from the configuration have no known
+ * singular.
+ */
 export function wordsAfter(shown: string, plural: string): string {
   return shown === "1" ? plural.replace(PLURAL, "$1") : plural;
 }
@@ -83,7 +86,9 @@ export function bytes(count: number | null | undefined): string {
   return `${TENTH.format(count / 1_000 ** power)} ${UNITS[power]}`;
 }
 
-/** Formats a change as a percentage, or as a factor if it is large. It has no sign, because an arrow stands before it. */
+/**
+ * Formats a change as a percentage, or as a factor if it is large. It has no sign, because an arrow stands before it.
+ */
 export function percent(ratio: number): string {
   if (ratio >= 10) return `× ${exact(Math.round(ratio + 1))}`;
   return PERCENT.format(ratio);

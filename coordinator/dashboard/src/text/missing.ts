@@ -3,7 +3,8 @@
 const NO_LINKS = "No links from other sites.";
 
 export const MISSING: Record<string, string> = {
-  country: "No countries yet. Readers who are counted by the tracker have one; access logs and private networks have none.",
+  country:
+    "No countries yet. Readers who are counted by the tracker have one; access logs and private networks have none.",
   subdivision: "No states or provinces. Your administrator can turn them on: see “Count places” in the manual.",
   city: "No cities. Your administrator can turn them on: see “Count places” in the manual.",
   campaign: "No campaigns. Links that are tagged with the name of a campaign show here.",
@@ -11,8 +12,10 @@ export const MISSING: Record<string, string> = {
   author: "No authors yet. The tracker finds them in pages that name their authors for search engines.",
   tag: "No tags yet. The tracker finds them in pages that name their keywords for search engines.",
   title: "No headlines yet. The tracker sends the title of each page; access logs have none.",
-  reader: "Your pages do not say who is a subscriber. Your developer can add that: see the page about readers in the manual.",
-  visitor_type: "This site does not tell new readers from returning ones, because it stores nothing on their devices. See the page about readers in the manual.",
+  reader:
+    "Your pages do not say who is a subscriber. Your developer can add that: see the page about readers in the manual.",
+  visitor_type:
+    "This site does not tell new readers from returning ones, because it stores nothing on their devices. See the page about readers in the manual.",
   loyalty: "No reader is loyal yet. That takes visits on five days.",
   referrer: NO_LINKS,
   referrer_url: NO_LINKS,

@@ -43,7 +43,19 @@ const TITLES: Record<string, [one: string, many: string]> = {
 const VALUES: Record<string, Record<string, string>> = {
   channel: { ai: "AI assistants", sms: "SMS", link: "Other websites", internal: "This site", push: "Push messages" },
   device: { bot: "Bots", tv: "TV", desktop: "Computer", mobile: "Phone" },
-  request: { page: "Pages", file: "Files", error: "Errors", prefetch: "Fetched ahead", preview: "Previews", redirect: "Redirects", feed: "Feeds", check: "Health checks", call: "Calls of scripts", seo: "SEO tools", "ai crawler": "AI crawlers" },
+  request: {
+    page: "Pages",
+    file: "Files",
+    error: "Errors",
+    prefetch: "Fetched ahead",
+    preview: "Previews",
+    redirect: "Redirects",
+    feed: "Feeds",
+    check: "Health checks",
+    call: "Calls of scripts",
+    seo: "SEO tools",
+    "ai crawler": "AI crawlers",
+  },
 };
 /** Dimensions whose values are words, and not names. */
 const WORDS = new Set(["channel", "device", "request", "visitor_type", "reader", "loyalty"]);
@@ -83,9 +95,13 @@ export function valueName(dimension: string, value: string): string {
   return own(VALUES[dimension], value) ?? inWords(value);
 }
 
-/** Converts a value of `published_at` to Unix seconds. Only ISO 8601 counts, because browsers guess a time for almost any text. The default zone is UTC. */
+/**
+ * Converts a value of `published_at` to Unix seconds. Only ISO 8601 counts, because browsers guess a time for almost
+ * any text. The default zone is UTC.
+ */
 export function publicationOf(value: string): number | undefined {
-  const [, day, clock = "00:00", zone = "Z"] = /^([1-9]\d{3}-\d\d-\d\d)(?:[T ]([\d:.]+)(Z|[+-]\d\d:\d\d)?)?$/.exec(value) ?? [];
+  const [, day, clock = "00:00", zone = "Z"] =
+    /^([1-9]\d{3}-\d\d-\d\d)(?:[T ]([\d:.]+)(Z|[+-]\d\d:\d\d)?)?$/.exec(value) ?? [];
   const time = day ? Date.parse(`${day}T${clock}${zone}`) : Number.NaN;
   return Number.isNaN(time) ? undefined : time / 1_000;
 }
@@ -128,11 +144,17 @@ export function linkOf(text: string): Link | undefined {
   if (host === undefined || rest === undefined) return undefined;
   const [path = "", query = ""] = rest.replace(/#.*$/, "").split(/\?(.*)/s);
   const kept = query.split("&").filter((part) => part !== "" && !ANALYTICS.test(part.split("=")[0] ?? ""));
-  const site = host.toLowerCase().replace(/^www\./, "").replace(/:\d+$/, "");
+  const site = host
+    .toLowerCase()
+    .replace(/^www\./, "")
+    .replace(/:\d+$/, "");
   return { site, url: typedUrl((path || "/") + (kept.length > 0 ? `?${kept.join("&")}` : "")) };
 }
 
-/** Returns true if a URL as a link stays on its site. Browsers read `//a` and `/\a` as the host `a`, and drop tabs and ends of lines. */
+/**
+ * Returns true if a URL as a link stays on its site. Browsers read `//a` and `/\a` as the host `a`, and drop tabs and
+ * ends of lines.
+ */
 export function isOwnPath(url: string): boolean {
   return /^\/(?!\/)[^\\\s\p{Cc}]*$/u.test(url);
 }

@@ -7,11 +7,15 @@ const SUBDIVISIONS = new DataFile<Record<string, string>>(new URL("../gen/subdiv
 
 /** Returns the code of the country of a value, or undefined if the value is not the code of a place. */
 export function countryCode(dimension: string, value: string): string | undefined {
-  const isPlace = dimension === "country" ? /^[A-Z]{2}$/.test(value) : dimension === "subdivision" && /^[A-Z]{2}-./.test(value);
+  const isPlace =
+    dimension === "country" ? /^[A-Z]{2}$/.test(value) : dimension === "subdivision" && /^[A-Z]{2}-./.test(value);
   return isPlace ? value.slice(0, 2) : undefined;
 }
 
-/** Returns the name of a country or subdivision. A subdivision keeps its code until `usePlaceNames` has loaded the names. */
+/**
+ * Returns the name of a country or subdivision. A subdivision keeps its code until `usePlaceNames` has loaded the
+ * names.
+ */
 export function placeName(dimension: string, value: string): string | undefined {
   const code = countryCode(dimension, value);
   if (code === undefined) return undefined;

@@ -11,7 +11,10 @@ const MARKS = /(\u2068[^\p{Bidi_Control}\u2028\u2029]*\u2069)|\p{Bidi_Control}/g
 
 /** Returns a text without the characters that break a line or change the direction of the words after it. */
 export function shownText(text: string): string {
-  return text.replaceAll(CONTROLS, " ").replaceAll(MARKS, "$1").replaceAll(/[\u2028\u2029]/g, " ");
+  return text
+    .replaceAll(CONTROLS, " ")
+    .replaceAll(MARKS, "$1")
+    .replaceAll(/[\u2028\u2029]/g, " ");
 }
 
 /** Applies `shownText` to all that an element shows. As Preact's hook for new elements, it covers every view. */

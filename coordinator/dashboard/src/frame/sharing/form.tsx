@@ -35,7 +35,9 @@ export function LinkForm({ site, where, isBusy, onSubmit }: Props) {
 
   function submit(event: Event): void {
     event.preventDefault();
-    const origins = (websites.match(/[^\s,]+/g) ?? []).map((website) => (website.includes("://") ? website : `https://${website}`));
+    const origins = (websites.match(/[^\s,]+/g) ?? []).map((website) =>
+      website.includes("://") ? website : `https://${website}`,
+    );
     onSubmit({ name, expires: dateAfter(lastDay, 1), origins, ...(dimension !== "" && { [dimension]: value }) });
   }
 
@@ -43,11 +45,26 @@ export function LinkForm({ site, where, isBusy, onSubmit }: Props) {
     <form onSubmit={submit}>
       <label>
         Name
-        <input class="field" required maxLength={MAX_CHARACTERS} placeholder="Who is it for?" value={name} onInput={(event) => setName(event.currentTarget.value)} />
+        <input
+          class="field"
+          required
+          maxLength={MAX_CHARACTERS}
+          placeholder="Who is it for?"
+          value={name}
+          onInput={(event) => setName(event.currentTarget.value)}
+        />
       </label>
       <label>
         Last day
-        <input class="field" type="date" required min={today} max="2099-12-31" value={lastDay} onInput={(event) => setLastDay(event.currentTarget.value)} />
+        <input
+          class="field"
+          type="date"
+          required
+          min={today}
+          max="2099-12-31"
+          value={lastDay}
+          onInput={(event) => setLastDay(event.currentTarget.value)}
+        />
       </label>
       <label>
         Shows
@@ -60,20 +77,38 @@ export function LinkForm({ site, where, isBusy, onSubmit }: Props) {
       {dimension !== "" && (
         <label>
           {dimension === "author" ? "Author" : "Section"}
-          <input class="field" required maxLength={MAX_CHARACTERS} list="sharing-values" value={value} onInput={(event) => setValue(event.currentTarget.value)} />
+          <input
+            class="field"
+            required
+            maxLength={MAX_CHARACTERS}
+            list="sharing-values"
+            value={value}
+            onInput={(event) => setValue(event.currentTarget.value)}
+          />
         </label>
       )}
       <datalist id="sharing-values">
-        {suggestions.map((suggestion) => <option key={suggestion} value={suggestion} />)}
+        {suggestions.map((suggestion) => (
+          <option key={suggestion} value={suggestion} />
+        ))}
       </datalist>
       <label class="sharing-wide">
         <span>
           Embed on <span class="muted">(optional)</span>
         </span>
-        <input class="field" inputMode="url" autocapitalize="off" placeholder="intranet.example.com, wiki.example.com" value={websites} onInput={(event) => setWebsites(event.currentTarget.value)} />
+        <input
+          class="field"
+          inputMode="url"
+          autocapitalize="off"
+          placeholder="intranet.example.com, wiki.example.com"
+          value={websites}
+          onInput={(event) => setWebsites(event.currentTarget.value)}
+        />
       </label>
       <div class="sharing-wide">
-        <button type="submit" class="button" disabled={isBusy}>Make link</button>
+        <button type="submit" class="button" disabled={isBusy}>
+          Make link
+        </button>
       </div>
     </form>
   );

@@ -32,23 +32,47 @@ export function SharingDialog({ site, where, onClose }: { site: string; where: F
   const madeLink = links?.find(({ id }) => id === made?.id);
   return (
     // The shortcuts of the page must not act behind the dialog.
-    <dialog ref={dialog} class="sharing" aria-labelledby="sharing-title" onClose={onClose} onKeyDown={(event) => event.stopPropagation()}>
+    <dialog
+      ref={dialog}
+      class="sharing"
+      aria-labelledby="sharing-title"
+      onClose={onClose}
+      onKeyDown={(event) => event.stopPropagation()}
+    >
       <h2 id="sharing-title">Share {site} with others</h2>
-      <p class="muted">Anyone with the link sees live traffic without signing in. It shows no goals, revenue, notes or single events.</p>
-      {isOpenToAll && <p class="band" data-kind="partial">This Tidemark has no sign-in, so everyone who can open a link can also see everything else.</p>}
+      <p class="muted">
+        Anyone with the link sees live traffic without signing in. It shows no goals, revenue, notes or single events.
+      </p>
+      {isOpenToAll && (
+        <p class="band" data-kind="partial">
+          This Tidemark has no sign-in, so everyone who can open a link can also see everything else.
+        </p>
+      )}
       {madeLink && made?.path ? (
         <MadeLink site={site} link={madeLink} path={made.path} onDone={() => setMade(undefined)} />
       ) : (
-        <LinkForm site={site} where={where} isBusy={isBusy} onSubmit={(link) => void show(exchangeLinks("POST", { site }, link))} />
+        <LinkForm
+          site={site}
+          where={where}
+          isBusy={isBusy}
+          onSubmit={(link) => void show(exchangeLinks("POST", { site }, link))}
+        />
       )}
-      <p class="form-error" role="alert">{problem}</p>
+      <p class="form-error" role="alert">
+        {problem}
+      </p>
       {links && (
         <section aria-labelledby="sharing-list">
           <h3 id="sharing-list">Active links</h3>
           {links.length === 0 && <p class="muted">This site has no shared links.</p>}
           <ul>
             {[...links].reverse().map((link) => (
-              <LinkRow key={link.id} link={link} isBusy={isBusy} onRevoke={() => void show(exchangeLinks("DELETE", { site, id: link.id }))} />
+              <LinkRow
+                key={link.id}
+                link={link}
+                isBusy={isBusy}
+                onRevoke={() => void show(exchangeLinks("DELETE", { site, id: link.id }))}
+              />
             ))}
           </ul>
         </section>
@@ -75,7 +99,12 @@ function LinkRow({ link, isBusy, onRevoke }: { link: SharedLink; isBusy: boolean
         <div class="muted">
           <bdi>{scope}</bdi> · until {lastDay}
           {hosts && ` · embeds on ${hosts}`}
-          {link.maker && <> · made by <bdi>{link.maker}</bdi></>}
+          {link.maker && (
+            <>
+              {" "}
+              · made by <bdi>{link.maker}</bdi>
+            </>
+          )}
         </div>
       </div>
       <button

@@ -4,18 +4,36 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { SERVER } from "../../live";
 import type { SharedLink } from "./requests";
 
-export function MadeLink({ site, link, path, onDone }: { site: string; link: SharedLink; path: string; onDone: () => void }) {
+export function MadeLink({
+  site,
+  link,
+  path,
+  onDone,
+}: {
+  site: string;
+  link: SharedLink;
+  path: string;
+  onDone: () => void;
+}) {
   const box = useRef<HTMLDivElement>(null);
   useEffect(() => box.current?.querySelector("button")?.focus(), []);
   const url = SERVER + path.slice(1);
-  const frame = Object.assign(document.createElement("iframe"), { src: url, title: `Live traffic of ${site}`, width: "100%", height: "900" });
+  const frame = Object.assign(document.createElement("iframe"), {
+    src: url,
+    title: `Live traffic of ${site}`,
+    width: "100%",
+    height: "900",
+  });
   frame.style.border = "0";
   return (
     <div class="sharing-made" ref={box}>
       <CopyField label="Link" value={url} />
       {link.origins.length > 0 && <CopyField label="Embed code" value={frame.outerHTML} />}
       <p class="muted">
-        Copy it now: it is shown only once. <button type="button" class="link-button" onClick={onDone}>Make another link</button>
+        Copy it now: it is shown only once.{" "}
+        <button type="button" class="link-button" onClick={onDone}>
+          Make another link
+        </button>
       </p>
     </div>
   );
@@ -42,7 +60,13 @@ function CopyField({ label, value }: { label: string; value: string }) {
         {label}
         <input ref={field} class="field" readOnly value={value} onFocus={(event) => event.currentTarget.select()} />
       </label>
-      <button type="button" class="button" aria-live="polite" onClick={() => void copy()} onBlur={() => setAction("Copy")}>
+      <button
+        type="button"
+        class="button"
+        aria-live="polite"
+        onClick={() => void copy()}
+        onBlur={() => setAction("Copy")}
+      >
         {action}
         <span class="hidden"> {label.toLowerCase()}</span>
       </button>

@@ -28,12 +28,23 @@ export interface Reply {
 const TIMEOUT_MS = 20_000;
 
 /** Returns the links after a change, or a text about the failure. */
-export async function exchangeLinks(method: string, parameters: { site: string; id?: string }, link?: NewLink): Promise<Reply | string> {
-  const options = { method, headers: authorization(), body: link ? JSON.stringify(link) : null, signal: AbortSignal.timeout(TIMEOUT_MS) };
+export async function exchangeLinks(
+  method: string,
+  parameters: { site: string; id?: string },
+  link?: NewLink,
+): Promise<Reply | string> {
+  const options = {
+    method,
+    headers: authorization(),
+    body: link ? JSON.stringify(link) : null,
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  };
   const response = await fetch(`v1/shared-links?${new URLSearchParams(parameters)}`, options).catch(() => undefined);
-  if (response?.status === 404 || response?.status === 501) return "Shared links need an upgrade. Ask the person who looks after Tidemark.";
+  if (response?.status === 404 || response?.status === 501)
+    return "Shared links need an upgrade. Ask the person who looks after Tidemark.";
   const reply = await response?.json().catch(() => undefined);
-  if (!response || !reply || response.status >= 500) return "Tidemark does not answer at the moment. Try again in a minute.";
+  if (!response || !reply || response.status >= 500)
+    return "Tidemark does not answer at the moment. Try again in a minute.";
   if (response.ok) return reply;
   if (response.status === 401) return "You are not signed in.";
   if (response.status === 403) return denialOf(reply.message);

@@ -1,6 +1,7 @@
 // Line chart over time.
 //
-// Owns: the look of the lines. Completed steps are solid. The running step is dashed, at its current pace, and ends in a hollow point.
+// Owns: the look of the lines. Completed steps are solid. The running step is dashed, at its current pace, and ends in
+// a hollow point.
 // Missing numbers are gaps. Notes are vertical lines. Does not own: the numbers.
 
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -97,7 +98,14 @@ export function Chart(props: Props) {
   drawnNotes.current = notes;
   const onSpan = useRef(props.onSpan);
   onSpan.current = props.onSpan;
-  const look = [theme, height, stepSeconds, props.textPixels, props.band?.label, ...lines.map(({ label, colour }) => label + colour)].join();
+  const look = [
+    theme,
+    height,
+    stepSeconds,
+    props.textPixels,
+    props.band?.label,
+    ...lines.map(({ label, colour }) => label + colour),
+  ].join();
   // The look determines the formats, so they are not a dependency.
   useEffect(() => {
     const element = place.current;
@@ -120,7 +128,14 @@ export function Chart(props: Props) {
   }, [look]);
   const drawnContent = useRef<string>("");
   useEffect(() => {
-    const content = JSON.stringify([look, props.times[0], props.running, lines.map(({ values, pace }) => [values, pace]), props.band, notes]);
+    const content = JSON.stringify([
+      look,
+      props.times[0],
+      props.running,
+      lines.map(({ values, pace }) => [values, pace]),
+      props.band,
+      notes,
+    ]);
     if (content === drawnContent.current) return;
     drawnContent.current = content;
     plot.current?.setData(dataOf(props));
@@ -128,7 +143,13 @@ export function Chart(props: Props) {
   return (
     <figure class="chart">
       {!props.onPoint && <Legend {...props} at={at} />}
-      <div ref={place} class={props.onSpan ? "chart-plot zoomable" : "chart-plot"} role="img" aria-label={props.label} style={{ height: `${height}px` }} />
+      <div
+        ref={place}
+        class={props.onSpan ? "chart-plot zoomable" : "chart-plot"}
+        role="img"
+        aria-label={props.label}
+        style={{ height: `${height}px` }}
+      />
     </figure>
   );
 }
@@ -145,7 +166,17 @@ function useThemeName(): string | undefined {
 }
 
 /** Shows the names of the lines, and their numbers under the pointer. */
-function Legend({ lines, band, elapsed, times, stepSeconds, running, format, at, onSpan }: Props & { at: number | null }) {
+function Legend({
+  lines,
+  band,
+  elapsed,
+  times,
+  stepSeconds,
+  running,
+  format,
+  at,
+  onSpan,
+}: Props & { at: number | null }) {
   const time = at === null ? undefined : times[at];
   return (
     <figcaption class="chart-legend">
@@ -153,12 +184,20 @@ function Legend({ lines, band, elapsed, times, stepSeconds, running, format, at,
         <span class="legend-entry">
           <span class="legend-line area" style={{ background: `var(${band.colour})` }} aria-hidden="true" />
           {band.label}
-          {time !== undefined && at !== null && <b>{format(band.low[at] ?? null)} to {format(band.high[at] ?? null)}</b>}
+          {time !== undefined && at !== null && (
+            <b>
+              {format(band.low[at] ?? null)} to {format(band.high[at] ?? null)}
+            </b>
+          )}
         </span>
       )}
       {lines.map(({ label, colour, values, isReference }) => (
         <span key={label} class="legend-entry">
-          <span class={isReference ? "legend-line faint" : "legend-line"} style={{ background: `var(${colour})` }} aria-hidden="true" />
+          <span
+            class={isReference ? "legend-line faint" : "legend-line"}
+            style={{ background: `var(${colour})` }}
+            aria-hidden="true"
+          />
           {label}
           {time !== undefined && at !== null && <b>{format(values[at] ?? null)}</b>}
         </span>
@@ -179,16 +218,27 @@ function Legend({ lines, band, elapsed, times, stepSeconds, running, format, at,
   );
 }
 
-/** Returns two series per line: the completed steps, and the running one with the point before it. The edges of a band come first. */
+/**
+ * Returns two series per line: the completed steps, and the running one with the point before it. The edges of a band
+ * come first.
+ */
 function dataOf({ times, lines, band, running }: Props): uPlot.AlignedData {
   const columns = lines.flatMap(({ values, pace, isReference }) => [
     values.map((value, at) => (isReference || at < running ? value : null)),
-    values.map((value, at) => (isReference || at < running - 1 || running >= times.length ? null : at === running ? (pace ?? value) : value)),
+    values.map((value, at) =>
+      isReference || at < running - 1 || running >= times.length ? null : at === running ? (pace ?? value) : value,
+    ),
   ]);
   return [times, ...(band ? [band.high, band.low] : []), ...columns];
 }
 
-function options({ times, lines, band, elapsed, height, stepSeconds, axis = short, emptyTop = 5, textPixels = TEXT_PIXELS }: Props, width: number, onPoint: (at: number | null) => void, onDraw: (plot: uPlot) => void, onSpan: { current: Props["onSpan"] }): uPlot.Options {
+function options(
+  { times, lines, band, elapsed, height, stepSeconds, axis = short, emptyTop = 5, textPixels = TEXT_PIXELS }: Props,
+  width: number,
+  onPoint: (at: number | null) => void,
+  onDraw: (plot: uPlot) => void,
+  onSpan: { current: Props["onSpan"] },
+): uPlot.Options {
   const style = getComputedStyle(document.documentElement);
   const isDense = times.length > DENSE;
   const colour = (name: string) => style.getPropertyValue(name).trim();
@@ -197,11 +247,18 @@ function options({ times, lines, band, elapsed, height, stepSeconds, axis = shor
   const font = `${textPixels}px ${style.getPropertyValue("--font").trim()}`;
   const axes = { stroke: colour("--muted"), font, ticks: { show: false } };
   // An age of 75 minutes has one of the longest texts.
-  const timeAxis: uPlot.Axis = { ...axes, grid: { show: false }, size: 28 * scale, gap: 8, space: (elapsed ? 16 + 8 * elapsed.tick(75 * 60).length : 72) * scale };
+  const timeAxis: uPlot.Axis = {
+    ...axes,
+    grid: { show: false },
+    size: 28 * scale,
+    gap: 8,
+    space: (elapsed ? 16 + 8 * elapsed.tick(75 * 60).length : 72) * scale,
+  };
   if (elapsed) {
     timeAxis.incrs = ELAPSED_STEPS;
     timeAxis.values = (_, splits) => splits.map(elapsed.tick);
-  } else if (stepSeconds < 86_400) timeAxis.values = (_, splits) => splits.map((time) => timeLabel(time, (splits[1] ?? 0) - (splits[0] ?? 0)));
+  } else if (stepSeconds < 86_400)
+    timeAxis.values = (_, splits) => splits.map((time) => timeLabel(time, (splits[1] ?? 0) - (splits[0] ?? 0)));
   else timeAxis.values = [[86_400, "{D} {MMM}", null, null, null, null, null, null, 1]];
   const edge: uPlot.Series = { ...SMOOTH, stroke: "transparent", points: { show: false } };
   return {
@@ -210,11 +267,30 @@ function options({ times, lines, band, elapsed, height, stepSeconds, axis = shor
     height,
     padding: [8, 22, 0, 0],
     legend: { show: false },
-    cursor: { y: false, drag: { x: onSpan.current !== undefined, y: false, setScale: false, dist: DRAG_PIXELS, click: () => undefined }, points: { size: 7 } },
+    cursor: {
+      y: false,
+      drag: { x: onSpan.current !== undefined, y: false, setScale: false, dist: DRAG_PIXELS, click: () => undefined },
+      points: { size: 7 },
+    },
     scales: { x: { time: !elapsed }, y: { range: (_, __, max) => [0, niceTop(max, emptyTop)] } },
-    axes: [timeAxis, { ...axes, grid, size: (_, texts) => Math.max(3, ...(texts ?? []).map(({ length }) => length)) * 0.62 * textPixels + 10, gap: 4, space: Math.min(44 * scale, height / 4.5), incrs: WHOLE_STEPS, values: (_, splits) => splits.map((value) => axis(value)) }],
+    axes: [
+      timeAxis,
+      {
+        ...axes,
+        grid,
+        size: (_, texts) => Math.max(3, ...(texts ?? []).map(({ length }) => length)) * 0.62 * textPixels + 10,
+        gap: 4,
+        space: Math.min(44 * scale, height / 4.5),
+        incrs: WHOLE_STEPS,
+        values: (_, splits) => splits.map((value) => axis(value)),
+      },
+    ],
     bands: band ? [{ series: [1, 2], fill: `color-mix(in srgb, ${colour(band.colour)} 18%, transparent)` }] : [],
-    series: [{}, ...(band ? [edge, edge] : []), ...lines.flatMap((line) => strokes(line, colour(line.colour), colour("--panel"), isDense))],
+    series: [
+      {},
+      ...(band ? [edge, edge] : []),
+      ...lines.flatMap((line) => strokes(line, colour(line.colour), colour("--panel"), isDense)),
+    ],
     hooks: {
       setCursor: [(plot) => onPoint(plot.cursor.idx ?? null)],
       draw: [onDraw],
@@ -276,9 +352,20 @@ function drawNotes(plot: uPlot, notes: readonly Note[]): void {
   ctx.restore();
 }
 
-function strokes({ label, filled, isReference, hasEndPoint }: Line, stroke: string, ground: string, isDense: boolean): uPlot.Series[] {
+function strokes(
+  { label, filled, isReference, hasEndPoint }: Line,
+  stroke: string,
+  ground: string,
+  isDense: boolean,
+): uPlot.Series[] {
   const width = isReference ? 1.25 : isDense ? 1.5 : 2;
-  const ended: uPlot.Series = { ...SMOOTH, label, stroke, width, points: { show: false, size: 4, fill: stroke, filter: isolated } };
+  const ended: uPlot.Series = {
+    ...SMOOTH,
+    label,
+    stroke,
+    width,
+    points: { show: false, size: 4, fill: stroke, filter: isolated },
+  };
   if (hasEndPoint) {
     ended.width = 2.5;
     ended.points = { show: false, size: 8, fill: stroke, filter: lastNumber };

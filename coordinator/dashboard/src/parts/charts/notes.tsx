@@ -38,15 +38,29 @@ export function NoteList({ shown, add, remove, isAdding, onAdded }: Props) {
   return (
     <div class="notes">
       {isAdding && <NewNote save={save} />}
-      {problem && <p class="form-error" role="alert">{problem}</p>}
-      {isOutside && <p class="muted" role="status">Saved for {stepLabel(added.time, 60)}, which is outside this chart.</p>}
+      {problem && (
+        <p class="form-error" role="alert">
+          {problem}
+        </p>
+      )}
+      {isOutside && (
+        <p class="muted" role="status">
+          Saved for {stepLabel(added.time, 60)}, which is outside this chart.
+        </p>
+      )}
       {shown.length > 0 && (
         <ul aria-label="Notes">
           {shown.map((note) => (
             <li key={keyOf(note)} data-testid="note">
-              <span class="muted">{isRecent(note) ? clock(note.time) : stepLabel(note.time, 60)}</span> <bdi>{note.text}</bdi>
+              <span class="muted">{isRecent(note) ? clock(note.time) : stepLabel(note.time, 60)}</span>{" "}
+              <bdi>{note.text}</bdi>
               {note.id === undefined && <span class="muted"> (only in this browser)</span>}
-              <button type="button" class="small-button" aria-label={`Delete the note “${note.text}”`} onClick={() => discard(note)}>
+              <button
+                type="button"
+                class="small-button"
+                aria-label={`Delete the note “${note.text}”`}
+                onClick={() => discard(note)}
+              >
                 ×
               </button>
             </li>
@@ -74,9 +88,26 @@ function NewNote({ save }: { save: (note: Note) => void }) {
   };
   return (
     <form class="new-note" onSubmit={submit}>
-      <input class="field" name="text" required maxLength={120} aria-label="Note" placeholder="Newsletter sent" ref={focus} />
-      <input class="field" name="time" type="datetime-local" required defaultValue={now} aria-label="Time of the note" />
-      <button type="submit" class="button">Add</button>
+      <input
+        class="field"
+        name="text"
+        required
+        maxLength={120}
+        aria-label="Note"
+        placeholder="Newsletter sent"
+        ref={focus}
+      />
+      <input
+        class="field"
+        name="time"
+        type="datetime-local"
+        required
+        defaultValue={now}
+        aria-label="Time of the note"
+      />
+      <button type="submit" class="button">
+        Add
+      </button>
       <span class="muted">Your colleagues see it, too.</span>
     </form>
   );

@@ -8,12 +8,16 @@ const EDGE = 2;
 const MAX_POINTS = 60;
 
 /** Combines steps if there are too many. The running step is left out then, because it is incomplete. */
-function downsample({ values, running }: { values: (number | null)[]; running: number }): { values: (number | null)[]; running: number } {
+function downsample({ values, running }: { values: (number | null)[]; running: number }): {
+  values: (number | null)[];
+  running: number;
+} {
   if (values.length <= MAX_POINTS) return { values, running };
   const together = Math.ceil(running / MAX_POINTS);
   const count = Math.floor(running / together);
   const first = running - count * together;
-  const sum = (from: number) => values.slice(from, from + together).reduce<number>((sum, value) => sum + (value ?? 0), 0);
+  const sum = (from: number) =>
+    values.slice(from, from + together).reduce<number>((sum, value) => sum + (value ?? 0), 0);
   return { values: Array.from({ length: count }, (_, n) => sum(first + n * together)), running: count };
 }
 
@@ -27,7 +31,12 @@ export function Sparkline({ label, ...all }: { values: (number | null)[]; runnin
   const points = values.map(point);
   const ended = points.slice(0, running);
   const rest = points.slice(Math.max(0, running - 1));
-  const line = { fill: "none", stroke: "currentColor", "stroke-width": 1.5, "vector-effect": "non-scaling-stroke" } as const;
+  const line = {
+    fill: "none",
+    stroke: "currentColor",
+    "stroke-width": 1.5,
+    "vector-effect": "non-scaling-stroke",
+  } as const;
   return (
     <svg class="spark" viewBox={`0 0 ${WIDTH} ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label={label}>
       {ended.length > 1 && <polyline points={ended.join(" ")} {...line} />}

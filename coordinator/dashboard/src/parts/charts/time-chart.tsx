@@ -29,14 +29,29 @@ interface Props {
   navigate: Navigate;
 }
 
-export function TimeChart({ title, measure, series, range, usual: { value: period }, height, isAddedUp = false, notes = [], navigate }: Props) {
-  const halves = useMemo(() => (period && series ? usualSteps(period, series.times, isAdditive(measure) ? 0 : null, isAddedUp) : []), [period, series?.times.join()]);
+export function TimeChart({
+  title,
+  measure,
+  series,
+  range,
+  usual: { value: period },
+  height,
+  isAddedUp = false,
+  notes = [],
+  navigate,
+}: Props) {
+  const halves = useMemo(
+    () => (period && series ? usualSteps(period, series.times, isAdditive(measure) ? 0 : null, isAddedUp) : []),
+    [period, series?.times.join()],
+  );
   if (!series) return <div style={{ height: `${height + LEGEND_PIXELS}px` }} />;
   const step = STEP_SECONDS[range.granularity];
   const format = measureFormat(measure);
   const { band, lines } = usualBackground(halves);
   const hasEarlier = period === null && series.then.some((value) => value !== null);
-  const behind: Line[] = hasEarlier ? [{ label: capital(range.versusLabel), colour: "--then", values: series.then, isReference: true }] : lines;
+  const behind: Line[] = hasEarlier
+    ? [{ label: capital(range.versusLabel), colour: "--then", values: series.then, isReference: true }]
+    : lines;
   return (
     <Chart
       label={describe(title, series, step, hasEarlier ? range.versusLabel : band && "the usual", format)}
@@ -49,18 +64,36 @@ export function TimeChart({ title, measure, series, range, usual: { value: perio
       notes={notes}
       onSpan={(first, last) => navigate({ range: spanName(series.times, first, last, step) })}
       band={band}
-      lines={[...behind, { label: title, colour: "--accent", values: isAddedUp ? addedUp(series.now) : series.now, pace: isAdditive(measure) && !isAddedUp ? series.pace : null, filled: !band }]}
+      lines={[
+        ...behind,
+        {
+          label: title,
+          colour: "--accent",
+          values: isAddedUp ? addedUp(series.now) : series.now,
+          pace: isAdditive(measure) && !isAddedUp ? series.pace : null,
+          filled: !band,
+        },
+      ]}
     />
   );
 }
 
 /** Describes a chart for screen readers. */
-function describe(title: string, series: Series, step: number, versusLabel: string | undefined, format: (value: number | null) => string): string {
+function describe(
+  title: string,
+  series: Series,
+  step: number,
+  versusLabel: string | undefined,
+  format: (value: number | null) => string,
+): string {
   const ended = series.now.slice(0, series.running);
   const most = Math.max(0, ...ended.map((value) => value ?? 0));
   const at = series.times[ended.indexOf(most)];
   const peak = at === undefined || most === 0 ? "nothing yet" : `highest ${format(most)}, ${stepLabel(at, step)}`;
-  const latest = series.running < series.now.length ? `, ${format(series.now[series.running] ?? 0)} so far since ${stepLabel(series.times[series.running] ?? 0, step)}` : "";
+  const latest =
+    series.running < series.now.length
+      ? `, ${format(series.now[series.running] ?? 0)} so far since ${stepLabel(series.times[series.running] ?? 0, step)}`
+      : "";
   const compared = versusLabel === undefined ? "" : ` A second line shows ${versusLabel}.`;
   return `${title} over time: ${peak}${latest}.${compared}`;
 }

@@ -33,7 +33,10 @@ function controls(parent: Element): HTMLElement[] {
   return [...parent.querySelectorAll<HTMLElement>("a[href], button:enabled")];
 }
 
-/** Leaves only one control in the tab order, and returns it: the wanted one, or else that of the first row below the headings. */
+/**
+ * Leaves only one control in the tab order, and returns it: the wanted one, or else that of the first row below the
+ * headings.
+ */
 function markStop(list: HTMLElement, wanted: HTMLElement | undefined): HTMLElement | undefined {
   const all = controls(list);
   const stop = all.find((control) => control === wanted) ?? all.find((control) => !control.matches(".sort")) ?? all[0];
@@ -42,9 +45,18 @@ function markStop(list: HTMLElement, wanted: HTMLElement | undefined): HTMLEleme
 }
 
 function neighbour(list: HTMLElement, from: HTMLElement, key: string): HTMLElement | undefined {
-  const rows = [...list.querySelectorAll("tr, li")].map((row) => controls(row).filter((control) => control.offsetParent !== null)).filter((row) => row.length > 0);
+  const rows = [...list.querySelectorAll("tr, li")]
+    .map((row) => controls(row).filter((control) => control.offsetParent !== null))
+    .filter((row) => row.length > 0);
   const at = rows.findIndex((row) => row.includes(from));
   const row = rows[at] ?? [];
   const column = row.indexOf(from);
-  return { ArrowDown: rows[at + 1]?.[0], ArrowUp: rows[at - 1]?.[0], ArrowRight: row[column + 1], ArrowLeft: row[column - 1], Home: rows[0]?.[0], End: rows.at(-1)?.[0] }[key];
+  return {
+    ArrowDown: rows[at + 1]?.[0],
+    ArrowUp: rows[at - 1]?.[0],
+    ArrowRight: row[column + 1],
+    ArrowLeft: row[column - 1],
+    Home: rows[0]?.[0],
+    End: rows.at(-1)?.[0],
+  }[key];
 }

@@ -57,11 +57,24 @@ export const Breakdown = memo((props: Props) => {
   const rows = entries(answer).filter((row) => number(row[measure]) !== 0);
   const isEmpty = rows.every((row) => text(row, dimension) === "");
   // With a filter or a rare kind of event, other values may exist. Direct visits are a result.
-  const isWhole = scope.audience === "people" && !isFiltered && !isConversion(scope.schema, measure) && !["source", "visit_source"].includes(dimension);
-  const missing = isWhole ? (own(MISSING, dimension) ?? `No values for “${dimensionTitle(dimension)}” ${during(scope.range)}.`) : undefined;
+  const isWhole =
+    scope.audience === "people" &&
+    !isFiltered &&
+    !isConversion(scope.schema, measure) &&
+    !["source", "visit_source"].includes(dimension);
+  const missing = isWhole
+    ? (own(MISSING, dimension) ?? `No values for “${dimensionTitle(dimension)}” ${during(scope.range)}.`)
+    : undefined;
   const isRemainder = (row: Entry) => text(row, dimension) === "" && !HAS_DIRECT.includes(dimension);
-  const sortKeys = { name: (row: Entry) => (isRemainder(row) ? null : valueName(dimension, text(row, dimension))), size: (row: Entry) => (isRemainder(row) ? null : number(row[measure])) };
-  const { sorted: shown, head } = useOrder(isEmpty && missing ? [] : isOpened ? rows : rows.slice(0, TOP_VALUES), sortKeys, "size");
+  const sortKeys = {
+    name: (row: Entry) => (isRemainder(row) ? null : valueName(dimension, text(row, dimension))),
+    size: (row: Entry) => (isRemainder(row) ? null : number(row[measure])),
+  };
+  const { sorted: shown, head } = useOrder(
+    isEmpty && missing ? [] : isOpened ? rows : rows.slice(0, TOP_VALUES),
+    sortKeys,
+    "size",
+  );
   const keys = useArrowKeys();
   usePlaceNames(dimension === "subdivision");
   const internal = figure(props.internal, measure);
@@ -72,12 +85,19 @@ export const Breakdown = memo((props: Props) => {
   return (
     <section class="panel" aria-label={title} data-testid={`table-${dimension}`} data-panel={name}>
       <div class="panel-head">
-        <Choice panel={panel} dimension={dimension} scope={scope} onChoose={(dimension) => navigate(({ panels }) => ({ panels: { ...panels, [name]: dimension } }))} />
+        <Choice
+          panel={panel}
+          dimension={dimension}
+          scope={scope}
+          onChoose={(dimension) => navigate(({ panels }) => ({ panels: { ...panels, [name]: dimension } }))}
+        />
         {!isEmpty && <Export name={title} scope={scope} rows={() => rows} all={all} />}
       </div>
       <Gap answer={answer} />
       {answer && answer.facts?.complete !== false && isEmpty && (rows.length > 0 ? missing : !internal) && (
-        <p class="nothing">{(rows.length > 0 ? missing : undefined) ?? `Nothing was counted ${during(scope.range)}.`}</p>
+        <p class="nothing">
+          {(rows.length > 0 ? missing : undefined) ?? `Nothing was counted ${during(scope.range)}.`}
+        </p>
       )}
       <ul class={isOpened ? "entries opened" : "entries"} {...keys}>
         {shown.length > 0 && (
@@ -104,7 +124,9 @@ export const Breakdown = memo((props: Props) => {
           return (
             <li key={value} class={isRemainder(entry) ? "muted" : undefined}>
               {value === OTHER ? (
-                <div class="entry" title="Values beyond the limit of the cluster">{content}</div>
+                <div class="entry" title="Values beyond the limit of the cluster">
+                  {content}
+                </div>
               ) : (
                 <button
                   type="button"
@@ -132,18 +154,31 @@ export const Breakdown = memo((props: Props) => {
       {isOpened && all && (
         <p class="nothing" data-testid="cut">
           These are the first {exact(rows.length)}. There are more.{" "}
-          <SaveAll name={title} scope={scope} all={all}>Save all as CSV</SaveAll>
+          <SaveAll name={title} scope={scope} all={all}>
+            Save all as CSV
+          </SaveAll>
         </p>
       )}
       {!isEmpty && (
         <div class="panel-foot">
           {(rows.length > TOP_VALUES || isOpened) && (
-            <button type="button" class="small-button" aria-expanded={isOpened} onClick={() => onOpened(isOpened ? "" : name)}>
+            <button
+              type="button"
+              class="small-button"
+              aria-expanded={isOpened}
+              onClick={() => onOpened(isOpened ? "" : name)}
+            >
               {isOpened ? "Show less" : "Show all"}
             </button>
           )}
           {dimension === "country" && (
-            <a class="credit" href="https://db-ip.com" target="_blank" rel="noreferrer" title="Source of the built-in table of countries">
+            <a
+              class="credit"
+              href="https://db-ip.com"
+              target="_blank"
+              rel="noreferrer"
+              title="Source of the built-in table of countries"
+            >
               IP Geolocation by DB-IP
             </a>
           )}
@@ -180,9 +215,14 @@ function Numbers({ value, total, measure }: { value: number | null; total: numbe
 }
 
 /** Returns the answer of the panel, or that of its fallback if only the fallback has values. */
-function withValues({ panel, answer, fallback, scope: { measure } }: Props): { answer: Answer | undefined; dimension: string } {
+function withValues({ panel, answer, fallback, scope: { measure } }: Props): {
+  answer: Answer | undefined;
+  dimension: string;
+} {
   const { dimension, fallback: other } = panel;
-  return other !== undefined && !hasValues(answer, dimension, measure) && hasValues(fallback, other, measure) ? { answer: fallback, dimension: other } : { answer, dimension };
+  return other !== undefined && !hasValues(answer, dimension, measure) && hasValues(fallback, other, measure)
+    ? { answer: fallback, dimension: other }
+    : { answer, dimension };
 }
 
 export function hasValues(answer: Answer | undefined, dimension: string, measure: string): boolean {
@@ -202,7 +242,20 @@ interface ChoiceProps {
 
 /** Title of the panel, which is also the choice of its dimension. */
 function Choice({ panel: { dimensions }, dimension, scope, onChoose }: ChoiceProps) {
-  const fits = (at: number) => dimensions.slice(0, at + 1).map((name) => titleOf(name, scope)).join("").length <= TAB_LETTERS;
-  const tabs = dimensions.slice(0, dimensions.length > MAX_TABS ? MAX_TABS - 1 : MAX_TABS).filter((_, at) => at === 0 || fits(at));
-  return <Tabs options={dimensions.map((name) => [name, titleOf(name, scope)])} buttons={tabs.length} value={dimension} onChoose={onChoose} />;
+  const fits = (at: number) =>
+    dimensions
+      .slice(0, at + 1)
+      .map((name) => titleOf(name, scope))
+      .join("").length <= TAB_LETTERS;
+  const tabs = dimensions
+    .slice(0, dimensions.length > MAX_TABS ? MAX_TABS - 1 : MAX_TABS)
+    .filter((_, at) => at === 0 || fits(at));
+  return (
+    <Tabs
+      options={dimensions.map((name) => [name, titleOf(name, scope)])}
+      buttons={tabs.length}
+      value={dimension}
+      onChoose={onChoose}
+    />
+  );
 }

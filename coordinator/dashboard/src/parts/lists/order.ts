@@ -19,10 +19,18 @@ export function sortRows<Row>(rows: readonly Row[], key: SortKey<Row>, direction
   });
 }
 
-/** Returns the rows in the chosen order, and the properties of each column's heading. Texts ascend at first, and numbers descend. */
-export function useOrder<Row, Column extends string>(rows: readonly Row[], keys: Record<Column, SortKey<Row>>, initial: NoInfer<Column>) {
+/**
+ * Returns the rows in the chosen order, and the properties of each column's heading. Texts ascend at first, and numbers
+ * descend.
+ */
+export function useOrder<Row, Column extends string>(
+  rows: readonly Row[],
+  keys: Record<Column, SortKey<Row>>,
+  initial: NoInfer<Column>,
+) {
   const [chosen, choose] = useState<{ column: Column; direction: Direction }>();
-  const order = chosen && Object.hasOwn(keys, chosen.column) ? chosen : ({ column: initial, direction: "descending" } as const);
+  const order =
+    chosen && Object.hasOwn(keys, chosen.column) ? chosen : ({ column: initial, direction: "descending" } as const);
   function head(column: Column) {
     const direction = column === order.column ? order.direction : undefined;
     const ascends = direction ? direction === "descending" : rows.some((row) => typeof keys[column](row) === "string");

@@ -24,7 +24,13 @@ export function SortHead({ title, hint, direction, class: className, onSort }: P
 /** The same for a list that is not a table. */
 export function SortButton({ title, direction, onSort }: Props) {
   return (
-    <button type="button" class="sort" data-sort={direction} aria-label={direction ? `Sorted by ${title}, ${direction}` : `Sort by ${title}`} onClick={onSort}>
+    <button
+      type="button"
+      class="sort"
+      data-sort={direction}
+      aria-label={direction ? `Sorted by ${title}, ${direction}` : `Sort by ${title}`}
+      onClick={onSort}
+    >
       {title}
     </button>
   );

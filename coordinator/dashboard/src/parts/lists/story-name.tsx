@@ -16,12 +16,21 @@ interface Props {
   navigate: Navigate;
 }
 
-export function StoryName({ page: { site, url, title, authors = [], section, published }, now, address, navigate }: Props) {
+export function StoryName({
+  page: { site, url, title, authors = [], section, published },
+  now,
+  address,
+  navigate,
+}: Props) {
   const path = valueName("url", url);
   const details = [site, authors.join(", "), section, published !== undefined && ago(now - published)].filter(Boolean);
   return (
     <span class="story-name">
-      <a data-testid="url-link" title={title ? `${title}\n${path}` : path} {...linkTo(address, { view: "url", url, site: site || address.site }, navigate)}>
+      <a
+        data-testid="url-link"
+        title={title ? `${title}\n${path}` : path}
+        {...linkTo(address, { view: "url", url, site: site || address.site }, navigate)}
+      >
         <bdi>{title || path}</bdi>
       </a>
       <small>

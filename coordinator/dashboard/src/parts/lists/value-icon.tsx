@@ -1,4 +1,5 @@
-// Small icon before a value in a list. Styles draw flags and initials, so that they are not part of the text of the page.
+// Small icon before a value in a list. Styles draw flags and initials, so that they are not part of the text of the
+// page.
 
 import { DataFile, useDataFile } from "../../data/data-file";
 import { OTHER } from "../../text/names";
@@ -32,7 +33,13 @@ function Placeholder() {
 
 function Flag({ code }: { code: string | undefined }) {
   if (code === undefined) return <Placeholder />;
-  return <span class="value-icon" aria-hidden="true" data-flag={String.fromCodePoint(...[...code].map((letter) => letter.charCodeAt(0) + INDICATOR_OFFSET))} />;
+  return (
+    <span
+      class="value-icon"
+      aria-hidden="true"
+      data-flag={String.fromCodePoint(...[...code].map((letter) => letter.charCodeAt(0) + INDICATOR_OFFSET))}
+    />
+  );
 }
 
 function NamedIcon({ set, value }: { set: IconSet; value: string }) {
@@ -42,7 +49,13 @@ function NamedIcon({ set, value }: { set: IconSet; value: string }) {
   const icon = content?.[set].find(({ values }) => values.includes(name));
   if (!icon) return <Initial name={name} />;
   return (
-    <svg class="value-icon" aria-hidden="true" viewBox={`0 0 ${icon.size} ${icon.size}`} data-set={set} style={{ color: icon.colour }}>
+    <svg
+      class="value-icon"
+      aria-hidden="true"
+      viewBox={`0 0 ${icon.size} ${icon.size}`}
+      data-set={set}
+      style={{ color: icon.colour }}
+    >
       {icon.paths.map((path) => (
         <path key={path} d={path} />
       ))}

@@ -19,7 +19,8 @@ import { MIN_WEEKS } from "../../queries/usual/weeks";
 
 const DAY = STEP_SECONDS["1d"];
 
-const clockOf = (position: number) => (position >= DAY ? "24:00" : new Date(position * 1_000).toISOString().slice(11, 16));
+const clockOf = (position: number) =>
+  position >= DAY ? "24:00" : new Date(position * 1_000).toISOString().slice(11, 16);
 const CLOCK: Elapsed = { tick: clockOf, point: (position) => `until ${clockOf(position)}` };
 
 export function DayPanel({ scope, date, size }: { scope: Scope; date: string } & Pick<Plot, "size">) {
@@ -28,7 +29,8 @@ export function DayPanel({ scope, date, size }: { scope: Scope; date: string } &
   const curves = useMemo(() => curvesOf(earlier ?? []), [earlier]);
   const format = (options: Intl.DateTimeFormatOptions) => siteFormat(options).format(startOfDay(date) * 1_000);
   const weekday = format({ weekday: "long" });
-  const name = date === today ? "Today" : date === dateAfter(today, -1) ? "Yesterday" : format({ day: "numeric", month: "long" });
+  const name =
+    date === today ? "Today" : date === dateAfter(today, -1) ? "Yesterday" : format({ day: "numeric", month: "long" });
   const title = `${name} against the usual ${weekday}`;
   if (!own || !earlier) return <UsualPanel title={title} problem={problem} />;
   const { day, position } = own;
@@ -40,12 +42,18 @@ export function DayPanel({ scope, date, size }: { scope: Scope; date: string } &
     <UsualPanel title={title} problem={problem} verdict={standing?.verdict} plot={plot}>
       <p class="standing" data-testid="standing">
         <b>{counted(day.total, views)}</b>
-        {isRunning && ` until ${clockOf(position)}`}. {standing && <span class="usual-span">Usual{isRunning && " by then"}: {spanOf(standing)}.</span>}
+        {isRunning && ` until ${clockOf(position)}`}.{" "}
+        {standing && (
+          <span class="usual-span">
+            Usual{isRunning && " by then"}: {spanOf(standing)}.
+          </span>
+        )}
       </p>
       {standing ? (
         <p class="muted usual-method">
           Usual is the middle half of {standing.days} earlier {weekday}s.{isRunning && ` ${wholeDay}`}
-          {(!plot || curves.length < standing.days) && " Days that are stored without their hours are not in the chart."}
+          {(!plot || curves.length < standing.days) &&
+            " Days that are stored without their hours are not in the chart."}
         </p>
       ) : (
         <p class="muted">

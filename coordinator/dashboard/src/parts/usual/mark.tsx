@@ -3,7 +3,12 @@
 import { exact, percent } from "../../text/format";
 import type { MiddleHalf, Standing, Verdict } from "../../queries/usual/curves";
 
-export const VERDICTS: Record<Verdict, string> = { above: "Better than usual", usual: "As usual", below: "Weaker than usual", unclear: "Too few to tell" };
+export const VERDICTS: Record<Verdict, string> = {
+  above: "Better than usual",
+  usual: "As usual",
+  below: "Weaker than usual",
+  unclear: "Too few to tell",
+};
 
 type Format = (value: number) => string;
 
@@ -26,13 +31,24 @@ export function UsualMark({ standing, format = exact, isLowerBetter = false, isS
   const isPlain = verdict === "usual" || verdict === "unclear";
   const isAbove = verdict === "above";
   return (
-    <span class="mark" data-testid="mark" data-tone={isPlain ? "plain" : isAbove === isLowerBetter ? "bad" : "good"} title={`${format(views)}. Usual: ${spanOf(standing, format)}`}>
+    <span
+      class="mark"
+      data-testid="mark"
+      data-tone={isPlain ? "plain" : isAbove === isLowerBetter ? "bad" : "good"}
+      title={`${format(views)}. Usual: ${spanOf(standing, format)}`}
+    >
       {isPlain ? (
         VERDICTS[verdict]
       ) : (
         <>
-          <span class="arrow" aria-hidden="true">{isAbove ? "▲" : "▼"} </span>
-          {isShort ? (isAbove ? "Better" : "Weaker") : `${median > 0 ? percent(views / median - 1) : ""} ${verdict} usual`}
+          <span class="arrow" aria-hidden="true">
+            {isAbove ? "▲" : "▼"}{" "}
+          </span>
+          {isShort
+            ? isAbove
+              ? "Better"
+              : "Weaker"
+            : `${median > 0 ? percent(views / median - 1) : ""} ${verdict} usual`}
         </>
       )}
     </span>

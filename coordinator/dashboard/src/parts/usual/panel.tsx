@@ -6,7 +6,14 @@ import type { ComponentChildren } from "preact";
 import { useMemo } from "preact/hooks";
 import { type Band, Chart, type Elapsed, type Line } from "../charts/chart";
 import { exact } from "../../text/format";
-import { type Curve, type MiddleHalf, type Verdict, positionsOf, usualAt, viewsUntil } from "../../queries/usual/curves";
+import {
+  type Curve,
+  type MiddleHalf,
+  type Verdict,
+  positionsOf,
+  usualAt,
+  viewsUntil,
+} from "../../queries/usual/curves";
 import { VERDICTS } from "./mark";
 import "./usual.css";
 
@@ -38,7 +45,12 @@ interface Props {
 export function UsualPanel({ title, verdict, problem, plot, children }: Props) {
   const isLoading = !children && problem === undefined;
   return (
-    <section class={plot || isLoading ? "panel usual with-chart" : "panel usual"} aria-label={title} data-testid="usual" data-verdict={verdict}>
+    <section
+      class={plot || isLoading ? "panel usual with-chart" : "panel usual"}
+      aria-label={title}
+      data-testid="usual"
+      data-verdict={verdict}
+    >
       <div class="usual-words">
         <h2>{title}</h2>
         {problem !== undefined && (
@@ -55,7 +67,10 @@ export function UsualPanel({ title, verdict, problem, plot, children }: Props) {
 }
 
 /** Returns the usual as every chart draws it: the middle half as a band, and the median as a line. */
-export function usualBackground(halves: readonly (MiddleHalf | undefined)[]): { band: Band | undefined; lines: Line[] } {
+export function usualBackground(halves: readonly (MiddleHalf | undefined)[]): {
+  band: Band | undefined;
+  lines: Line[];
+} {
   if (!halves.some(Boolean)) return { band: undefined, lines: [] };
   const values = (name: keyof MiddleHalf) => halves.map((half) => half?.[name] ?? null);
   return {
@@ -67,7 +82,10 @@ export function usualBackground(halves: readonly (MiddleHalf | undefined)[]): { 
 function UsualChart({ name, curve, current, usual, end, axis, size }: Plot) {
   const step = Math.max(1, Math.round(end / POINTS / SHORTEST_STEP)) * SHORTEST_STEP;
   const positions = useMemo(() => positionsOf(end, step, current), [end, step, current]);
-  const values = useMemo(() => positions.map((position) => (position <= current ? viewsUntil(curve, position) : null)), [positions, curve]);
+  const values = useMemo(
+    () => positions.map((position) => (position <= current ? viewsUntil(curve, position) : null)),
+    [positions, curve],
+  );
   const halves = useMemo(() => positions.map((position) => usualAt(usual, position)), [positions, usual]);
   const { band, lines } = usualBackground(usual.length > 0 ? halves : []);
   return (

@@ -43,7 +43,11 @@ function Comparison({ story, scope, isGrowing, isFiltered }: Props & { isGrowing
   const [archive, archiveKey] = useStoryArchive(scope);
   const isPart = Object.keys(useSharedLink()?.where ?? {}).length > 0;
   const key = archiveKey + JSON.stringify(story);
-  const own = usePolled(async (ask, now) => (await archive.own(ask, [story], now)).get(story.url), key, isGrowing ? STORY_MS : USUAL_MS);
+  const own = usePolled(
+    async (ask, now) => (await archive.own(ask, [story], now)).get(story.url),
+    key,
+    isGrowing ? STORY_MS : USUAL_MS,
+  );
   const usual = usePolled(async (ask, now) => (await archive.usual(ask, [story], now))[0], key, USUAL_MS);
   const problem = own.problem ?? usual.problem;
   if (!own.value || !usual.value) return <UsualPanel title={TITLE} problem={problem} />;
@@ -51,7 +55,10 @@ function Comparison({ story, scope, isGrowing, isFiltered }: Props & { isGrowing
   if (!isCounted) {
     return (
       <UsualPanel title={TITLE} problem={problem}>
-        <p class="muted">This story was published before the site’s stories were counted, so its first views are unknown. Newer stories are compared here.</p>
+        <p class="muted">
+          This story was published before the site’s stories were counted, so its first views are unknown. Newer stories
+          are compared here.
+        </p>
       </UsualPanel>
     );
   }
@@ -64,12 +71,21 @@ function Comparison({ story, scope, isGrowing, isFiltered }: Props & { isGrowing
   return (
     <UsualPanel title={TITLE} problem={problem} verdict={hasUsual ? standing.verdict : undefined} plot={plot}>
       <p class="standing" data-testid="standing">
-        <b>{counted(standing.views, measureTitle(countOf(scope)).toLowerCase())}</b> in its first {timeSpan(age)}. {hasUsual && <span class="usual-span">Usual at that age: {spanOf(standing)}.</span>}
+        <b>{counted(standing.views, measureTitle(countOf(scope)).toLowerCase())}</b> in its first {timeSpan(age)}.{" "}
+        {hasUsual && <span class="usual-span">Usual at that age: {spanOf(standing)}.</span>}
       </p>
       <p class="muted">
         {hasUsual ? (
           <>
-            Usual is the middle half of {exact(curves.length)} other stories of {section === "" ? "the site" : <>the section <bdi>{section}</bdi></>}{isPart && " that this link shows"}, published within a week of this one.
+            Usual is the middle half of {exact(curves.length)} other stories of{" "}
+            {section === "" ? (
+              "the site"
+            ) : (
+              <>
+                the section <bdi>{section}</bdi>
+              </>
+            )}
+            {isPart && " that this link shows"}, published within a week of this one.
           </>
         ) : (
           `There is no usual yet. It takes ${MIN_STORIES} other stories of the same week that were counted up to this age, and there ${stories.length === 1 ? "is" : "are"} ${stories.length || "none"}.`

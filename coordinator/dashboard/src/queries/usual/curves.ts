@@ -1,6 +1,7 @@
 // Views that add up over time, and the middle half of several such curves.
 //
-// Owns: the arithmetic of all comparisons with the usual. Does not own: the choice of the stories or days (story.ts, day.ts).
+// Owns: the arithmetic of all comparisons with the usual.
+// Does not own: the choice of the stories or days (story.ts, day.ts).
 //
 // Positions are seconds since an origin: the publication of a story, or midnight.
 
@@ -30,13 +31,25 @@ export interface Standing extends MiddleHalf {
 /** Number of views below which a difference is mostly chance. */
 const ENOUGH_VIEWS = 10;
 
-/** Returns the curve of time steps of one length. The first step begins at the origin, and the running one ends at `end`. */
-export function curveOf(steps: readonly (readonly [start: number, views: number])[], length: number, end: number): Curve {
-  return steps.map(([start, views]) => ({ from: Math.max(0, start), to: Math.min(end, start + length), views })).filter(({ from, to }) => from < to);
+/**
+ * Returns the curve of time steps of one length. The first step begins at the origin, and the running one ends at
+ * `end`.
+ */
+export function curveOf(
+  steps: readonly (readonly [start: number, views: number])[],
+  length: number,
+  end: number,
+): Curve {
+  return steps
+    .map(([start, views]) => ({ from: Math.max(0, start), to: Math.min(end, start + length), views }))
+    .filter(({ from, to }) => from < to);
 }
 
 export function viewsUntil(curve: Curve, position: number): number {
-  return curve.reduce((sum, { from, to, views }) => sum + views * Math.min(1, Math.max(0, (position - from) / (to - from))), 0);
+  return curve.reduce(
+    (sum, { from, to, views }) => sum + views * Math.min(1, Math.max(0, (position - from) / (to - from))),
+    0,
+  );
 }
 
 /** Returns the quartiles as `QUARTILE` of spreadsheets does: between the two nearest values. */
@@ -60,7 +73,8 @@ export function standingOf(exactViews: number, usual: MiddleHalf): Standing {
   const views = Math.round(exactViews);
   const low = Math.round(usual.low);
   const high = Math.round(usual.high);
-  const verdict = Math.max(views, high) < ENOUGH_VIEWS ? "unclear" : views > high ? "above" : views < low ? "below" : "usual";
+  const verdict =
+    Math.max(views, high) < ENOUGH_VIEWS ? "unclear" : views > high ? "above" : views < low ? "below" : "usual";
   return { views, low, median: Math.round(usual.median), high, verdict };
 }
 

@@ -1,6 +1,7 @@
 // Views of a day by the time of day, and those of the same weekdays before it.
 //
-// Owns: the queries. Does not own: the choice of the days (weeks.ts), the arithmetic (curves.ts), the words (day-panel.tsx).
+// Owns: the queries.
+// Does not own: the choice of the days (weeks.ts), the arithmetic (curves.ts), the words (day-panel.tsx).
 //
 // Positions are times on the site's clocks, so 10:00 stands beside 10:00 on a day with a change of the clocks, too.
 
@@ -34,9 +35,19 @@ export function curvesOf(days: readonly Day[]): Curve[] {
   return curves.length < MIN_WEEKS ? [] : curves;
 }
 
-/** Compares a day until a time of day. A whole day needs only totals. Returns undefined if there are too few days for that. */
-export function standingOfDay(day: Day, position: number, earlier: readonly Day[]): (Standing & { days: number }) | undefined {
-  if (position >= DAY) return earlier.length < MIN_WEEKS ? undefined : { ...standingOf(day.total, middleHalf(earlier.map(({ total }) => total))), days: earlier.length };
+/**
+ * Compares a day until a time of day. A whole day needs only totals. Returns undefined if there are too few days for
+ * that.
+ */
+export function standingOfDay(
+  day: Day,
+  position: number,
+  earlier: readonly Day[],
+): (Standing & { days: number }) | undefined {
+  if (position >= DAY)
+    return earlier.length < MIN_WEEKS
+      ? undefined
+      : { ...standingOf(day.total, middleHalf(earlier.map(({ total }) => total))), days: earlier.length };
   const curves = curvesOf(earlier);
   return curves.length === 0 ? undefined : { ...standingOf(day.total, usualAt(curves, position)), days: curves.length };
 }
@@ -47,7 +58,11 @@ export async function loadDay(ask: Ask, { site, count, filters, date }: Subject,
   const totalOf = (rows: Entry[]) => rows.reduce((sum, row) => sum + (number(row[count]) ?? 0), 0);
   try {
     const rows = completeRows(await ask({ ...query, granularity: "5m" }));
-    const curve = curveOf(rows.map((row) => [timeOfDay(text(row, "time")), number(row[count]) ?? 0]), BUCKET, position);
+    const curve = curveOf(
+      rows.map((row) => [timeOfDay(text(row, "time")), number(row[count]) ?? 0]),
+      BUCKET,
+      position,
+    );
     // In the hour that clocks repeat, some steps lie ahead of the time of day. They are not compared yet.
     return { total: position < DAY ? viewsUntil(curve, position) : totalOf(rows), curve };
   } catch (error) {
@@ -57,7 +72,10 @@ export async function loadDay(ask: Ask, { site, count, filters, date }: Subject,
   }
 }
 
-/** Loads the same weekdays before the date. A day without any views of the site was not counted, but one without views of a filter has 0. */
+/**
+ * Loads the same weekdays before the date. A day without any views of the site was not counted, but one without views
+ * of a filter has 0.
+ */
 export async function loadEarlierDays(ask: Ask, subject: Subject): Promise<Day[]> {
   const { date } = subject;
   const days: Day[] = [];

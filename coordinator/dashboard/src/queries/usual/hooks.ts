@@ -25,13 +25,23 @@ export type Usual = Polled<UsualPeriod | null | undefined>;
 
 export function useUsualPeriod(subject: PeriodSubject | undefined): Usual {
   const pauseMs = subject ? renewalSeconds(subject.range) * 1_000 : PAST_MS;
-  return usePolled(async (ask, now) => subject && loadUsualPeriod(ask, subject, now), JSON.stringify(subject ?? null), pauseMs);
+  return usePolled(
+    async (ask, now) => subject && loadUsualPeriod(ask, subject, now),
+    JSON.stringify(subject ?? null),
+    pauseMs,
+  );
 }
 
 /** Returns the subject of the figures and the chart of a view. */
 export function figuresSubject(scope: Scope): PeriodSubject {
   const { site, range, where, audience, measure } = scope;
-  return { site, range, count: countOf(scope), totals: [{ filters: filtersOf(where, audience), measures: figuresOf(scope) }], charted: measure };
+  return {
+    site,
+    range,
+    count: countOf(scope),
+    totals: [{ filters: filtersOf(where, audience), measures: figuresOf(scope) }],
+    charted: measure,
+  };
 }
 
 async function loadUntilNow(ask: Ask, subject: Subject, now: number) {
@@ -43,17 +53,34 @@ async function loadUntilNow(ask: Ask, subject: Subject, now: number) {
 export function useUsualDay(scope: Scope, date: string) {
   const subject = { site: scope.site, count: countOf(scope), filters: filtersOf(scope.where, scope.audience), date };
   const key = JSON.stringify(subject);
-  const { value: own, problem } = usePolled((ask, now) => loadUntilNow(ask, subject, now), key, date === useToday().date ? TODAY_MS : PAST_MS);
+  const { value: own, problem } = usePolled(
+    (ask, now) => loadUntilNow(ask, subject, now),
+    key,
+    date === useToday().date ? TODAY_MS : PAST_MS,
+  );
   const { value: earlier, problem: earlierProblem } = usePolled((ask) => loadEarlierDays(ask, subject), key, PAST_MS);
-  return { own, earlier, standing: own && earlier && standingOfDay(own.day, own.position, earlier), problem: problem ?? earlierProblem };
+  return {
+    own,
+    earlier,
+    standing: own && earlier && standingOfDay(own.day, own.position, earlier),
+    problem: problem ?? earlierProblem,
+  };
 }
 
 /** Editors go back and forth between the list and its stories, so the archive outlives a view. */
 let lastArchive: [archive: StoryArchive, key: string] | undefined;
 
-/** Returns the archive of the site's stories, and a key that changes with it. Of the filters, only those of readers apply. */
+/**
+ * Returns the archive of the site's stories, and a key that changes with it. Of the filters, only those of readers
+ * apply.
+ */
 export function useStoryArchive(scope: Scope): [archive: StoryArchive, key: string] {
-  const subject = { site: scope.site, count: countOf(scope), hasSections: scope.schema.dimensions.includes("section"), filters: filtersOf(readerFilters(scope.where)) };
+  const subject = {
+    site: scope.site,
+    count: countOf(scope),
+    hasSections: scope.schema.dimensions.includes("section"),
+    filters: filtersOf(readerFilters(scope.where)),
+  };
   const key = JSON.stringify(subject);
   if (lastArchive?.[1] !== key) lastArchive = [new StoryArchive(subject), key];
   return lastArchive;

@@ -1,6 +1,7 @@
 // Numbers of a time range of up to a week, beside those of the same times in earlier weeks.
 //
-// Owns: their queries, and the verdicts of figures. Does not own: the choice of the weeks (weeks.ts), the words (mark.tsx).
+// Owns: their queries, and the verdicts of figures.
+// Does not own: the choice of the weeks (weeks.ts), the words (mark.tsx).
 
 import { type Entry, number, seconds } from "../../answers/answer";
 import { addedUp } from "../../answers/series";
@@ -13,7 +14,9 @@ import { MIN_WEEKS, loadCountedWeeks, sinceFirstCount } from "./weeks";
 
 const { "5m": BUCKET, "1h": HOUR, "1d": DAY } = STEP_SECONDS;
 const WEEK = 7 * DAY;
-/** Smallest difference of a rate or a mean that gets a verdict. Their middle half is often narrower than their rounding. */
+/**
+ * Smallest difference of a rate or a mean that gets a verdict. Their middle half is often narrower than their rounding.
+ */
 const NOTABLE = 0.05;
 
 interface Selection {
@@ -70,7 +73,10 @@ export async function loadUsualPeriod(ask: Ask, subject: PeriodSubject, now: num
   const weeks = await loadCountedWeeks(ask, subject, dateOf(from), dateOf(to - 1));
   if (weeks.length < MIN_WEEKS) return null;
   const until = range.end ?? now + 2 * renewalSeconds(range);
-  const { filters, measures: [events = ""] } = subject.totals[0];
+  const {
+    filters,
+    measures: [events = ""],
+  } = subject.totals[0];
   const periods: EarlierPeriod[] = [];
   for (const week of weeks) {
     const start = weeksBefore(from, week);
@@ -78,9 +84,19 @@ export async function loadUsualPeriod(ask: Ask, subject: PeriodSubject, now: num
     // The clocks of that week may have skipped the whole range.
     const totals = start < end ? await loadTotals(ask, subject, start, end) : undefined;
     if (!totals) continue;
-    const answer = await ask({ site, filters, from: start, to: weeksBefore(until, week), granularity: range.granularity, measures: [charted] });
+    const answer = await ask({
+      site,
+      filters,
+      from: start,
+      to: weeksBefore(until, week),
+      granularity: range.granularity,
+      measures: [charted],
+    });
     const rows = storedRows(answer);
-    periods.push({ totals, steps: rows && new Map(rows.map((row) => [wallClock(seconds(row["time"])) + week * WEEK, number(row[charted])])) });
+    periods.push({
+      totals,
+      steps: rows && new Map(rows.map((row) => [wallClock(seconds(row["time"])) + week * WEEK, number(row[charted])])),
+    });
   }
   const earlier = sinceFirstCount(periods, ({ totals }) => totals[events]);
   const own = await loadTotals(ask, subject, isoTime(from), isoTime(to));
@@ -88,7 +104,12 @@ export async function loadUsualPeriod(ask: Ask, subject: PeriodSubject, now: num
 }
 
 /** Returns undefined if the store no longer has these numbers. */
-async function loadTotals(ask: Ask, { site, totals }: PeriodSubject, from: string, to: string): Promise<Entry | undefined> {
+async function loadTotals(
+  ask: Ask,
+  { site, totals }: PeriodSubject,
+  from: string,
+  to: string,
+): Promise<Entry | undefined> {
   const row: Entry = {};
   for (const { filters, measures, isOptional } of totals) {
     const rows = storedRows(await ask({ site, from, to, filters, measures }));
@@ -100,7 +121,10 @@ async function loadTotals(ask: Ask, { site, totals }: PeriodSubject, from: strin
 
 /** Compares a count or a sum. */
 export function countStanding({ own, earlier }: UsualPeriod, measure: string): Standing | undefined {
-  const counts = sinceFirstCount(earlier.map(({ totals }) => number(totals[measure]) ?? 0), Boolean);
+  const counts = sinceFirstCount(
+    earlier.map(({ totals }) => number(totals[measure]) ?? 0),
+    Boolean,
+  );
   return counts.length < MIN_WEEKS ? undefined : standingOf(number(own[measure]) ?? 0, middleHalf(counts));
 }
 
@@ -110,14 +134,20 @@ export function valueStanding(period: UsualPeriod, read: (totals: Entry) => numb
   const values = period.earlier.flatMap(({ totals }) => read(totals) ?? []);
   if (value === null || values.length < MIN_WEEKS) return undefined;
   const usual = middleHalf(values);
-  if (countStanding(period, period.events)?.verdict === "unclear") return { ...usual, views: value, verdict: "unclear" };
+  if (countStanding(period, period.events)?.verdict === "unclear")
+    return { ...usual, views: value, verdict: "unclear" };
   const isAbove = value > Math.max(usual.high, usual.median * (1 + NOTABLE));
   const isBelow = value < Math.min(usual.low, usual.median * (1 - NOTABLE));
   return { ...usual, views: value, verdict: isAbove ? "above" : isBelow ? "below" : "usual" };
 }
 
 /** Returns the usual of each step of a chart. `absent` is the number of a step without events. */
-export function usualSteps({ earlier, until }: UsualPeriod, times: readonly number[], absent: 0 | null, isAddedUp = false): (MiddleHalf | undefined)[] {
+export function usualSteps(
+  { earlier, until }: UsualPeriod,
+  times: readonly number[],
+  absent: 0 | null,
+  isAddedUp = false,
+): (MiddleHalf | undefined)[] {
   const clocks = times.map(wallClock);
   const weeks = earlier.flatMap(({ steps }) => (steps ? [clocks.map((clock) => steps.get(clock) ?? absent)] : []));
   const lines = isAddedUp ? weeks.map(addedUp) : weeks;

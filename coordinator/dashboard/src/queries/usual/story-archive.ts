@@ -1,6 +1,8 @@
-// Loads the views of stories by their age, and caches them: the stories of a list are mostly compared with the same others.
+// Loads the views of stories by their age, and caches them: the stories of a list are mostly compared with the same
+// others.
 //
-// Owns: the queries, which run one at a time so that they leave room for others, and the caches. Does not own: the sample (story.ts).
+// Owns: the queries, which run one at a time so that they leave room for others, and the caches.
+// Does not own: the sample (story.ts).
 
 import { type Entry, number, seconds, text } from "../../answers/answer";
 import type { Query } from "../../live";
@@ -16,11 +18,17 @@ const { "5m": BUCKET, "1h": HOUR, "1d": DAY } = STEP_SECONDS;
 /** Days of publication. With the day before them, they lie within the eight days for which every store has hours. */
 const DAYS = 7;
 const MAX_ROWS = 10_000;
-/** Parts of all URLs by their hash. A site with more stories than a query returns is sampled from a part, not from its most viewed ones. */
+/**
+ * Parts of all URLs by their hash. A site with more stories than a query returns is sampled from a part, not from its
+ * most viewed ones.
+ */
 const PARTS = [undefined, "0/64"];
 /** Stories of one query for curves. */
 const BATCH = 100;
-/** Seconds after which the week's stories and their curves are dropped. This bounds the caches, and brings in late events. */
+/**
+ * Seconds after which the week's stories and their curves are dropped. This bounds the caches, and brings in late
+ * events.
+ */
 const WEEK_TTL = HOUR / 2;
 const STANDING_TTL = 60;
 
@@ -57,7 +65,11 @@ export class StoryArchive {
 
   /** Returns for each story those that it is compared with. All must be recent, or of the same day. */
   async usual(ask: Ask, stories: [Story, ...Story[]], now: number): Promise<UsualStories[]> {
-    const week = await this.#loadWeek(ask, isRecent(stories[0], now) ? utcDay(now) : utcDay(stories[0].published) + 3 * DAY, now);
+    const week = await this.#loadWeek(
+      ask,
+      isRecent(stories[0], now) ? utcDay(now) : utcDay(stories[0].published) + 3 * DAY,
+      now,
+    );
     const samples = stories.map((story) => {
       const isCounted = story.published >= week.countedFrom;
       const sample = sampleOf(isCounted ? week.stories : [], story, week.countedFrom, now);
@@ -67,11 +79,17 @@ export class StoryArchive {
     for (const detail of ["5m", "1h"] as const) {
       const cached = week.curves[detail];
       const alike = samples.filter((sample) => sample.detail === detail);
-      const missing = new Set(alike.flatMap(({ compared, until }) => compared.filter(({ url }) => (cached.get(url)?.age ?? 0) < until)));
+      const missing = new Set(
+        alike.flatMap(({ compared, until }) => compared.filter(({ url }) => (cached.get(url)?.age ?? 0) < until)),
+      );
       const until = Math.max(...alike.map(({ until }) => until));
-      for (const [url, views] of await loadCurves(ask, this.subject, [...missing], until, detail, now)) cached.set(url, views);
+      for (const [url, views] of await loadCurves(ask, this.subject, [...missing], until, detail, now))
+        cached.set(url, views);
     }
-    return samples.map(({ compared, detail, ...sample }) => ({ ...sample, curves: compared.map(({ url }): Curve => week.curves[detail].get(url)?.curve ?? []) }));
+    return samples.map(({ compared, detail, ...sample }) => ({
+      ...sample,
+      curves: compared.map(({ url }): Curve => week.curves[detail].get(url)?.curve ?? []),
+    }));
   }
 
   /** Returns the verdicts of the young ones of these stories, by URL. */
@@ -116,12 +134,22 @@ function utcDay(time: number): number {
   return Math.floor(time / DAY) * DAY;
 }
 
-/** Returns the end of the first bucket with views of any story. Of earlier stories, only those that still have readers would be known. */
-async function loadStartOfCounting(ask: Ask, { site, count, filters: readers }: Subject, from: number, to: number): Promise<number> {
+/**
+ * Returns the end of the first bucket with views of any story. Of earlier stories, only those that still have readers
+ * would be known.
+ */
+async function loadStartOfCounting(
+  ask: Ask,
+  { site, count, filters: readers }: Subject,
+  from: number,
+  to: number,
+): Promise<number> {
   const filters = [...readers, { dimension: "published_at", notIn: [""] }];
   // On all but a new site, the first day has it.
   for (let day = from; day < to; day += DAY) {
-    const rows = storedRows(await ask({ site, from: isoTime(day), to: isoTime(day + DAY), granularity: "5m", measures: [count], filters }));
+    const rows = storedRows(
+      await ask({ site, from: isoTime(day), to: isoTime(day + DAY), granularity: "5m", measures: [count], filters }),
+    );
     const first = rows?.find((row) => number(row[count]));
     if (first) return seconds(first["time"]) + BUCKET;
   }
@@ -134,8 +162,19 @@ async function loadCandidates(ask: Ask, { site, count, hasSections }: Subject, d
     const rows: Entry[] = [];
     let isTruncated = false;
     for (const day of days) {
-      const filters = [{ dimension: "published_at", prefix: isoTime(day).slice(0, 10) }, ...(part ? [{ dimension: "url", part }] : [])];
-      const answer = await ask({ site, from: isoTime(day), to: isoTime(day + DAY + MAX_AGE), measures: [count], groupBy, filters, limit: MAX_ROWS });
+      const filters = [
+        { dimension: "published_at", prefix: isoTime(day).slice(0, 10) },
+        ...(part ? [{ dimension: "url", part }] : []),
+      ];
+      const answer = await ask({
+        site,
+        from: isoTime(day),
+        to: isoTime(day + DAY + MAX_AGE),
+        measures: [count],
+        groupBy,
+        filters,
+        limit: MAX_ROWS,
+      });
       rows.push(...completeRows(answer));
       isTruncated = answer.facts?.truncated === true;
       if (isTruncated) break;
@@ -151,13 +190,23 @@ function storiesOf(rows: Entry[], count: string): Story[] {
   for (const row of rows.toSorted((a, b) => (number(b[count]) ?? 0) - (number(a[count]) ?? 0))) {
     const url = text(row, "url");
     const published = publicationOf(text(row, "published_at"));
-    if (published !== undefined && url !== OTHER && number(row[count]) && !stories.has(url)) stories.set(url, { url, published, section: text(row, "section") });
+    if (published !== undefined && url !== OTHER && number(row[count]) && !stories.has(url))
+      stories.set(url, { url, published, section: text(row, "section") });
   }
   return [...stories.values()];
 }
 
-/** Returns the views of stories until an age, by URL. Each query has the stories of one day, so that it reads few days. */
-async function loadCurves(ask: Ask, { site, count, filters }: Subject, stories: Story[], until: number, granularity: Detail, now: number): Promise<Map<string, StoryViews>> {
+/**
+ * Returns the views of stories until an age, by URL. Each query has the stories of one day, so that it reads few days.
+ */
+async function loadCurves(
+  ask: Ask,
+  { site, count, filters }: Subject,
+  stories: Story[],
+  until: number,
+  granularity: Detail,
+  now: number,
+): Promise<Map<string, StoryViews>> {
   const curves = new Map<string, StoryViews>();
   for (const day of new Set(stories.map(({ published }) => utcDay(published)))) {
     const waiting = stories.filter(({ published }) => utcDay(published) === day);
@@ -166,11 +215,17 @@ async function loadCurves(ask: Ask, { site, count, filters }: Subject, stories: 
       const times = batch.map(({ published }) => published);
       const range = { from: isoTime(Math.min(...times)), to: isoTime(Math.min(now, Math.max(...times) + until)) };
       const urls = { dimension: "url", in: batch.map(({ url }) => url) };
-      const rows = completeRows(await ask({ site, ...range, granularity, measures: [count], groupBy: ["url"], filters: [...filters, urls] }));
+      const rows = completeRows(
+        await ask({ site, ...range, granularity, measures: [count], groupBy: ["url"], filters: [...filters, urls] }),
+      );
       for (const { url, published } of batch) {
         // A single story may have been asked for under another spelling of its URL.
         const own = rows.filter((row) => batch.length === 1 || row["url"] === url);
-        const curve = curveOf(own.map((row) => [seconds(row["time"]) - published, number(row[count]) ?? 0]), STEP_SECONDS[granularity], now - published);
+        const curve = curveOf(
+          own.map((row) => [seconds(row["time"]) - published, number(row[count]) ?? 0]),
+          STEP_SECONDS[granularity],
+          now - published,
+        );
         curves.set(url, { curve, age: Math.min(until, now - published) });
       }
     }

@@ -1,10 +1,12 @@
 // Views of a story by its age, and those of the stories that it is compared with.
 //
-// Owns: the sample of stories. Does not own: its queries (story-archive.ts), the arithmetic (curves.ts), the words (story-panel.tsx).
+// Owns: the sample of stories.
+// Does not own: its queries (story-archive.ts), the arithmetic (curves.ts), the words (story-panel.tsx).
 //
 // Invariants:
 // * The views of a story have no influence on its place in the sample.
-// * Each story of the sample was counted from its publication until the end of the comparison, so all ages have the same stories.
+// * Each story of the sample was counted from its publication until the end of the comparison, so all ages have the
+// same stories.
 
 import { STEP_SECONDS } from "../../state/ranges";
 import type { Story } from "../byline";
@@ -48,7 +50,10 @@ export function horizonOf(age: number): number {
   return HORIZONS.find((horizon) => horizon >= age * 1.25) ?? MAX_AGE;
 }
 
-/** Chooses the stories to compare with: those of the section if there are enough, and for the whole chart if enough are that old. */
+/**
+ * Chooses the stories to compare with: those of the section if there are enough, and for the whole chart if enough are
+ * that old.
+ */
 export function sampleOf(candidates: readonly Story[], story: Story, countedFrom: number, now: number): Sample {
   const age = now - story.published;
   const others = candidates.filter(({ url, published }) => url !== story.url && published >= countedFrom);
@@ -56,7 +61,9 @@ export function sampleOf(candidates: readonly Story[], story: Story, countedFrom
   let sample: Sample = { stories: [], section: "", until: 0 };
   for (const section of new Set([story.section, ""])) {
     for (const until of [horizonOf(age), Math.min(MAX_AGE, age + RESERVE)]) {
-      const stories = ordered.filter((other) => other.published + until <= now && (section === "" || other.section === section));
+      const stories = ordered.filter(
+        (other) => other.published + until <= now && (section === "" || other.section === section),
+      );
       sample = { stories: evenlySpread(stories, MAX_STORIES), section, until };
       if (stories.length >= MIN_STORIES) return sample;
     }

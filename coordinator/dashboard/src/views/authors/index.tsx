@@ -34,7 +34,10 @@ const ORDER = "order";
 const FIRST_ROWS = 50;
 /** The list of all stories is too large for an update every second. */
 const EVERY_MS = 5_000;
-/** Counting stories reads every event. Beyond these views it takes seconds, and mostly gives only a lower bound, so it waits for a click. */
+/**
+ * Counting stories reads every event. Beyond these views it takes seconds, and mostly gives only a lower bound, so it
+ * waits for a click.
+ */
 const MANY_VIEWS = 3_000_000;
 
 interface Column {
@@ -48,14 +51,23 @@ interface Column {
 function columnsOf(scope: Scope, isDated: boolean): Column[] {
   const count = countOf(scope);
   return [
-    isDated ? { name: "stories", title: "Stories", hint: "Stories that were read in this time range, old ones too" } : { name: "stories", title: "Pages" },
-    ...(isDated ? [{ name: "new_stories", title: "New stories", hint: "Stories that were published and read in this time range" }] : []),
+    isDated
+      ? { name: "stories", title: "Stories", hint: "Stories that were read in this time range, old ones too" }
+      : { name: "stories", title: "Pages" },
+    ...(isDated
+      ? [{ name: "new_stories", title: "New stories", hint: "Stories that were published and read in this time range" }]
+      : []),
     { name: count, title: scope.audience === "bots" ? "Requests" : measureTitle(count) },
     { name: "visitors", title: "Visitors" },
     { name: "engaged_ms", title: "Time spent", hint: "Reading time of all visitors together", unit: "minutes" },
     { name: "time_per_view_ms", title: `Time per ${countName(count)}`, unit: "minutes" },
     { name: "exit_rate", title: "Exit rate", hint: "Share of the views after which the visit ended", unit: "%" },
-    { name: "change_rate", title: `Against ${scope.range.versusLabel}`, hint: `${measureTitle(count)} compared with ${scope.range.versusLabel}`, unit: "%" },
+    {
+      name: "change_rate",
+      title: `Against ${scope.range.versusLabel}`,
+      hint: `${measureTitle(count)} compared with ${scope.range.versusLabel}`,
+      unit: "%",
+    },
   ];
 }
 
@@ -66,7 +78,10 @@ export function AuthorsView(props: ViewProps) {
   const chosen = dimensions.find((name) => name === address.panels[PANEL]) ?? dimensions[0];
   const settings = useMemo(() => ({ scope, dimension: chosen }), [scope, chosen]);
   // The state of the connection needs a stream.
-  const all = useMemo<Queries>(() => (chosen ? queriesOf(scope, chosen) : { idle: { site: scope.site, from: "-5m", measures: [countOf(scope)] } }), [settings]);
+  const all = useMemo<Queries>(
+    () => (chosen ? queriesOf(scope, chosen) : { idle: { site: scope.site, from: "-5m", measures: [countOf(scope)] } }),
+    [settings],
+  );
   const [withStories, setWithStories] = useState<typeof settings>();
   const { pages: _, ...totalsOnly } = all;
   const required = scope.range.granularity === "1d" ? totalsOnly : all;
@@ -86,7 +101,12 @@ export function AuthorsView(props: ViewProps) {
         <h1>Authors and sections</h1>
         <span class="muted">{shown.scope.range.words}</span>
         {isLarge && !answers["pages"] && (
-          <button type="button" class="small-button" disabled={queries === all} onClick={() => setWithStories(settings)}>
+          <button
+            type="button"
+            class="small-button"
+            disabled={queries === all}
+            onClick={() => setWithStories(settings)}
+          >
             {queries === all ? "Counting stories …" : "Count stories"}
           </button>
         )}
@@ -95,7 +115,13 @@ export function AuthorsView(props: ViewProps) {
       {shown.dimension === undefined ? (
         <p class="panel">Authors and sections are not counted. Your administrator can turn them on.</p>
       ) : (
-        <Table answers={answers} scope={shown.scope} dimension={shown.dimension} address={address} navigate={navigate} />
+        <Table
+          answers={answers}
+          scope={shown.scope}
+          dimension={shown.dimension}
+          address={address}
+          navigate={navigate}
+        />
       )}
       <AnswerFacts facts={answers["totals"]?.facts} answers={current} />
     </div>
@@ -119,7 +145,10 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
   const isShown = pages !== undefined || range.granularity === "1d";
   const { unsorted, isDated } = useMemo(() => {
     const now = Date.now() / 1_000;
-    return { unsorted: isShown ? rowsOf(answers, dimension, count, range.start ?? now - range.seconds, range.end ?? now) : [], isDated: hasPublications(pages) };
+    return {
+      unsorted: isShown ? rowsOf(answers, dimension, count, range.start ?? now - range.seconds, range.end ?? now) : [],
+      isDated: hasPublications(pages),
+    };
   }, [totals, pages, ended, dimension, scope]);
   // A column of dashes says nothing.
   const columns = columnsOf(scope, isDated).filter(({ name }) => unsorted.some((row) => number(row[name]) !== null));
@@ -128,33 +157,79 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
   const second = [dimension, count].includes(order.column) ? "visitors" : order.column;
   const visible = columns.filter(({ name }) => !isNarrow || name === count || name === second);
   const rows = sorted(unsorted, order, dimension);
-  const choose = (name: string, value: string) => navigate(({ panels }) => ({ panels: { ...panels, [name]: value } }), name === ORDER ? "replace" : "push");
+  const choose = (name: string, value: string) =>
+    navigate(({ panels }) => ({ panels: { ...panels, [name]: value } }), name === ORDER ? "replace" : "push");
   const head = ({ name, title, hint }: Column) => {
     const direction = name === order.column ? order.direction : undefined;
     const isDescending = direction ? direction === "ascending" : name !== dimension;
-    return <SortHead key={name} title={title} hint={hint} class={name === dimension ? "name" : undefined} direction={direction} onSort={() => choose(ORDER, isDescending ? `-${name}` : name)} />;
+    return (
+      <SortHead
+        key={name}
+        title={title}
+        hint={hint}
+        class={name === dimension ? "name" : undefined}
+        direction={direction}
+        onSort={() => choose(ORDER, isDescending ? `-${name}` : name)}
+      />
+    );
   };
   const isLowerBound = (name: string) => pages?.facts?.truncated === true && name.endsWith("stories");
-  const headings = Object.fromEntries(columns.map(({ name, title, unit }) => [name, title + (isLowerBound(name) ? " (at least)" : unit ? ` (${unit})` : "")]));
+  const headings = Object.fromEntries(
+    columns.map(({ name, title, unit }) => [
+      name,
+      title + (isLowerBound(name) ? " (at least)" : unit ? ` (${unit})` : ""),
+    ]),
+  );
   const exported = [dimension, ...columns.map(({ name }) => name)];
   const barColumn = order.column === dimension || order.column === "change_rate" ? count : order.column;
   const most = Math.max(0, ...rows.map((row) => number(row[barColumn]) ?? 0)) || 1;
   const unnamed = number(entries(totals).find((row) => text(row, dimension) === "")?.[count]);
   const title = dimensionTitle(dimension, true);
   const cell = (row: Entry, name: string) => {
-    if (name === "change_rate") return <Trend now={number(row["compared"])} then={number(row["versus"])} versusLabel={range.versusLabel} measure={count} />;
+    if (name === "change_rate")
+      return (
+        <Trend
+          now={number(row["compared"])}
+          then={number(row["versus"])}
+          versusLabel={range.versusLabel}
+          measure={count}
+        />
+      );
     return (isLowerBound(name) ? "≥ " : "") + measureFormat(name)(number(row[name]));
   };
   return (
     <section class="panel" aria-label={title}>
       <div class="panel-head">
-        <Tabs options={desksOf(scope.schema).map((name) => [name, dimensionTitle(name, true)])} value={dimension} onChoose={(name) => choose(PANEL, name)} />
-        {isNarrow && rows.length > 0 && <More id="columns" label="Other numbers" options={columns.filter((column) => !visible.includes(column)).map(({ name, title }) => [name, title])} value="" onChoose={(name) => choose(ORDER, `-${name}`)} />}
-        {rows.length > 0 && <Export name={title} scope={scope} headings={headings} rows={() => rows.map((row) => Object.fromEntries(exported.map((name) => [name, row[name]])))} />}
+        <Tabs
+          options={desksOf(scope.schema).map((name) => [name, dimensionTitle(name, true)])}
+          value={dimension}
+          onChoose={(name) => choose(PANEL, name)}
+        />
+        {isNarrow && rows.length > 0 && (
+          <More
+            id="columns"
+            label="Other numbers"
+            options={columns.filter((column) => !visible.includes(column)).map(({ name, title }) => [name, title])}
+            value=""
+            onChoose={(name) => choose(ORDER, `-${name}`)}
+          />
+        )}
+        {rows.length > 0 && (
+          <Export
+            name={title}
+            scope={scope}
+            headings={headings}
+            rows={() => rows.map((row) => Object.fromEntries(exported.map((name) => [name, row[name]])))}
+          />
+        )}
       </div>
       <Gap answer={isShown ? totals : undefined} />
       {totals?.facts?.complete && isShown && rows.length === 0 && (
-        <p class="nothing">{unnamed && scope.audience === "people" && Object.keys(scope.where).length === 0 ? MISSING[dimension] : `No ${title.toLowerCase()} were read ${during(range)}.`}</p>
+        <p class="nothing">
+          {unnamed && scope.audience === "people" && Object.keys(scope.where).length === 0
+            ? MISSING[dimension]
+            : `No ${title.toLowerCase()} were read ${during(range)}.`}
+        </p>
       )}
       {rows.length > 0 && (
         <div class="table-scroll">
@@ -166,10 +241,20 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
               {(isOpened ? rows : rows.slice(0, FIRST_ROWS)).map((row) => (
                 <tr key={text(row, dimension)} data-testid="author-row">
                   <th scope="row" class="name">
-                    <Name dimension={dimension} value={text(row, dimension)} share={(number(row[barColumn]) ?? 0) / most} address={address} navigate={navigate} />
+                    <Name
+                      dimension={dimension}
+                      value={text(row, dimension)}
+                      share={(number(row[barColumn]) ?? 0) / most}
+                      address={address}
+                      navigate={navigate}
+                    />
                   </th>
                   {visible.map(({ name }) => (
-                    <td key={name} class={name === order.column ? "number" : undefined} title={errorOf(totals?.facts, name)}>
+                    <td
+                      key={name}
+                      class={name === order.column ? "number" : undefined}
+                      title={errorOf(totals?.facts, name)}
+                    >
                       {cell(row, name)}
                     </td>
                   ))}
@@ -186,9 +271,20 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
               {isOpened ? "Show less" : `Show all ${exact(rows.length)}`}
             </button>
           )}
-          {totals?.facts?.truncated && <span>These are the {exact(rows.length)} most viewed. There are more, also beyond the file.</span>}
-          {isLowerBound("stories") && <span>Only the {exact(pages?.rows.length)} most viewed pages are counted as stories. A shorter time range has exact numbers.</span>}
-          {unnamed ? <span>Not listed: {counted(unnamed, measureTitle(count).toLowerCase())} of pages with no {dimension}.</span> : null}
+          {totals?.facts?.truncated && (
+            <span>These are the {exact(rows.length)} most viewed. There are more, also beyond the file.</span>
+          )}
+          {isLowerBound("stories") && (
+            <span>
+              Only the {exact(pages?.rows.length)} most viewed pages are counted as stories. A shorter time range has
+              exact numbers.
+            </span>
+          )}
+          {unnamed ? (
+            <span>
+              Not listed: {counted(unnamed, measureTitle(count).toLowerCase())} of pages with no {dimension}.
+            </span>
+          ) : null}
         </div>
       )}
     </section>
@@ -198,23 +294,25 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
 /** Parses `views` or `-views`. The default is the largest count first. */
 function orderOf(name: string, columns: string[], count: string): Order {
   const column = name.replace(/^-/, "");
-  return columns.includes(column) ? { column, direction: column === name ? "ascending" : "descending" } : { column: count, direction: "descending" };
+  return columns.includes(column)
+    ? { column, direction: column === name ? "ascending" : "descending" }
+    : { column: count, direction: "descending" };
 }
 
 /** Link to the pages of an author or section. */
-function Name({ dimension, value, share, address, navigate }: { dimension: string; value: string; share: number } & Pick<ViewProps, "address" | "navigate">) {
+function Name({
+  dimension,
+  value,
+  share,
+  address,
+  navigate,
+}: { dimension: string; value: string; share: number } & Pick<ViewProps, "address" | "navigate">) {
   const change: Partial<Address> = { view: "traffic", where: { ...address.where, [dimension]: [value] } };
   const name = <bdi>{valueName(dimension, value)}</bdi>;
   return (
     <span class="name-cell">
       <span class="name-bar" style={{ width: `${100 * share}%` }} />
-      {value === OTHER ? (
-        <span class="plain">{name}</span>
-      ) : (
-        <a {...linkTo(address, change, navigate)}>
-          {name}
-        </a>
-      )}
+      {value === OTHER ? <span class="plain">{name}</span> : <a {...linkTo(address, change, navigate)}>{name}</a>}
     </span>
   );
 }

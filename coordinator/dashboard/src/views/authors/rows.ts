@@ -20,15 +20,23 @@ export interface Order {
 export function queriesOf(scope: Scope, dimension: string): Record<string, Query> {
   const { site, range, where, audience, schema } = scope;
   const count = countOf(scope);
-  const ofPeople = ["visitors", "engaged_ms", "exit_rate"].filter((name) => audience === "people" && schema.measures.has(name));
+  const ofPeople = ["visitors", "engaged_ms", "exit_rate"].filter(
+    (name) => audience === "people" && schema.measures.has(name),
+  );
   const filters = filtersOf(where, audience);
   const whole = { site, filters, from: range.from, to: range.to, measures: [count] };
   const publication = schema.dimensions.filter((name) => name === "published_at");
   const queries: Record<string, Query> = {
     totals: { ...whole, measures: [count, ...ofPeople], groupBy: [dimension], limit: MAX_ROWS },
-    pages: { ...whole, filters: [...filters, { dimension, notIn: [""] }], groupBy: [dimension, ...pageColumns(scope), ...publication], limit: ALL_URLS },
+    pages: {
+      ...whole,
+      filters: [...filters, { dimension, notIn: [""] }],
+      groupBy: [dimension, ...pageColumns(scope), ...publication],
+      limit: ALL_URLS,
+    },
   };
-  if (range.compared) queries["ended"] = { ...whole, ...range.compared, groupBy: [dimension], versus: range.versus, limit: ALL_URLS };
+  if (range.compared)
+    queries["ended"] = { ...whole, ...range.compared, groupBy: [dimension], versus: range.versus, limit: ALL_URLS };
   return queries;
 }
 
@@ -38,7 +46,13 @@ export function hasPublications(pages: Answer | undefined): boolean {
 }
 
 /** Returns a row for each value with views. `from` and `to` are the bounds of the range, in Unix seconds. */
-export function rowsOf({ totals, pages, ended }: Record<string, Answer | undefined>, dimension: string, count: string, from: number, to: number): Entry[] {
+export function rowsOf(
+  { totals, pages, ended }: Record<string, Answer | undefined>,
+  dimension: string,
+  count: string,
+  from: number,
+  to: number,
+): Entry[] {
   const isDated = hasPublications(pages);
   const stories = new Map<string, { all: Set<string>; published: Set<string> }>();
   for (const row of entries(pages)) {
@@ -74,5 +88,9 @@ export function rowsOf({ totals, pages, ended }: Record<string, Answer | undefin
 
 /** Sorts by a number or by the name. Rows without the number come last in both directions. */
 export function sorted(rows: Entry[], { column, direction }: Order, dimension: string): Entry[] {
-  return sortRows(rows, (row) => (column === dimension ? valueName(dimension, text(row, dimension)) : number(row[column])), direction);
+  return sortRows(
+    rows,
+    (row) => (column === dimension ? valueName(dimension, text(row, dimension)) : number(row[column])),
+    direction,
+  );
 }

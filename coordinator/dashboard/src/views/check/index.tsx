@@ -28,17 +28,36 @@ export function CheckView({ site, navigate }: { site: string; navigate: Navigate
       <form class="check-form" key={chosen} onSubmit={submit}>
         <label>
           <span>Name of the site</span>
-          <input class="field" name="site" defaultValue={chosen} placeholder="example.com" required spellcheck={false} autocapitalize="none" />
+          <input
+            class="field"
+            name="site"
+            defaultValue={chosen}
+            placeholder="example.com"
+            required
+            spellcheck={false}
+            autocapitalize="none"
+          />
         </label>
         <label>
           <span>Only this page</span>
-          <input class="field" name="url" defaultValue={url} placeholder="all pages" spellcheck={false} autocapitalize="none" />
+          <input
+            class="field"
+            name="url"
+            defaultValue={url}
+            placeholder="all pages"
+            spellcheck={false}
+            autocapitalize="none"
+          />
         </label>
         <button type="submit" class="button">
           Check
         </button>
       </form>
-      {chosen === "" ? <p role="status">Enter the name of a site, as in data-site of its tracker.</p> : <Check key={chosen} site={chosen} url={url} />}
+      {chosen === "" ? (
+        <p role="status">Enter the name of a site, as in data-site of its tracker.</p>
+      ) : (
+        <Check key={chosen} site={chosen} url={url} />
+      )}
     </div>
   );
 }
@@ -75,7 +94,12 @@ function Check({ site, url }: Omit<CheckRequest, "since">) {
           </div>
           <ol class="check-list">
             {events.map((event) => (
-              <EventEntry key={event.id} event={event} isOpened={opened?.id === event.id} onToggle={() => setOpened(opened?.id === event.id ? undefined : { id: event.id, events })} />
+              <EventEntry
+                key={event.id}
+                event={event}
+                isOpened={opened?.id === event.id}
+                onToggle={() => setOpened(opened?.id === event.id ? undefined : { id: event.id, events })}
+              />
             ))}
           </ol>
         </section>
@@ -93,19 +117,27 @@ function Verdict({ report, onRestart }: { report: Report; onRestart: () => void 
     <section class="panel check-verdict" data-testid="verdict" data-verdict={verdict}>
       <div class="panel-head">
         <h2 aria-live="polite">{summary}</h2>
-        <button type="button" class="quiet-button" title="Leave out the events so far, for instance after a correction" onClick={onRestart}>
+        <button
+          type="button"
+          class="quiet-button"
+          title="Leave out the events so far, for instance after a correction"
+          onClick={onRestart}
+        >
           Start again
         </button>
       </div>
       <p class="muted">
-        {sampled ? "The newest events" : "Events"} since {clock(since)}: views {exact(counts.views)} · other events {exact(counts.otherEvents)} · not views {requests.join(", ") || 0} · refused{" "}
-        {exact(counts.refused)}
+        {sampled ? "The newest events" : "Events"} since {clock(since)}: views {exact(counts.views)} · other events{" "}
+        {exact(counts.otherEvents)} · not views {requests.join(", ") || 0} · refused {exact(counts.refused)}
       </p>
       {verdict === "waiting" && (
         <>
-          <p class="waiting">Open a page of the site in a browser without an ad blocker. Its view appears here within seconds.</p>
+          <p class="waiting">
+            Open a page of the site in a browser without an ad blocker. Its view appears here within seconds.
+          </p>
           <p>
-            If it does not, this command looks at the page and asks its edge: <code>tidemark check {site} --page ADDRESS</code>
+            If it does not, this command looks at the page and asks its edge:{" "}
+            <code>tidemark check {site} --page ADDRESS</code>
           </p>
         </>
       )}
@@ -135,7 +167,9 @@ function Findings({ findings }: { findings: Finding[] }) {
 }
 
 function Pages({ pages }: { pages: PageRow[] }) {
-  const fact = (text: string, isExpected: boolean) => <td>{text === "" ? isExpected && <span data-severity="notice">missing</span> : <bdi>{text}</bdi>}</td>;
+  const fact = (text: string, isExpected: boolean) => (
+    <td>{text === "" ? isExpected && <span data-severity="notice">missing</span> : <bdi>{text}</bdi>}</td>
+  );
   return (
     <section class="panel" aria-label="Pages">
       <div class="panel-head">
@@ -160,7 +194,9 @@ function Pages({ pages }: { pages: PageRow[] }) {
                 {fact(author, story)}
                 {fact(section, story)}
                 {fact(publishedAt.replace(/T(\d\d:\d\d):00Z$/, " $1 UTC"), story)}
-                <td>{engagedMs === null ? <span class="muted">not yet</span> : `${(engagedMs / 1_000).toFixed(1)} s`}</td>
+                <td>
+                  {engagedMs === null ? <span class="muted">not yet</span> : `${(engagedMs / 1_000).toFixed(1)} s`}
+                </td>
                 <td>{loadMs !== null && `${exact(loadMs)} ms`}</td>
               </tr>
             ))}
@@ -175,7 +211,11 @@ function EventEntry({ event, isOpened, onToggle }: { event: EventRow; isOpened: 
   const { time, outcome, why, kind, url, visitor, visit, source, measures, dimensions, values } = event;
   const ignored = [...event.ignoredDimensions, ...event.ignoredValues].join(", ");
   const label = { view: kind, event: kind, request: "no view", refused: "refused" }[outcome];
-  const gist = why || [visit && `${visit} a visit`, outcome === "view" && source, ignored && `ignored: ${ignored}`].filter(Boolean).join(" · ");
+  const gist =
+    why ||
+    [visit && `${visit} a visit`, outcome === "view" && source, ignored && `ignored: ${ignored}`]
+      .filter(Boolean)
+      .join(" · ");
   const fields: [string, string | number][] = [
     ["Page", readableUrl(url)],
     ["Kind", kind],

@@ -89,7 +89,10 @@ async function follow(request: CheckRequest, update: (state: CheckState) => void
     let reason = "No connection to the server";
     try {
       const signal = AbortSignal.any([stopped, silence.signal]);
-      const response = await fetch(`v1/check/follow?${new URLSearchParams(request)}`, { headers: authorization(), signal });
+      const response = await fetch(`v1/check/follow?${new URLSearchParams(request)}`, {
+        headers: authorization(),
+        signal,
+      });
       if (!response.ok) {
         const { field, message } = (await response.json()) as { field: string | null; message: string };
         reason = field === null ? denialOf(message) : `${field}: ${message}`;

@@ -64,6 +64,7 @@ export async function compare(site: string, file: File, { first, last }: Days): 
   const reply: unknown = await response.json().catch(() => undefined);
   if (response.ok && reply !== undefined) return reply as Comparison;
   const { field, message } = (reply ?? {}) as { field?: string | null; message?: string };
-  if (field === "from" && first === "") throw new Error("This file has no days. Give its first and its last day, and compare again.");
+  if (field === "from" && first === "")
+    throw new Error("This file has no days. Give its first and its last day, and compare again.");
   throw new Error(message ?? `The server responded with ${response.status}. Try again.`);
 }

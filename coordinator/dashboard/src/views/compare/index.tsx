@@ -11,7 +11,8 @@ import { type ComparedRow, type Comparison, type Counts, compare } from "./compa
 /** Rows of a table before it is opened. */
 const FEW_ROWS = 15;
 
-type State = { step: "choosing" | "comparing" } | { step: "failed"; message: string } | { step: "done"; comparison: Comparison };
+type State =
+  { step: "choosing" | "comparing" } | { step: "failed"; message: string } | { step: "done"; comparison: Comparison };
 
 export function CompareView({ site }: { site: string }) {
   const [state, setState] = useState<State>({ step: "choosing" });
@@ -39,8 +40,8 @@ export function CompareView({ site }: { site: string }) {
       ) : (
         <form class="panel compare-form" onSubmit={start}>
           <p>
-            Export the report on pages from Plausible, Matomo or Google Analytics as CSV, and choose the file here. Any table with the columns{" "}
-            <code>date, page, views</code> will do.
+            Export the report on pages from Plausible, Matomo or Google Analytics as CSV, and choose the file here. Any
+            table with the columns <code>date, page, views</code> will do.
           </p>
           <label>
             <span>Export</span>
@@ -71,7 +72,20 @@ export function CompareView({ site }: { site: string }) {
 }
 
 function Result({ comparison }: { comparison: Comparison }) {
-  const { firstDay, lastDay, timezone, complete, views, causes, unexplained, days, pages, daysLeftOut, badLines, problems } = comparison;
+  const {
+    firstDay,
+    lastDay,
+    timezone,
+    complete,
+    views,
+    causes,
+    unexplained,
+    days,
+    pages,
+    daysLeftOut,
+    badLines,
+    problems,
+  } = comparison;
   const product = comparison.product === "CSV" ? "the file" : comparison.product;
   return (
     <>
@@ -86,11 +100,16 @@ function Result({ comparison }: { comparison: Comparison }) {
           <Figure title="Views here" value={exact(views.ours)} />
           <Figure title={`Views in ${product}`} value={exact(views.theirs)} />
           <Figure title="Difference" value={signed(views.difference)} more={percentOf(views.percent)} />
-          <Figure title="Without a known cause" value={signed(unexplained.views)} more={percentOf(unexplained.percent)} />
+          <Figure
+            title="Without a known cause"
+            value={signed(unexplained.views)}
+            more={percentOf(unexplained.percent)}
+          />
         </dl>
         <p class="muted">
           {firstDay} to {lastDay}, days of {zoneTitle(timezone)}.
-          {daysLeftOut > 0 && ` ${exact(daysLeftOut)} more days of the file are left out, because the site has no views on them.`}
+          {daysLeftOut > 0 &&
+            ` ${exact(daysLeftOut)} more days of the file are left out, because the site has no views on them.`}
         </p>
       </section>
       <section class="panel" aria-labelledby="causes-title">
@@ -107,7 +126,9 @@ function Result({ comparison }: { comparison: Comparison }) {
       {days.length > 0 && <Table title="Days" product={product} rows={days} />}
       {badLines > 0 && (
         <section class="panel" aria-labelledby="lines-title">
-          <h2 id="lines-title">{badLines === 1 ? "1 line of the file is not used" : `${exact(badLines)} lines of the file are not used`}</h2>
+          <h2 id="lines-title">
+            {badLines === 1 ? "1 line of the file is not used" : `${exact(badLines)} lines of the file are not used`}
+          </h2>
           <ul>
             {problems.map(({ line, reason }) => (
               <li key={line}>

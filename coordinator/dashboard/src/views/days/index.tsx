@@ -5,7 +5,17 @@
 import type { ComponentChildren } from "preact";
 import { useMemo } from "preact/hooks";
 import { type Answer, type Queries, useLive } from "../../live";
-import { type Scope, countOf, figuresOf, filtersOf, hasTitles, pageColumns, titlesOf, MORE_VALUES, valuesQuery } from "../../queries";
+import {
+  type Scope,
+  countOf,
+  figuresOf,
+  filtersOf,
+  hasTitles,
+  pageColumns,
+  titlesOf,
+  MORE_VALUES,
+  valuesQuery,
+} from "../../queries";
 import { useScope } from "../../queries/scope";
 import { UrlName } from "../traffic/url-name";
 import { keyOf, pageOf, titlesByPage } from "../traffic/url-table";
@@ -47,12 +57,23 @@ interface Days {
 function queriesOf({ scope, later, earlier, hasHours }: Days): Queries {
   const { site, range, where, audience, schema } = scope;
   const versus = `${(Date.parse(later) - Date.parse(earlier)) / DAY_MS}d`;
-  const day = { site, filters: filtersOf(where, audience), from: range.from, to: range.to, granularity: "all", measures: [countOf(scope)] };
+  const day = {
+    site,
+    filters: filtersOf(where, audience),
+    from: range.from,
+    to: range.to,
+    granularity: "all",
+    measures: [countOf(scope)],
+  };
   const pages = { ...day, groupBy: pageColumns(scope) };
-  const queries: Queries = { totals: { ...day, measures: figuresOf(scope), versus }, pages: { ...pages, limit: ROWS, versus } };
+  const queries: Queries = {
+    totals: { ...day, measures: figuresOf(scope), versus },
+    pages: { ...pages, limit: ROWS, versus },
+  };
   if (hasHours) queries["hours"] = { ...day, granularity: "1h", versus };
   if (hasTitles(schema)) queries["titles"] = titlesOf({ ...pages, limit: MORE_VALUES }, scope);
-  if (schema.dimensions.includes("source")) queries["sources"] = { ...valuesQuery(scope, "source", ROWS), versus } as Queries[string];
+  if (schema.dimensions.includes("source"))
+    queries["sources"] = { ...valuesQuery(scope, "source", ROWS), versus } as Queries[string];
   return queries;
 }
 
@@ -77,7 +98,11 @@ export function DaysView(props: ViewProps) {
         min="2000-01-01"
         max={today.date}
         defaultValue={value}
-        onChange={({ currentTarget }) => currentTarget.value !== "" && currentTarget.validity.valid && navigate({ [name]: currentTarget.value }, "replace")}
+        onChange={({ currentTarget }) =>
+          currentTarget.value !== "" &&
+          currentTarget.validity.valid &&
+          navigate({ [name]: currentTarget.value }, "replace")
+        }
       />
     </label>
   );
@@ -99,14 +124,35 @@ export function DaysView(props: ViewProps) {
   );
 }
 
-function Comparison({ days, obstacle, address, navigate, onConnection }: ViewProps & { days: Days; obstacle: string | undefined }) {
+function Comparison({
+  days,
+  obstacle,
+  address,
+  navigate,
+  onConnection,
+}: ViewProps & { days: Days; obstacle: string | undefined }) {
   // The connection state needs a stream, so one query stays open while the days cannot be compared.
-  const queries = useMemo(() => (obstacle === undefined ? queriesOf(days) : { idle: { site: address.site, from: "-5m", measures: [countOf(days.scope)] } }), [days, obstacle]);
+  const queries = useMemo(
+    () =>
+      obstacle === undefined
+        ? queriesOf(days)
+        : { idle: { site: address.site, from: "-5m", measures: [countOf(days.scope)] } },
+    [days, obstacle],
+  );
   const known = useLive(queries, address.every || undefined);
   useConnectionReport(known.connection, onConnection);
-  const { answers, settings: shown, isOld } = useConsistentAnswers(known, Object.keys(queries), days, `${address.site} ${obstacle}`);
+  const {
+    answers,
+    settings: shown,
+    isOld,
+  } = useConsistentAnswers(known, Object.keys(queries), days, `${address.site} ${obstacle}`);
   const nowSeconds = useNow();
-  if (obstacle !== undefined) return <p class="panel" role="status">{obstacle}</p>;
+  if (obstacle !== undefined)
+    return (
+      <p class="panel" role="status">
+        {obstacle}
+      </p>
+    );
   const { scope } = shown;
   const { totals, hours, pages, sources } = answers;
   const current = currentAnswers(known, answers);
@@ -118,7 +164,8 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
   const total = entries(totals)[0] ?? {};
   const isAlone = ifComplete(totals) !== undefined && Boolean(total[count]) && !total[`versus.${count}`];
   const most = number(entries(pages)[0]?.[count]) || 1;
-  const countRows = (answer: Answer | undefined, name: (row: Entry) => ComponentChildren) => entries(answer).map((row) => comparedRow(name(row), row, count, count));
+  const countRows = (answer: Answer | undefined, name: (row: Entry) => ComponentChildren) =>
+    entries(answer).map((row) => comparedRow(name(row), row, count, count));
   const pageName = (row: Entry) => (
     <UrlName
       page={pageOf(row)}
@@ -129,14 +176,20 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
       onFilter={(url) => navigate(({ where }) => ({ where: toggleFilter(where, "url", url) }))}
     />
   );
-  const figureName = (measure: string) => (isPerCount(measure) ? `Time per ${countName(count)}` : measureTitle(measure));
+  const figureName = (measure: string) =>
+    isPerCount(measure) ? `Time per ${countName(count)}` : measureTitle(measure);
   return (
     <div class={isOld ? "view is-old" : "view"}>
       <Problems known={known} answers={current} />
       {isAlone ? (
-        <p class="gap">Nothing was counted on {dayName(shown.earlier)}{scope.range.end === undefined && " until this time of day"}, so there is no change to show.</p>
+        <p class="gap">
+          Nothing was counted on {dayName(shown.earlier)}
+          {scope.range.end === undefined && " until this time of day"}, so there is no change to show.
+        </p>
       ) : (
-        scope.range.end === undefined && <p class="facts">Today is not over, so both days count until the current time of day.</p>
+        scope.range.end === undefined && (
+          <p class="facts">Today is not over, so both days count until the current time of day.</p>
+        )
       )}
       <div class="charts days">
         <section class="panel" aria-label={`${title} per hour`}>
@@ -154,18 +207,43 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
               height={CHART_HEIGHT}
               format={exact}
               lines={[
-                ...(isAlone ? [] : [{ label: dayName(shown.earlier), colour: "--then", values: series.then, isReference: true }]),
-                { label: dayName(shown.later), colour: "--accent", values: series.now, pace: series.pace, filled: true },
+                ...(isAlone
+                  ? []
+                  : [{ label: dayName(shown.earlier), colour: "--then", values: series.then, isReference: true }]),
+                {
+                  label: dayName(shown.later),
+                  colour: "--accent",
+                  values: series.now,
+                  pace: series.pace,
+                  filled: true,
+                },
               ]}
             />
           )}
         </section>
-        <Table title="Totals" days={shown} answer={totals} rows={totals && figuresOf(scope).map((measure) => comparedRow(figureName(measure), total, measure, count)).filter((row) => (row.later ?? row.earlier) !== null)} />
+        <Table
+          title="Totals"
+          days={shown}
+          answer={totals}
+          rows={
+            totals &&
+            figuresOf(scope)
+              .map((measure) => comparedRow(figureName(measure), total, measure, count))
+              .filter((row) => (row.later ?? row.earlier) !== null)
+          }
+        />
       </div>
       <DayPanel scope={scope} date={shown.later} />
       <div class="charts days">
         <Table title="Top pages" days={shown} answer={pages} rows={pages && countRows(pages, pageName)} />
-        {sources && <Table title="Sources" days={shown} answer={sources} rows={countRows(sources, (row) => <bdi>{valueName("source", text(row, "source"))}</bdi>)} />}
+        {sources && (
+          <Table
+            title="Sources"
+            days={shown}
+            answer={sources}
+            rows={countRows(sources, (row) => <bdi>{valueName("source", text(row, "source"))}</bdi>)}
+          />
+        )}
       </div>
       <AnswerFacts facts={totals?.facts} answers={current} />
     </div>
@@ -185,14 +263,37 @@ function comparedRow(name: ComponentChildren, row: Entry, measure: string, count
   return { name, measure, later: value("") ?? absent, earlier: value("versus.") };
 }
 
-function Table({ title, days, answer, rows }: { title: string; days: Days; answer: Answer | undefined; rows: ComparedRow[] | undefined }) {
-  const { sorted, head } = useOrder(rows ?? [], { listed: () => 0, later: (row) => row.later, earlier: (row) => row.earlier, change: (row) => trend(row.later, row.earlier) }, "listed");
+function Table({
+  title,
+  days,
+  answer,
+  rows,
+}: {
+  title: string;
+  days: Days;
+  answer: Answer | undefined;
+  rows: ComparedRow[] | undefined;
+}) {
+  const { sorted, head } = useOrder(
+    rows ?? [],
+    {
+      listed: () => 0,
+      later: (row) => row.later,
+      earlier: (row) => row.earlier,
+      change: (row) => trend(row.later, row.earlier),
+    },
+    "listed",
+  );
   const keys = useArrowKeys();
   return (
     <section class="panel" aria-label={title}>
       <div class="panel-head">
         <h2>{title}</h2>
-        <Export name={title} scope={{ ...days.scope, range: { ...days.scope.range, versusLabel: dayName(days.earlier) } }} rows={() => entries(answer)} />
+        <Export
+          name={title}
+          scope={{ ...days.scope, range: { ...days.scope.range, versusLabel: dayName(days.earlier) } }}
+          rows={() => entries(answer)}
+        />
       </div>
       {!rows && <Pending />}
       {rows?.length === 0 ? (
@@ -210,7 +311,9 @@ function Table({ title, days, answer, rows }: { title: string; days: Days; answe
           <tbody>
             {sorted.map(({ name, measure, later, earlier }, at) => (
               <tr key={at}>
-                <th scope="row" class="name">{name}</th>
+                <th scope="row" class="name">
+                  {name}
+                </th>
                 <td class="number">{measureFormat(measure)(later)}</td>
                 <td>{measureFormat(measure)(earlier)}</td>
                 <td class="wide-only">

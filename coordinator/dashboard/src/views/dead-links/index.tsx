@@ -29,10 +29,21 @@ export function DeadLinksView({ address, schema, onConnection }: ViewProps) {
   useConnectionReport(live.connection, onConnection);
   const answer = live.answers["errors"];
   const rows = entries(answer).filter((row) => number(row["requests"]));
-  const { sorted, head } = useOrder(rows, { url: (row) => text(row, "url"), link: (row) => LINKS.map((name) => text(row, name)).find(Boolean), requests: (row) => number(row["requests"]) }, "requests");
+  const { sorted, head } = useOrder(
+    rows,
+    {
+      url: (row) => text(row, "url"),
+      link: (row) => LINKS.map((name) => text(row, name)).find(Boolean),
+      requests: (row) => number(row["requests"]),
+    },
+    "requests",
+  );
   const keys = useArrowKeys();
   const missing = NEEDED.filter((name) => !schema.dimensions.includes(name));
-  if (missing.length > 0) return <p class="panel">To list dead links, your administrator has to turn on these dimensions: {missing.join(", ")}.</p>;
+  if (missing.length > 0)
+    return (
+      <p class="panel">To list dead links, your administrator has to turn on these dimensions: {missing.join(", ")}.</p>
+    );
   return (
     <div class="view" data-testid="dead-links-view">
       <div class="url-head">
@@ -44,12 +55,17 @@ export function DeadLinksView({ address, schema, onConnection }: ViewProps) {
         <div class="panel-head">
           <h2>Addresses that showed an error page</h2>
           <label class="muted" title="Leaves out typed addresses, and those that scanners try">
-            <input type="checkbox" checked={isLinkedOnly} onChange={() => setLinkedOnly(!isLinkedOnly)} /> Only with a known link
+            <input type="checkbox" checked={isLinkedOnly} onChange={() => setLinkedOnly(!isLinkedOnly)} /> Only with a
+            known link
           </label>
-          {rows.length > 0 && <Export name="Dead links" scope={scope} rows={() => rows} all={moreRows(answer, () => queries.errors)} />}
+          {rows.length > 0 && (
+            <Export name="Dead links" scope={scope} rows={() => rows} all={moreRows(answer, () => queries.errors)} />
+          )}
         </div>
         <Gap answer={answer} />
-        {answer?.facts?.complete && rows.length === 0 && <p class="nothing">No reader met a dead link {during(scope.range)}.</p>}
+        {answer?.facts?.complete && rows.length === 0 && (
+          <p class="nothing">No reader met a dead link {during(scope.range)}.</p>
+        )}
         <table class="data dead-links" hidden={rows.length === 0} {...keys}>
           <thead>
             <tr>
@@ -61,8 +77,12 @@ export function DeadLinksView({ address, schema, onConnection }: ViewProps) {
           <tbody>
             {sorted.map((row) => (
               <tr key={["site", "url", ...LINKS].map((name) => text(row, name)).join(" ")} data-testid="dead-link">
-                <th scope="row" class="name"><bdi>{text(row, "site") + readableUrl(text(row, "url"))}</bdi></th>
-                <td class="name"><LinkingPage row={row} site={text(row, "site") || scope.site} /></td>
+                <th scope="row" class="name">
+                  <bdi>{text(row, "site") + readableUrl(text(row, "url"))}</bdi>
+                </th>
+                <td class="name">
+                  <LinkingPage row={row} site={text(row, "site") || scope.site} />
+                </td>
                 <td class="number">{exact(number(row["requests"]))}</td>
               </tr>
             ))}
@@ -79,7 +99,15 @@ function errorsQuery(scope: Scope, isLinkedOnly: boolean): Query {
   const { site, range, where } = scope;
   const filters = filtersOf({ ...where, request: ["error"], status: ["4xx"] });
   if (isLinkedOnly) filters.push({ dimension: "channel", notIn: ["direct"] });
-  return { site, from: range.from, to: range.to, measures: ["requests"], groupBy: [...pageColumns(scope), ...LINKS], filters, limit: MAX_ROWS };
+  return {
+    site,
+    from: range.from,
+    to: range.to,
+    measures: ["requests"],
+    groupBy: [...pageColumns(scope), ...LINKS],
+    filters,
+    limit: MAX_ROWS,
+  };
 }
 
 /** Only the site's own pages are links, because any sender can make up a referrer. */
@@ -89,5 +117,11 @@ function LinkingPage({ row, site }: { row: Entry; site: string }) {
   const value = text(row, dimension);
   const name = <bdi>{valueName(dimension, value)}</bdi>;
   const page = dimension === "previous_url" && value !== OTHER ? pageLink(site, value) : undefined;
-  return page === undefined ? name : <a href={page} target="_blank" rel="noreferrer">{name}</a>;
+  return page === undefined ? (
+    name
+  ) : (
+    <a href={page} target="_blank" rel="noreferrer">
+      {name}
+    </a>
+  );
 }

@@ -29,7 +29,13 @@ export interface EventStream {
   connection: Connection;
 }
 
-const EMPTY: EventStream = { events: undefined, leftOut: 0, missing: [], error: undefined, connection: { state: "connecting" } };
+const EMPTY: EventStream = {
+  events: undefined,
+  leftOut: 0,
+  missing: [],
+  error: undefined,
+  connection: { state: "connecting" },
+};
 
 /** Follows the events of a request. The stream starts again when the request changes. */
 export function useEvents(request: EventsRequest): EventStream {
@@ -43,7 +49,11 @@ export function useEvents(request: EventsRequest): EventStream {
   return state;
 }
 
-async function follow(request: EventsRequest, update: (change: (state: EventStream) => EventStream) => void, stopped: AbortSignal): Promise<void> {
+async function follow(
+  request: EventsRequest,
+  update: (change: (state: EventStream) => EventStream) => void,
+  stopped: AbortSignal,
+): Promise<void> {
   let pause = FIRST_PAUSE_MS;
   while (!stopped.aborted) {
     const stream = new AbortController();
@@ -59,7 +69,10 @@ async function follow(request: EventsRequest, update: (change: (state: EventStre
         update((state) => ({
           events: reply.events.length === 0 && state.events ? state.events : merge(reply.events, state.events ?? []),
           leftOut: state.leftOut + Number(reply.leftOut),
-          missing: reply.events.length === 0 && reply.missing.length === 0 ? state.missing : reply.missing.map(({ reason }) => reason),
+          missing:
+            reply.events.length === 0 && reply.missing.length === 0
+              ? state.missing
+              : reply.missing.map(({ reason }) => reason),
           error: undefined,
           connection: { state: "connected" },
         }));

@@ -78,7 +78,11 @@ export function EventsView({ address, onConnection }: ViewProps) {
           <span>{missing.join("; ")}</span>
         </div>
       )}
-      {leftOut > 0 && <p class="muted" role="status">{exact(leftOut)} more events arrived than can be shown. Filter them to see each.</p>}
+      {leftOut > 0 && (
+        <p class="muted" role="status">
+          {exact(leftOut)} more events arrived than can be shown. Filter them to see each.
+        </p>
+      )}
       {error === undefined && (
         <section class="panel" aria-label="Events">
           {events === undefined && <p role="status">Loading …</p>}
@@ -120,8 +124,16 @@ function EventEntry({ stored, withSite, isOpened, onToggle, onVisitor }: EntryPr
   const details = `event-${id}`;
   return (
     <li data-testid="event" data-url={event.url} data-kind={event.kind}>
-      <button type="button" class="event" aria-expanded={isOpened} aria-controls={isOpened ? details : undefined} onClick={onToggle}>
-        <time dateTime={new Date(Number(event.timeMs)).toISOString()}>{siteFormat(TIME).format(Number(event.timeMs))}</time>
+      <button
+        type="button"
+        class="event"
+        aria-expanded={isOpened}
+        aria-controls={isOpened ? details : undefined}
+        onClick={onToggle}
+      >
+        <time dateTime={new Date(Number(event.timeMs)).toISOString()}>
+          {siteFormat(TIME).format(Number(event.timeMs))}
+        </time>
         <span class="event-kind">
           <bdi>{event.kind}</bdi>
         </span>
@@ -158,7 +170,10 @@ function fieldsOf(stored: StoredEvent, visitor: string): [title: string, value: 
   const { event, sealedAtMs, commit, committedAtMs, handedOn, id } = stored;
   if (!event) return [];
   const moment = (ms: bigint) => siteFormat(MOMENT).format(Number(ms));
-  const dimensions = Object.entries(event.dimensions).map(([name, value]): [string, string] => [dimensionTitle(name), readableList(value)]);
+  const dimensions = Object.entries(event.dimensions).map(([name, value]): [string, string] => [
+    dimensionTitle(name),
+    readableList(value),
+  ]);
   const values = Object.entries(event.values).map(([name, value]): [string, string] => [name, value.toString()]);
   const committed = committedAtMs > 0n ? `commit ${commit}, ${moment(committedAtMs)}` : `commit ${commit}`;
   return [

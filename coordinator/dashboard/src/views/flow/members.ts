@@ -89,7 +89,15 @@ export class MemberHistory {
     const state = member ? stateOf(member) : "missing";
     const [condition, explanation] = STATES[state];
     const facts = { zone: last?.zone ?? "", version: last?.version ?? "", address: last?.address ?? "" };
-    return { name, state, condition, explanation, ...facts, colour: this.colour(name), status: member && statusOf(member) };
+    return {
+      name,
+      state,
+      condition,
+      explanation,
+      ...facts,
+      colour: this.colour(name),
+      status: member && statusOf(member),
+    };
   }
 }
 

@@ -34,7 +34,11 @@ function NodeCard({ node }: { node: Node }) {
   return (
     <>
       <span class="flow-node-head">
-        <span class="flow-swatch" style={{ background: `var(--flow-node-${node.colour % PALETTE})` }} aria-hidden="true" />
+        <span
+          class="flow-swatch"
+          style={{ background: `var(--flow-node-${node.colour % PALETTE})` }}
+          aria-hidden="true"
+        />
         <strong>{node.name}</strong>
         <Badge condition={node.condition} word={node.state} />
       </span>
@@ -74,7 +78,8 @@ export function Coordinators({ coordinators }: { coordinators: Membership["coord
     <ul class="flow-coordinators" aria-label="Coordinators">
       {coordinators.map((one) => (
         <li key={one.id} data-coordinator={one.id}>
-          <strong>{one.id}</strong> {[one.address, one.zone && `zone ${one.zone}`, `version ${one.version}`].filter(Boolean).join(" · ")}{" "}
+          <strong>{one.id}</strong>{" "}
+          {[one.address, one.zone && `zone ${one.zone}`, `version ${one.version}`].filter(Boolean).join(" · ")}{" "}
           <Badge condition={one.doubtful ? "questionable" : "fine"} word={one.doubtful ? "doubtful" : one.state} />
         </li>
       ))}
@@ -101,7 +106,9 @@ export function ShardTable({ shards }: { shards: Shard[] }) {
               <tr key={id}>
                 <th scope="row">{id}</th>
                 <td>{first ? ownerLabel(first) : "nobody"}</td>
-                <td>{[...others.map(ownerLabel), ...(lacking > 0 ? [`${lacking} lacking`] : [])].join(", ") || "none"}</td>
+                <td>
+                  {[...others.map(ownerLabel), ...(lacking > 0 ? [`${lacking} lacking`] : [])].join(", ") || "none"}
+                </td>
               </tr>
             ))}
           </tbody>

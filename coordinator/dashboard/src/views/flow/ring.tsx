@@ -1,7 +1,7 @@
 // Ring of all shards: the first owner of each outside, the others inside.
 //
-// Hatched owners are not in sync yet. A dashed gap is a missing owner. Labels around the ring name the nodes, and the table of shards has the
-// same content for screen readers.
+// Hatched owners are not in sync yet. A dashed gap is a missing owner. Labels around the ring name the nodes, and the
+// table of shards has the same content for screen readers.
 
 import type { Membership, NodeState } from "./members";
 import { lackingOwners } from "./members";
@@ -24,7 +24,9 @@ const MIN_LABELLED_TURN = 0.06;
 export function Ring({ membership, slots, colour, focus }: Props) {
   const { nodes, shards, replication } = membership;
   const healing = shards.filter((shard) => lackingOwners(shard) > 0).length;
-  const gone = new Set<string | undefined>(nodes.filter((node) => UNAVAILABLE.has(node.state)).map((node) => node.name));
+  const gone = new Set<string | undefined>(
+    nodes.filter((node) => UNAVAILABLE.has(node.state)).map((node) => node.name),
+  );
   const label = `${shards.length} shards with ${replication} ${replication === 1 ? "owner" : "owners"} each, ${healing} of them without all copies`;
   return (
     <svg class="flow-ring" viewBox="-225 -178 450 356" role="img" aria-label={label}>
@@ -34,15 +36,25 @@ export function Ring({ membership, slots, colour, focus }: Props) {
         ))}
       </defs>
       {arcs(slots, replication).map((arc) => (
-        <ArcPath key={`${arc.shard}/${arc.rank}`} arc={arc} colour={colour} focus={focus} gone={gone.has(arc.owner?.node)} />
+        <ArcPath
+          key={`${arc.shard}/${arc.rank}`}
+          arc={arc}
+          colour={colour}
+          focus={focus}
+          gone={gone.has(arc.owner?.node)}
+        />
       ))}
       {nodeRanges(slots)
         .filter((range) => range.shards / slots.length >= MIN_LABELLED_TURN)
         .map((range) => (
           <NodeLabel key={`${range.node}/${range.middle}`} node={range.node} turn={range.middle} />
         ))}
-      <text class="flow-ring-count" y="-4">{shards.length}</text>
-      <text class="flow-ring-word" y="18">shards</text>
+      <text class="flow-ring-count" y="-4">
+        {shards.length}
+      </text>
+      <text class="flow-ring-word" y="18">
+        shards
+      </text>
       <text class="flow-ring-state" data-condition={healing > 0 ? "questionable" : "fine"} y="40">
         {healing > 0 ? `? ${healing} without all copies` : "✓ all owners ready"}
       </text>
@@ -71,7 +83,9 @@ function ArcPath({ arc, colour, focus, gone }: ArcPathProps) {
       data-settled={owner?.settled ?? false}
       data-gone={gone}
       data-dim={focus !== undefined && owner?.node !== focus}
-      style={owner && { fill: owner.settled ? `var(--flow-node-${n})` : `url(#flow-hatch-${owner && colour(owner.node)})` }}
+      style={
+        owner && { fill: owner.settled ? `var(--flow-node-${n})` : `url(#flow-hatch-${owner && colour(owner.node)})` }
+      }
     >
       <title>{`shard ${shard}, ${role}: ${said}`}</title>
     </path>
@@ -84,7 +98,13 @@ export const PALETTE = 8;
 function HatchPattern({ colour }: { colour: number }) {
   const fill = `var(--flow-node-${colour % PALETTE})`;
   return (
-    <pattern id={`flow-hatch-${colour}`} width="6" height="6" patternUnits="userSpaceOnUse" patternTransform="rotate(45)">
+    <pattern
+      id={`flow-hatch-${colour}`}
+      width="6"
+      height="6"
+      patternUnits="userSpaceOnUse"
+      patternTransform="rotate(45)"
+    >
       <rect width="6" height="6" style={{ fill }} opacity="0.25" />
       <rect width="2.5" height="6" style={{ fill }} />
     </pattern>

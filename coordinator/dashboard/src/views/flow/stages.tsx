@@ -7,7 +7,9 @@ import { conditionOf } from "./condition";
 import { compact, exact, lag, rate } from "./format";
 import { RateLine, type RateHistory } from "./rates";
 
-/** Classes of stages that are no step on the way: branches in which events end, and stages that only some clusters have. */
+/**
+ * Classes of stages that are no step on the way: branches in which events end, and stages that only some clusters have.
+ */
 const CLASSES: Record<string, string> = {
   rejected: "flow-branch",
   duplicate: "flow-branch",
@@ -31,11 +33,7 @@ export function StageList({ stages, rates, selected, onSelect, children }: Props
     <ol class="flow-way" aria-label="Stages of the data flow">
       {stages.map((stage) => (
         <Fragment key={stage.name}>
-          <li
-            class={CLASSES[stage.name] ?? "flow-step"}
-            data-stage={stage.name}
-            data-moving={stage.perSecond > 0}
-          >
+          <li class={CLASSES[stage.name] ?? "flow-step"} data-stage={stage.name} data-moving={stage.perSecond > 0}>
             <Card stage={stage} rates={rates.of(stage.name)} selected={stage.name === selected} onSelect={onSelect} />
           </li>
           {stage.name === selected && <li class="flow-full">{children}</li>}

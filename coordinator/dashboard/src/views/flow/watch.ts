@@ -18,7 +18,11 @@ export interface Listener {
 }
 
 /** Receives reports until it is stopped, or refused. */
-export async function watchFlow(client: Pick<Client<typeof Analytics>, "watchFlow">, listener: Listener, stopped: AbortSignal): Promise<void> {
+export async function watchFlow(
+  client: Pick<Client<typeof Analytics>, "watchFlow">,
+  listener: Listener,
+  stopped: AbortSignal,
+): Promise<void> {
   let pause = FIRST_PAUSE_MS;
   while (!stopped.aborted) {
     const stream = new AbortController();
@@ -54,9 +58,13 @@ export async function watchFlow(client: Pick<Client<typeof Analytics>, "watchFlo
 function sleep(ms: number, stopped: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const timer = setTimeout(resolve, ms);
-    stopped.addEventListener("abort", () => {
-      clearTimeout(timer);
-      resolve();
-    }, { once: true });
+    stopped.addEventListener(
+      "abort",
+      () => {
+        clearTimeout(timer);
+        resolve();
+      },
+      { once: true },
+    );
   });
 }

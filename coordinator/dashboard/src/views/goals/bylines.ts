@@ -1,4 +1,5 @@
-// Headlines, authors, sections and tags of the pages that conversions are credited to. They come from the views of these pages.
+// Headlines, authors, sections and tags of the pages that conversions are credited to. They come from the views of
+// these pages.
 
 import { groupRows, number, text } from "../../answers/answer";
 import { own } from "../../data/own";
@@ -22,7 +23,12 @@ export interface TaggedByline extends Byline {
 export type Bylines = ReadonlyMap<string, TaggedByline | undefined>;
 
 /** Goes back week by week until each page has had views. One query for a year would read all its events. */
-export async function loadBylines(ask: Ask, scope: Pick<Scope, "site" | "range" | "schema" | "audience">, urls: string[], now: number): Promise<Bylines> {
+export async function loadBylines(
+  ask: Ask,
+  scope: Pick<Scope, "site" | "range" | "schema" | "audience">,
+  urls: string[],
+  now: number,
+): Promise<Bylines> {
   const { site, range, schema } = scope;
   const count = countOf(scope);
   const groupBy = ["url", ...DIMENSIONS.filter((name) => schema.dimensions.includes(name))];
@@ -30,13 +36,18 @@ export async function loadBylines(ask: Ask, scope: Pick<Scope, "site" | "range" 
   const missing = new Set(urls);
   // A visit may have begun before the range.
   const first = dateAfter(dateOf(range.start ?? now - range.seconds), -1);
-  for (let to = dateAfter(dateOf(range.end === undefined ? now : range.end - 1), 1); to > first && missing.size > 0; to = dateAfter(to, -DAYS)) {
+  for (
+    let to = dateAfter(dateOf(range.end === undefined ? now : range.end - 1), 1);
+    to > first && missing.size > 0;
+    to = dateAfter(to, -DAYS)
+  ) {
     const [, from = first] = [first, dateAfter(to, -DAYS)].sort();
     const week = { site, from, to, measures: [count], limit: MAX_ROWS };
     const pages = storedRows(await ask({ ...week, groupBy: ["url"], filters: filtersOf({ url: [...missing] }) })) ?? [];
     const viewed = pages.filter((row) => number(row[count])).map((row) => text(row, "url"));
     while (viewed.length > 0) {
-      const details = storedRows(await ask({ ...week, groupBy, filters: filtersOf({ url: viewed.splice(0, PAGES) }) })) ?? [];
+      const details =
+        storedRows(await ask({ ...week, groupBy, filters: filtersOf({ url: viewed.splice(0, PAGES) }) })) ?? [];
       for (const [url, rows] of groupRows(details, (row) => text(row, "url"))) {
         bylines.set(url, { ...bylineOf(rows, count), tags: mainValues(rows, "tag", count) });
         missing.delete(url);
@@ -54,6 +65,12 @@ export function storyValues(url: string, { title, section, authors, tags }: Tagg
 
 export function matchingStories(bylines: Bylines, where: Filters): string[] {
   const filters = Object.entries(where);
-  const matching = [...bylines].filter(([url, byline]) => byline && filters.every(([dimension, wanted]) => storyValues(url, byline, dimension).some((value) => wanted.includes(value))));
+  const matching = [...bylines].filter(
+    ([url, byline]) =>
+      byline &&
+      filters.every(([dimension, wanted]) =>
+        storyValues(url, byline, dimension).some((value) => wanted.includes(value)),
+      ),
+  );
   return matching.map(([url]) => url).sort();
 }

@@ -23,8 +23,16 @@ const CHOICES = {
     ["visit_story", "Last story read", "The last story of the visit before the conversion"],
     ["visit_entry", "First page", "The page on which the visit began"],
   ],
-  origin: [["visit_source", "Sources"], ["visit_campaign", "Campaigns"]],
-  who: [["country", "Countries"], ["device", "Devices"], ["reader", "Readers"], ["visitor_type", "New or returning"]],
+  origin: [
+    ["visit_source", "Sources"],
+    ["visit_campaign", "Campaigns"],
+  ],
+  who: [
+    ["country", "Countries"],
+    ["device", "Devices"],
+    ["reader", "Readers"],
+    ["visitor_type", "New or returning"],
+  ],
 } as const;
 const DESK = "desk";
 
@@ -43,10 +51,17 @@ function chosen(name: CardName, { schema, panels }: Scope): string | undefined {
 export function chosenDimensions(scope: Scope): Pick<Question, "credit" | "cards"> {
   const origin = chosen("origin", scope);
   const who = chosen("who", scope);
-  return { credit: chosen("credit", scope) as Credit | undefined, cards: { ...(origin && { origin }), ...(who && { who }) } };
+  return {
+    credit: chosen("credit", scope) as Credit | undefined,
+    cards: { ...(origin && { origin }), ...(who && { who }) },
+  };
 }
 
-export function chosenDesk({ schema, panels }: Scope, bylines: Bylines | undefined, stories: Question["stories"]): string | undefined {
+export function chosenDesk(
+  { schema, panels }: Scope,
+  bylines: Bylines | undefined,
+  stories: Question["stories"],
+): string | undefined {
   const desks = usedDesks(schema, bylines, stories);
   return desks.find((desk) => desk === panels[DESK]) ?? desks[0];
 }
@@ -75,9 +90,18 @@ export function StoriesCard({ question, answers, bylines, address, navigate }: P
       answer={answers["stories"]}
       rows={rows}
       headline={(url) => bylines.value?.get(url)?.title ?? ""}
-      name={({ value: url }) => <StoryName page={{ site: "", url, ...bylines.value?.get(url) }} now={now} address={address} navigate={navigate} />}
+      name={({ value: url }) => (
+        <StoryName
+          page={{ site: "", url, ...bylines.value?.get(url) }}
+          now={now}
+          address={address}
+          navigate={navigate}
+        />
+      )}
     >
-      {rows.some(({ remainder }) => remainder === NO_VISIT) && <span>{NO_VISIT}: sent by a server, or counted before visits had stories.</span>}
+      {rows.some(({ remainder }) => remainder === NO_VISIT) && (
+        <span>{NO_VISIT}: sent by a server, or counted before visits had stories.</span>
+      )}
       {bylines.problem !== undefined && <span>{bylines.problem}, so headlines and authors may be missing.</span>}
     </GoalTable>
   );
@@ -85,22 +109,36 @@ export function StoriesCard({ question, answers, bylines, address, navigate }: P
 
 export function DesksCard({ question, answers, bylines, navigate }: Props) {
   const { credit, terms, scope, desk: dimension } = question;
-  const sums = credit && dimension !== undefined && bylines.value ? deskRows(storyRows(answers, credit, terms), bylines.value, dimension) : [];
+  const sums =
+    credit && dimension !== undefined && bylines.value
+      ? deskRows(storyRows(answers, credit, terms), bylines.value, dimension)
+      : [];
   const { value: visitors, problem } = useDeskVisitors(question, sums);
   if (dimension === undefined || sums.length === 0) return null;
   const desks = usedDesks(scope.schema, bylines.value, question.stories);
   const reach = allVisitors(answers, "desks");
   const rows = sums.map((row) => {
-    const converting = row.stories.length > 1 && problem === undefined ? (visitors?.get(row.value)?.converting ?? null) : row.converting;
+    const converting =
+      row.stories.length > 1 && problem === undefined ? (visitors?.get(row.value)?.converting ?? null) : row.converting;
     // Visitors without an author are mostly those of the homepage.
-    return { ...row, converting, rate: row.value === "" ? null : conversionRate(row.conversions, converting, reach.get(row.value) ?? null) };
+    return {
+      ...row,
+      converting,
+      rate: row.value === "" ? null : conversionRate(row.conversions, converting, reach.get(row.value) ?? null),
+    };
   });
   return (
     <GoalTable
       question={question}
       dimension={dimension}
       title={dimensionTitle(dimension)}
-      tabs={<Tabs options={desks.map((name) => [name, dimensionTitle(name, true)])} value={dimension} onChoose={chooser(DESK, navigate)} />}
+      tabs={
+        <Tabs
+          options={desks.map((name) => [name, dimensionTitle(name, true)])}
+          value={dimension}
+          onChoose={chooser(DESK, navigate)}
+        />
+      }
       answer={answers["stories"]}
       rows={rows}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
@@ -119,7 +157,14 @@ export function VisitsCard({ card, question, answers, navigate }: Props & { card
       question={question}
       dimension={dimension}
       title={dimensionTitle(dimension)}
-      tabs={<Tabs options={options(card, question.scope.schema)} buttons={2} value={dimension} onChoose={chooser(card, navigate)} />}
+      tabs={
+        <Tabs
+          options={options(card, question.scope.schema)}
+          buttons={2}
+          value={dimension}
+          onChoose={chooser(card, navigate)}
+        />
+      }
       answer={answers[card]}
       rows={goalRows(answers, card, dimension, question.terms)}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
@@ -127,10 +172,25 @@ export function VisitsCard({ card, question, answers, navigate }: Props & { card
   );
 }
 
-function FilterName({ dimension, value, share, navigate }: { dimension: string; value: string; share: number; navigate: Navigate }) {
+function FilterName({
+  dimension,
+  value,
+  share,
+  navigate,
+}: {
+  dimension: string;
+  value: string;
+  share: number;
+  navigate: Navigate;
+}) {
   const name = valueName(dimension, value);
   return (
-    <button type="button" class="entry" title={`Show only: ${name}`} onClick={() => navigate(({ where }) => ({ where: toggleFilter(where, dimension, value) }))}>
+    <button
+      type="button"
+      class="entry"
+      title={`Show only: ${name}`}
+      onClick={() => navigate(({ where }) => ({ where: toggleFilter(where, dimension, value) }))}
+    >
       <span class="entry-bar" style={{ width: `${100 * share}%` }} />
       <ValueIcon dimension={dimension} value={value} />
       <bdi class="entry-name">{name}</bdi>

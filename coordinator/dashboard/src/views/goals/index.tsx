@@ -25,7 +25,11 @@ export function GoalsView(props: ViewProps) {
   const [changes, setChanges] = useState(0);
   const [isAdding, setAdding] = useState(false);
   const [failure, setFailure] = useState("");
-  const { value: goals, problem } = usePolled(async () => (site === "*" ? [] : requestList<Goal>("goals", "GET", { site })), `${site} ${changes}`, POLL_MS);
+  const { value: goals, problem } = usePolled(
+    async () => (site === "*" ? [] : requestList<Goal>("goals", "GET", { site })),
+    `${site} ${changes}`,
+    POLL_MS,
+  );
   const goal = goals?.find(({ id }) => id === address.panels[PANEL]) ?? goals?.[0];
   // Without a goal there is no stream.
   useEffect(() => {
@@ -46,16 +50,45 @@ export function GoalsView(props: ViewProps) {
   return (
     <div class="view" data-testid="goals-view">
       <h1 class="hidden">Goals</h1>
-      {failure !== "" && <p class="band" data-kind="error" role="alert">{failure}</p>}
+      {failure !== "" && (
+        <p class="band" data-kind="error" role="alert">
+          {failure}
+        </p>
+      )}
       {!goals && <p role="status">{problem === undefined ? "Loading …" : `The goals cannot be read: ${problem}.`}</p>}
       {goals && site === "*" && <p class="panel">Each site has its own goals. Choose one site.</p>}
-      {goals && site !== "*" && (isAdding || !goal) && <GoalPicker site={site} schema={schema} goals={goals} onAdd={(added) => void change("POST", {}, added)} onCancel={goal && (() => setAdding(false))} />}
+      {goals && site !== "*" && (isAdding || !goal) && (
+        <GoalPicker
+          site={site}
+          schema={schema}
+          goals={goals}
+          onAdd={(added) => void change("POST", {}, added)}
+          onCancel={goal && (() => setAdding(false))}
+        />
+      )}
       {goals && goal && !isAdding && (
         <>
           <div class="goal-head">
-            <Tabs options={goals.map(({ id, name }) => [id, name])} buttons={GOAL_BUTTONS} value={goal.id} onChoose={choose} />
-            <span class="muted wide-only">{"url" in goal ? <>Views of <bdi>{readableUrl(goal.url)}</bdi></> : <>Event “<bdi>{goal.kind}</bdi>”</>}</span>
-            <button type="button" class="quiet-button" onClick={() => setAdding(true)}>Add goal</button>
+            <Tabs
+              options={goals.map(({ id, name }) => [id, name])}
+              buttons={GOAL_BUTTONS}
+              value={goal.id}
+              onChoose={choose}
+            />
+            <span class="muted wide-only">
+              {"url" in goal ? (
+                <>
+                  Views of <bdi>{readableUrl(goal.url)}</bdi>
+                </>
+              ) : (
+                <>
+                  Event “<bdi>{goal.kind}</bdi>”
+                </>
+              )}
+            </span>
+            <button type="button" class="quiet-button" onClick={() => setAdding(true)}>
+              Add goal
+            </button>
             <Menu id="goal-menu" label="Change this goal" summary="···">
               <button type="button" data-closes onClick={() => void change("DELETE", { id: goal.id })}>
                 Remove this goal <small>For all colleagues. Its events stay.</small>

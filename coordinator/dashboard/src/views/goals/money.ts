@@ -32,7 +32,10 @@ function isCode(currency: string): boolean {
   return /^[a-z]{3}$/i.test(currency);
 }
 
-/** Returns the decimal places of ISO 4217, as edge/src/trackers/fields.rs does. Those of browsers differ, for example for the forint. */
+/**
+ * Returns the decimal places of ISO 4217, as edge/src/trackers/fields.rs does. Those of browsers differ, for example
+ * for the forint.
+ */
 function decimals(currency: string): number {
   if (/^(BIF|CLP|DJF|GNF|ISK|JPY|KMF|KRW|PYG|RWF|UGX|UYI|VND|VUV|XAF|XOF|XPF)$/i.test(currency)) return 0;
   return /^(BHD|IQD|JOD|KWD|LYD|OMR|TND)$/i.test(currency) ? 3 : 2;
@@ -45,8 +48,13 @@ export function inWholeUnits(amount: number, currency: string): number {
 export function formatAmount(amount: number, currency: string): string {
   const units = inWholeUnits(amount, currency);
   const places = decimals(currency);
-  const digits: Intl.NumberFormatOptions = units < SHORT_FROM ? { minimumFractionDigits: places, maximumFractionDigits: places } : { notation: "compact", maximumSignificantDigits: 4 };
-  return isCode(currency) ? units.toLocaleString("en", { ...digits, style: "currency", currency }) : `${units.toLocaleString("en", digits)} ${currency}`.trim();
+  const digits: Intl.NumberFormatOptions =
+    units < SHORT_FROM
+      ? { minimumFractionDigits: places, maximumFractionDigits: places }
+      : { notation: "compact", maximumSignificantDigits: 4 };
+  return isCode(currency)
+    ? units.toLocaleString("en", { ...digits, style: "currency", currency })
+    : `${units.toLocaleString("en", digits)} ${currency}`.trim();
 }
 
 /** Formats the largest amounts, and counts the others: "€120.00 + $9.90 + £5.00 + 2 more". */

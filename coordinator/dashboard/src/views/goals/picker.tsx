@@ -49,9 +49,14 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
   const pages = usePolled((ask) => loadPages(ask, site, schema, search), `${site} ${search}`, RENEW_MS);
   const problem = kinds.problem ?? pages.problem;
   const isLoaded = problem !== undefined || (kinds.value && pages.value);
-  const offers = isLoaded && matchingOffers(kinds.value ?? [], pages.value ?? [], search).filter(({ target }) => goals.every((goal) => targetKey(goal) !== targetKey(target)));
+  const offers =
+    isLoaded &&
+    matchingOffers(kinds.value ?? [], pages.value ?? [], search).filter(({ target }) =>
+      goals.every((goal) => targetKey(goal) !== targetKey(target)),
+    );
   const picked = offers?.find(({ target }) => chosen && targetKey(target) === targetKey(chosen.target));
-  const suggestion = picked && [...inWords(picked.label.split("/").findLast(Boolean) ?? "Homepage")].slice(0, 60).join("");
+  const suggestion =
+    picked && [...inWords(picked.label.split("/").findLast(Boolean) ?? "Homepage")].slice(0, 60).join("");
   function submit(event: SubmitEvent) {
     event.preventDefault();
     if (picked) onAdd({ ...picked.target, name: name.trim() || suggestion || picked.label });
@@ -59,10 +64,27 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
   return (
     <form class="panel goal-picker" data-testid="goal-picker" onSubmit={submit}>
       <h2>{goals.length === 0 ? "Which stories win your subscribers?" : "Add a goal"}</h2>
-      <p class="muted">Choose what counts as a success: an event such as a purchase, or a page such as /thanks. The goal also covers the past, and your colleagues see it, too.</p>
-      <input class="field" type="search" aria-label="Find an event or a page" placeholder="Find an event or a page" value={typed} onInput={({ currentTarget }) => setTyped(currentTarget.value)} />
+      <p class="muted">
+        Choose what counts as a success: an event such as a purchase, or a page such as /thanks. The goal also covers
+        the past, and your colleagues see it, too.
+      </p>
+      <input
+        class="field"
+        type="search"
+        aria-label="Find an event or a page"
+        placeholder="Find an event or a page"
+        value={typed}
+        onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+      />
       <fieldset>
-        <legend class="muted">{problem ?? (!offers ? "Loading …" : offers.length > 0 ? "From the last 7 days" : "Type a part of a page’s address, or the name of an event")}</legend>
+        <legend class="muted">
+          {problem ??
+            (!offers
+              ? "Loading …"
+              : offers.length > 0
+                ? "From the last 7 days"
+                : "Type a part of a page’s address, or the name of an event")}
+        </legend>
         {offers?.map((offer) => (
           <label key={targetKey(offer.target)}>
             <input type="radio" name="target" checked={offer === picked} onChange={() => choose(offer)} />
@@ -71,9 +93,22 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
         ))}
       </fieldset>
       <div class="form-end">
-        <input class="field" maxLength={60} aria-label="Name of the goal" placeholder={suggestion ?? "Name of the goal"} value={name} onInput={({ currentTarget }) => setName(currentTarget.value)} />
-        {onCancel && <button type="button" class="quiet-button" onClick={onCancel}>Cancel</button>}
-        <button type="submit" class="button" disabled={!picked}>Save goal</button>
+        <input
+          class="field"
+          maxLength={60}
+          aria-label="Name of the goal"
+          placeholder={suggestion ?? "Name of the goal"}
+          value={name}
+          onInput={({ currentTarget }) => setName(currentTarget.value)}
+        />
+        {onCancel && (
+          <button type="button" class="quiet-button" onClick={onCancel}>
+            Cancel
+          </button>
+        )}
+        <button type="submit" class="button" disabled={!picked}>
+          Save goal
+        </button>
       </div>
     </form>
   );
@@ -81,14 +116,43 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
 
 async function loadKinds(ask: Ask, site: string, schema: Schema): Promise<Offer[]> {
   if (!hasKindField(schema)) return [];
-  const rows = completeRows(await ask({ site, from: "-7d", measures: ["count()"], groupBy: ["kind"], filters: [{ dimension: "kind", notIn: AUTOMATIC }] }));
-  return rows.filter((row) => number(row["count()"])).map((row) => ({ target: { kind: text(row, "kind") }, label: text(row, "kind"), size: counted(Number(row["count()"]), "events") }));
+  const rows = completeRows(
+    await ask({
+      site,
+      from: "-7d",
+      measures: ["count()"],
+      groupBy: ["kind"],
+      filters: [{ dimension: "kind", notIn: AUTOMATIC }],
+    }),
+  );
+  return rows
+    .filter((row) => number(row["count()"]))
+    .map((row) => ({
+      target: { kind: text(row, "kind") },
+      label: text(row, "kind"),
+      size: counted(Number(row["count()"]), "events"),
+    }));
 }
 
 async function loadPages(ask: Ask, site: string, schema: Schema, search: string): Promise<Offer[]> {
   const count = mainMeasure(schema);
-  const rows = completeRows(await ask({ site, from: "-7d", measures: [count], groupBy: ["url"], filters: [{ dimension: "url", contains: searchedPath(search) || "thank" }], limit: PAGES }));
-  return rows.filter((row) => number(row[count])).map((row) => ({ target: { url: text(row, "url") }, label: readableUrl(text(row, "url")), size: counted(Number(row[count]), "views") }));
+  const rows = completeRows(
+    await ask({
+      site,
+      from: "-7d",
+      measures: [count],
+      groupBy: ["url"],
+      filters: [{ dimension: "url", contains: searchedPath(search) || "thank" }],
+      limit: PAGES,
+    }),
+  );
+  return rows
+    .filter((row) => number(row[count]))
+    .map((row) => ({
+      target: { url: text(row, "url") },
+      label: readableUrl(text(row, "url")),
+      size: counted(Number(row[count]), "views"),
+    }));
 }
 
 function searchedPath(search: string): string {
@@ -96,9 +160,16 @@ function searchedPath(search: string): string {
 }
 
 function matchingOffers(kinds: Offer[], pages: Offer[], search: string): Offer[] {
-  const offers = [...kinds.filter(({ label }) => label.toLowerCase().includes(search.toLowerCase())).slice(0, KINDS), ...pages];
+  const offers = [
+    ...kinds.filter(({ label }) => label.toLowerCase().includes(search.toLowerCase())).slice(0, KINDS),
+    ...pages,
+  ];
   if (search === "" || offers.length > 0) return offers;
   // A goal may be rare, or set before its first conversion.
   const url = searchedPath(search);
-  return [url.startsWith("/") ? { target: { url }, label: readableUrl(url), size: "page, not found" } : { target: { kind: search }, label: search, size: "event, not found" }];
+  return [
+    url.startsWith("/")
+      ? { target: { url }, label: readableUrl(url), size: "page, not found" }
+      : { target: { kind: search }, label: search, size: "event, not found" },
+  ];
 }

@@ -1,6 +1,7 @@
 // Rows of the tables of a goal.
 //
-// Invariant: the conversions of a table add up to the total, except that a story counts for each of its authors and tags.
+// Invariant: the conversions of a table add up to the total, except that a story counts for each of its authors and
+// tags.
 
 import { entries, figure, groupRows, number, sum, text } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
@@ -26,7 +27,10 @@ export const OTHERS = "All others";
 const NO_STORY = "No story";
 export const NO_VISIT = "Visit not known";
 
-/** Returns the share of the visitors who converted. It has no meaning if conversions have no visitors, or other ones than the views. */
+/**
+ * Returns the share of the visitors who converted. It has no meaning if conversions have no visitors, or other ones
+ * than the views.
+ */
 export function conversionRate(conversions: number, converting: number | null, visitors: number | null): number | null {
   if (!visitors || (conversions > 0 && !converting) || (converting ?? 0) > visitors) return null;
   return (converting ?? 0) / visitors;
@@ -43,7 +47,9 @@ export function totalRevenue(answers: Answers, terms: Terms): Money {
 
 /** Returns the denominators of a table's rates, by value. */
 export function allVisitors(answers: Answers, name: string): Map<string, number | null> {
-  return new Map(ifComplete(answers[`${name}.reach`])?.rows.map(([value, visitors]) => [String(value ?? ""), number(visitors)]));
+  return new Map(
+    ifComplete(answers[`${name}.reach`])?.rows.map(([value, visitors]) => [String(value ?? ""), number(visitors)]),
+  );
 }
 
 /** Returns the rows of the queries with this name. */
@@ -56,31 +62,64 @@ export function goalRows(answers: Answers, name: string, dimension: string, term
     const value = text(row, dimension);
     const conversions = number(row[terms.conversions]) ?? 0;
     const converting = number(row[terms.converting]) || null;
-    return { value, conversions, converting, rate: conversionRate(conversions, converting, reach.get(value) ?? null), revenue: readMoney(revenue.get(value) ?? [], terms.revenue) };
+    return {
+      value,
+      conversions,
+      converting,
+      rate: conversionRate(conversions, converting, reach.get(value) ?? null),
+      revenue: readMoney(revenue.get(value) ?? [], terms.revenue),
+    };
   });
   // Answers arrive one by one, so the total may be ahead of a table that is whole.
   // Days from before a dimension existed may have only the total.
   const isPartial = answers[name]?.facts?.complete === false;
-  const total = isPartial || answers[name]?.facts?.truncated ? (figure(answers["totals"], terms.conversions) ?? 0) : sum(all, terms.conversions);
+  const total =
+    isPartial || answers[name]?.facts?.truncated
+      ? (figure(answers["totals"], terms.conversions) ?? 0)
+      : sum(all, terms.conversions);
   const rest = total - sum(named, terms.conversions);
   if (rest <= 0) return rows;
   const listed = rows.flatMap((row) => [...row.revenue].map(([currency, amount]) => [currency, -amount] as const));
-  return [...rows, { value: OTHER, remainder: isPartial ? "Not known" : OTHERS, conversions: rest, converting: null, rate: null, revenue: addMoney(revenue.size > 0 ? [...totalRevenue(answers, terms), ...listed] : []) }];
+  return [
+    ...rows,
+    {
+      value: OTHER,
+      remainder: isPartial ? "Not known" : OTHERS,
+      conversions: rest,
+      converting: null,
+      rate: null,
+      revenue: addMoney(revenue.size > 0 ? [...totalRevenue(answers, terms), ...listed] : []),
+    },
+  ];
 }
 
 export function storyRows(answers: Answers, credit: Credit, terms: Terms): GoalRow[] {
   const rows = goalRows(answers, "stories", credit, terms);
-  const parts: [query: string, remainder: string][] = answers["unknown"] ? [["none", NO_STORY], ["unknown", NO_VISIT]] : [["stories", credit === "visit_entry" ? NO_VISIT : NO_STORY]];
+  const parts: [query: string, remainder: string][] = answers["unknown"]
+    ? [
+        ["none", NO_STORY],
+        ["unknown", NO_VISIT],
+      ]
+    : [["stories", credit === "visit_entry" ? NO_VISIT : NO_STORY]];
   // A list that is cut may have the conversions without a story among its others.
   const remainders = rows.some(({ value }) => value === "") ? parts : [];
   return [
     ...rows.filter(({ value }) => value !== ""),
-    ...remainders.flatMap(([query, remainder]) => goalRows(answers, query, credit, terms).filter(({ value }) => value === "").map((row) => ({ ...row, remainder, rate: null }))),
+    ...remainders.flatMap(([query, remainder]) =>
+      goalRows(answers, query, credit, terms)
+        .filter(({ value }) => value === "")
+        .map((row) => ({ ...row, remainder, rate: null })),
+    ),
   ];
 }
 
 /** Returns the numbers of several rows together. Distinct visitors cannot be summed. */
 export function summed(rows: GoalRow[]): Omit<GoalRow, "value"> {
   const converting = rows.length === 1 ? (rows[0]?.converting ?? null) : null;
-  return { conversions: rows.reduce((total, row) => total + row.conversions, 0), converting, rate: null, revenue: addMoney(rows.flatMap((row) => [...row.revenue])) };
+  return {
+    conversions: rows.reduce((total, row) => total + row.conversions, 0),
+    converting,
+    rate: null,
+    revenue: addMoney(rows.flatMap((row) => [...row.revenue])),
+  };
 }

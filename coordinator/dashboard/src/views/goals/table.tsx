@@ -38,7 +38,17 @@ interface Props {
   children?: ComponentChildren;
 }
 
-export function GoalTable({ question: { scope, goal }, dimension, title, tabs, answer, rows, headline, name, children }: Props) {
+export function GoalTable({
+  question: { scope, goal },
+  dimension,
+  title,
+  tabs,
+  answer,
+  rows,
+  headline,
+  name,
+  children,
+}: Props) {
   const [isOpened, setOpened] = useState(false);
   const currencies = [...addMoney(rows.flatMap((row) => [...row.revenue])).keys()];
   const { sorted, head } = useOrder(
@@ -55,7 +65,10 @@ export function GoalTable({ question: { scope, goal }, dimension, title, tabs, a
   const keys = useArrowKeys();
   const remainders = rows.filter(({ remainder }) => remainder !== undefined);
   const folded = isOpened ? [] : sorted.slice(FIRST_ROWS);
-  const shown = folded.length > 1 ? [...sorted.slice(0, FIRST_ROWS), { value: "", remainder: `${exact(folded.length)} more`, ...summed(folded) }] : sorted;
+  const shown =
+    folded.length > 1
+      ? [...sorted.slice(0, FIRST_ROWS), { value: "", remainder: `${exact(folded.length)} more`, ...summed(folded) }]
+      : sorted;
   const most = Math.max(1, ...sorted.map((row) => row.conversions));
   const hasVisitors = rows.some((row) => row.converting !== null);
   const hasRates = rows.some((row) => row.rate !== null);
@@ -64,13 +77,24 @@ export function GoalTable({ question: { scope, goal }, dimension, title, tabs, a
     [title]: row.remainder ?? valueName(dimension, row.value),
     conversions: row.conversions,
     ...(hasVisitors && { converting_visitors: row.converting, conversion_rate: row.rate }),
-    ...Object.fromEntries(currencies.map((currency) => [`revenue ${currency}`.trim(), inWholeUnits(row.revenue.get(currency) ?? 0, currency)])),
+    ...Object.fromEntries(
+      currencies.map((currency) => [
+        `revenue ${currency}`.trim(),
+        inWholeUnits(row.revenue.get(currency) ?? 0, currency),
+      ]),
+    ),
   });
   return (
     <section class="panel goal-table" aria-label={`By ${title.toLowerCase()}`} data-testid={`goal-${dimension}`}>
       <div class="panel-head">
         {tabs}
-        {rows.length > 0 && <Export name={`${goal.name} by ${title.toLowerCase()}`} scope={scope} rows={() => [...sorted, ...remainders].map(savedRow)} />}
+        {rows.length > 0 && (
+          <Export
+            name={`${goal.name} by ${title.toLowerCase()}`}
+            scope={scope}
+            rows={() => [...sorted, ...remainders].map(savedRow)}
+          />
+        )}
       </div>
       <Gap answer={answer} />
       <table class="data" hidden={rows.length === 0} {...keys}>
@@ -78,19 +102,34 @@ export function GoalTable({ question: { scope, goal }, dimension, title, tabs, a
           <tr>
             <SortHead title={title} class="name" {...head("name")} />
             <SortHead title="Conversions" {...head("conversions")} />
-            {hasVisitors && <SortHead title="Visitors" hint="Visitors who converted" class="roomy" {...head("converting")} />}
+            {hasVisitors && (
+              <SortHead title="Visitors" hint="Visitors who converted" class="roomy" {...head("converting")} />
+            )}
             {hasRates && <SortHead title="Rate" hint="Share of its visitors who converted" {...head("rate")} />}
-            {currencies.length > 0 && <SortHead title="Revenue" class={hasRates ? "wide-only" : ""} {...head("revenue")} />}
+            {currencies.length > 0 && (
+              <SortHead title="Revenue" class={hasRates ? "wide-only" : ""} {...head("revenue")} />
+            )}
           </tr>
         </thead>
         <tbody>
           {[...shown, ...remainders].map((row) => (
-            <tr key={`${row.remainder} ${row.value}`} class={row.remainder && "muted"} data-testid="goal-row" data-value={row.value}>
-              <th scope="row" class="name">{row.remainder ?? name(row, row.conversions / most)}</th>
-              <td class="number" data-testid="conversions">{exact(row.conversions)}</td>
+            <tr
+              key={`${row.remainder} ${row.value}`}
+              class={row.remainder && "muted"}
+              data-testid="goal-row"
+              data-value={row.value}
+            >
+              <th scope="row" class="name">
+                {row.remainder ?? name(row, row.conversions / most)}
+              </th>
+              <td class="number" data-testid="conversions">
+                {exact(row.conversions)}
+              </td>
               {hasVisitors && <td class="roomy">{exact(row.converting)}</td>}
               {hasRates && <td>{formatRate(row.rate)}</td>}
-              {currencies.length > 0 && <td class={hasRates ? "wide-only money" : "money"}>{formatMoney(row.revenue)}</td>}
+              {currencies.length > 0 && (
+                <td class={hasRates ? "wide-only money" : "money"}>{formatMoney(row.revenue)}</td>
+              )}
             </tr>
           ))}
         </tbody>

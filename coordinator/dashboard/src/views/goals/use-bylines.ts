@@ -19,7 +19,11 @@ export function useBylines(scope: Scope, urls: string[]): Polled<Bylines> {
   async function complete(ask: Ask, now: number): Promise<Bylines> {
     const listed = new Set(wanted.current);
     const missing = [...listed].filter((url) => !cache.bylines.has(url)).slice(0, ROUND);
-    if (missing.length > 0) cache.bylines = new Map([...[...cache.bylines].filter(([url]) => listed.has(url)), ...(await loadBylines(ask, scope, missing, now))]);
+    if (missing.length > 0)
+      cache.bylines = new Map([
+        ...[...cache.bylines].filter(([url]) => listed.has(url)),
+        ...(await loadBylines(ask, scope, missing, now)),
+      ]);
     return cache.bylines;
   }
   return usePolled(complete, key, LOOK_MS);

@@ -18,7 +18,10 @@ import { type Answers, followedLinks, hasLinks, readerFilters, shareOfReaders } 
 import { type RisingStory, risingQueries, risingStories, since } from "./recent";
 import { trendQueries } from "./trends";
 
-const RISING_KEYS = { name: (story: RisingStory) => story.title ?? story.url, views: (story: RisingStory) => story.views };
+const RISING_KEYS = {
+  name: (story: RisingStory) => story.title ?? story.url,
+  views: (story: RisingStory) => story.views,
+};
 
 export function LinksView(props: ViewProps) {
   const { address, schema } = props;
@@ -26,11 +29,17 @@ export function LinksView(props: ViewProps) {
   return (
     <section class="panel choose">
       <h1>Homepage</h1>
-      <p class="muted">{address.site === "*" ? "Choose a site to see the links that its readers follow." : "This installation does not count clicks yet."}</p>
+      <p class="muted">
+        {address.site === "*"
+          ? "Choose a site to see the links that its readers follow."
+          : "This installation does not count clicks yet."}
+      </p>
       {address.site !== "*" && (
         <details>
           <summary>For your developer</summary>
-          <p class="nothing">List <code>previous_url</code> under <code>add_dimensions</code> in the settings of the cluster.</p>
+          <p class="nothing">
+            List <code>previous_url</code> under <code>add_dimensions</code> in the settings of the cluster.
+          </p>
         </details>
       )}
     </section>
@@ -41,7 +50,10 @@ function Links({ address, schema, navigate, onConnection }: ViewProps) {
   const { site } = address;
   const url = address.linksOf || "/";
   const scope = useScope({ ...address, range: "today", audience: "people" }, schema);
-  const asked = useMemo(() => ({ site, url, schema, where: readerFilters(address.where) }), [site, url, schema, address.where]);
+  const asked = useMemo(
+    () => ({ site, url, schema, where: readerFilters(address.where) }),
+    [site, url, schema, address.where],
+  );
   const queries = useMemo(() => ({ ...trendQueries(asked), ...risingQueries(asked) }), [asked]);
   const live = useLive(queries, address.every || undefined);
   const { answers } = live;
@@ -51,13 +63,30 @@ function Links({ address, schema, navigate, onConnection }: ViewProps) {
   return (
     <div class="view" data-testid="links-view">
       <div class="url-head">
-        <h1>{url === "/" ? "Homepage" : <>Links of <bdi>{readableUrl(url)}</bdi></>}</h1>
+        <h1>
+          {url === "/" ? (
+            "Homepage"
+          ) : (
+            <>
+              Links of <bdi>{readableUrl(url)}</bdi>
+            </>
+          )}
+        </h1>
         <span class="muted">{since()}</span>
       </div>
       <Problems known={live} answers={answers} />
       <Figures answers={answers} />
       <div class="tables">
-        <LinksPanel title={`Links followed ${since()}`} url={url} during={since()} queries={queries} answers={answers} address={address} scope={scope} navigate={navigate} />
+        <LinksPanel
+          title={`Links followed ${since()}`}
+          url={url}
+          during={since()}
+          queries={queries}
+          answers={answers}
+          address={address}
+          scope={scope}
+          navigate={navigate}
+        />
         <div class="side links-side">
           {page !== undefined && <Overlay site={site} page={page} />}
           <Rising answers={answers} navigate={navigate} address={address} />
@@ -75,7 +104,11 @@ function Figures({ answers }: { answers: Answers }) {
   const clicking = shareOfReaders(figure(all, "visitors"), answers);
   const estimate = errorOf(page?.facts, "visitors");
   const figures = [
-    ["Readers of this page", readers || page?.facts?.complete ? `${estimate ? "≈ " : ""}${exact(readers ?? 0)}` : NONE, estimate],
+    [
+      "Readers of this page",
+      readers || page?.facts?.complete ? `${estimate ? "≈ " : ""}${exact(readers ?? 0)}` : NONE,
+      estimate,
+    ],
     ["Clicks", exact(figure(all, "views") ?? (all?.facts?.complete ? 0 : null))],
     ["Readers who followed a link", clicking === null ? NONE : share(clicking)],
   ];
@@ -84,7 +117,9 @@ function Figures({ answers }: { answers: Answers }) {
       {figures.map(([name, value, hint]) => (
         <div key={name} class="figure">
           <dt>{name}</dt>
-          <dd class="figure-value" title={hint}>{value}</dd>
+          <dd class="figure-value" title={hint}>
+            {value}
+          </dd>
         </div>
       ))}
     </dl>
@@ -105,7 +140,12 @@ function Overlay({ site, page }: { site: string; page: string }) {
         <summary>If no numbers appear</summary>
         <p class="nothing">
           Drag{" "}
-          <a href={bookmarklet(site)} class="bookmarklet" data-testid="bookmarklet" onClick={(event) => event.preventDefault()}>
+          <a
+            href={bookmarklet(site)}
+            class="bookmarklet"
+            data-testid="bookmarklet"
+            onClick={(event) => event.preventDefault()}
+          >
             Tidemark overlay
           </a>{" "}
           to your bookmarks, and click it on the page.

@@ -1,8 +1,10 @@
 // The dashboard's side of the overlay.
 //
-// Owns: opening it, and answering it with the rights of this window. Does not own: drawing (edge/tracker/overlay.js), the report (report.ts).
+// Owns: opening it, and answering it with the rights of this window.
+// Does not own: drawing (edge/tracker/overlay.js), the report (report.ts).
 //
-// The overlay asks every few seconds. A live stream would not do, because it pauses while this tab is in the background.
+// The overlay asks every few seconds. A live stream would not do, because it pauses while this tab is in the
+// background.
 
 import SOURCE from "../../../../../edge/tracker/overlay.js?raw";
 import { type Answer, type Query, SERVER, client, refusalOf } from "../../live";
@@ -43,7 +45,8 @@ export function overlayPage(site: string, url: string): string | undefined {
 }
 
 export function openOverlay(address: string): void {
-  // A page with an opener policy loses the name of its window. A window that shows the page already would only scroll, so it is closed.
+  // A page with an opener policy loses the name of its window. A window that shows the page already would only scroll,
+  // so it is closed.
   opened?.close();
   opened = open(`${address}#${WINDOW_NAME}`, WINDOW_NAME);
 }
@@ -72,7 +75,13 @@ async function answerOverlay({ source, origin, data }: MessageEvent): Promise<vo
     report = buildReport(scope, links, minor, await answersAbout(scope));
     if (isDemo) for (const story of report.missing) story.href = demoPage(story.href);
   } catch (error) {
-    report = { summary: "No numbers at the moment", notes: [refusalOf(error) ?? "The dashboard cannot reach its server."], spots: [], labels: {}, missing: [] };
+    report = {
+      summary: "No numbers at the moment",
+      notes: [refusalOf(error) ?? "The dashboard cannot reach its server."],
+      spots: [],
+      labels: {},
+      missing: [],
+    };
   }
   waiting.delete(source);
   source.postMessage({ tidemark: "report", ...report }, { targetOrigin: origin });
@@ -80,20 +89,40 @@ async function answerOverlay({ source, origin, data }: MessageEvent): Promise<vo
 
 function isOriginOf(site: string, origin: string): boolean {
   const host = site.replace(/^www\./, "");
-  return [host, `www.${host}`].some((name) => URL.canParse(`https://${name}`) && new URL(`https://${name}`).origin === origin);
+  return [host, `www.${host}`].some(
+    (name) => URL.canParse(`https://${name}`) && new URL(`https://${name}`).origin === origin,
+  );
 }
 
 async function countedUrl(site: string, page: string): Promise<string> {
   const spellings = spellingsOf(page);
-  const viewed = await ask({ site, from: "-1h", measures: ["views"], groupBy: ["url"], filters: [{ dimension: "url", in: spellings }] });
-  return spellings.find((spelling) => entries(viewed).some((row) => text(row, "url") === spelling)) ?? spellings[0] ?? "/";
+  const viewed = await ask({
+    site,
+    from: "-1h",
+    measures: ["views"],
+    groupBy: ["url"],
+    filters: [{ dimension: "url", in: spellings }],
+  });
+  return (
+    spellings.find((spelling) => entries(viewed).some((row) => text(row, "url") === spelling)) ?? spellings[0] ?? "/"
+  );
 }
 
 async function answersAbout(scope: PageScope): Promise<Answers> {
   const { site, url, where, schema } = scope;
   const hasPlaces = schema.dimensions.includes("link_place") && schema.measures.has("link_clicks");
-  const byPlace = { site, filters: filtersOf({ ...where, url: [url] }), measures: ["link_clicks"], groupBy: ["link_place"], limit: MAX_PLACES + 1 };
-  const queries = Object.entries({ ...trendQueries(scope), ...risingQueries(scope), ...(hasPlaces && { "places.recent": { ...byPlace, ...RECENT } }) });
+  const byPlace = {
+    site,
+    filters: filtersOf({ ...where, url: [url] }),
+    measures: ["link_clicks"],
+    groupBy: ["link_place"],
+    limit: MAX_PLACES + 1,
+  };
+  const queries = Object.entries({
+    ...trendQueries(scope),
+    ...risingQueries(scope),
+    ...(hasPlaces && { "places.recent": { ...byPlace, ...RECENT } }),
+  });
   const answers = await Promise.all(queries.map(async ([name, query]) => [name, await ask(query)]));
   return { ...Object.fromEntries(answers), places: hasPlaces ? await earlierClicks(byPlace) : undefined };
 }
@@ -101,7 +130,8 @@ async function answersAbout(scope: PageScope): Promise<Answers> {
 /** Returns the clicks of the last week by place, without the recent ones that they are compared with. */
 async function earlierClicks(byPlace: Query): Promise<Answer> {
   const key = JSON.stringify(byPlace);
-  if (places?.key === key && Date.now() - places.at < PLACES_MAX_AGE_MS && places.answer.facts?.complete) return places.answer;
+  if (places?.key === key && Date.now() - places.at < PLACES_MAX_AGE_MS && places.answer.facts?.complete)
+    return places.answer;
   const answer = await ask({ ...byPlace, from: "-7d", to: BEFORE_RECENT });
   places = { key, at: Date.now(), answer };
   return answer;

@@ -21,7 +21,11 @@ import "./links.css";
 
 /** Further links have a row only if they have an arrow. */
 const MAX_LINKS = 25;
-const TRENDS = { more: { way: "up", word: "Rising", rank: 1 }, less: { way: "down", word: "Falling", rank: -1 }, "": { way: "level", word: "Steady", rank: 0 } };
+const TRENDS = {
+  more: { way: "up", word: "Rising", rank: 1 },
+  less: { way: "down", word: "Falling", rank: -1 },
+  "": { way: "level", word: "Steady", rank: 0 },
+};
 
 interface Row extends FollowedLink {
   trend: Verdict | undefined;
@@ -59,7 +63,8 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
   const { url: _, ...where } = scope.where;
   const isUnfiltered = Object.keys(readerFilters(where)).length < Object.keys(where).length;
   const open = (target: Page) => navigate({ view: "url", url: target.url });
-  const filter = (target: string) => navigate(({ where }) => ({ view: "traffic", where: toggleFilter(where, "url", target) }));
+  const filter = (target: string) =>
+    navigate(({ where }) => ({ view: "traffic", where: toggleFilter(where, "url", target) }));
   return (
     <section class="panel" aria-label={title} data-testid="links">
       <div class="panel-head">
@@ -77,13 +82,20 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
       <Gap answer={answer} />
       {isCapped(url, answer) && <p class="gap">{CAPPED}</p>}
       {isUnfiltered && <p class="nothing">Filters by source or content do not apply here.</p>}
-      {answer?.facts?.complete && links.length === 0 && <p class="nothing">No link to another page of the site was followed {during}.</p>}
+      {answer?.facts?.complete && links.length === 0 && (
+        <p class="nothing">No link to another page of the site was followed {during}.</p>
+      )}
       <table class="data" {...arrowKeys} hidden={links.length === 0}>
         <thead>
           <tr>
             <SortHead title="Page" class="name" {...head("name")} />
             <SortHead title="Clicks" {...head("clicks")} />
-            <SortHead title="Of readers" class="link-share" hint="Share of this page's readers who followed the link" {...head("share")} />
+            <SortHead
+              title="Of readers"
+              class="link-share"
+              hint="Share of this page's readers who followed the link"
+              {...head("share")}
+            />
             {trends && <SortHead title="Trend" {...head("trend")} />}
           </tr>
         </thead>
@@ -91,7 +103,14 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
           {sorted.map((link) => (
             <tr key={link.url} data-testid="link" data-url={link.url}>
               <th scope="row" class="name">
-                <UrlName page={{ site: "", url: link.url }} title={link.title} share={link.clicks / most} address={address} onOpen={open} onFilter={filter} />
+                <UrlName
+                  page={{ site: "", url: link.url }}
+                  title={link.title}
+                  share={link.clicks / most}
+                  address={address}
+                  onOpen={open}
+                  onFilter={filter}
+                />
               </th>
               <td class="number">{exact(link.clicks)}</td>
               <td class="link-share">{link.share === null ? NONE : share(link.share)}</td>
@@ -115,11 +134,18 @@ function tableRows(answers: Answers, trends: Trends | undefined): Row[] {
   for (const [url, { mark }] of trends ?? []) {
     if (mark && !links.has(url)) links.set(url, { url, title: titles.get(url), clicks: 0, share: null });
   }
-  return [...links.values()].map((link) => ({ ...link, trend: trends?.get(link.url) })).filter(({ trend }, rank) => rank < MAX_LINKS || trend?.mark);
+  return [...links.values()]
+    .map((link) => ({ ...link, trend: trends?.get(link.url) }))
+    .filter(({ trend }, rank) => rank < MAX_LINKS || trend?.mark);
 }
 
 function TrendCell({ clicks, trend }: Row) {
-  if (!trend || Math.max(clicks, trend.usual) < MIN_CLICKS) return <td class="muted" title="Too few clicks to tell">{NONE}</td>;
+  if (!trend || Math.max(clicks, trend.usual) < MIN_CLICKS)
+    return (
+      <td class="muted" title="Too few clicks to tell">
+        {NONE}
+      </td>
+    );
   const { way, word } = TRENDS[trend.mark];
   return (
     <td title={explainTrend(trend)}>

@@ -11,8 +11,24 @@ import { entries, figure, number, text } from "../../answers/answer";
 import type { Filters } from "../../state/address";
 import type { Schema } from "../../state/schema";
 
-/** Dimensions that stay the same when a reader follows a link. A source or a section belongs to one of the two pages only. */
-const OF_READERS = ["device", "browser", "os", "country", "subdivision", "city", "reader", "visitor_type", "loyalty", "visit_entry", "visit_source", "visit_campaign"];
+/**
+ * Dimensions that stay the same when a reader follows a link. A source or a section belongs to one of the two pages
+ * only.
+ */
+const OF_READERS = [
+  "device",
+  "browser",
+  "os",
+  "country",
+  "subdivision",
+  "city",
+  "reader",
+  "visitor_type",
+  "loyalty",
+  "visit_entry",
+  "visit_source",
+  "visit_campaign",
+];
 
 export interface PageScope {
   site: string;
@@ -49,13 +65,22 @@ export function readerFilters(where: Filters): Filters {
 /** Returns the queries for the page's readers, all its clicks, and its most followed links. */
 export function linkQueries({ site, url, where, schema, from, to }: LinkScope, limit: number): Record<string, Query> {
   const measures = schema.measures.has("visitors") ? ["views", "visitors"] : ["views"];
-  const query = (dimension: string) => ({ site, from, to, granularity: "all", measures, filters: filtersOf({ ...readerFilters(where), [dimension]: [url] }) });
+  const query = (dimension: string) => ({
+    site,
+    from,
+    to,
+    granularity: "all",
+    measures,
+    filters: filtersOf({ ...readerFilters(where), [dimension]: [url] }),
+  });
   const links = { ...query("previous_url"), groupBy: ["url"], limit };
   return {
     "links.page": query("url"),
     "links.all": query("previous_url"),
     "links.each": links,
-    ...(hasTitles(schema) && { "links.titles": { ...links, measures: ["views"], groupBy: ["url", "title"], limit: 2 * limit } }),
+    ...(hasTitles(schema) && {
+      "links.titles": { ...links, measures: ["views"], groupBy: ["url", "title"], limit: 2 * limit },
+    }),
   };
 }
 
@@ -77,7 +102,12 @@ export function followedLinks(answers: Answers): FollowedLink[] {
   return entries(answers["links.each"])
     .map((row) => {
       const url = text(row, "url");
-      return { url, title: titles.get(url), clicks: number(row["views"]) ?? 0, share: shareOfReaders(number(row["visitors"]), answers) };
+      return {
+        url,
+        title: titles.get(url),
+        clicks: number(row["views"]) ?? 0,
+        share: shareOfReaders(number(row["visitors"]), answers),
+      };
     })
     .filter(({ clicks }) => clicks > 0);
 }
@@ -94,9 +124,13 @@ export function shareOfReaders(readers: number | null, answers: Answers): number
   return readers && all ? Math.min(1, readers / all) : null;
 }
 
-/** Returns true if the site had too many previous pages to count each, so that clicks from this one may be missing. The shortest address never is. */
+/**
+ * Returns true if the site had too many previous pages to count each, so that clicks from this one may be missing. The
+ * shortest address never is.
+ */
 export function isCapped(url: string, answer: Answer | undefined): boolean {
   return url !== "/" && (answer?.facts?.capped.includes("previous_url") ?? false);
 }
 
-export const CAPPED = "Readers came from too many pages to count each. Clicks from pages with long addresses may be missing.";
+export const CAPPED =
+  "Readers came from too many pages to count each. Clicks from pages with long addresses may be missing.";

@@ -37,7 +37,10 @@ export interface RisingStory {
 
 /** Returns the queries for pages that gain readers, apart from those who come from `url`. */
 export function risingQueries({ site, url, where, schema }: PageScope): Record<string, Query> {
-  const filters = [...filtersOf(readerFilters(where)), ...["url", "previous_url"].map((dimension) => ({ dimension, notIn: [url] }))];
+  const filters = [
+    ...filtersOf(readerFilters(where)),
+    ...["url", "previous_url"].map((dimension) => ({ dimension, notIn: [url] })),
+  ];
   const pages = { site, filters, from: "-30m", to: "now", granularity: "all", measures: ["views"], limit: CANDIDATES };
   return {
     rising: { ...pages, groupBy: ["url"], versus: "30m" },

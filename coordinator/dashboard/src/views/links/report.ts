@@ -49,7 +49,10 @@ export interface Report {
   missing: { href: string; title: string; text: string }[];
 }
 
-/** Returns the URLs under which an address may count, the most exact one first. Sites drop parameters, and redirect a last slash. */
+/**
+ * Returns the URLs under which an address may count, the most exact one first. Sites drop parameters, and redirect a
+ * last slash.
+ */
 export function spellingsOf(href: string): string[] {
   const url = linkOf(href)?.url;
   if (url === undefined) return [];
@@ -57,8 +60,16 @@ export function spellingsOf(href: string): string[] {
   return [...new Set([url, path, path.endsWith("/") ? path.slice(0, -1) || "/" : `${path}/`])];
 }
 
-/** Returns the report for a page with these links, in the order of their places. Links at `minor` places get no label of their own. */
-export function buildReport({ url: page, where }: PageScope, links: PageLink[], minor: ReadonlySet<number>, answers: Answers): Report {
+/**
+ * Returns the report for a page with these links, in the order of their places. Links at `minor` places get no label of
+ * their own.
+ */
+export function buildReport(
+  { url: page, where }: PageScope,
+  links: PageLink[],
+  minor: ReadonlySet<number>,
+  answers: Answers,
+): Report {
   const { isComplete, text: gap } = completenessOf(answers);
   const each = answers["links.each"];
   const isWhole = isComplete && !isCapped(page, each);
@@ -72,15 +83,29 @@ export function buildReport({ url: page, where }: PageScope, links: PageLink[], 
     target.fit = fits?.[index];
     if (target.clicks === 0 && !target.trend?.mark) continue;
     for (const [rank, spot] of (divided[index] ?? []).entries()) {
-      spots.push({ ...buildLabel(target, spot, rank === 0), place: spot.place, href: links[spot.place - 1]?.href ?? "" });
+      spots.push({
+        ...buildLabel(target, spot, rank === 0),
+        place: spot.place,
+        href: links[spot.place - 1]?.href ?? "",
+      });
     }
-    for (const place of target.places) labels[links[place - 1]?.href ?? ""] = buildLabel(target, { place, clicks: target.clicks, links: target.places.length }, true);
+    for (const place of target.places)
+      labels[links[place - 1]?.href ?? ""] = buildLabel(
+        target,
+        { place, clicks: target.clicks, links: target.places.length },
+        true,
+      );
   }
 
-  const notes = [`Labels show clicks, and the share of this page's readers.${spots.some(({ mark }) => mark) ? ` ${TREND_LEGEND}` : ""}`];
-  const readers = Object.entries(where).map(([dimension, values]) => values.map((value) => valueName(dimension, value)).join(" or "));
+  const notes = [
+    `Labels show clicks, and the share of this page's readers.${spots.some(({ mark }) => mark) ? ` ${TREND_LEGEND}` : ""}`,
+  ];
+  const readers = Object.entries(where).map(([dimension, values]) =>
+    values.map((value) => valueName(dimension, value)).join(" or "),
+  );
   if (readers.length > 0) notes.push(shownText(`Only these readers: ${readers.join(", ")}.`));
-  if (divided.flat().some((spot) => spot.links > 1 && spot.clicks > 0)) notes.push("“In all” counts all links to a page together, because the clicked one is not known.");
+  if (divided.flat().some((spot) => spot.links > 1 && spot.clicks > 0))
+    notes.push("“In all” counts all links to a page together, because the clicked one is not known.");
   if (isCapped(page, each)) notes.push(CAPPED);
   if (each?.facts?.truncated) notes.push("Only the most followed links have a label.");
   const linked = new Set(links.flatMap(({ spellings }) => spellings));
@@ -103,7 +128,11 @@ function findTargets(page: string, links: PageLink[], answers: Answers): Target[
   const trends = findTrends(page, answers);
   const targets = new Map<string, Target>();
   for (const [index, { spellings }] of links.entries()) {
-    const url = spellings.find((spelling) => followed.has(spelling)) ?? spellings.find((spelling) => trends?.has(spelling)) ?? spellings[0] ?? "";
+    const url =
+      spellings.find((spelling) => followed.has(spelling)) ??
+      spellings.find((spelling) => trends?.has(spelling)) ??
+      spellings[0] ??
+      "";
     const { clicks = 0, share = null } = followed.get(url) ?? {};
     const target: Target = targets.get(url) ?? { url, places: [], clicks, share, trend: trends?.get(url) };
     target.places.push(index + 1);
@@ -116,24 +145,34 @@ function clicksByPlace(answer: Answer | undefined): Map<number, number> {
   return new Map([...countsBy(answer, "link_place", "link_clicks")].map(([place, clicks]) => [Number(place), clicks]));
 }
 
-/** Arrow and share of readers belong to the target. So only its main link has the arrow, and only a link with all its clicks has the share. */
+/**
+ * Arrow and share of readers belong to the target. So only its main link has the arrow, and only a link with all its
+ * clicks has the share.
+ */
 function buildLabel(target: Target, { clicks, links }: Spot, isMain: boolean): Label {
   const { trend, fit } = target;
   const mark = (isMain && trend?.mark) || "";
   const readers = clicks === target.clicks && target.share ? share(target.share) : undefined;
   const short = `${ARROWS[mark]}${exact(clicks)}${links > 1 ? " in all" : ""}`;
-  const hints = [`${counted(clicks, "clicks")} ${since()}${links > 1 ? ` on ${links} links together` : ""}${readers ? `, by ${readers} of the readers` : ""}.`];
+  const hints = [
+    `${counted(clicks, "clicks")} ${since()}${links > 1 ? ` on ${links} links together` : ""}${readers ? `, by ${readers} of the readers` : ""}.`,
+  ];
   if (clicks !== target.clicks) hints.push(`All links to this page: ${exact(target.clicks)}.`);
   if (trend) hints.push(explainTrend(trend));
-  if (fit) hints.push(`Usual for its ${target.places.length > 1 ? "places" : "place"}: ${exact(Math.round(fit.usual))}.`);
+  if (fit)
+    hints.push(`Usual for its ${target.places.length > 1 ? "places" : "place"}: ${exact(Math.round(fit.usual))}.`);
   return { mark, short, text: readers ? `${short} · ${readers}` : short, hint: hints.join(" ") };
 }
 
 function describeFits(targets: Target[], answers: Answers): string[] {
   const titles = titlesByPage(answers["links.titles"]);
   return Object.entries(FIT_NOTES).flatMap(([mark, note]) => {
-    const names = targets.filter(({ fit }) => fit?.mark === mark).map(({ url }) => shownText(titles.get(url) ?? readableUrl(url)));
+    const names = targets
+      .filter(({ fit }) => fit?.mark === mark)
+      .map(({ url }) => shownText(titles.get(url) ?? readableUrl(url)));
     const more = names.length - MAX_FIT_TITLES;
-    return names.length > 0 ? `${note}: ${names.slice(0, MAX_FIT_TITLES).join("; ")}${more > 0 ? `; and ${more} more` : ""}` : [];
+    return names.length > 0
+      ? `${note}: ${names.slice(0, MAX_FIT_TITLES).join("; ")}${more > 0 ? `; and ${more} more` : ""}`
+      : [];
   });
 }

@@ -1,7 +1,8 @@
 // Divides the clicks to a page among the links that lead to it.
 //
-// A view names the page that it came from, but not the link. A click names the place of its link, but not the target. The two describe the
-// same clicks only while the order of links stays the same, so places are used only if both counts agree.
+// A view names the page that it came from, but not the link. A click names the place of its link, but not the target.
+// The two describe the same clicks only while the order of links stays the same, so places are used only if both counts
+// agree.
 
 import { type PlacedLink, sum } from "./verdicts";
 
@@ -21,15 +22,24 @@ export interface Spot {
  * Returns the spots of each target, the most clicked one first. Each target has at least one.
  * Links at `minor` places, such as the picture above a headline, count for the nearest other link to their target.
  */
-export function findSpots(targets: PlacedLink[], byPlace: ReadonlyMap<number, number>, minor: ReadonlySet<number>): Spot[][] {
-  const differences = targets.map(({ places, clicks }) => Math.abs(clicks - sum(places.map((place) => byPlace.get(place) ?? 0))));
+export function findSpots(
+  targets: PlacedLink[],
+  byPlace: ReadonlyMap<number, number>,
+  minor: ReadonlySet<number>,
+): Spot[][] {
+  const differences = targets.map(({ places, clicks }) =>
+    Math.abs(clicks - sum(places.map((place) => byPlace.get(place) ?? 0))),
+  );
   const isSameOrder = isTolerable(sum(differences), sum(targets.map(({ clicks }) => clicks)));
   return targets.map(({ places, clicks }, index) => {
     const spots = places.filter((place) => !minor.has(place)).map((place) => ({ place, clicks: 0, links: 1 }));
     const undivided = [{ place: spots[0]?.place ?? places[0] ?? 0, clicks, links: Math.max(1, spots.length) }];
-    if (spots.length < 2 || clicks === 0 || !isSameOrder || !isTolerable(differences[index] ?? 0, clicks)) return undivided;
+    if (spots.length < 2 || clicks === 0 || !isSameOrder || !isTolerable(differences[index] ?? 0, clicks))
+      return undivided;
     for (const place of places.filter((place) => byPlace.has(place))) {
-      const nearest = spots.reduce((best, spot) => (Math.abs(spot.place - place) <= Math.abs(best.place - place) ? spot : best));
+      const nearest = spots.reduce((best, spot) =>
+        Math.abs(spot.place - place) <= Math.abs(best.place - place) ? spot : best,
+      );
       nearest.clicks += byPlace.get(place) ?? 0;
     }
     const clicked = spots.filter((spot) => spot.clicks > 0).sort((a, b) => b.clicks - a.clicks);

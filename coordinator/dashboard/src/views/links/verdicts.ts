@@ -23,7 +23,9 @@ export interface Verdict {
 /** Returns a verdict for each link, or undefined while the earlier clicks by place are too few. */
 export function judge(links: PlacedLink[], earlier: ReadonlyMap<number, number>): Verdict[] | undefined {
   if (sum([...earlier.values()]) < ENOUGH_CLICKS) return undefined;
-  return compareShares(links.map(({ places, clicks }) => ({ clicks, earlier: sum(places.map((place) => earlier.get(place) ?? 0)) })));
+  return compareShares(
+    links.map(({ places, clicks }) => ({ clicks, earlier: sum(places.map((place) => earlier.get(place) ?? 0)) })),
+  );
 }
 
 export function compareShares(links: { clicks: number; earlier: number }[]): Verdict[] {
@@ -31,7 +33,10 @@ export function compareShares(links: { clicks: number; earlier: number }[]): Ver
   const weighted = links.map(({ clicks, earlier }) => ({ clicks, weight: 0.5 + earlier }));
   const verdicts = (ordinary: typeof weighted): Verdict[] => {
     const scale = sum(ordinary.map(({ clicks }) => clicks)) / sum(ordinary.map(({ weight }) => weight));
-    return weighted.map(({ clicks, weight }) => ({ mark: markOf(clicks, weight * scale, scale), usual: weight * scale }));
+    return weighted.map(({ clicks, weight }) => ({
+      mark: markOf(clicks, weight * scale, scale),
+      usual: weight * scale,
+    }));
   };
   // One very successful story must not make all others look weak.
   const first = verdicts(weighted);

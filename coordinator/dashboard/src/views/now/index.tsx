@@ -24,7 +24,11 @@ const SIDE_DIMENSIONS = ["visit_source", "section", "country", "device", "visit_
 const DAY_CHART = { height: 120 };
 
 function sidePanel(schema: Schema, { panels }: Pick<Scope, "panels">) {
-  return choosePanel("now.side", SIDE_DIMENSIONS.filter((name) => schema.dimensions.includes(name)), panels);
+  return choosePanel(
+    "now.side",
+    SIDE_DIMENSIONS.filter((name) => schema.dimensions.includes(name)),
+    panels,
+  );
 }
 
 export function NowView({ address, schema, navigate, onConnection }: ViewProps) {
@@ -33,14 +37,23 @@ export function NowView({ address, schema, navigate, onConnection }: ViewProps) 
   const panels = usePanels(scope, sidePanel);
   const [hasReaders, setHasReaders] = useState(true);
   const queries = useMemo(() => {
-    const totals = { site, filters: filtersOf(scope.where), from: scope.range.from, to: scope.range.to, measures: [countOf(scope)] };
+    const totals = {
+      site,
+      filters: filtersOf(scope.where),
+      from: scope.range.from,
+      to: scope.range.to,
+      measures: [countOf(scope)],
+    };
     return { totals, ...pulseQueries(scope), ...pageQueries(scope, hasReaders), ...panels.queries };
   }, [panels.queries, hasReaders]);
   const live = useLive(queries, address.every || undefined);
   useConnectionReport(live.connection, onConnection);
   const { answers, settings, isOld } = useConsistentAnswers(live, awaited(queries), panels, site);
   // A list that is not cut has all pages in either order.
-  const needsViews = answers["pages"]?.facts?.truncated === true && answers["active"] !== undefined && !figure(answers["active"], "active");
+  const needsViews =
+    answers["pages"]?.facts?.truncated === true &&
+    answers["active"] !== undefined &&
+    !figure(answers["active"], "active");
   useEffect(() => setHasReaders(!needsViews), [needsViews]);
   const current = currentAnswers(live, answers);
   const cards = useCards(settings, answers, navigate);

@@ -15,7 +15,14 @@ export interface Minute {
 }
 
 export function minutesQuery(scope: Scope): Query {
-  return { site: scope.site, filters: filtersOf(scope.where), from: `-${MINUTES}m`, to: "now", granularity: "1m", measures: [countOf(scope)] };
+  return {
+    site: scope.site,
+    filters: filtersOf(scope.where),
+    from: `-${MINUTES}m`,
+    to: "now",
+    granularity: "1m",
+    measures: [countOf(scope)],
+  };
 }
 
 /** Returns every minute, also those without views. The last one is running. */

@@ -23,7 +23,8 @@ export function pulseQueries(scope: Scope): Queries {
   const active = { site: scope.site, filters: filtersOf(scope.where), from: "-5m", to: "now", measures: ["active"] };
   queries["active"] = active;
   for (const { dimension } of GROUPS) {
-    if (scope.schema.dimensions.includes(dimension)) queries[`active.${dimension}`] = { ...active, groupBy: [dimension] };
+    if (scope.schema.dimensions.includes(dimension))
+      queries[`active.${dimension}`] = { ...active, groupBy: [dimension] };
   }
   return queries;
 }
@@ -36,7 +37,8 @@ export function Pulse({ answers, scope }: { answers: LiveState["answers"]; scope
   const count = countOf(scope);
   const recent = minutes && recentMinutes(minutes, count, now);
   // Views of a moment ago without any reader have no visitors.
-  const hasReaders = hasActive(scope) && (!active || readers > 0 || !recent?.slice(-4, -1).some(({ views }) => views > 0));
+  const hasReaders =
+    hasActive(scope) && (!active || readers > 0 || !recent?.slice(-4, -1).some(({ views }) => views > 0));
   return (
     <section class="panel pulse" aria-label="Right now">
       <h2 title="Visitors of the last five minutes">{hasReaders ? "Reading now" : "Right now"}</h2>
@@ -48,8 +50,18 @@ export function Pulse({ answers, scope }: { answers: LiveState["answers"]; scope
           </b>
           <ul>
             {GROUPS.map(({ dimension, value, name }) => {
-              const size = sum(entries(answers[`active.${dimension}`]).filter((row) => text(row, dimension) === value), "active");
-              return size > 0 && readers > 0 && <li key={name}><b>{percent(Math.min(1, size / readers))}</b> {name}</li>;
+              const size = sum(
+                entries(answers[`active.${dimension}`]).filter((row) => text(row, dimension) === value),
+                "active",
+              );
+              return (
+                size > 0 &&
+                readers > 0 && (
+                  <li key={name}>
+                    <b>{percent(Math.min(1, size / readers))}</b> {name}
+                  </li>
+                )
+              );
             })}
           </ul>
         </div>
@@ -67,14 +79,27 @@ function MinuteBars({ minutes, noun }: { minutes: Minute[]; noun: string }) {
   const rate = fine(perMinute(minutes));
   return (
     <figure class="minutes" data-testid="minutes">
-      <div role="img" aria-label={`The last 30 minutes: up to ${counted(most, noun)} in a minute`} onPointerLeave={() => setAt(-1)}>
+      <div
+        role="img"
+        aria-label={`The last 30 minutes: up to ${counted(most, noun)} in a minute`}
+        onPointerLeave={() => setAt(-1)}
+      >
         {minutes.map(({ start, views }, n) => (
-          <span key={start} data-views={views} style={{ "--part": views / (most || 1) }} onPointerEnter={() => setAt(n)} />
+          <span
+            key={start}
+            data-views={views}
+            style={{ "--part": views / (most || 1) }}
+            onPointerEnter={() => setAt(n)}
+          />
         ))}
       </div>
       <figcaption>
         <span>Last 30 minutes</span>
-        <span>{pointed ? `${counted(pointed.views, noun)} at ${clock(pointed.start)}` : `${rate} ${wordsAfter(rate, noun)} per minute`}</span>
+        <span>
+          {pointed
+            ? `${counted(pointed.views, noun)} at ${clock(pointed.start)}`
+            : `${rate} ${wordsAfter(rate, noun)} per minute`}
+        </span>
       </figcaption>
     </figure>
   );

@@ -11,7 +11,10 @@ import { type Byline, bylineOf } from "../../queries/byline";
 
 /** Number of pages among which the stories are found. */
 const PAGES = 200;
-/** Rows of the details. They cover all pages, because a filter by the listed ones would reopen the stream whenever the list changes. */
+/**
+ * Rows of the details. They cover all pages, because a filter by the listed ones would reopen the stream whenever the
+ * list changes.
+ */
 const DETAILS = 1_000;
 /** Events without visits have only a source of their own. */
 export const ORIGIN = ["visit_source", "source"];
@@ -32,9 +35,17 @@ export function pageQueries(scope: Scope, hasReaders: boolean): Queries {
   const count = countOf(scope);
   const measures = hasActive(scope) && hasReaders ? ["active", count] : [count];
   const recent = { site, filters: filtersOf(where), from: range.from, to: range.to };
-  const groupBy = (...names: string[]) => [...pageColumns(scope), ...names.filter((name) => schema.dimensions.includes(name))];
+  const groupBy = (...names: string[]) => [
+    ...pageColumns(scope),
+    ...names.filter((name) => schema.dimensions.includes(name)),
+  ];
   return {
-    pages: { ...recent, measures: schema.measures.has("engaged_ms") ? [...new Set([...measures, "engaged_ms"])] : measures, groupBy: groupBy(), limit: PAGES },
+    pages: {
+      ...recent,
+      measures: schema.measures.has("engaged_ms") ? [...new Set([...measures, "engaged_ms"])] : measures,
+      groupBy: groupBy(),
+      limit: PAGES,
+    },
     bylines: { ...recent, measures, groupBy: groupBy("title", "published_at", "section", "author"), limit: DETAILS },
     origins: { ...recent, measures: [count], groupBy: groupBy(...ORIGIN), limit: DETAILS },
   };

@@ -28,7 +28,10 @@ import { type PageNow, pagesNow } from "./rows";
 /** Name of the choice in the address. */
 const PANEL = "now.pages";
 const ROWS = 15;
-const LISTS = [["stories", "Stories"], ["pages", "All pages"]] as const;
+const LISTS = [
+  ["stories", "Stories"],
+  ["pages", "All pages"],
+] as const;
 const RANKS = { above: 2, usual: 1, below: 0, unclear: null };
 
 interface Props extends Pick<ViewProps, "address" | "navigate"> {
@@ -46,26 +49,56 @@ export function Stories({ answers, scope, address, navigate }: Props) {
   const stories = pages.filter(({ published }) => published !== undefined);
   const list = stories.length === 0 || address.panels[PANEL] === "pages" ? "pages" : "stories";
   const listed = (list === "pages" ? pages : stories).slice(0, ROWS);
-  const judged = scope.site === "*" ? [] : listed.flatMap(({ url, published, section }) => (published === undefined ? [] : { url, published, section }));
+  const judged =
+    scope.site === "*"
+      ? []
+      : listed.flatMap(({ url, published, section }) => (published === undefined ? [] : { url, published, section }));
   const { value: standings, problem } = useStoryStandings(scope, judged);
-  const rows = listed.map((page): Row => ({ ...page, standing: problem === undefined ? standings?.get(page.url) : undefined }));
+  const rows = listed.map(
+    (page): Row => ({ ...page, standing: problem === undefined ? standings?.get(page.url) : undefined }),
+  );
   return (
     <section class="panel now-stories" aria-label="Read now" data-testid="stories">
       <div class="panel-head">
-        {stories.length === 0 ? <h2>Pages</h2> : <Tabs options={LISTS} value={list} onChoose={(name) => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: name } }))} />}
-        <button type="button" class="icon-button" aria-label="Find a page" title="Find a page  ( / )" onClick={() => void openSearch(navigate)}>
+        {stories.length === 0 ? (
+          <h2>Pages</h2>
+        ) : (
+          <Tabs
+            options={LISTS}
+            value={list}
+            onChoose={(name) => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: name } }))}
+          />
+        )}
+        <button
+          type="button"
+          class="icon-button"
+          aria-label="Find a page"
+          title="Find a page  ( / )"
+          onClick={() => void openSearch(navigate)}
+        >
           <Icon name="search" />
         </button>
-        {rows.length > 0 && <Export name="Read now" scope={scope} rows={() => rows.map((row) => savedRow(row, count))} />}
+        {rows.length > 0 && (
+          <Export name="Read now" scope={scope} rows={() => rows.map((row) => savedRow(row, count))} />
+        )}
       </div>
       <Gap answer={answers["pages"]} />
       {problem !== undefined && <p class="gap">{problem}, so stories have no verdict.</p>}
       {answers["pages"]?.facts?.complete && rows.length === 0 && (
         <p class="nothing">
-          Nothing was read in the last half hour. <a {...linkTo(address, { view: "traffic", range: "30d" }, navigate)}>See the last 30 days</a>
+          Nothing was read in the last half hour.{" "}
+          <a {...linkTo(address, { view: "traffic", range: "30d" }, navigate)}>See the last 30 days</a>
         </p>
       )}
-      {rows.length > 0 && <Table rows={rows} title={list === "pages" ? "Page" : "Story"} count={count} address={address} navigate={navigate} />}
+      {rows.length > 0 && (
+        <Table
+          rows={rows}
+          title={list === "pages" ? "Page" : "Story"}
+          count={count}
+          address={address}
+          navigate={navigate}
+        />
+      )}
       <p class="panel-foot">
         <a class="small-button" {...linkTo(address, { view: "traffic", range: "today", all: true }, navigate)}>
           All pages of today, with addresses and load times
@@ -82,10 +115,25 @@ function sourceName({ source }: Row): string | undefined {
 function savedRow(row: Row, count: string) {
   const { title, site, url, authors, readers, views, readingMs, standing } = row;
   const verdict = standing ? VERDICTS[standing.verdict] : "";
-  return { headline: title, url: site + url, authors: authors.join(", "), readers_now: readers, [count]: views, main_source: sourceName(row) ?? "", reading_time_ms: readingMs, verdict };
+  return {
+    headline: title,
+    url: site + url,
+    authors: authors.join(", "),
+    readers_now: readers,
+    [count]: views,
+    main_source: sourceName(row) ?? "",
+    reading_time_ms: readingMs,
+    verdict,
+  };
 }
 
-function Table({ rows, title, count, address, navigate }: { rows: Row[]; title: string; count: string } & Pick<Props, "address" | "navigate">) {
+function Table({
+  rows,
+  title,
+  count,
+  address,
+  navigate,
+}: { rows: Row[]; title: string; count: string } & Pick<Props, "address" | "navigate">) {
   const now = useNow();
   const size = rows.some(({ readers }) => readers > 0) ? "readers" : "views";
   const { sorted, head } = useOrder(
@@ -107,17 +155,41 @@ function Table({ rows, title, count, address, navigate }: { rows: Row[]; title: 
     <table class="data stories" {...useArrowKeys()}>
       <thead>
         <tr>
-          {size === "readers" ? <SortHead title="Readers" hint="In the last five minutes" {...head("size")} /> : <SortHead title={measureTitle(count)} hint="In the last half hour" {...head("size")} />}
-          <SortHead title={title} hint={title === "Story" ? "Sorts by age" : undefined} class="name" {...head("story")} />
-          {hasSources && <SortHead title="Main source" hint="Where most visits to it came from, in the last half hour" class="source" {...head("source")} />}
+          {size === "readers" ? (
+            <SortHead title="Readers" hint="In the last five minutes" {...head("size")} />
+          ) : (
+            <SortHead title={measureTitle(count)} hint="In the last half hour" {...head("size")} />
+          )}
+          <SortHead
+            title={title}
+            hint={title === "Story" ? "Sorts by age" : undefined}
+            class="name"
+            {...head("story")}
+          />
+          {hasSources && (
+            <SortHead
+              title="Main source"
+              hint="Where most visits to it came from, in the last half hour"
+              class="source"
+              {...head("source")}
+            />
+          )}
           {hasTimes && <SortHead title="Reading time" hint="Per view in the last half hour" {...head("time")} />}
-          {hasVerdicts && <SortHead title="Against usual" hint="Views since publication, beside those of other stories at the same age" {...head("verdict")} />}
+          {hasVerdicts && (
+            <SortHead
+              title="Against usual"
+              hint="Views since publication, beside those of other stories at the same age"
+              {...head("verdict")}
+            />
+          )}
         </tr>
       </thead>
       <tbody>
         {sorted.map((row) => (
           <tr key={row.site + row.url} data-testid="story" data-url={row.url}>
-            <td class="size" data-testid="story-readers" style={{ "--part": row[size] / most }}>{exact(row[size])}</td>
+            <td class="size" data-testid="story-readers" style={{ "--part": row[size] / most }}>
+              {exact(row[size])}
+            </td>
             <th scope="row" class="name">
               <StoryName page={row} now={now} address={address} navigate={navigate} />
             </th>
@@ -130,7 +202,17 @@ function Table({ rows, title, count, address, navigate }: { rows: Row[]; title: 
               </td>
             )}
             {hasTimes && <td>{duration(row.readingMs)}</td>}
-            {hasVerdicts && <td>{now - (row.published ?? now) > MAX_AGE ? <span class="mark" data-tone="plain" title="Its own view has the verdict of its first two days">Older story</span> : <UsualMark standing={row.standing} isShort />}</td>}
+            {hasVerdicts && (
+              <td>
+                {now - (row.published ?? now) > MAX_AGE ? (
+                  <span class="mark" data-tone="plain" title="Its own view has the verdict of its first two days">
+                    Older story
+                  </span>
+                ) : (
+                  <UsualMark standing={row.standing} isShort />
+                )}
+              </td>
+            )}
           </tr>
         ))}
       </tbody>

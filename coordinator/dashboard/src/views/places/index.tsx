@@ -18,11 +18,19 @@ import { useScope } from "../../queries/scope";
 import { WorldMap } from "./world-map";
 import "./places.css";
 
-const PANELS: PanelChoice[] = ["country", "subdivision", "city"].map((name) => ({ name, dimensions: [name], dimension: name, fallback: undefined }));
+const PANELS: PanelChoice[] = ["country", "subdivision", "city"].map((name) => ({
+  name,
+  dimensions: [name],
+  dimension: name,
+  fallback: undefined,
+}));
 
 export function PlacesView({ address, schema, navigate, onConnection }: ViewProps) {
   const wanted = useScope(address, schema);
-  const scope = useMemo(() => (mapMeasures(wanted).includes(wanted.measure) ? wanted : { ...wanted, measure: countOf(wanted) }), [wanted]);
+  const scope = useMemo(
+    () => (mapMeasures(wanted).includes(wanted.measure) ? wanted : { ...wanted, measure: countOf(wanted) }),
+    [wanted],
+  );
   const [opened, setOpened] = useState("");
   const queries = useMemo(() => placeQueries(scope, opened), [scope, opened]);
   const live = useLive(queries, address.every || undefined);
@@ -35,7 +43,9 @@ export function PlacesView({ address, schema, navigate, onConnection }: ViewProp
   const panels = PANELS.filter(({ name }) => {
     const answer = answers[`panel.${name}`];
     // An incomplete answer does not prove that there are no such places.
-    return name === "country" ? "panel.country" in queries : answer?.facts?.complete === false || countsByPlace(answer, name, measure).size > 0;
+    return name === "country"
+      ? "panel.country" in queries
+      : answer?.facts?.complete === false || countsByPlace(answer, name, measure).size > 0;
   });
   return (
     <div class={isOld ? "view is-old" : "view"} data-testid="places-view">
@@ -46,14 +56,25 @@ export function PlacesView({ address, schema, navigate, onConnection }: ViewProp
           <div class="panel-head">
             <h2>{measureTitle(measure)} by country</h2>
             {mapMeasures(shown).map((name) => (
-              <button key={name} type="button" class="small-button" aria-pressed={name === measure} onClick={() => navigate({ measure: name })}>
+              <button
+                key={name}
+                type="button"
+                class="small-button"
+                aria-pressed={name === measure}
+                onClick={() => navigate({ measure: name })}
+              >
                 {measureTitle(name)}
               </button>
             ))}
           </div>
           <Gap answer={countries} />
           {schema.dimensions.includes("country") ? (
-            <WorldMap counts={counts} measure={measure} chosen={address.where["country"] ?? []} onChoose={(code) => navigate(({ where }) => ({ where: toggleCountry(where, code) }))} />
+            <WorldMap
+              counts={counts}
+              measure={measure}
+              chosen={address.where["country"] ?? []}
+              onChoose={(code) => navigate(({ where }) => ({ where: toggleCountry(where, code) }))}
+            />
           ) : (
             <p class="nothing">This installation does not record countries.</p>
           )}
@@ -71,7 +92,9 @@ export function PlacesView({ address, schema, navigate, onConnection }: ViewProp
           />
         ))}
       </div>
-      {panels.length === 1 && counts.size > 0 && <p class="places-note">No states or cities are known for these readers.</p>}
+      {panels.length === 1 && counts.size > 0 && (
+        <p class="places-note">No states or cities are known for these readers.</p>
+      )}
       <AnswerFacts facts={answers["totals"]?.facts} answers={current} />
     </div>
   );
@@ -103,7 +126,10 @@ function countsByPlace(answer: Answer | undefined, dimension: string, measure: s
   return counts;
 }
 
-/** Chooses one country, or the whole world again. A subdivision or city of the previous country would leave nothing to show. */
+/**
+ * Chooses one country, or the whole world again. A subdivision or city of the previous country would leave nothing to
+ * show.
+ */
 function toggleCountry(where: Filters, code: string): Filters {
   const { country, subdivision: _subdivision, city: _city, ...others } = where;
   return country?.includes(code) ? others : { ...others, country: [code] };

@@ -31,7 +31,12 @@ interface Props {
 export function WorldMap({ counts, measure, chosen, onChoose }: Props) {
   const { content: world, hasFailed } = useDataFile(WORLD);
   const [pointed, setPointed] = useState<string>();
-  if (!world) return <p class="world muted" role="status">{hasFailed ? "The map cannot be loaded. Reload the page." : "Loading …"}</p>;
+  if (!world)
+    return (
+      <p class="world muted" role="status">
+        {hasFailed ? "The map cannot be loaded. Reload the page." : "Loading …"}
+      </p>
+    );
   const most = Math.max(0, ...counts.values());
   const unit = measureTitle(measure).toLowerCase();
   const named = pointed ?? chosen[0];
@@ -54,8 +59,25 @@ export function WorldMap({ counts, measure, chosen, onChoose }: Props) {
         {Object.entries(world.shapes).map(([code, path]) => (
           <path key={code} d={path} data-country={code} style={{ fill: shade(counts.get(code), most) }} />
         ))}
-        {Object.entries(world.dots).map(([code, [x, y]]) => counts.has(code) && <circle key={code} cx={x} cy={y} r={DOT_RADIUS} data-country={code} style={{ fill: shade(counts.get(code), most) }} />)}
-        <path class="world-outline" d={[...chosen, pointed ?? ""].map((code) => (Object.hasOwn(world.shapes, code) ? world.shapes[code] : "")).join("")} />
+        {Object.entries(world.dots).map(
+          ([code, [x, y]]) =>
+            counts.has(code) && (
+              <circle
+                key={code}
+                cx={x}
+                cy={y}
+                r={DOT_RADIUS}
+                data-country={code}
+                style={{ fill: shade(counts.get(code), most) }}
+              />
+            ),
+        )}
+        <path
+          class="world-outline"
+          d={[...chosen, pointed ?? ""]
+            .map((code) => (Object.hasOwn(world.shapes, code) ? world.shapes[code] : ""))
+            .join("")}
+        />
       </svg>
       <div class="world-foot">
         <span data-testid="pointed">

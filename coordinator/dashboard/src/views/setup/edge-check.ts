@@ -17,12 +17,15 @@ export function useEdgeCheck(edge: string | undefined, site: string): EdgeCheck 
   useEffect(() => {
     if (!canAsk) return undefined;
     let isStopped = false;
-    let timer = setTimeout(async function ask() {
-      const check = await checkEdge(edge, site);
-      if (isStopped) return;
-      setLast({ edge, check });
-      if (check.state !== "ready") timer = setTimeout(ask, RETRY_MS);
-    }, last ? TYPING_MS : 0);
+    let timer = setTimeout(
+      async function ask() {
+        const check = await checkEdge(edge, site);
+        if (isStopped) return;
+        setLast({ edge, check });
+        if (check.state !== "ready") timer = setTimeout(ask, RETRY_MS);
+      },
+      last ? TYPING_MS : 0,
+    );
     return () => {
       isStopped = true;
       clearTimeout(timer);
@@ -35,12 +38,19 @@ export function useEdgeCheck(edge: string | undefined, site: string): EdgeCheck 
 async function checkEdge(edge: string, site: string): Promise<EdgeCheck> {
   try {
     // Readers have no session, so an edge behind a proxy's sign-in is of no use.
-    const response = await fetch(`${edge}v1/check?${new URLSearchParams({ site: site || EXAMPLE_SITE })}`, { credentials: "omit", redirect: "error", signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const response = await fetch(`${edge}v1/check?${new URLSearchParams({ site: site || EXAMPLE_SITE })}`, {
+      credentials: "omit",
+      redirect: "error",
+      signal: AbortSignal.timeout(TIMEOUT_MS),
+    });
     const { refusal } = (await response.json()) as { refusal?: { code: string; message: string } | null };
     // A coordinator has a route of the same name, without this field.
     if (refusal === undefined) return { state: "absent" };
     if (refusal === null || site === "") return { state: "ready" };
-    const reason = refusal.code === "unknown_site" ? `The edge does not count ${site}. Correct the name, or add it to the edge’s sites and restart the edge.` : `The edge refuses views of ${site}: ${refusal.message}`;
+    const reason =
+      refusal.code === "unknown_site"
+        ? `The edge does not count ${site}. Correct the name, or add it to the edge’s sites and restart the edge.`
+        : `The edge refuses views of ${site}: ${refusal.message}`;
     return { state: "refusing", reason };
   } catch {
     return { state: "absent" };

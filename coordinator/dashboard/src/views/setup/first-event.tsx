@@ -60,7 +60,8 @@ export function FirstEvent({ address, schema, isAlone, navigate }: Props) {
           Waiting for the first view. The numbers appear here by themselves.
         </p>
         <p>
-          Is the line on your pages, and nothing arrives? <a href={location.pathname + formatAddress({ ...address, view: "check" })}>Check the site</a>.
+          Is the line on your pages, and nothing arrives?{" "}
+          <a href={location.pathname + formatAddress({ ...address, view: "check" })}>Check the site</a>.
         </p>
       </Setup>
     </section>

@@ -1,7 +1,7 @@
 // Steps to the first view of a site: the address of the edge, and the tracker's line.
 //
-// Coordinators do not know the public addresses of edges. The page looks for one at the path of docs/one-server.md, offers a local one for the
-// quick start, and otherwise asks.
+// Coordinators do not know the public addresses of edges. The page looks for one at the path of docs/one-server.md,
+// offers a local one for the quick start, and otherwise asks.
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
@@ -15,7 +15,9 @@ const PROXIED_EDGE = `${SERVER}r/`;
 const LOCAL_EDGE = "http://127.0.0.1:8200/";
 const COPIED_MS = 2_000;
 
-/** Asks for the site if `givenSite` is empty. The children stand between the tracker's line and the line for a terminal. */
+/**
+ * Asks for the site if `givenSite` is empty. The children stand between the tracker's line and the line for a terminal.
+ */
 export function Setup({ givenSite, children }: { givenSite: string; children: ComponentChildren }) {
   const needsToken = useSession()?.state !== "open";
   const [siteText, setSiteText] = useState("");
@@ -28,15 +30,29 @@ export function Setup({ givenSite, children }: { givenSite: string; children: Co
   // The host of a test page is not the name of a site.
   const site = namedSite || (isTrial && edge !== undefined && isLoopback(edge) ? EXAMPLE_SITE : "");
   const check = useEdgeCheck(edge, site);
-  const problem = namedSite === undefined ? "Write the website as a host name, like example.com." : edgeProblem(edgeText, check);
+  const problem =
+    namedSite === undefined ? "Write the website as a host name, like example.com." : edgeProblem(edgeText, check);
   const isUsable = edge !== undefined && problem === undefined && check.state !== "asking";
   return (
     <div class="setup">
       <div class="setup-fields">
-        {givenSite === "" && <Field label="Your website" example={EXAMPLE_SITE} value={siteText} onInput={setSiteText} />}
-        <Field label="Address of the edge, which collects the views" example="https://stats.example.com/r/" value={edgeText} onInput={setTypedEdge} />
+        {givenSite === "" && (
+          <Field label="Your website" example={EXAMPLE_SITE} value={siteText} onInput={setSiteText} />
+        )}
+        <Field
+          label="Address of the edge, which collects the views"
+          example="https://stats.example.com/r/"
+          value={edgeText}
+          onInput={setTypedEdge}
+        />
       </div>
-      <div aria-live="polite">{problem !== undefined && proxied.state !== "asking" && <p class="gap" data-testid="setup-problem">{problem}</p>}</div>
+      <div aria-live="polite">
+        {problem !== undefined && proxied.state !== "asking" && (
+          <p class="gap" data-testid="setup-problem">
+            {problem}
+          </p>
+        )}
+      </div>
       {isUsable && isTrial && edge === LOCAL_EDGE && (
         <>
           <h2>Start an edge in another terminal</h2>
@@ -59,7 +75,8 @@ export function Setup({ givenSite, children }: { givenSite: string; children: Co
         <Command name="curl" line={curlLine(SERVER, site, needsToken)} />
         {needsToken && (
           <p class="setup-hint">
-            First set <code>TIDEMARK_TOKEN</code> to a token that may send events of {site || EXAMPLE_SITE}, such as the token of the edge.
+            First set <code>TIDEMARK_TOKEN</code> to a token that may send events of {site || EXAMPLE_SITE}, such as the
+            token of the edge.
           </p>
         )}
       </details>
@@ -68,34 +85,60 @@ export function Setup({ givenSite, children }: { givenSite: string; children: Co
 }
 
 function edgeProblem(text: string, check: EdgeCheck): string | undefined {
-  if (text.trim() === "") return "Enter the address at which readers reach your edge, and the line for your pages appears here. If you have no edge yet, see “Run an edge” in the manual.";
+  if (text.trim() === "")
+    return "Enter the address at which readers reach your edge, and the line for your pages appears here. If you have no edge yet, see “Run an edge” in the manual.";
   if (parseEdge(text) === undefined) return "Write the address of the edge like https://stats.example.com/r/.";
   if (check.state === "absent") return "No edge answers at this address. Start the edge, or correct the address.";
   return check.state === "refusing" ? check.reason : undefined;
 }
 
 function Hints({ edge, site, check }: { edge: string; site: string; check: EdgeCheck }) {
-  const asksNotToBeTracked = navigator.doNotTrack === "1" || ("globalPrivacyControl" in navigator && navigator.globalPrivacyControl === true);
+  const asksNotToBeTracked =
+    navigator.doNotTrack === "1" || ("globalPrivacyControl" in navigator && navigator.globalPrivacyControl === true);
   return (
     <p class="setup-hint" data-testid="setup-hint">
       {check.state === "ready" ? (
         `The edge answers.${site === "" ? " Enter your website to test that the edge accepts it." : ""}`
       ) : (
         <>
-          The address is right if <a href={`${edge}s.js`} target="_blank" rel="noreferrer">this link</a> shows a script.
+          The address is right if{" "}
+          <a href={`${edge}s.js`} target="_blank" rel="noreferrer">
+            this link
+          </a>{" "}
+          shows a script.
         </>
       )}
-      {isLoopback(edge) ? " It works only for pages that this computer serves, as on localhost, and not for a page that is opened as a file." : edge.startsWith("http:") && " Pages with HTTPS need an edge with HTTPS."}
+      {isLoopback(edge)
+        ? " It works only for pages that this computer serves, as on localhost, and not for a page that is opened as a file."
+        : edge.startsWith("http:") && " Pages with HTTPS need an edge with HTTPS."}
       {asksNotToBeTracked && " This browser asks not to be tracked, so open your page in another one."}
     </p>
   );
 }
 
-function Field({ label, example, value, onInput }: { label: string; example: string; value: string; onInput: (value: string) => void }) {
+function Field({
+  label,
+  example,
+  value,
+  onInput,
+}: {
+  label: string;
+  example: string;
+  value: string;
+  onInput: (value: string) => void;
+}) {
   return (
     <label>
       {label}
-      <input class="field" inputMode="url" autocapitalize="off" spellcheck={false} placeholder={example} value={value} onInput={(event) => onInput(event.currentTarget.value)} />
+      <input
+        class="field"
+        inputMode="url"
+        autocapitalize="off"
+        spellcheck={false}
+        placeholder={example}
+        value={value}
+        onInput={(event) => onInput(event.currentTarget.value)}
+      />
     </label>
   );
 }

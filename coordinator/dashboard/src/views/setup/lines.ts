@@ -10,7 +10,9 @@ function parseWebAddress(text: string): URL | undefined {
   const typed = text.trim();
   if (/[\s*]/.test(typed)) return undefined;
   try {
-    const url = new URL(typed.includes("://") ? typed : `${isLoopback(`http://${typed}`) ? "http" : "https"}://${typed}`);
+    const url = new URL(
+      typed.includes("://") ? typed : `${isLoopback(`http://${typed}`) ? "http" : "https"}://${typed}`,
+    );
     return /^https?:$/.test(url.protocol) ? url : undefined;
   } catch {
     return undefined;

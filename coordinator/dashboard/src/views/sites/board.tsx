@@ -72,7 +72,11 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
         {Object.keys(where).length > 0 && (
           <div class="board-filters" data-testid="board-filters">
             Only
-            <FilterChips where={where} onToggle={(dimension, value) => navigate({ where: toggleFilter(where, dimension, value) })} onClear={() => navigate({ where: {} })} />
+            <FilterChips
+              where={where}
+              onToggle={(dimension, value) => navigate({ where: toggleFilter(where, dimension, value) })}
+              onClear={() => navigate({ where: {} })}
+            />
           </div>
         )}
         <time>{clock(now)}</time>
@@ -93,13 +97,29 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
       </section>
       <section class="board-pages" aria-label="Pages right now">
         <h2>{hasReaders ? "Being read right now" : "Top pages of the last minutes"}</h2>
-        <Bars rows={entries(hasReaders ? activePages : pages).map((row) => [titleOf.get(keyOf(row)) ?? text(row, "site") + valueName("url", text(row, "url")), number(row[hasReaders ? "active" : count]) ?? 0])} />
+        <Bars
+          rows={entries(hasReaders ? activePages : pages).map((row) => [
+            titleOf.get(keyOf(row)) ?? text(row, "site") + valueName("url", text(row, "url")),
+            number(row[hasReaders ? "active" : count]) ?? 0,
+          ])}
+        />
       </section>
-      <DayPanel scope={scope} date={date} size={{ height: Math.round(Math.max(150, innerHeight * CHART_SHARE)), textPixels: Math.round(Math.max(11, innerHeight * TEXT_SHARE)) }} />
+      <DayPanel
+        scope={scope}
+        date={date}
+        size={{
+          height: Math.round(Math.max(150, innerHeight * CHART_SHARE)),
+          textPixels: Math.round(Math.max(11, innerHeight * TEXT_SHARE)),
+        }}
+      />
       {sources && (
         <section class="board-sources" aria-label="Sources">
           <h2>Where readers come from, last 30 minutes</h2>
-          <Bars rows={rankedSources(entries(sources), count).slice(0, SOURCES).map(([source, views]) => [valueName("source", source), views])} />
+          <Bars
+            rows={rankedSources(entries(sources), count)
+              .slice(0, SOURCES)
+              .map(([source, views]) => [valueName("source", source), views])}
+          />
         </section>
       )}
     </div>

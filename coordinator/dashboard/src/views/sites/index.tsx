@@ -35,8 +35,10 @@ function queriesOf(scope: Scope): Record<string, Query> {
     totals: { ...whole, granularity: "all", measures: [count, ...visitors] },
     steps: { ...whole, granularity: range.granularity, measures: [count] },
   };
-  if (hasActive(scope)) queries["active"] = { ...all, from: "-5m", to: "now", granularity: "all", measures: ["active"] };
-  if (range.compared) queries["ended"] = { ...all, ...range.compared, granularity: "all", measures: [count], versus: range.versus };
+  if (hasActive(scope))
+    queries["active"] = { ...all, from: "-5m", to: "now", granularity: "all", measures: ["active"] };
+  if (range.compared)
+    queries["ended"] = { ...all, ...range.compared, granularity: "all", measures: [count], versus: range.versus };
   return queries;
 }
 
@@ -53,7 +55,11 @@ export function SitesView({ address, schema, sites, navigate, onConnection }: Vi
   const lines = useMemo(() => seriesBy(["site"], steps, count, read.range), [steps, read]);
   const [activeOf, endedOf, totalOf] = [active, ifComplete(ended), totals].map(bySite) as [Sites, Sites, Sites];
   const names = [...new Set([...totalOf.keys(), ...(Object.keys(address.where).length === 0 ? sites : [])])];
-  const { sorted, head } = useOrder(names, { name: (site) => site, size: (site) => number(totalOf.get(site)?.[count]) }, "size");
+  const { sorted, head } = useOrder(
+    names,
+    { name: (site) => site, size: (site) => number(totalOf.get(site)?.[count]) },
+    "size",
+  );
   return (
     <div class={isOld ? "view is-old" : "view"} data-testid="sites-view">
       <div class="url-head">
@@ -71,22 +77,49 @@ export function SitesView({ address, schema, sites, navigate, onConnection }: Vi
             const compared = endedOf.get(site);
             const visitors = active ? exact(number(activeOf.get(site)?.["active"]) ?? 0) : NONE;
             const total = exact(number(totalOf.get(site)?.[count]) ?? 0);
-            const change = { site, where: readerFilters(address.where), view: "traffic", all: false, search: "" } as const;
+            const change = {
+              site,
+              where: readerFilters(address.where),
+              view: "traffic",
+              all: false,
+              search: "",
+            } as const;
             return (
               <li key={site}>
-                <a class="panel site-card" data-testid="site-card" data-site={site} {...linkTo(address, change, navigate)}>
+                <a
+                  class="panel site-card"
+                  data-testid="site-card"
+                  data-site={site}
+                  {...linkTo(address, change, navigate)}
+                >
                   <h2>{site}</h2>
                   {hasActive(read) && (
                     <p class="site-now">
                       <b>{visitors}</b> {wordsAfter(visitors, "visitors")} right now
                     </p>
                   )}
-                  {line ? <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, count)} /> : <span class="spark" />}
+                  {line ? (
+                    <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, count)} />
+                  ) : (
+                    <span class="spark" />
+                  )}
                   <p class="site-total">
                     <span>
-                      <b>{total}</b> {wordsAfter(total, read.audience === "bots" ? "requests of bots" : measureTitle(count).toLowerCase())}
+                      <b>{total}</b>{" "}
+                      {wordsAfter(
+                        total,
+                        read.audience === "bots" ? "requests of bots" : measureTitle(count).toLowerCase(),
+                      )}
                     </span>
-                    {compared && <Trend now={number(compared[count])} then={number(compared[`versus.${count}`])} versusLabel={versusLabel} measure={count} isLong />}
+                    {compared && (
+                      <Trend
+                        now={number(compared[count])}
+                        then={number(compared[`versus.${count}`])}
+                        versusLabel={versusLabel}
+                        measure={count}
+                        isLong
+                      />
+                    )}
                   </p>
                 </a>
               </li>

@@ -44,7 +44,9 @@ export function AllUrls({ answer, result: { rows, titles, isPending }, address, 
       const height = element.querySelector<HTMLElement>("[data-testid=url-row]")?.offsetHeight || ROW_HEIGHT;
       const from = Math.max(0, Math.floor(element.scrollTop / height) - MARGIN_ROWS);
       const to = Math.ceil((element.scrollTop + element.clientHeight) / height) + MARGIN_ROWS;
-      setSight((before) => (before.from === from && before.to === to && before.height === height ? before : { from, to, height }));
+      setSight((before) =>
+        before.from === from && before.to === to && before.height === height ? before : { from, to, height },
+      );
     };
     look();
     element.addEventListener("scroll", look, { passive: true });
@@ -82,7 +84,14 @@ export function AllUrls({ answer, result: { rows, titles, isPending }, address, 
             return (
               <tr key={key} data-testid="url-row" data-url={page.url} aria-rowindex={from + n + 2}>
                 <th scope="row" class="name">
-                  <UrlName page={page} title={titles.get(key)} share={(number(row[scope.measure]) ?? 0) / most} address={address} onOpen={onOpen} onFilter={onFilter} />
+                  <UrlName
+                    page={page}
+                    title={titles.get(key)}
+                    share={(number(row[scope.measure]) ?? 0) / most}
+                    address={address}
+                    onOpen={onOpen}
+                    onFilter={onFilter}
+                  />
                 </th>
                 <NumberCells row={row} answer={answer} scope={scope} columns={columns} />
               </tr>

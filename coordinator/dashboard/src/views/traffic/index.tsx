@@ -17,7 +17,16 @@ import { Load } from "./load";
 import { orderedPages, pageQueries } from "./page-orders";
 import { type Scope, TOP_URLS, allUrlQueries, overviewQueries, scopeOfUrls } from "../../queries";
 import { useScope } from "../../queries/scope";
-import { HEADLINE_ANSWERS, MAX_HEADLINE_PAGES, exactHeadlinesQuery, headlinePagesQuery, headlineUrls, matchingHeadlines, searchesHeadlines, topHeadlinesQuery } from "./search";
+import {
+  HEADLINE_ANSWERS,
+  MAX_HEADLINE_PAGES,
+  exactHeadlinesQuery,
+  headlinePagesQuery,
+  headlineUrls,
+  matchingHeadlines,
+  searchesHeadlines,
+  topHeadlinesQuery,
+} from "./search";
 import { UrlPanel } from "./url-panel";
 import { awaited, useCards, usePanels } from "./use-panels";
 import { VisitPages, canShareTitles, visitPagesQueries } from "./visit-pages";
@@ -36,15 +45,23 @@ export function TrafficView({ address, schema, sites, navigate, onConnection }: 
   const panels = usePanels(scope);
   const { opened, setOpened } = panels;
   const sharesTitles = !all && canShareTitles(scope, opened);
-  const whole = useMemo(() => ({ ...overviewQueries(scope), ...panels.queries, ...visitPagesQueries(scope, opened, sharesTitles) }), [panels.queries, sharesTitles]);
+  const whole = useMemo(
+    () => ({ ...overviewQueries(scope), ...panels.queries, ...visitPagesQueries(scope, opened, sharesTitles) }),
+    [panels.queries, sharesTitles],
+  );
   const ofUrls = useMemo(() => scopeOfUrls(scope), [scope]);
-  const listed = useMemo(() => (all ? allUrlQueries(ofUrls, search) : pageQueries(ofUrls, shown)), [ofUrls, all, search, shown]);
+  const listed = useMemo(
+    () => (all ? allUrlQueries(ofUrls, search) : pageQueries(ofUrls, shown)),
+    [ofUrls, all, search, shown],
+  );
   const [matchingUrls, setMatchingUrls] = useState<string[]>([]);
   const headlines = useHeadlineQueries(ofUrls, all ? search : "", matchingUrls);
   const known = useLive({ ...whole, ...listed, ...headlines }, address.every || undefined);
   const { topHeadlines, exactHeadlines } = known.answers;
   useEffect(() => {
-    const urls = headlineUrls(matchingHeadlines(known.answers, ofUrls, search), search).slice(0, MAX_HEADLINE_PAGES).sort();
+    const urls = headlineUrls(matchingHeadlines(known.answers, ofUrls, search), search)
+      .slice(0, MAX_HEADLINE_PAGES)
+      .sort();
     setMatchingUrls((before) => (before.join("\n") === urls.join("\n") ? before : urls));
   }, [topHeadlines, exactHeadlines, search]);
   useConnectionReport(known.connection, onConnection);
@@ -64,20 +81,41 @@ export function TrafficView({ address, schema, sites, navigate, onConnection }: 
   const current = currentAnswers(known, { ...answers, ...lists, ...details });
 
   const pages = useMemo(
-    () => <UrlPanel key="pages" answers={{ ...lists, ...details }} address={address} scope={scopeOfUrls(read)} sites={sites} navigate={navigate} />,
+    () => (
+      <UrlPanel
+        key="pages"
+        answers={{ ...lists, ...details }}
+        address={address}
+        scope={scopeOfUrls(read)}
+        sites={sites}
+        navigate={navigate}
+      />
+    ),
     [...LISTS.map((name) => lists[name]), ...URL_DETAILS.map((name) => details[name]), address, read, sites, navigate],
   );
   const [sources, beside, ...others] = useCards(settings, answers, navigate);
   return (
     <div class={isOld ? "view is-old" : "view"} data-testid="traffic-view" data-range={read.range.name}>
-      <h1 class="hidden">{site === "*" ? "All sites" : site}, {read.range.words}</h1>
+      <h1 class="hidden">
+        {site === "*" ? "All sites" : site}, {read.range.words}
+      </h1>
       <Problems known={known} answers={current} />
       {isConversion(schema, read.measure) && (
         <p class="band" data-kind="note">
-          <span>Pages and sections are those on which this was counted. <a {...linkTo(address, { view: "goals", measure: "" }, navigate)}>Goals</a> shows the stories that led there.</span>
+          <span>
+            Pages and sections are those on which this was counted.{" "}
+            <a {...linkTo(address, { view: "goals", measure: "" }, navigate)}>Goals</a> shows the stories that led
+            there.
+          </span>
         </p>
       )}
-      <Figures active={answers["active"]} totals={answers["totals"]} ended={answers["ended"]} usual={usual} scope={read} />
+      <Figures
+        active={answers["active"]}
+        totals={answers["totals"]}
+        ended={answers["ended"]}
+        usual={usual}
+        scope={read}
+      />
       <div class="charts">
         <Lines answer={answers["series"]} earlier={answers["earlier"]} usual={usual} scope={read} navigate={navigate} />
         {sources}
@@ -85,7 +123,15 @@ export function TrafficView({ address, schema, sites, navigate, onConnection }: 
       <div class="tables">
         {pages}
         <div class="side">
-          <VisitPages pages={answers["visits.pages"]} titles={answers["visits.titles"] ?? details["urlTitles"]} address={address} scope={read} isOpened={opened === "visits"} onOpened={setOpened} navigate={navigate} />
+          <VisitPages
+            pages={answers["visits.pages"]}
+            titles={answers["visits.titles"] ?? details["urlTitles"]}
+            address={address}
+            scope={read}
+            isOpened={opened === "visits"}
+            onOpened={setOpened}
+            navigate={navigate}
+          />
           {beside}
         </div>
       </div>
@@ -98,15 +144,23 @@ export function TrafficView({ address, schema, sites, navigate, onConnection }: 
   );
 }
 
-/** Returns the queries of a search by headline. Each stays the same object until its own inputs change, so typing does not repeat the largest. */
+/**
+ * Returns the queries of a search by headline. Each stays the same object until its own inputs change, so typing does
+ * not repeat the largest.
+ */
 function useHeadlineQueries(scope: Scope, search: string, urls: string[]): Queries {
   const topHeadlines = useMemo(() => topHeadlinesQuery(scope), [scope]);
   const exactHeadlines = useMemo(() => exactHeadlinesQuery(scope, search), [scope, search]);
   const headlinePages = useMemo(() => headlinePagesQuery(scope, urls), [scope, urls]);
-  return searchesHeadlines(scope, search) ? { topHeadlines, exactHeadlines, ...(urls.length > 0 && { headlinePages }) } : {};
+  return searchesHeadlines(scope, search)
+    ? { topHeadlines, exactHeadlines, ...(urls.length > 0 && { headlinePages }) }
+    : {};
 }
 
-/** Returns the URLs to query details for. URLs that left the table stay for a while, because each change of the set is a new query. */
+/**
+ * Returns the URLs to query details for. URLs that left the table stay for a while, because each change of the set is a
+ * new query.
+ */
 function withNew(before: string[], pages: Entry[]): string[] {
   const urls = [...new Set(pages.map((row) => text(row, "url")))];
   if (urls.every((url) => before.includes(url))) return before;

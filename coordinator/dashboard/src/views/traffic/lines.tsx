@@ -35,7 +35,10 @@ export const Lines = memo(({ answer, earlier, usual, scope, navigate }: Props) =
   const nowSeconds = useNow();
   const step = STEP_SECONDS[range.granularity];
   const absent = isAdditive(measure) ? 0 : null;
-  const series = useMemo(() => answer && seriesOf(answer, { column: measure, range, step, absent, nowSeconds, earlier }), [answer, earlier, measure, range, nowSeconds]);
+  const series = useMemo(
+    () => answer && seriesOf(answer, { column: measure, range, step, absent, nowSeconds, earlier }),
+    [answer, earlier, measure, range, nowSeconds],
+  );
   const hasNotes = useSharedLink() === undefined;
   const notes = useNotes(hasNotes ? site : "");
   const [isAdding, setAdding] = useState(false);
@@ -56,11 +59,27 @@ export const Lines = memo(({ answer, earlier, usual, scope, navigate }: Props) =
             Add note
           </button>
         )}
-        <Export name={`${title} over time`} scope={scope} columns={["time", measure, `versus.${measure}`]} rows={() => (answer ? everyStep(answer, { range, step, nowSeconds }) : [])} />
+        <Export
+          name={`${title} over time`}
+          scope={scope}
+          columns={["time", measure, `versus.${measure}`]}
+          rows={() => (answer ? everyStep(answer, { range, step, nowSeconds }) : [])}
+        />
       </div>
       <Gap answer={answer} />
-      {series?.now.every((value) => !value) && answer?.facts?.complete && <p class="nothing">Nothing was counted {during(range)}.</p>}
-      <TimeChart title={title} measure={measure} series={series} range={range} usual={usual} height={CHART_HEIGHT} notes={shown} navigate={navigate} />
+      {series?.now.every((value) => !value) && answer?.facts?.complete && (
+        <p class="nothing">Nothing was counted {during(range)}.</p>
+      )}
+      <TimeChart
+        title={title}
+        measure={measure}
+        series={series}
+        range={range}
+        usual={usual}
+        height={CHART_HEIGHT}
+        notes={shown}
+        navigate={navigate}
+      />
       <NoteList {...notes} shown={shown} isAdding={isAdding} onAdded={() => setAdding(false)} />
     </section>
   );
@@ -73,7 +92,15 @@ function Neighbours({ scope: { range }, now, navigate }: { scope: Scope; now: nu
     const name = neighbourOf(range, way, today);
     const label = name === undefined ? "This is the latest period" : `Show ${rangeOf(name, today).words}`;
     return (
-      <button type="button" class="small-button" disabled={name === undefined} aria-label={label} title={label} data-testid={way} onClick={() => name !== undefined && navigate({ range: name })}>
+      <button
+        type="button"
+        class="small-button"
+        disabled={name === undefined}
+        aria-label={label}
+        title={label}
+        data-testid={way}
+        onClick={() => name !== undefined && navigate({ range: name })}
+      >
         {sign}
       </button>
     );
@@ -99,12 +126,24 @@ function Measures({ scope, navigate }: { scope: Scope; navigate: Navigate }) {
   return (
     <div role="group" aria-label="Number to show" class="measures">
       {buttons.map((name) => (
-        <button key={name} type="button" class="small-button" aria-pressed={name === measure} onClick={() => choose(name)}>
+        <button
+          key={name}
+          type="button"
+          class="small-button"
+          aria-pressed={name === measure}
+          onClick={() => choose(name)}
+        >
           {measureTitle(name)}
         </button>
       ))}
       {others.length > 0 && (
-        <More id="measures" label="Other numbers" options={others.map((name) => [name, measureTitle(name)])} value={measure} onChoose={choose} />
+        <More
+          id="measures"
+          label="Other numbers"
+          options={others.map((name) => [name, measureTitle(name)])}
+          value={measure}
+          onChoose={choose}
+        />
       )}
     </div>
   );

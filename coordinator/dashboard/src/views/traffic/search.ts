@@ -1,9 +1,10 @@
 // Search for pages by address or headline.
 //
-// Owns: the queries for headlines, and the merge of both kinds of matches. Does not own: the query by address (queries/index.ts).
+// Owns: the queries for headlines, and the merge of both kinds of matches.
+// Does not own: the query by address (queries/index.ts).
 //
-// Filters of the cluster are case-sensitive, and all of them must hold. So the browser matches the headlines, and a further query
-// fetches the numbers of the matching pages.
+// Filters of the cluster are case-sensitive, and all of them must hold. So the browser matches the headlines, and a
+// further query fetches the numbers of the matching pages.
 
 import type { Answer, Query } from "../../live";
 import { type Entry, entries, number, text } from "../../answers/answer";
@@ -41,7 +42,11 @@ export function headlinePagesQuery(scope: Scope, urls: string[]): Query {
 
 /** Removes differences of case, accents and apostrophes. */
 function folded(text: string): string {
-  return text.normalize("NFKD").replaceAll(/[\u0300-\u036f]/g, "").replaceAll(/[‘’]/g, "'").toLowerCase();
+  return text
+    .normalize("NFKD")
+    .replaceAll(/[\u0300-\u036f]/g, "")
+    .replaceAll(/[‘’]/g, "'")
+    .toLowerCase();
 }
 
 /** Returns the rows whose headline contains all words of the search. */
@@ -73,13 +78,21 @@ export function searchResult(answers: Answers, scope: Scope, search: string): Se
   const matches = matchingHeadlines(answers, scope, search);
   const matchingKeys = new Set(matches.map(keyOf));
   const byAddress = entries(answers["allUrls"]).filter((row) => isFound(text(row, "url"), search));
-  const byHeadline = entries(answers["headlinePages"]).filter((row) => matchingKeys.has(keyOf(row)) && !isFound(text(row, "url"), search));
+  const byHeadline = entries(answers["headlinePages"]).filter(
+    (row) => matchingKeys.has(keyOf(row)) && !isFound(text(row, "url"), search),
+  );
   const size = (row: Entry) => number(row[scope.measure]) ?? 0;
   const rows = byHeadline.length === 0 ? byAddress : [...byAddress, ...byHeadline].sort((a, b) => size(b) - size(a));
   const titles = titlesByPage(answers["urlTitles"]);
   for (const row of matches) {
     if (!titles.has(keyOf(row))) titles.set(keyOf(row), text(row, "title"));
   }
-  const awaitsHeadlines = searchesHeadlines(scope, search) && (!answers["topHeadlines"] || (matches.length > 0 && rows.length === 0));
-  return { rows, titles, isPending: !answers["allUrls"] || awaitsHeadlines, isCut: headlineUrls(matches, search).length > MAX_HEADLINE_PAGES };
+  const awaitsHeadlines =
+    searchesHeadlines(scope, search) && (!answers["topHeadlines"] || (matches.length > 0 && rows.length === 0));
+  return {
+    rows,
+    titles,
+    isPending: !answers["allUrls"] || awaitsHeadlines,
+    isCut: headlineUrls(matches, search).length > MAX_HEADLINE_PAGES,
+  };
 }

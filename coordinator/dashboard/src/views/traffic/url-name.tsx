@@ -1,6 +1,7 @@
 // Cell for a page: a bar for its share, a link to its view, and a filter button.
 //
-// Texts of visitors and sites are in `bdi` elements, here and in the other tables, so that those from right to left turn nothing else around.
+// Texts of visitors and sites are in `bdi` elements, here and in the other tables, so that those from right to left
+// turn nothing else around.
 
 import type { Page } from "../../queries";
 import { valueName } from "../../text/names";
@@ -29,7 +30,12 @@ export function UrlName({ page, title, share, address, onOpen, onFilter }: Props
   return (
     <span class="name-cell">
       <span class="name-bar" style={{ width: `${100 * Math.min(1, share)}%` }} />
-      <a href={location.pathname + formatAddress(target)} data-testid="url-link" title={title === undefined ? name : `${title}\n${name}`} onClick={open}>
+      <a
+        href={location.pathname + formatAddress(target)}
+        data-testid="url-link"
+        title={title === undefined ? name : `${title}\n${name}`}
+        onClick={open}
+      >
         <bdi>{title ?? name}</bdi>
         {title !== undefined && (address.all || site !== "") && (
           <span class="muted page-url">
@@ -38,7 +44,13 @@ export function UrlName({ page, title, share, address, onOpen, onFilter }: Props
           </span>
         )}
       </a>
-      <button type="button" class="small-button only" aria-label={`Filter by ${name}`} title="Show only this page" onClick={() => onFilter(url)}>
+      <button
+        type="button"
+        class="small-button only"
+        aria-label={`Filter by ${name}`}
+        title="Show only this page"
+        onClick={() => onFilter(url)}
+      >
         Filter
       </button>
     </span>

@@ -38,10 +38,17 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   const orders = ordersOf(scope);
   const rows = () => (all ? found : orderedPages(scope, answers));
   const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
-  const more = moreRows(answers[all ? "allUrls" : order === "top" ? "urls" : ""], () => allUrlsQuery(scope, all ? search : ""));
+  const more = moreRows(answers[all ? "allUrls" : order === "top" ? "urls" : ""], () =>
+    allUrlsQuery(scope, all ? search : ""),
+  );
   const titles = all ? result.titles : titlesByPage(answers["urlTitles"]);
   const byHeadline = more && found.filter((row) => !isFound(text(row, "url"), search));
-  const name = all && search !== "" ? `Pages with ${[...search].slice(0, NAME_LETTERS).join("")}` : all || order === "top" ? "Pages" : `Pages ${ORDER_TITLES[order].title.toLowerCase()}`;
+  const name =
+    all && search !== ""
+      ? `Pages with ${[...search].slice(0, NAME_LETTERS).join("")}`
+      : all || order === "top"
+        ? "Pages"
+        : `Pages ${ORDER_TITLES[order].title.toLowerCase()}`;
   const filter = (url: string) => navigate({ where: toggleFilter(where, "url", url), all: false, search: "" });
   /** Search whose first page is opened as soon as it is found. */
   const [entered, setEntered] = useState("");
@@ -64,29 +71,72 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
       <div class="panel-head">
         {all || orders.length === 1 ? (
           <h2>
-            {all ? "All pages" : ORDER_TITLES.top.title} {all && answers["allUrls"] && <span class="muted">{exact(found.length)}</span>}
+            {all ? "All pages" : ORDER_TITLES.top.title}{" "}
+            {all && answers["allUrls"] && <span class="muted">{exact(found.length)}</span>}
           </h2>
         ) : (
-          <Tabs options={orders.map((name) => [name, ORDER_TITLES[name].title, ORDER_TITLES[name].hint])} value={order} onChoose={(name) => navigate((address) => withOrder(address, name))} />
+          <Tabs
+            options={orders.map((name) => [name, ORDER_TITLES[name].title, ORDER_TITLES[name].hint])}
+            value={order}
+            onChoose={(name) => navigate((address) => withOrder(address, name))}
+          />
         )}
-        <Search text={all ? search : ""} onText={(text) => navigate({ all: true, search: text }, all ? "replace" : "push")} onEnter={enter} />
-        <button type="button" class="small-button" aria-pressed={all} onClick={() => navigate({ all: !all, search: "" })}>
+        <Search
+          text={all ? search : ""}
+          onText={(text) => navigate({ all: true, search: text }, all ? "replace" : "push")}
+          onEnter={enter}
+        />
+        <button
+          type="button"
+          class="small-button"
+          aria-pressed={all}
+          onClick={() => navigate({ all: !all, search: "" })}
+        >
           All pages
         </button>
-        <Export name={name} scope={scope} rows={rows} all={more} extra={byHeadline} titles={titles} headings={all ? undefined : recentHeadings(order, scope)} />
+        <Export
+          name={name}
+          scope={scope}
+          rows={rows}
+          all={more}
+          extra={byHeadline}
+          titles={titles}
+          headings={all ? undefined : recentHeadings(order, scope)}
+        />
       </div>
       <Gap answer={answers[all ? "allUrls" : order === "top" ? "urls" : order]} />
       {all && more && (
         <p class="nothing" data-testid="cut">
           These are the first {exact(found.length)} pages. There are more: search for them, or{" "}
-          <SaveAll name={name} scope={scope} all={more} extra={byHeadline} titles={titles}>save all as CSV</SaveAll>
+          <SaveAll name={name} scope={scope} all={more} extra={byHeadline} titles={titles}>
+            save all as CSV
+          </SaveAll>
         </p>
       )}
-      {result.isCut && <p class="nothing">More than {exact(MAX_HEADLINE_PAGES)} headlines match. Type another word to see the others.</p>}
+      {result.isCut && (
+        <p class="nothing">
+          More than {exact(MAX_HEADLINE_PAGES)} headlines match. Type another word to see the others.
+        </p>
+      )}
       {all ? (
-        <AllUrls key={search} answer={answers["allUrls"]} result={result} address={address} scope={scope} onOpen={open} onFilter={filter} />
+        <AllUrls
+          key={search}
+          answer={answers["allUrls"]}
+          result={result}
+          address={address}
+          scope={scope}
+          onOpen={open}
+          onFilter={filter}
+        />
       ) : (
-        <UrlTable navigate={navigate} answers={answers} address={address} scope={scope} onOpen={open} onFilter={filter} />
+        <UrlTable
+          navigate={navigate}
+          answers={answers}
+          address={address}
+          scope={scope}
+          onOpen={open}
+          onFilter={filter}
+        />
       )}
       {!all && more && (
         <p class="panel-foot">
@@ -103,7 +153,10 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
 function recentHeadings(order: PageOrder, scope: Scope): Record<string, string> {
   if (order !== "rising") return { active: "Visitors right now" };
   const count = countOf(scope);
-  return { [count]: `${measureTitle(count)}, last 30 minutes`, [`versus.${count}`]: `${measureTitle(count)}, the 30 minutes before` };
+  return {
+    [count]: `${measureTitle(count)}, last 30 minutes`,
+    [`versus.${count}`]: `${measureTitle(count)}, the 30 minutes before`,
+  };
 }
 
 interface SearchProps {

@@ -15,7 +15,16 @@ import type { Navigate } from "../../state/hooks";
 import type { Address } from "../../state/address";
 import { STEP_SECONDS, during } from "../../state/ranges";
 import { isAdditive } from "../../state/schema";
-import { ORDER_TITLES, type PageOrder, gainOf, leadingMeasure, orderOf, orderedPages, sizeOf, withOrder } from "./page-orders";
+import {
+  ORDER_TITLES,
+  type PageOrder,
+  gainOf,
+  leadingMeasure,
+  orderOf,
+  orderedPages,
+  sizeOf,
+  withOrder,
+} from "./page-orders";
 import { type Page, type Scope, columnsOf, countOf, hasActive, pageColumns } from "../../queries";
 import { UrlName } from "./url-name";
 
@@ -51,20 +60,35 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }
     const wanted = column === "active" ? "now" : isPerCount(column) ? "longest" : "top";
     const isCurrent = wanted === order && (wanted !== "top" || column === measure);
     const chart = wanted === "top" && { measure: column === countOf(scope) ? "" : column };
-    return { direction: isCurrent ? "descending" : undefined, onSort: () => navigate((address) => ({ ...withOrder(address, wanted), ...chart })) };
+    return {
+      direction: isCurrent ? "descending" : undefined,
+      onSort: () => navigate((address) => ({ ...withOrder(address, wanted), ...chart })),
+    };
   }
   if (listed && pages.length === 0) return <p class="nothing">{emptyText(order, during(range))}</p>;
   return (
     <div class="table-scroll">
       <table class="data" {...keys}>
-        <caption class="hidden">{ORDER_TITLES[order].title}, {range.words}</caption>
+        <caption class="hidden">
+          {ORDER_TITLES[order].title}, {range.words}
+        </caption>
         <thead>
           <tr>
-            <th scope="col" class="name">Page</th>
-            {isRising && <th scope="col" title="Views of the last 30 minutes beyond those of the 30 minutes before">Gained</th>}
-            {hasActive(scope) && <SortHead title="Now" hint="Visitors of the last five minutes" class={nowClass} {...head("active")} />}
+            <th scope="col" class="name">
+              Page
+            </th>
+            {isRising && (
+              <th scope="col" title="Views of the last 30 minutes beyond those of the 30 minutes before">
+                Gained
+              </th>
+            )}
+            {hasActive(scope) && (
+              <SortHead title="Now" hint="Visitors of the last five minutes" class={nowClass} {...head("active")} />
+            )}
             <NumberHeads scope={scope} columns={columns} head={head} />
-            <th scope="col" class="wide-only">{range.label}</th>
+            <th scope="col" class="wide-only">
+              {range.label}
+            </th>
           </tr>
         </thead>
         <tbody>
@@ -77,12 +101,25 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }
             return (
               <tr key={key} data-testid="url-row" data-url={page.url}>
                 <th scope="row" class="name">
-                  <UrlName page={page} title={titles.get(key)} share={share} address={address} onOpen={onOpen} onFilter={onFilter} />
+                  <UrlName
+                    page={page}
+                    title={titles.get(key)}
+                    share={share}
+                    address={address}
+                    onOpen={onOpen}
+                    onFilter={onFilter}
+                  />
                 </th>
                 {isRising && <Gain row={found} count={countOf(scope)} />}
-                {hasActive(scope) && <td class={nowClass} data-testid="active-of">{urlActive ? exact(number(active.get(key)?.["active"]) ?? 0) : NONE}</td>}
+                {hasActive(scope) && (
+                  <td class={nowClass} data-testid="active-of">
+                    {urlActive ? exact(number(active.get(key)?.["active"]) ?? 0) : NONE}
+                  </td>
+                )}
                 <NumberCells row={row} answer={measured} scope={scope} columns={columns} />
-                <td class="wide-only">{line && <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, measure)} />}</td>
+                <td class="wide-only">
+                  {line && <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, measure)} />}
+                </td>
               </tr>
             );
           })}
@@ -111,9 +148,14 @@ function Gain({ row, count }: { row: Entry; count: string }) {
   );
 }
 
-/** Returns the measures with a column. Without any times, their columns would only take space from the names of the pages. */
+/**
+ * Returns the measures with a column. Without any times, their columns would only take space from the names of the
+ * pages.
+ */
 export function shownColumns(scope: Scope, columns: string[], rows: Entry[]): string[] {
-  return columns.filter((name) => name === scope.measure || !name.includes("_ms") || rows.some((row) => number(row[name])));
+  return columns.filter(
+    (name) => name === scope.measure || !name.includes("_ms") || rows.some((row) => number(row[name])),
+  );
 }
 
 interface Head {
@@ -131,14 +173,20 @@ export function NumberHeads({ scope, columns, head }: NumberProps & { head: (col
   return (
     <>
       {columns.map((name) => (
-        <SortHead key={name} class={name === countOf(scope) || name === leadingMeasure(scope) ? "" : "wide-only"} {...heading(name, scope)} {...head(name)} />
+        <SortHead
+          key={name}
+          class={name === countOf(scope) || name === leadingMeasure(scope) ? "" : "wide-only"}
+          {...heading(name, scope)}
+          {...head(name)}
+        />
       ))}
     </>
   );
 }
 
 function heading(measure: string, scope: Scope): { title: string; hint?: string } {
-  if (isPerCount(measure)) return { title: `Time per ${countName(countOf(scope))}`, hint: "Average time that a reader spent on the page" };
+  if (isPerCount(measure))
+    return { title: `Time per ${countName(countOf(scope))}`, hint: "Average time that a reader spent on the page" };
   if (measure === "load_ms.p95") return { title: "Slow loads", hint: "Load time of the slowest 5 %" };
   return { title: scope.audience === "bots" ? "Requests" : measureTitle(measure) };
 }
@@ -188,16 +236,29 @@ export function titlesByPage(answer: Answer | undefined): Map<string, string> {
 
 /** Removes titles that several pages share. Only their addresses tell these pages apart. */
 export function distinctTitles(titles: Map<string, string>): Map<string, string> {
-  return new Map([...groupRows([...titles], ([, title]) => title).values()].flatMap((pages) => (pages.length === 1 ? pages : [])));
+  return new Map(
+    [...groupRows([...titles], ([, title]) => title).values()].flatMap((pages) => (pages.length === 1 ? pages : [])),
+  );
 }
 
 /** Returns a series for each value of these columns, all with the same steps. */
-export function seriesBy(columns: string[], answer: Answer | undefined, measure: string, range: Scope["range"]): Map<string, Series> {
+export function seriesBy(
+  columns: string[],
+  answer: Answer | undefined,
+  measure: string,
+  range: Scope["range"],
+): Map<string, Series> {
   const lines = new Map<string, Series>();
   if (!answer) return lines;
   const places = columns.map((column) => answer.columns.indexOf(column));
   const rowsOf = groupRows(answer.rows, (row) => places.map((at) => String(row[at] ?? "")).join(""));
-  const options = { column: measure, range, step: STEP_SECONDS[range.granularity], absent: isAdditive(measure) ? 0 : null, nowSeconds: Date.now() / 1_000 } as const;
+  const options = {
+    column: measure,
+    range,
+    step: STEP_SECONDS[range.granularity],
+    absent: isAdditive(measure) ? 0 : null,
+    nowSeconds: Date.now() / 1_000,
+  } as const;
   for (const [value, rows] of rowsOf) lines.set(value, seriesOf({ ...answer, rows }, options));
   return lines;
 }

@@ -1,6 +1,8 @@
-// Cards of dimensions in a view. A card whose first dimension has no values shows the next one that has some, or is left out.
+// Cards of dimensions in a view. A card whose first dimension has no values shows the next one that has some, or is
+// left out.
 //
-// Owns: the search for those dimensions. Does not own: the assignment of dimensions to cards (queries/panels.ts), a card (parts/lists/breakdown.tsx).
+// Owns: the search for those dimensions.
+// Does not own: the assignment of dimensions to cards (queries/panels.ts), a card (parts/lists/breakdown.tsx).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { LiveState, Queries } from "../../live";
@@ -23,25 +25,46 @@ export function usePanels(scope: Scope, choose = panelsOf) {
   const lacking = plain.filter(({ name }) => empty.includes(name));
   const key = JSON.stringify([lacking, scope.site, scope.range.name, scope.where, scope.measure]);
   const { value: fallbacks = {} } = usePolled((ask) => findFallbacks(ask, scope, lacking), key, SEARCH_MS);
-  const panels = useMemo(() => plain.map((panel) => ({ ...panel, fallback: fallbacks[panel.name] })), [plain, JSON.stringify(fallbacks)]);
+  const panels = useMemo(
+    () => plain.map((panel) => ({ ...panel, fallback: fallbacks[panel.name] })),
+    [plain, JSON.stringify(fallbacks)],
+  );
   const queries = useMemo(() => panelQueries(scope, panels, opened), [panels, opened]);
   return { scope, panels, queries, opened, setOpened, setEmpty };
 }
 
-/** Returns the names of the answers that a view waits for. It would flicker if it waited for fallbacks, which are found later. */
+/**
+ * Returns the names of the answers that a view waits for. It would flicker if it waited for fallbacks, which are found
+ * later.
+ */
 export function awaited(queries: Queries): string[] {
   return Object.keys(queries).filter((name) => !name.endsWith(".fallback"));
 }
 
 /** Returns the cards. The settings must be those that the answers belong to. */
-export function useCards({ scope, panels, opened, setOpened, setEmpty }: ReturnType<typeof usePanels>, answers: Answers, navigate: Navigate) {
+export function useCards(
+  { scope, panels, opened, setOpened, setEmpty }: ReturnType<typeof usePanels>,
+  answers: Answers,
+  navigate: Navigate,
+) {
   const empty = panels.filter((panel) => isEmpty(panel, scope, answers));
   const searched = empty.filter(({ name }) => answers[`panel.${name}`]?.rows.length).map(({ name }) => name);
   useEffect(() => setEmpty(searched), [searched.join()]);
   // The card of sources always stays.
-  const shown = panels.filter((panel, at) => at === 0 || !empty.includes(panel) || answers[`panel.${panel.name}.fallback`]);
+  const shown = panels.filter(
+    (panel, at) => at === 0 || !empty.includes(panel) || answers[`panel.${panel.name}.fallback`],
+  );
   return shown.map((panel) => (
-    <Breakdown key={panel.name} panel={panel} scope={scope} {...panelAnswers(panel, answers, scope.measure)} {...panelFilters(panel, scope.where)} isOpened={opened === panel.name} onOpened={setOpened} navigate={navigate} />
+    <Breakdown
+      key={panel.name}
+      panel={panel}
+      scope={scope}
+      {...panelAnswers(panel, answers, scope.measure)}
+      {...panelFilters(panel, scope.where)}
+      isOpened={opened === panel.name}
+      onOpened={setOpened}
+      navigate={navigate}
+    />
   ));
 }
 

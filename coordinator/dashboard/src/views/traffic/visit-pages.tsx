@@ -62,7 +62,10 @@ const TABLES: VisitTable[] = [
   },
 ];
 
-/** Returns the chosen table, or undefined if there is none: for bots, for a single page, and without the measures of visits. */
+/**
+ * Returns the chosen table, or undefined if there is none: for bots, for a single page, and without the measures of
+ * visits.
+ */
 function tableOf({ schema, audience, panels, where }: Scope): VisitTable | undefined {
   const hasBoth = TABLES.every(({ count, rate }) => schema.measures.has(count) && schema.measures.has(rate));
   if (!hasBoth || audience === "bots" || where["url"]) return undefined;
@@ -77,7 +80,10 @@ function hasVisitPages(scope: Scope): boolean {
   return tableOf(scope) !== undefined;
 }
 
-/** Returns true if the panel's pages get their titles together with the top URLs. For many days, that costs less than the titles of all pages. */
+/**
+ * Returns true if the panel's pages get their titles together with the top URLs. For many days, that costs less than
+ * the titles of all pages.
+ */
 export function canShareTitles(scope: Scope, opened: string): boolean {
   return hasVisitPages(scope) && scope.range.granularity === "1d" && opened !== PANEL && !isByRate(scope);
 }
@@ -87,7 +93,12 @@ export function visitPagesQueries(scope: Scope, opened: string, sharesTitles: bo
   const table = tableOf(scope);
   if (!table) return {};
   const query = pagesQuery(scope, table, opened === PANEL || isByRate(scope) ? MORE_VALUES : TOP_VALUES + 1);
-  const titles = { ...query, measures: [query.orderBy], groupBy: [...pageColumns(scope), "title"], limit: MORE_VALUES } as Query;
+  const titles = {
+    ...query,
+    measures: [query.orderBy],
+    groupBy: [...pageColumns(scope), "title"],
+    limit: MORE_VALUES,
+  } as Query;
   return { "visits.pages": query, ...(hasTitles(scope.schema) && !sharesTitles && { "visits.titles": titles }) };
 }
 
@@ -129,7 +140,8 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
   if (pages?.facts?.complete && !hasVisits) return null;
   const { count, rate, title, heads, hint, baseName } = table;
   const isRanked = isByRate(scope);
-  const sort = (order: Record<string, string>) => navigate(({ panels: { [ORDER]: _, ...panels } }) => ({ panels: { ...panels, ...order } }), "replace");
+  const sort = (order: Record<string, string>) =>
+    navigate(({ panels: { [ORDER]: _, ...panels } }) => ({ panels: { ...panels, ...order } }), "replace");
   const names = titlesByPage(titles);
   const distinct = distinctTitles(names);
   const sortedBy = isRanked ? rate : count;
@@ -139,24 +151,50 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
   return (
     <section class="panel" aria-label={title} data-testid="visit-pages" data-panel={PANEL}>
       <div class="panel-head">
-        <Tabs options={TABLES.map(({ name, title }) => [name, title])} value={table.name} onChoose={(name) => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: name } }))} />
-        {rows.length > 0 && <Export name={title} scope={scope} rows={() => rows} titles={names} all={isRanked ? undefined : moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))} />}
+        <Tabs
+          options={TABLES.map(({ name, title }) => [name, title])}
+          value={table.name}
+          onChoose={(name) => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: name } }))}
+        />
+        {rows.length > 0 && (
+          <Export
+            name={title}
+            scope={scope}
+            rows={() => rows}
+            titles={names}
+            all={isRanked ? undefined : moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))}
+          />
+        )}
       </div>
       <Gap answer={pages} />
       <div class={isOpened ? "entries opened" : "entries"} hidden={!hasVisits}>
         <table class="data" {...keys}>
           <thead>
             <tr>
-              <th scope="col" class="name">Page</th>
+              <th scope="col" class="name">
+                Page
+              </th>
               <SortHead title={heads[0]} direction={isRanked ? undefined : "descending"} onSort={() => sort({})} />
-              <SortHead title={heads[1]} hint={hint} direction={isRanked ? "descending" : undefined} onSort={() => sort({ [ORDER]: "rate" })} />
+              <SortHead
+                title={heads[1]}
+                hint={hint}
+                direction={isRanked ? "descending" : undefined}
+                onSort={() => sort({ [ORDER]: "rate" })}
+              />
             </tr>
           </thead>
           <tbody>
             {(isOpened ? rows : rows.slice(0, TOP_VALUES)).map((row) => (
               <tr key={keyOf(row)} data-testid="visit-page" data-url={text(row, "url")}>
                 <th scope="row" class="name">
-                  <UrlName page={pageOf(row)} title={distinct.get(keyOf(row))} share={(number(row[sortedBy]) ?? 0) / most} address={address} onOpen={open} onFilter={filter} />
+                  <UrlName
+                    page={pageOf(row)}
+                    title={distinct.get(keyOf(row))}
+                    share={(number(row[sortedBy]) ?? 0) / most}
+                    address={address}
+                    onOpen={open}
+                    onFilter={filter}
+                  />
                 </th>
                 <td class="number">{exact(number(row[count]))}</td>
                 <td>{measureFormat(rate)(number(row[rate]))}</td>
@@ -174,7 +212,12 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
       )}
       <div class="panel-foot">
         {(rows.length > TOP_VALUES || isOpened) && (
-          <button type="button" class="small-button" aria-expanded={isOpened} onClick={() => onOpened(isOpened ? "" : PANEL)}>
+          <button
+            type="button"
+            class="small-button"
+            aria-expanded={isOpened}
+            onClick={() => onOpened(isOpened ? "" : PANEL)}
+          >
             {isOpened ? "Show less" : "Show all"}
           </button>
         )}

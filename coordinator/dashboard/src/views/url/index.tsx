@@ -31,8 +31,21 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
   const panels = usePanels(scope);
   const [nextPages, setNextPages] = useState<string[]>([]);
   const showsLinks = hasLinks(schema, site) && address.audience === "people";
-  const links = useMemo(() => (showsLinks ? nextPageQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, TOP_VALUES) : {}), [scope]);
-  const queries = useMemo(() => ({ ...overviewQueries(scope), ...panels.queries, ...titleQuery(scope), ...bylineQuery(scope, url), ...links }), [panels.queries]);
+  const links = useMemo(
+    () =>
+      showsLinks ? nextPageQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, TOP_VALUES) : {},
+    [scope],
+  );
+  const queries = useMemo(
+    () => ({
+      ...overviewQueries(scope),
+      ...panels.queries,
+      ...titleQuery(scope),
+      ...bylineQuery(scope, url),
+      ...links,
+    }),
+    [panels.queries],
+  );
   const nextTitles = useMemo(() => linkTitlesQuery(scope, nextPages), [scope, nextPages]);
   const known = useLive({ ...queries, ...nextTitles }, address.every || undefined);
   const titleAnswers = useLastAnswers(known, ["links.titles"], site);
@@ -75,9 +88,19 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
         )}
       </div>
       <Problems known={known} answers={current} />
-      <Figures active={answers["active"]} totals={answers["totals"]} ended={answers["ended"]} usual={usual} scope={read} />
+      <Figures
+        active={answers["active"]}
+        totals={answers["totals"]}
+        ended={answers["ended"]}
+        usual={usual}
+        scope={read}
+      />
       {published !== undefined && site !== "*" && read.audience === "people" && (
-        <StoryPanel story={{ url, published, section }} scope={read} isFiltered={Object.keys(where).some((name) => name !== "url" && !READER_DIMENSIONS.includes(name))} />
+        <StoryPanel
+          story={{ url, published, section }}
+          scope={read}
+          isFiltered={Object.keys(where).some((name) => name !== "url" && !READER_DIMENSIONS.includes(name))}
+        />
       )}
       <div class="charts">
         <Lines answer={answers["series"]} earlier={answers["earlier"]} usual={usual} scope={read} navigate={navigate} />
@@ -85,7 +108,16 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
       </div>
       <div class="thirds">
         {showsLinks && (
-          <LinksPanel title="Where readers go next" url={url} during={during(read.range)} queries={links} answers={{ ...answers, ...titleAnswers }} address={address} scope={read} navigate={navigate}>
+          <LinksPanel
+            title="Where readers go next"
+            url={url}
+            during={during(read.range)}
+            queries={links}
+            answers={{ ...answers, ...titleAnswers }}
+            address={address}
+            scope={read}
+            navigate={navigate}
+          >
             <button type="button" class="small-button" onClick={() => navigate({ view: "links", linksOf: url })}>
               Right now
             </button>
@@ -104,7 +136,12 @@ function BylineLinks({ byline, address, navigate }: { byline: Byline } & Pick<Vi
   const link = (dimension: "author" | "section", value: string) => {
     const where = { ...readerFilters(address.where), [dimension]: [value] };
     return (
-      <a key={value} class="byline" title={`All pages of this ${dimension}`} {...linkTo(address, { view: "traffic", where }, navigate)}>
+      <a
+        key={value}
+        class="byline"
+        title={`All pages of this ${dimension}`}
+        {...linkTo(address, { view: "traffic", where }, navigate)}
+      >
         <bdi>{value}</bdi>
       </a>
     );
@@ -132,8 +169,17 @@ export function ChooseUrl({ sites, navigate }: Pick<ViewProps, "sites" | "naviga
       <h1>Which page?</h1>
       <p class="muted">Paste its link here, or choose a page in the table of the Now view.</p>
       <p class="panel-head">
-        <input class="search" id="search" name="url" placeholder="https://…" aria-label="Link of the page" autocomplete="off" />
-        <button type="submit" class="button">Show</button>
+        <input
+          class="search"
+          id="search"
+          name="url"
+          placeholder="https://…"
+          aria-label="Link of the page"
+          autocomplete="off"
+        />
+        <button type="submit" class="button">
+          Show
+        </button>
       </p>
     </form>
   );
