@@ -373,7 +373,7 @@ fn the_macros_of_the_manual_divide_lists_as_queries_do() {
         }
     }
     // Each side has a list of words that are no names.
-    let sources = [macros, include_str!("../../common/model/src/data/list.rs")].concat();
+    let sources = [macros, include_str!("../../common/model/src/data/events/list.rs")].concat();
     let words: BTreeSet<&str> = sources.split(|letter: char| !letter.is_alphabetic()).collect();
     texts.extend(words.iter().map(|word| format!("Ann Lee, Bo {word} Chen")));
 

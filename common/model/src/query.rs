@@ -28,11 +28,11 @@ pub use minutes::MINUTE_STEPS;
 pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
 pub use wire::{kind_filter_name, parse_calendar, with_site_calendar};
 
-use crate::data::active;
 use crate::data::calendar::Calendar;
-use crate::data::dictionary::hash_text;
-use crate::data::list::ListDimension;
-use crate::data::measure::MeasureColumn;
+use crate::data::events::list::ListDimension;
+use crate::data::frames::active;
+use crate::data::frames::dictionary::hash_text;
+use crate::data::frames::measure::MeasureColumn;
 use crate::data::schema::{Aggregate, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, Measure, is_ad_hoc};
 pub use crate::data::similar;
 use crate::data::time::{BucketStart, EventTime, Granularity};
@@ -366,7 +366,7 @@ impl Query {
     }
 
     /// Returns whether all rows of a group are in one shard. If so, a shard can drop rows that are not among the first. Salted
-    /// URLs (see [`hot_keys`](crate::data::hot_keys)) are an exception: shards list them, and keep their rows.
+    /// URLs (see [`hot_keys`](crate::data::blocks::hot_keys)) are an exception: shards list them, and keep their rows.
     pub fn has_shard_local_groups(&self) -> bool {
         let one_site = self.site != SiteSelection::All || self.group_by.contains(&Field::Site);
         one_site && self.group_by.contains(&Field::Url) && !self.has_spread_urls

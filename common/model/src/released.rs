@@ -4,24 +4,24 @@
 //! Does not own: any rule. `docs/upgrading.md` lists the items that have no such form.
 #![allow(deprecated, reason = "these items refer to each other")]
 
-use crate::data::block::ProducerId;
-use crate::data::canonical::{self, KeepParams};
-use crate::data::coverage::Coverage;
-use crate::data::derived_id::EVENTS_WITHOUT_TIME;
+use crate::data::blocks::block::ProducerId;
+use crate::data::blocks::coverage::Coverage;
+use crate::data::blocks::derived_id::EVENTS_WITHOUT_TIME;
 use crate::data::fingerprint::SchemaFingerprint;
-use crate::data::frame::Frame;
-use crate::data::rows::FramePart;
-use crate::data::rows::builder::FrameBuilder;
-use crate::data::shard::Shard;
+use crate::data::frames::frame::Frame;
+use crate::data::frames::rows::FramePart;
+use crate::data::frames::rows::builder::FrameBuilder;
+use crate::data::frames::shard::Shard;
 use crate::data::time::{BucketStart, Granularity};
+use crate::data::web::canonical::{self, KeepParams};
 use crate::query::event_search::{EventField, EventSearch};
 use crate::query::scan::{ScanContext, ScanResult, order_query, scan_order_untruncated};
 use crate::query::{Field, Predicate, Query, SiteSelection};
 
-/// Earlier name of [`frame`](crate::data::frame).
+/// Earlier name of [`frame`](crate::data::frames::frame).
 pub mod bucket {
-    pub use crate::data::frame::ClosedTable;
-    use crate::data::frame::{Frame, FramePosition};
+    pub use crate::data::frames::frame::ClosedTable;
+    use crate::data::frames::frame::{Frame, FramePosition};
 
     /// Earlier name of [`Frame`].
     #[deprecated(note = "use `tidemark_model::data::frame::Frame`")]
@@ -32,11 +32,11 @@ pub mod bucket {
     pub type BucketPosition = FramePosition;
 }
 
-/// Earlier place of the facts of a [`frame`](crate::data::frame).
+/// Earlier place of the facts of a [`frame`](crate::data::frames::frame).
 pub mod table {
     /// Facts about a site's events.
     #[deprecated(note = "use `tidemark_model::data::frame::SiteFacts`")]
-    pub type SiteFacts = crate::data::frame::SiteFacts;
+    pub type SiteFacts = crate::data::frames::frame::SiteFacts;
 }
 
 /// Earlier name of [`FrameBuilder`].

@@ -7,7 +7,7 @@
 //! journals of absent nodes. So a node's own settings do not say what the cluster may have acknowledged.
 
 use crate::cluster::member::NodeId;
-use crate::data::event::TimeRules;
+use crate::data::events::event::TimeRules;
 use crate::data::time::EventTime;
 use std::collections::BTreeMap;
 use std::time::Duration;

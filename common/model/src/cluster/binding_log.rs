@@ -7,7 +7,7 @@
 //! events again. Only this log tells that they are missing.
 
 use crate::cluster::region::{RegionName, SiteBindings};
-use crate::data::event::MAX_AHEAD;
+use crate::data::events::event::MAX_AHEAD;
 use crate::data::time::EventTime;
 use tidemark_proto::v1;
 

@@ -5,8 +5,8 @@
 //!
 //! Invariant: a stored identity is a strong hash of its scope, so a sender cannot reach the identities of another scope.
 
-use crate::data::block::{BlockId, ProducerId};
-use crate::data::derived_id::DerivedId;
+use crate::data::blocks::block::{BlockId, ProducerId};
+use crate::data::blocks::derived_id::DerivedId;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 

@@ -30,7 +30,7 @@ pub use peer_reconciliation::KnownPeers;
 
 use crate::cluster::member::{Incarnation, Member, MemberState, NodeId, View};
 use crate::cluster::placement::{Placement, Replication};
-use crate::data::sharding::{ShardCount, ShardId};
+use crate::data::blocks::sharding::{ShardCount, ShardId};
 use peer_reconciliation::{PeerChanges, PeerReconciliation};
 use shard_sync::ShardSyncState;
 use std::collections::{BTreeMap, BTreeSet};

@@ -13,7 +13,7 @@
 //! acknowledged block, and target owners can synchronize without haste.
 
 use crate::cluster::member::{Member, MemberState, NodeId, View};
-use crate::data::sharding::{ShardCount, ShardId};
+use crate::data::blocks::sharding::{ShardCount, ShardId};
 use std::collections::BTreeSet;
 use std::fmt;
 use tidemark_proto::v1;

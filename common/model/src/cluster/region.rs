@@ -4,9 +4,9 @@
 //! Does not own: the exchange (`tidemark-node`), the choice of a region for a query (`tidemark-coordinator`).
 
 use crate::cluster::member::NodeId;
-use crate::data::block::DecodedBlock;
-use crate::data::canonical::site_name;
-use crate::data::slice::BlockPart;
+use crate::data::blocks::block::DecodedBlock;
+use crate::data::blocks::slice::BlockPart;
+use crate::data::web::canonical::site_name;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
@@ -111,12 +111,12 @@ impl SiteBindings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::block::BlockId;
-    use crate::data::canonical::KeepParams;
-    use crate::data::event::TimeRules;
-    use crate::data::sharding::ShardCount;
-    use crate::data::split::{SplitRules, split};
+    use crate::data::blocks::block::BlockId;
+    use crate::data::blocks::sharding::ShardCount;
+    use crate::data::blocks::split::{SplitRules, split};
+    use crate::data::events::event::TimeRules;
     use crate::data::time::EventTime;
+    use crate::data::web::canonical::KeepParams;
 
     fn bound_to_eu(site: &str) -> SiteBindings {
         SiteBindings::from_iter([(site.to_owned(), "eu".parse().unwrap())])

@@ -9,7 +9,7 @@
 //! Invariant: the moment only grows, so nodes that have exchanged their histories agree on it.
 
 use crate::cluster::identity_scope::{IdentityScope, SiteSet};
-use crate::data::event::MAX_AHEAD;
+use crate::data::events::event::MAX_AHEAD;
 use crate::data::time::EventTime;
 use std::collections::BTreeMap;
 use std::time::Duration;

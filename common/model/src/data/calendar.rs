@@ -12,7 +12,7 @@
 use super::excerpt::quoted;
 use super::similar::did_you_mean;
 use super::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
-use crate::data::canonical::site_name;
+use crate::data::web::canonical::site_name;
 use jiff::civil::{Date, Weekday};
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{Span, Timestamp};

@@ -14,8 +14,8 @@ pub use lists::SchemaLists;
 pub use narrow::NARROW_DIMENSIONS;
 pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, is_ad_hoc};
 
-use crate::data::event::OTHER_REQUEST;
-use crate::data::visits::{VISIT_ENTRY, VISIT_STORY, is_mark};
+use crate::data::events::event::OTHER_REQUEST;
+use crate::data::web::visits::{VISIT_ENTRY, VISIT_STORY, is_mark};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
@@ -91,7 +91,7 @@ pub const MAX_MEASURES: usize = 64;
 // The manual promises users 24 dimensions beside the defaults. One event can have all of them.
 const _: () = assert!(
     DEFAULT_DIMENSIONS.len() + 24 <= MAX_DIMENSIONS
-        && crate::data::block::MAX_BLOCK_COLUMNS >= MAX_DIMENSIONS
+        && crate::data::blocks::block::MAX_BLOCK_COLUMNS >= MAX_DIMENSIONS
 );
 
 /// Name of the measure [`Aggregate::Active`] in queries.
@@ -241,7 +241,7 @@ impl Measure {
 
     /// Returns true if events of this kind count.
     ///
-    /// A measure without a kind counts all events, with two exceptions. [Marks of visits](crate::data::visits::is_mark) count only where they are named.
+    /// A measure without a kind counts all events, with two exceptions. [Marks of visits](crate::data::web::visits::is_mark) count only where they are named.
     /// Distinct visitors and distributions describe people, and leave out [`OTHER_REQUEST`].
     pub fn counts(&self, kind: &str) -> bool {
         match (&self.event_kind, &self.aggregate) {

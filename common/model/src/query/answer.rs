@@ -5,9 +5,9 @@
 
 pub mod size;
 
-use crate::data::measure::distribution::{RELATIVE_ERROR, VALUE_MAX};
-use crate::data::measure::unique::STANDARD_ERROR;
-use crate::data::measure::{MeasureColumn, distribution::Distribution, unique::Unique};
+use crate::data::frames::measure::distribution::{RELATIVE_ERROR, VALUE_MAX};
+use crate::data::frames::measure::unique::STANDARD_ERROR;
+use crate::data::frames::measure::{MeasureColumn, distribution::Distribution, unique::Unique};
 use crate::data::schema::Aggregate;
 use crate::data::time::{EventTime, Granularity};
 use crate::query::partial::Partial;

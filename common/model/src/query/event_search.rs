@@ -10,11 +10,11 @@ pub use block::stored_event;
 pub use newest::NewestEvents;
 
 use crate::data::calendar::Calendar;
-use crate::data::canonical::KeepParams;
-use crate::data::event::visitor_hash;
-use crate::data::event_id::EventId;
+use crate::data::events::event::visitor_hash;
+use crate::data::events::event_id::EventId;
 use crate::data::schema::Schema;
 use crate::data::time::EventTime;
+use crate::data::web::canonical::KeepParams;
 use crate::query::wire::{parse_field, parse_site};
 use crate::query::{Field, Predicate, QueryError, SiteSelection, StoredUrls, limits};
 use std::fmt;

@@ -54,7 +54,7 @@ fn steps(query: &Query) -> impl Iterator<Item = u32> + '_ {
 
 #[cfg(test)]
 mod tests {
-    use crate::data::dictionary::hash_text;
+    use crate::data::frames::dictionary::hash_text;
     use crate::data::schema::Schema;
     use crate::data::time::EventTime;
     use crate::query::Query;

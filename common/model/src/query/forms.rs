@@ -6,14 +6,14 @@
 //! Edges of 0.4.0 stored the normal form of what servers sent, and all other versions store the text itself. Saved filters name either.
 
 use super::{Field, Predicate, UrlPredicate};
-use crate::data::cardinality::OTHER;
-use crate::data::dictionary::hash_text;
-use crate::data::event::MAX_DIMENSION_BYTES;
-use crate::data::list::{self, ListDimension, SEPARATOR};
+use crate::data::events::event::MAX_DIMENSION_BYTES;
+use crate::data::events::list::{self, ListDimension, SEPARATOR};
+use crate::data::frames::cardinality::OTHER;
+use crate::data::frames::dictionary::hash_text;
 use crate::data::schema::MORE_PREFIX;
-use crate::data::story::date::Publication;
-use crate::data::story::headline::{self, SiteNames};
-use crate::data::story::{names, text};
+use crate::data::web::story::date::Publication;
+use crate::data::web::story::headline::{self, SiteNames};
+use crate::data::web::story::{names, text};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -11,11 +11,11 @@ mod memory;
 pub use facts::{MAX_GAPS, PartialFacts};
 
 use crate::data::allowance::{Allowance, MemoryMeter, Stopped};
-use crate::data::dictionary::{Dictionary, hash_text, mix};
-use crate::data::frame::MAX_MISSED_NAMES;
-use crate::data::hot_keys::pages_of;
-use crate::data::measure::unique::PendingHashes;
-use crate::data::measure::{MeasureColumn, NO_ROW};
+use crate::data::blocks::hot_keys::pages_of;
+use crate::data::frames::dictionary::{Dictionary, hash_text, mix};
+use crate::data::frames::frame::MAX_MISSED_NAMES;
+use crate::data::frames::measure::unique::PendingHashes;
+use crate::data::frames::measure::{MeasureColumn, NO_ROW};
 use crate::data::wire::{UintColumn, id_column};
 use crate::query::statistic::{order_key, read};
 use crate::query::{Field, Query};

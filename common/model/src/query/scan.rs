@@ -20,9 +20,9 @@ mod url_sums;
 mod urls;
 
 use crate::data::allowance::Allowance;
-use crate::data::cardinality::BottomKSketch;
-pub use crate::data::cutoffs::{CardinalityCutoffs, DimensionOfBucket, DistinctCounts};
-use crate::data::frame::Frame;
+use crate::data::frames::cardinality::BottomKSketch;
+pub use crate::data::frames::cutoffs::{CardinalityCutoffs, DimensionOfBucket, DistinctCounts};
+use crate::data::frames::frame::Frame;
 use crate::data::schema::Aggregate;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::partial::{Partial, PartialFacts};

@@ -3,7 +3,7 @@
 //! Owns: the number that a statistic is, and the order of rows by it.
 //! Does not own: measures (`measure`), answers (`answer`).
 
-use crate::data::measure::MeasureColumn;
+use crate::data::frames::measure::MeasureColumn;
 use crate::query::Statistic;
 use tidemark_proto::v1::value::Kind;
 

@@ -15,9 +15,9 @@ pub use lookup::{StoredUrls, UrlLookup};
 
 use super::forms::FormsPredicate;
 use super::{Field, Predicate, Query, SiteSelection};
-use crate::data::canonical::{self, KeepParams};
 use crate::data::schema::PREVIOUS_URL;
-use crate::data::visits::{VISIT_ENTRY, VISIT_STORY};
+use crate::data::web::canonical::{self, KeepParams};
+use crate::data::web::visits::{VISIT_ENTRY, VISIT_STORY};
 use pattern::{Anchor, Pattern};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

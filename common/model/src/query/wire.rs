@@ -8,10 +8,10 @@ use super::{
     QueryMeasure, SiteSelection, UnknownName, ValuePart,
 };
 use crate::data::calendar::{ALL_SITES, Calendar, SiteCalendars};
-use crate::data::canonical;
 use crate::data::excerpt::quoted;
 use crate::data::schema::{Aggregate, KIND_FIELD, MORE_PREFIX, Schema, is_ad_hoc};
 use crate::data::time::{BUCKET_SECONDS, EventTime, Granularity, parse_offset};
+use crate::data::web::canonical;
 use crate::query::measures::ParsedMeasures;
 use crate::query::similar::did_you_mean;
 use crate::query::{MINUTE_STEPS, StoredUrls, limits, minutes, steps};

@@ -4,7 +4,7 @@
 //! Does not own: leaving their values to the user (edges).
 
 use super::{DEFAULT_DIMENSIONS, Schema};
-use crate::data::visits::{VISIT_ENTRY, VISIT_STORY};
+use crate::data::web::visits::{VISIT_ENTRY, VISIT_STORY};
 
 /// Number of the default dimensions of 0.3.0. Their values have been filled since then, however settings name them.
 pub(super) const EARLY_DEFAULTS: usize = 20;

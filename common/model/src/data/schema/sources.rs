@@ -3,7 +3,7 @@
 //! Events are the truth: a measure is computed from their kinds and values, whether or not their schema had it. Only totals need the schema.
 
 use super::{Measure, Schema};
-use crate::data::visits::{VISIT_START, is_mark};
+use crate::data::web::visits::{VISIT_START, is_mark};
 
 /// Name of the kind of events among dimensions. Names in a schema have no dots.
 pub const KIND_FIELD: &str = "event.kind";

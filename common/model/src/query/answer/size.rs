@@ -2,9 +2,9 @@
 //!
 //! Does not own: budgets (`tidemark_coordinator`).
 
-use crate::data::measure::MeasureColumn;
-use crate::data::measure::distribution::{Distribution, SAMPLES_MAX};
-use crate::data::measure::unique::EXACT_MAX;
+use crate::data::frames::measure::MeasureColumn;
+use crate::data::frames::measure::distribution::{Distribution, SAMPLES_MAX};
+use crate::data::frames::measure::unique::EXACT_MAX;
 use crate::data::wire::{UintColumn, take_varint};
 use crate::query::Query;
 use crate::query::partial::{MAX_PARTIAL_ROWS, Partial};
@@ -96,8 +96,8 @@ pub(super) fn answer_bytes(partial: &Partial, width: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::dictionary::mix;
-    use crate::data::measure::unique::Unique;
+    use crate::data::frames::dictionary::mix;
+    use crate::data::frames::measure::unique::Unique;
 
     #[test]
     fn estimates_cover_decoded_sketches_of_every_form() {

@@ -1,12 +1,12 @@
 //! Searches the events of a block.
 
 use super::{EventCursor, EventField, EventSearch, NewestEvents};
-use crate::data::block::{BlockId, DecodedBlock};
-use crate::data::canonical::{is_same_site, site_name};
-use crate::data::event::GRACE;
-use crate::data::event_id::EventId;
-use crate::data::hot_keys::url_of;
+use crate::data::blocks::block::{BlockId, DecodedBlock};
+use crate::data::blocks::hot_keys::url_of;
+use crate::data::events::event::GRACE;
+use crate::data::events::event_id::EventId;
 use crate::data::time::{BucketStart, EventTime};
+use crate::data::web::canonical::{is_same_site, site_name};
 use crate::query::{Field, SiteSelection};
 use std::collections::BTreeMap;
 use tidemark_proto::v1;

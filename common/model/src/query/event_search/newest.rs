@@ -70,7 +70,7 @@ impl<T> NewestEvents<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::event_id::EventId;
+    use crate::data::events::event_id::EventId;
 
     #[test]
     fn only_the_newest_events_stay_and_each_once() {

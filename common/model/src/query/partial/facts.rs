@@ -3,8 +3,8 @@
 //! Owns: merging them, and the limits of their lists.
 //! Does not own: their encoding (`super`), the facts of an answer (`answer`).
 
-use crate::data::canonical::site_name;
-use crate::data::frame::MAX_MISSED_NAMES;
+use crate::data::frames::frame::MAX_MISSED_NAMES;
+use crate::data::web::canonical::site_name;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most gaps of history that an answer lists. Further ones only make it partial.

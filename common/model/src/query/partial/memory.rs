@@ -2,8 +2,8 @@
 
 use super::Partial;
 use crate::data::allowance::{Allowance, Stopped};
-use crate::data::measure::MeasureColumn;
-use crate::data::measure::unique::PendingHashes;
+use crate::data::frames::measure::MeasureColumn;
+use crate::data::frames::measure::unique::PendingHashes;
 use crate::query::Query;
 
 /// Bytes of a row beside its groups and measures: its time, its entry in the index, and its keys while rows are ordered.

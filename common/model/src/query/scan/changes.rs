@@ -5,8 +5,8 @@
 use super::part::{Period, parts_of, selected_sites};
 use super::{DimensionOfBucket, DistinctCounts, RowScan, ScanContext, ScanKind, ScanResult};
 use crate::data::allowance::Allowance;
-use crate::data::cardinality::ValueSet;
-use crate::data::frame::{Frame, FramePosition, SiteRows};
+use crate::data::frames::cardinality::ValueSet;
+use crate::data::frames::frame::{Frame, FramePosition, SiteRows};
 use crate::query::Query;
 
 /// Reads everything but `active` of the events after a position. Returns no result if there are none.

@@ -3,8 +3,8 @@
 //! Owns: the number of each row's group, and the key of each group.
 //! Does not own: the meaning of the ids (`rows`).
 
-use crate::data::dictionary::mix;
-use crate::data::measure::NO_ROW;
+use crate::data::frames::dictionary::mix;
+use crate::data::frames::measure::NO_ROW;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 

@@ -1,8 +1,8 @@
 //! Groups by lists: an event counts in a row for each of its authors or tags.
 
 use super::rows::SiteScan;
-use crate::data::dictionary::hash_text;
-use crate::data::measure::NO_ROW;
+use crate::data::frames::dictionary::hash_text;
+use crate::data::frames::measure::NO_ROW;
 use crate::query::partial::Partial;
 use crate::query::{Field, Predicate, Query};
 use smallvec::{SmallVec, smallvec};

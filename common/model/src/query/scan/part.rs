@@ -4,12 +4,12 @@
 //! Does not own: its rows (`rows`), the passes over a shard (`scan`).
 
 use super::result::{ScanContext, ScanResult};
-use crate::data::active::first_interval;
-use crate::data::canonical::site_name;
-use crate::data::cardinality::ValueSet;
-use crate::data::cutoffs::DimensionOfBucket;
-use crate::data::frame::{Frame, FrameOrigin, SiteRows};
+use crate::data::frames::active::first_interval;
+use crate::data::frames::cardinality::ValueSet;
+use crate::data::frames::cutoffs::DimensionOfBucket;
+use crate::data::frames::frame::{Frame, FrameOrigin, SiteRows};
 use crate::data::schema::{Aggregate, MORE_PREFIX};
+use crate::data::web::canonical::site_name;
 use crate::query::{Field, Filter, Query, QueryColumn, SiteSelection};
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -232,8 +232,8 @@ fn was_cut(values: &ValueSet, origin: FrameOrigin, query: &Query, context: &Scan
 mod tests {
     use super::super::test_frames::{frame, query};
     use super::*;
-    use crate::data::cardinality::OTHER_ID;
-    use crate::data::column::Column;
+    use crate::data::frames::cardinality::OTHER_ID;
+    use crate::data::frames::column::Column;
     use tidemark_proto::v1;
 
     #[test]

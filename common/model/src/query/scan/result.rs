@@ -1,7 +1,7 @@
 //! Context and result of scans.
 
 use crate::data::allowance::Allowance;
-use crate::data::cutoffs::{CardinalityCutoffs, DistinctCounts};
+use crate::data::frames::cutoffs::{CardinalityCutoffs, DistinctCounts};
 use crate::query::Query;
 use crate::query::partial::Partial;
 

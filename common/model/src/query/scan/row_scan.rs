@@ -8,12 +8,12 @@ use super::part::{Part, Period, SelectedRows, note_facts, parts_of};
 use super::result::{ScanContext, ScanResult};
 use super::rows::SiteScan;
 use super::urls::wanted_urls;
-use crate::data::active::first_interval;
 use crate::data::allowance::{Allowance, Stopped};
-use crate::data::frame::{Frame, SiteRows};
-use crate::data::hot_keys::salted_urls;
-use crate::data::measure::unique::PendingHashes;
-use crate::data::measure::{MeasureColumn, TargetRows};
+use crate::data::blocks::hot_keys::salted_urls;
+use crate::data::frames::active::first_interval;
+use crate::data::frames::frame::{Frame, SiteRows};
+use crate::data::frames::measure::unique::PendingHashes;
+use crate::data::frames::measure::{MeasureColumn, TargetRows};
 use crate::query::partial::Partial;
 use crate::query::{Field, Query};
 

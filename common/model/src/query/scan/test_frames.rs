@@ -1,7 +1,7 @@
 //! Frames with given URLs, for the tests of scans.
 
-use crate::data::frame::{Cells, Frame, FrameOrigin};
-use crate::data::measure::MeasureColumn;
+use crate::data::frames::frame::{Cells, Frame, FrameOrigin};
+use crate::data::frames::measure::MeasureColumn;
 use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::Query;

@@ -6,10 +6,10 @@
 //! A few wanted names are looked up among those of the site. Other filters test each distinct URL once.
 
 use crate::data::allowance::Allowance;
-use crate::data::canonical::site_name;
-use crate::data::frame::SiteRows;
-use crate::data::hot_keys::{pages_of, url_of};
-use crate::data::sharding::page_hash;
+use crate::data::blocks::hot_keys::{pages_of, url_of};
+use crate::data::blocks::sharding::page_hash;
+use crate::data::frames::frame::SiteRows;
+use crate::data::web::canonical::site_name;
 use crate::query::partial::Partial;
 use crate::query::{Field, Predicate, Query};
 

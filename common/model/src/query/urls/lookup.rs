@@ -11,8 +11,8 @@
 
 use super::{NO_SITE, UrlPredicate, holds_urls, loses_parameters};
 use crate::data::calendar::Calendar;
-use crate::data::canonical::{self, KeepParams};
 use crate::data::time::{BucketStart, EventTime, Granularity};
+use crate::data::web::canonical::{self, KeepParams};
 use crate::query::{Field, MAX_LIMIT, Predicate, SiteSelection};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;

@@ -3,7 +3,7 @@
 //! Owns: comparing a text with URLs, whichever characters either of them escapes.
 //! Does not own: hosts and parameters (`urls`).
 
-use crate::data::canonical::spelling::{normal_escapes, without_html, without_layer};
+use crate::data::web::canonical::spelling::{normal_escapes, without_html, without_layer};
 use std::fmt::Write as _;
 
 /// Place of a text in a URL.

@@ -1,0 +1,82 @@
+//! The column `more` of a table: the dimensions and values of an event that the schema lacks, as JSON.
+
+use crate::data::blocks::block::{DecodedBlock, DimensionColumn, ValueColumn};
+use crate::data::schema::Schema;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+
+const DIMENSIONS: &str = "dimensions";
+const VALUES: &str = "values";
+
+/// Decoded entry of [`EventTable::more`](super::EventTable::more).
+#[derive(Debug, Default)]
+pub struct MoreObject(Map<String, Value>);
+
+impl MoreObject {
+    /// Decodes an entry, which may be empty; `None` if it is malformed.
+    pub fn parse(text: &str) -> Option<Self> {
+        if text.is_empty() { Some(Self::default()) } else { serde_json::from_str(text).ok().map(Self) }
+    }
+
+    /// Returns the text of a dimension.
+    pub fn dimension(&self, name: &str) -> Option<&str> {
+        self.0.get(DIMENSIONS)?.get(name)?.as_str()
+    }
+
+    /// Returns the number of a value.
+    pub fn value(&self, name: &str) -> Option<u64> {
+        self.0.get(VALUES)?.get(name)?.as_u64()
+    }
+}
+
+/// Returns the dimensions and values that the schema lacks, by the position of their event in `events`.
+pub(super) fn collect_more(
+    block: &DecodedBlock,
+    events: &[u32],
+    schema: &Schema,
+) -> BTreeMap<usize, Map<String, Value>> {
+    let mut more: BTreeMap<usize, Map<String, Value>> = BTreeMap::new();
+    let mut add = |at: usize, part: &str, name: &str, value: Value| {
+        let part = more.entry(at).or_default().entry(part).or_insert_with(|| json!({}));
+        part[name] = value;
+    };
+    for dimension in
+        block.dimensions.iter().filter(|dimension| schema.dimension_index(&dimension.name).is_none())
+    {
+        let ids = events.iter().map(|&at| dimension.ids[at as usize]).enumerate();
+        for (at, text) in ids.filter(|&(_, text)| text != 0) {
+            add(at, DIMENSIONS, &dimension.name, block.text(text).into());
+        }
+    }
+    for value in block.values.iter().filter(|value| !schema.reads_value(&value.name)) {
+        let values = events.iter().map(|&at| value.plus_one[at as usize]).enumerate();
+        for (at, plus_one) in values.filter(|&(_, plus_one)| plus_one != 0) {
+            add(at, VALUES, &value.name, (plus_one - 1).into());
+        }
+    }
+    more
+}
+
+/// Adds the dimensions and values of a JSON object to an event.
+pub(super) fn add_more(block: &mut DecodedBlock, at: usize, text: &str, len: usize) -> Option<()> {
+    let MoreObject(more) = MoreObject::parse(text)?;
+    for (name, value) in more.get(DIMENSIONS).and_then(Value::as_object).into_iter().flatten() {
+        let id = block.add_text(value.as_str()?);
+        let existing = block.dimensions.iter().position(|dimension| dimension.name == *name);
+        let column = existing.unwrap_or_else(|| {
+            block.dimensions.push(DimensionColumn { name: name.clone(), ids: vec![0; len] });
+            block.dimensions.len() - 1
+        });
+        block.dimensions[column].ids[at] = id;
+    }
+    for (name, value) in more.get(VALUES).and_then(Value::as_object).into_iter().flatten() {
+        let plus_one = value.as_u64()?.checked_add(1)?;
+        let existing = block.values.iter().position(|value| value.name == *name);
+        let column = existing.unwrap_or_else(|| {
+            block.values.push(ValueColumn { name: name.clone(), plus_one: vec![0; len] });
+            block.values.len() - 1
+        });
+        block.values[column].plus_one[at] = plus_one;
+    }
+    Some(())
+}

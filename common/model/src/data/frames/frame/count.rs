@@ -1,0 +1,312 @@
+//! Appends the events of a block to a bucket.
+//!
+//! Owns: the ids of sites, URLs, kinds and dimension values, the limit on distinct values, and the facts of sites.
+//! Does not own: the selection of the events (`shard`), the columns (`columns`).
+//!
+//! Between two blocks of a shard come those of all other shards. Few of its tables are then left in the CPU caches, and counting would mostly wait
+//! for memory. So all lookups of a step are prefetched first ([`prefetch`](crate::data::frames::dictionary::prefetch)).
+
+use super::events::ACTIVE_FLAG;
+use super::more::MoreRecords;
+use super::{Cells, Frame, SPECIAL_IDS};
+use crate::data::blocks::block::{DecodedBlock, DimensionColumn};
+use crate::data::blocks::checksum::EventsChecksum;
+use crate::data::events::event::MAX_DIMENSION_BYTES;
+use crate::data::frames::active::{MAX_DELAY, interval_of};
+use crate::data::frames::cardinality::{OTHER_ID, UNSET_ID, lateness_ms};
+use crate::data::frames::dictionary::prefetch;
+use crate::data::schema::is_of_person;
+use crate::data::time::BucketStart;
+use std::sync::Arc;
+
+const UNKNOWN: u32 = u32::MAX;
+/// Number of lookups per step. Prefetched data stays in the caches until it is used.
+const STEP: usize = 256;
+
+/// Number of events from which a bucket groups its rows by site while it counts. The rows of smaller buckets are grouped when the next bucket begins.
+const GROUP_FROM: usize = 4_096;
+
+/// Buffers for intermediate results. They are reused from block to block, so counting itself rarely allocates.
+#[derive(Debug, Default)]
+pub(crate) struct CountScratch {
+    /// Distinct pages, and later distinct texts, to look up.
+    distinct: Vec<u32>,
+    /// Entries that the lookups of a step compare first.
+    candidates: Vec<u32>,
+    /// By page of the block: its site, and its URL in the site.
+    pages: Vec<(u32, u32)>,
+    /// By text of the block: the id in the current dictionary.
+    id_of_text: Vec<u32>,
+    /// Per event: id of its kind.
+    kinds: Vec<u32>,
+    /// For each dimension of the schema, per event: id of its value. Empty if the block lacks the dimension.
+    dimensions: Vec<Vec<u32>>,
+}
+
+/// Effect of the time of sealing on events of a bucket. The time of counting has no part, so that the result is a function of the blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Timeliness {
+    /// Time since the bucket had closed, or 0.
+    lateness_ms: u64,
+    /// Earlier events do not make their visitor active.
+    active_from_ms: i64,
+}
+
+impl Timeliness {
+    pub(crate) fn new(bucket: BucketStart, sealed_at_ms: i64) -> Self {
+        Self {
+            lateness_ms: lateness_ms(bucket, sealed_at_ms),
+            active_from_ms: sealed_at_ms.saturating_sub(MAX_DELAY.as_millis() as i64),
+        }
+    }
+
+    /// Returns a value with the same effect on one event, which events of other blocks can share.
+    pub(crate) fn for_event(self, time_ms: i64) -> Self {
+        Self { active_from_ms: if self.is_active(time_ms) { i64::MIN } else { i64::MAX }, ..self }
+    }
+
+    fn is_active(self, time_ms: i64) -> bool {
+        time_ms >= self.active_from_ms
+    }
+}
+
+/// Values of a dimension for the counted events of a block.
+struct BlockDimension<'a> {
+    block: &'a DecodedBlock,
+    dimension: &'a DimensionColumn,
+    events: &'a [u32],
+}
+
+impl Frame {
+    /// Counts these events of `block`.
+    pub(crate) fn count(
+        &mut self,
+        block: &DecodedBlock,
+        events: &[u32],
+        timeliness: Timeliness,
+        limit: u32,
+        scratch: &mut CountScratch,
+    ) {
+        self.resolve_pages(block, events, scratch);
+        // The limit on values depends on the facts.
+        self.add_event_facts(block, events, timeliness.lateness_ms > 0, scratch);
+        self.resolve_kinds(block, events, scratch);
+        scratch.dimensions.resize_with(self.dictionaries.len(), Vec::new);
+        for ids in &mut scratch.dimensions {
+            ids.clear();
+        }
+        for dimension in &block.dimensions {
+            if let Some(index) = self.schema.dimension_index(&dimension.name) {
+                self.resolve_dimension(index, &BlockDimension { block, dimension, events }, limit, scratch);
+            }
+        }
+        self.append(block, events, timeliness, scratch);
+        self.checksum += EventsChecksum::for_events(block, events);
+        self.columns.group_if_many(self.sites.len(), GROUP_FROM);
+    }
+
+    fn resolve_pages(&mut self, block: &DecodedBlock, events: &[u32], scratch: &mut CountScratch) {
+        let CountScratch { distinct, pages, candidates, .. } = scratch;
+        pages.clear();
+        pages.resize(block.pages.len(), (UNKNOWN, UNKNOWN));
+        distinct.clear();
+        for &event in events {
+            let page = block.page[event as usize];
+            // Marks the page as seen until it is looked up.
+            if std::mem::replace(&mut pages[page as usize].0, 0) == UNKNOWN {
+                distinct.push(page);
+            }
+        }
+        for step in distinct.chunks(STEP) {
+            self.pages.prefetch(step.iter().map(|&page| block.pages[page as usize].hash), candidates);
+            for &at in step {
+                let page = block.pages[at as usize];
+                let site = block.text(page.site);
+                let url = block.text(page.url);
+                let existing =
+                    self.pages.find(url, page.hash, |site_id| self.site_names.get(site_id) == site);
+                pages[at as usize] = existing.unwrap_or_else(|| {
+                    let site = self.site_hashed(site, block.text_hashes[page.site as usize]);
+                    (site, Arc::make_mut(&mut self.pages).add(site, url, page.hash))
+                });
+            }
+        }
+    }
+
+    fn resolve_kinds(&mut self, block: &DecodedBlock, events: &[u32], scratch: &mut CountScratch) {
+        let CountScratch { kinds, .. } = scratch;
+        kinds.clear();
+        let kind_of = |event: &u32| block.kind[*event as usize];
+        for run in events.chunk_by(|a, b| kind_of(a) == kind_of(b)) {
+            let kind = kind_of(&run[0]);
+            let hash = block.text_hashes[kind_of(&run[0]) as usize];
+            let existing = self.kinds.find_hashed(block.text(kind), hash);
+            let id = existing
+                .unwrap_or_else(|| Arc::make_mut(&mut self.kinds).intern_hashed(block.text(kind), hash));
+            kinds.resize(kinds.len() + run.len(), id);
+        }
+    }
+
+    fn resolve_dimension(
+        &mut self,
+        index: usize,
+        source: &BlockDimension<'_>,
+        limit: u32,
+        scratch: &mut CountScratch,
+    ) {
+        let &BlockDimension { block, dimension, events } = source;
+        let CountScratch { distinct, candidates, id_of_text, dimensions, .. } = scratch;
+        distinct.clear();
+        id_of_text.clear();
+        id_of_text.resize(block.text_count(), UNKNOWN);
+        for &event in events {
+            let text = dimension.ids[event as usize];
+            // Marks the text as seen until it is looked up.
+            if std::mem::replace(&mut id_of_text[text as usize], UNSET_ID) == UNKNOWN {
+                distinct.push(text);
+            }
+        }
+        let dictionary = &mut self.dictionaries[index];
+        let hash_of = |text: u32| block.text_hashes[text as usize];
+        let mut new = 0;
+        for texts in distinct.chunks(STEP) {
+            prefetch(texts.iter().map(|&text| (&**dictionary, hash_of(text))), candidates);
+            for &text in texts {
+                let existing = dictionary.find_hashed(block.text(text), hash_of(text));
+                new += usize::from(existing.is_none());
+                id_of_text[text as usize] = existing.unwrap_or(UNKNOWN);
+            }
+        }
+        // While all sites together have fewer values than the limit, each of them has.
+        if self.limited >> index & 1 == 0 && dictionary.len() + new <= limit as usize + SPECIAL_IDS {
+            if new > 0 {
+                let dictionary = Arc::make_mut(dictionary);
+                for &text in &*distinct {
+                    let id = &mut id_of_text[text as usize];
+                    let value = block.text(text);
+                    if *id == UNKNOWN {
+                        let fits = value.len() <= MAX_DIMENSION_BYTES;
+                        *id = if fits { dictionary.intern_hashed(value, hash_of(text)) } else { UNSET_ID };
+                    }
+                }
+            }
+            let ids = events.iter().map(|&event| id_of_text[dimension.ids[event as usize] as usize]);
+            dimensions[index].extend(ids);
+            return;
+        }
+        self.limit_values(index);
+        self.resolve_limited(index, source, limit, scratch);
+    }
+
+    /// Finds the values of a dimension if some site may have more of them than the limit.
+    fn resolve_limited(
+        &mut self,
+        index: usize,
+        source: &BlockDimension<'_>,
+        limit: u32,
+        scratch: &mut CountScratch,
+    ) {
+        let &BlockDimension { block, dimension, events } = source;
+        let order = self.keep_order(index);
+        let dictionary = &mut self.dictionaries[index];
+        let sites = Arc::make_mut(&mut self.sites);
+        let mut resolve = |&event: &u32| {
+            let (site, _) = scratch.pages[block.page[event as usize] as usize];
+            // Beside late values, a large hash may keep its name. Only a census can tell, so the row keeps the value.
+            let may_fold = sites[site as usize].facts.late == 0;
+            let values = &mut sites[site as usize].values[index];
+            let text = dimension.ids[event as usize];
+            let value = block.text(text);
+            let hash = block.text_hashes[text as usize];
+            // A site may be the first to have room for the value, so the result of another site does not count.
+            let id = match dictionary.find_hashed(value, hash) {
+                Some(existing) => existing,
+                None if value.len() > MAX_DIMENSION_BYTES => UNSET_ID,
+                None if may_fold
+                    && !values
+                        .has_room_for(order.rank(value, hash), limit, |id| order.rank_of(dictionary, id)) =>
+                {
+                    OTHER_ID
+                }
+                None => Arc::make_mut(dictionary).intern_hashed(value, hash),
+            };
+            if values.admit(id, limit, |id| order.rank_of(dictionary, id)) || !may_fold {
+                id
+            } else {
+                OTHER_ID
+            }
+        };
+        scratch.dimensions[index].extend(events.iter().map(&mut resolve));
+    }
+
+    fn append(
+        &mut self,
+        block: &DecodedBlock,
+        events: &[u32],
+        timeliness: Timeliness,
+        scratch: &CountScratch,
+    ) {
+        let page_of = |&event: &u32| scratch.pages[block.page[event as usize] as usize];
+        self.columns.site.extend(events.iter().map(|event| u64::from(page_of(event).0)));
+        self.columns.url.extend(events.iter().map(|event| u64::from(page_of(event).1)));
+        for (column, ids) in self.columns.dimensions.iter_mut().zip(&scratch.dimensions) {
+            if ids.is_empty() {
+                column.extend_zeros(events.len())
+            } else {
+                column.extend(ids.iter().map(|&id| u64::from(id)))
+            }
+        }
+        let Cells::Events(columns) = &mut self.columns.cells else { return };
+        columns.kind.extend(scratch.kinds.iter().map(|&kind| u64::from(kind)));
+        columns.visitor.extend(events.iter().map(|&event| block.visitor[event as usize]));
+        match timeliness.lateness_ms {
+            0 => columns.lateness.extend_zeros(events.len()),
+            lateness_ms => columns.lateness.extend(std::iter::repeat_n(lateness_ms, events.len())),
+        }
+        // Events of one kind are mostly adjacent.
+        let mut last_kind = UNKNOWN;
+        let mut is_person = false;
+        let kinds = &self.kinds;
+        let start = self.start;
+        columns.interval.extend(events.iter().zip(&scratch.kinds).map(move |(&event, &kind)| {
+            let time_ms = block.time_ms[event as usize];
+            let visitor = block.visitor[event as usize];
+            if kind != last_kind {
+                last_kind = kind;
+                is_person = is_of_person(kinds.get(kind));
+            }
+            let is_active = visitor != 0 && is_person && timeliness.is_active(time_ms);
+            u64::from(interval_of(start, time_ms)) + u64::from(if is_active { ACTIVE_FLAG } else { 0 })
+        }));
+        let mut used_values = 0;
+        for (column, name) in columns.values.iter_mut().zip(self.schema.values()) {
+            let value = block.values.iter().find(|value| value.name == *name);
+            used_values += usize::from(value.is_some());
+            match value {
+                Some(value) => column.extend(events.iter().map(|&event| value.plus_one[event as usize])),
+                None => column.extend_zeros(events.len()),
+            }
+        }
+        // Most blocks have only columns of the schema, which shows without comparing all names again.
+        let used_columns = used_values + scratch.dimensions.iter().filter(|ids| !ids.is_empty()).count();
+        if used_columns < block.dimensions.len() + block.values.len()
+            && MoreRecords::are_in(block, &self.schema)
+        {
+            let records = Arc::make_mut(self.more.get_or_insert_default()).add(block, events, &self.schema);
+            columns.more.extend(records.iter().copied());
+        } else {
+            columns.more.extend_zeros(events.len());
+        }
+    }
+
+    fn add_event_facts(&mut self, block: &DecodedBlock, events: &[u32], late: bool, scratch: &CountScratch) {
+        let sites = Arc::make_mut(&mut self.sites);
+        for &event in events {
+            let (site, _) = scratch.pages[block.page[event as usize] as usize];
+            let facts = &mut sites[site as usize].facts;
+            facts.counted += 1;
+            facts.late += u64::from(late);
+            facts.newest_event_ms = facts.newest_event_ms.max(Some(block.time_ms[event as usize]));
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! Rows of one site in a frame.
+//!
+//! Owns: reading the columns of these rows, and adding them to measures.
+//! Does not own: the columns (`columns`), the meaning of a query (`scan`).
+
+use super::{Cells, EventNames, Frame, FrameOrigin, Site, SiteFacts};
+use crate::data::frames::cardinality::{BottomKSketch, LATENESS_FIELD, OTHER_ID, ValueSet};
+use crate::data::frames::column::RowSet;
+use crate::data::frames::dictionary::mix;
+use crate::data::frames::measure::unique::{PendingHashes, Unique};
+use crate::data::frames::measure::{MeasureColumn, NO_ROW, TargetRows};
+use crate::data::frames::pages::SiteUrls;
+use crate::data::schema::{Aggregate, DimensionSource, MINUTE_FIELD, Measure};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// Rows of one site, by position from 0.
+#[derive(Clone, Debug)]
+pub(crate) struct SiteRows<'a> {
+    pub(crate) frame: &'a Frame,
+    pub(crate) id: u32,
+    pub(crate) name: &'a str,
+    site: &'a Site,
+    rows: RowSet,
+}
+
+impl<'a> SiteRows<'a> {
+    pub(super) fn new(frame: &'a Frame, id: u32, rows: RowSet) -> Self {
+        Self { frame, id, name: frame.site_names.get(id), site: &frame.sites[id as usize], rows }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub(crate) fn has_rows(&self) -> bool {
+        self.rows.len() > 0
+    }
+
+    /// Returns true if there are neither rows nor facts.
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.has_rows() && self.site.facts == SiteFacts::default()
+    }
+
+    pub(crate) fn facts(&self) -> &'a SiteFacts {
+        &self.site.facts
+    }
+
+    /// Returns some names of dimensions and values that events have and the schema lacks.
+    pub(crate) fn missed_names(&self) -> &'a BTreeSet<String> {
+        &self.site.missed_names
+    }
+
+    pub(crate) fn urls(&self) -> SiteUrls<'a> {
+        self.frame.pages.of_site(self.id)
+    }
+
+    /// Returns whether each URL of the site has rows. A selection from a closed table shares the names of other shards.
+    pub(crate) fn has_all_urls(&self) -> bool {
+        self.frame.origin != FrameOrigin::Closed || self.frame.columns.url_starts(self.id).is_some()
+    }
+
+    /// Returns whether each row is an event.
+    pub(crate) fn has_events(&self) -> bool {
+        matches!(self.frame.columns.cells, Cells::Events(_))
+    }
+
+    /// Returns the rows of some distinct URLs. That suits only events: measures would have to be copied.
+    pub(crate) fn of_urls(&self, urls: &[u32]) -> Self {
+        let rows = self.frame.columns.rows_of_urls(&self.rows, self.id, urls.iter().copied());
+        Self { rows, ..*self }
+    }
+
+    /// Returns some consecutive rows.
+    pub(crate) fn slice(&self, rows: Range<usize>) -> Cow<'_, Self> {
+        if rows.len() == self.len() {
+            return Cow::Borrowed(self);
+        }
+        let RowSet { range, rest } = &self.rows;
+        let rest =
+            rest[rows.start.saturating_sub(range.len())..rows.end.saturating_sub(range.len())].to_vec();
+        let range = range.end.min(range.start + rows.start)..range.end.min(range.start + rows.end);
+        Cow::Owned(Self { rows: RowSet { range, rest }, ..*self })
+    }
+
+    /// Returns the rows at these positions, which may repeat.
+    pub(crate) fn pick(&self, positions: &[u32]) -> Self {
+        let rest = positions.iter().map(|&at| self.rows.position(at as usize)).collect();
+        Self { rows: RowSet { range: 0..0, rest }, ..*self }
+    }
+
+    /// Returns for each row if it is known to be in this minute of the bucket.
+    pub(crate) fn in_minute(&self, minute: u32) -> Vec<bool> {
+        if let Cells::Events(events) = &self.frame.columns.cells {
+            return events.in_minute(&self.rows, minute);
+        }
+        let source = self.frame.schema.dimension_source(MINUTE_FIELD);
+        let wanted = self.frame.texts(source).and_then(|texts| texts.find(&minute.to_string()));
+        self.ids(source).iter().map(|&id| Some(id) == wanted).collect()
+    }
+
+    /// Returns for each row if it has one of these URLs.
+    pub(crate) fn url_mask(&self, urls: &[u32]) -> Vec<bool> {
+        let mut is_wanted = vec![false; self.urls().len()];
+        for &url in urls {
+            is_wanted[url as usize] = true;
+        }
+        self.url_ids().iter().map(|&url| is_wanted[url as usize]).collect()
+    }
+
+    pub(crate) fn url_ids(&self) -> Cow<'a, [u32]> {
+        self.frame.columns.url.ids(&self.rows)
+    }
+
+    pub(crate) fn dimension_ids(&self, dimension: usize) -> Cow<'a, [u32]> {
+        self.frame.columns.dimensions[dimension].ids(&self.rows)
+    }
+
+    /// Returns the id of each row among the [texts](Frame::texts) of a dimension.
+    pub(crate) fn ids(&self, source: DimensionSource<'_>) -> Cow<'a, [u32]> {
+        match (source, &self.frame.columns.cells, &self.frame.more) {
+            (DimensionSource::Column(at), ..) => self.dimension_ids(at),
+            (DimensionSource::Kind, Cells::Events(events), _) => events.kind.ids(&self.rows),
+            (DimensionSource::More(name), Cells::Events(events), Some(more)) => {
+                more.dimension(name, &events.more.ids(&self.rows)).into()
+            }
+            _ => vec![0; self.len()].into(),
+        }
+    }
+
+    /// Returns true if no row has a value of this dimension.
+    pub(crate) fn lacks_dimension(&self, dimension: usize) -> bool {
+        self.frame.columns.dimensions[dimension].is_zero()
+    }
+
+    /// Returns the distinct values of a dimension.
+    pub(crate) fn value_set(&self, dimension: usize) -> Cow<'a, ValueSet> {
+        match self.limited_values(dimension) {
+            Some(values) => Cow::Borrowed(values),
+            None => Cow::Owned(ValueSet::of(&self.dimension_ids(dimension))),
+        }
+    }
+
+    /// Returns the first values of a dimension.
+    pub(crate) fn census(&self, dimension: usize) -> BottomKSketch {
+        let dictionary = &self.frame.dictionaries[dimension];
+        let order = self.frame.keep_order(dimension);
+        let sketch = self.value_set(dimension).sketch(|id| order.rank_of(dictionary, id));
+        let lateness = self.lateness();
+        if lateness.iter().all(|&lateness| lateness == 0) {
+            return sketch;
+        }
+        let ids = self.dimension_ids(dimension);
+        let events = lateness.iter().zip(&*ids).filter(|&(_, &id)| id > OTHER_ID);
+        sketch.with_lateness(events.map(|(&lateness, &id)| (lateness, order.rank_of(dictionary, id))))
+    }
+
+    /// Returns the lateness of each row, or nothing if the rows lack it.
+    fn lateness(&self) -> Cow<'a, [u64]> {
+        if let Cells::Events(events) = &self.frame.columns.cells {
+            return events.lateness.values(&self.rows);
+        }
+        let Some(at) = self.frame.schema.dimension_index(LATENESS_FIELD) else { return Cow::default() };
+        let texts = &self.frame.dictionaries[at];
+        self.dimension_ids(at).iter().map(|&id| texts.get(id).parse::<u64>().unwrap_or(0)).collect()
+    }
+
+    /// Returns the largest hash that keeps its name, if the dimension has more values than the limit.
+    pub(crate) fn max_kept_hash(&self, dimension: usize) -> Option<u64> {
+        self.limited_values(dimension)?.max_kept_hash()
+    }
+
+    /// Returns the distinct values of a dimension, if the frame stores them because they may exceed the limit.
+    fn limited_values(&self, dimension: usize) -> Option<&'a ValueSet> {
+        self.site.values.get(dimension).filter(|_| self.frame.limited >> dimension & 1 == 1)
+    }
+
+    /// Returns the number of distinct combinations of a URL and values, as [`Unique`] counts them.
+    pub(crate) fn distinct_keys(&self) -> u64 {
+        let mut hashes: Vec<u64> = self.url_ids().iter().map(|&url| mix(u64::from(url))).collect();
+        for dimension in (0..self.frame.dictionaries.len()).filter(|&at| !self.lacks_dimension(at)) {
+            let ids = self.dimension_ids(dimension);
+            let hashes = hashes.iter_mut().zip(&*ids);
+            for (hash, &id) in hashes {
+                *hash = mix(*hash ^ (dimension as u64 + 1) << 32 ^ u64::from(id));
+            }
+        }
+        let mut keys = [Unique::default()];
+        let mut pending = PendingHashes::default();
+        for hash in hashes {
+            pending.insert(&mut keys, 0, hash);
+        }
+        pending.finish(&mut keys);
+        keys[0].count()
+    }
+
+    /// Adds a measure of the rows to rows of another column. Stored rows that lack it add nothing.
+    pub(crate) fn merge_measure(
+        &self,
+        measure: &Measure,
+        to: TargetRows<'_>,
+        (out, pending): (&mut MeasureColumn, &mut PendingHashes),
+    ) {
+        let schema = &*self.frame.schema;
+        match &self.frame.columns.cells {
+            Cells::Events(events) => {
+                let names = EventNames { schema, kinds: &self.frame.kinds, more: self.frame.more.as_deref() };
+                events.merge_into(&self.rows, names, measure, to, (out, pending));
+            }
+            Cells::Measures(measures) => {
+                let Some(at) = schema.measure_index(&measure.name) else { return };
+                if self.rows.rest.is_empty() {
+                    out.merge_range(&measures[at], self.rows.range.clone(), to, pending);
+                } else {
+                    // One by one: positions repeat, and copies of their sketches would be large.
+                    for (row, position) in self.rows.positions().map(|position| position as usize).enumerate()
+                    {
+                        let target = match to {
+                            TargetRows::Each(targets) => targets[row],
+                            TargetRows::All(target) => target,
+                        };
+                        out.merge_range(
+                            &measures[at],
+                            position..position + 1,
+                            TargetRows::Each(&[target]),
+                            pending,
+                        );
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns a count or sum by URL, or zeros if the frame lacks the measure. For distinct visitors it returns an upper bound: those of all rows added
+    /// up. `urls` has the URL of each row or [`NO_ROW`]; without it all rows count.
+    pub(crate) fn sums_by_url(&self, measure: &Measure, urls: Option<&[u32]>) -> Vec<u64> {
+        let mut sums = vec![0_u64; self.urls().len()];
+        let counts_every_row = self.counts_every_row(measure);
+        if let (None, true, Some(starts)) = (urls, counts_every_row, self.frame.columns.url_starts(self.id)) {
+            return starts.windows(2).map(|url| u64::from(url[1] - url[0])).collect();
+        }
+        let urls = urls.map_or_else(|| self.url_ids(), Cow::Borrowed);
+        let rows = self.rows.positions().zip(&*urls).filter(|&(_, &url)| url != NO_ROW);
+        if counts_every_row {
+            for (_, &url) in rows {
+                sums[url as usize] += 1;
+            }
+        } else if let Cells::Measures(measures) = &self.frame.columns.cells {
+            let Some(at) = self.frame.schema.measure_index(&measure.name) else { return sums };
+            for (row, &url) in rows {
+                sums[url as usize] = sums[url as usize].saturating_add(measures[at].number(row as usize));
+            }
+        } else {
+            let mut column = MeasureColumn::Integers(sums);
+            self.merge_measure(
+                measure,
+                TargetRows::Each(&urls),
+                (&mut column, &mut PendingHashes::default()),
+            );
+            sums = (0..self.urls().len()).map(|url| column.number(url)).collect();
+        }
+        sums
+    }
+
+    /// Returns whether each row adds one to [`sums_by_url`](Self::sums_by_url).
+    fn counts_every_row(&self, measure: &Measure) -> bool {
+        match measure.aggregate {
+            Aggregate::Unique if measure.event_kind.is_none() => self.has_events(),
+            Aggregate::Count | Aggregate::Unique => {
+                self.has_events() && self.frame.kinds.iter().all(|kind| measure.counts(kind))
+            }
+            Aggregate::Sum(_) | Aggregate::Distribution(_) | Aggregate::Active => false,
+        }
+    }
+
+    /// Returns for each row if it has a visitor who was active in the intervals from `first` on.
+    pub(crate) fn active(&self, first: u8) -> Vec<bool> {
+        match &self.frame.columns.cells {
+            Cells::Events(events) => events.active(&self.rows, first),
+            Cells::Measures(_) => vec![false; self.len()],
+        }
+    }
+
+    /// Adds the visitors who were active in the intervals from `first` on to the sets of their target rows.
+    pub(crate) fn merge_active(&self, first: u8, to: &[u32], out: (&mut [Unique], &mut PendingHashes)) {
+        if let Cells::Events(events) = &self.frame.columns.cells {
+            events.merge_active(&self.rows, first, to, out);
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Stored events as the input of measures.
+//!
+//! Owns: the columns that measures read, outside of a bucket.
+//! Does not own: adding events to a measure (`frame::events`), their URLs and dimensions (`builder`).
+
+use crate::data::frames::column::{Column, RowSet};
+use crate::data::frames::dictionary::Dictionary;
+use crate::data::frames::frame::{EventColumns, EventNames};
+use crate::data::frames::measure::unique::PendingHashes;
+use crate::data::frames::measure::{MeasureColumn, TargetRows};
+use crate::data::schema::{Measure, Schema};
+use std::sync::Arc;
+
+/// Kind, visitor and values of events.
+#[derive(Debug)]
+pub struct MeasuredEvents {
+    schema: Arc<Schema>,
+    kinds: Dictionary,
+    columns: EventColumns,
+}
+
+impl MeasuredEvents {
+    /// Makes events of these kinds, without visitors and values. `ids` has the id of each event's kind in `kinds`.
+    pub fn new(schema: Arc<Schema>, kinds: Dictionary, ids: &[u32]) -> Self {
+        let unset = Column::Zeros(ids.len());
+        let mut kind = Column::default();
+        kind.extend(ids.iter().map(|&id| u64::from(id)));
+        let values = vec![unset.clone(); schema.values().len()];
+        Self {
+            schema,
+            kinds,
+            columns: EventColumns {
+                kind,
+                interval: unset.clone(),
+                lateness: unset.clone(),
+                visitor: unset.clone(),
+                values,
+                more: unset,
+            },
+        }
+    }
+
+    /// Sets the hash of each event's visitor, or 0.
+    pub fn set_visitors(&mut self, hashes: Vec<u64>) {
+        assert_eq!(hashes.len(), self.columns.kind.len(), "each event has an entry");
+        self.columns.visitor = Column::U64(hashes);
+    }
+
+    /// Sets a value of the schema by its position: for each event the number plus one, or 0.
+    pub fn set_value(&mut self, at: usize, plus_one: Vec<u64>) {
+        assert_eq!(plus_one.len(), self.columns.kind.len(), "each event has an entry");
+        if plus_one.iter().any(|&value| value != 0) {
+            self.columns.values[at] = Column::U64(plus_one);
+        }
+    }
+
+    /// Returns `len` rows of a measure. Each event is added to its row in `to`.
+    pub fn column(&self, measure: &Measure, to: &[u32], len: usize) -> MeasureColumn {
+        let mut column = MeasureColumn::new(&measure.aggregate);
+        column.resize(len);
+        self.add_to(&mut column, measure, &self.columns.kind.all(), to);
+        column
+    }
+
+    /// Adds events to a measure: event `i` of `from` to row `to[i]`.
+    pub(super) fn add_to(&self, column: &mut MeasureColumn, measure: &Measure, from: &RowSet, to: &[u32]) {
+        let mut pending = PendingHashes::default();
+        let rows = match to {
+            [first, rest @ ..] if rest.iter().all(|row| row == first) => TargetRows::All(*first),
+            _ => TargetRows::Each(to),
+        };
+        let names = EventNames { schema: &self.schema, kinds: &self.kinds, more: None };
+        self.columns.merge_into(from, names, measure, rows, (column, &mut pending));
+        column.finish(&mut pending);
+    }
+}

@@ -1,0 +1,68 @@
+//! Counts a group of small blocks in one pass over each column.
+//!
+//! Invariant: the numbers are the same as if each block had come from a replica by itself.
+
+use super::Shard;
+use crate::data::blocks::block::{BlockGroup, BlockId, DecodedBlock, GroupMember};
+use crate::data::frames::frame::Timeliness;
+use crate::data::time::BucketStart;
+use std::collections::BTreeMap;
+
+impl Shard {
+    /// Empties a group and counts its blocks, except for those that were counted before. Returns all of them, by the buckets of their events.
+    pub fn apply_group(&mut self, group: &mut BlockGroup) -> BTreeMap<BucketStart, Vec<BlockId>> {
+        let (block, members) = group.finish();
+        // Nearly all groups have a single bucket.
+        let mut by_bucket: BTreeMap<BucketStart, Vec<(&GroupMember, bool)>> = BTreeMap::new();
+        for member in members {
+            assert_eq!(member.id.shard, self.id, "a group has blocks of one shard");
+            let is_unknown = self.known.insert(member.id);
+            for event in member.events.clone() {
+                let of_bucket = by_bucket.entry(block.bucket_of(event as usize)).or_default();
+                if of_bucket.last().is_none_or(|(last, _)| last.events != member.events) {
+                    of_bucket.push((member, is_unknown));
+                }
+            }
+        }
+        let missed_columns = block.missed_columns(&self.rules.schema);
+        let limit = self.rules.dimension_values;
+        let mut scratch = self.scratch_pool.take();
+        let mut blocks = BTreeMap::new();
+        for (start, mut members) in by_bucket {
+            blocks.insert(start, members.iter().map(|(member, _)| member.id).collect());
+            members.retain(|&(_, is_unknown)| is_unknown);
+            if members.is_empty() {
+                continue;
+            }
+            let bucket = self.bucket_mut(start);
+            members.retain(|(member, _)| bucket.coverage.insert(member.id.producer, member.id.seq));
+            for (timeliness, events) in
+                events_in_bucket(block, members.iter().map(|&(member, _)| member), start)
+            {
+                bucket.count(block, &events, timeliness, limit, &mut scratch.apply.count);
+                for missed in &missed_columns {
+                    super::miss_name(bucket, block, missed, |event| events.binary_search(&event).is_ok());
+                }
+            }
+        }
+        self.scratch_pool.give_back(scratch);
+        group.clear();
+        blocks
+    }
+}
+
+/// Returns the events that these members have in a bucket, ascending.
+fn events_in_bucket<'a>(
+    block: &DecodedBlock,
+    members: impl Iterator<Item = &'a GroupMember>,
+    start: BucketStart,
+) -> BTreeMap<Timeliness, Vec<u32>> {
+    let mut events: BTreeMap<Timeliness, Vec<u32>> = BTreeMap::new();
+    for member in members {
+        let timeliness = Timeliness::new(start, member.sealed_at_ms);
+        for event in member.events.clone().filter(|&event| block.bucket_of(event as usize) == start) {
+            events.entry(timeliness.for_event(block.time_ms[event as usize])).or_default().push(event);
+        }
+    }
+    events
+}

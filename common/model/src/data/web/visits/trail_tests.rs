@@ -1,0 +1,152 @@
+//! Tests of entry and story. Pages below `/s` are stories.
+
+use super::tests::{MINUTE, NOW, event, tracker};
+use super::*;
+use crate::data::events::event::MAX_DIMENSION_BYTES;
+
+fn on_page(kind: &str, url: &str, time_ms: i64) -> v1::Event {
+    let mut event = event(kind, url, 7, time_ms);
+    if url.starts_with("/s") || url == "/" {
+        add_dimension(&mut event, "published_at", &"2023-11-14T08:00:00Z".into());
+    }
+    event
+}
+
+/// Returns entry and story with a space between them.
+fn labels(event: &v1::Event) -> String {
+    let values = [VISIT_ENTRY, VISIT_STORY].into_iter().filter_map(|name| dimension(event, name));
+    values.map(|value| std::str::from_utf8(value).unwrap()).collect::<Vec<_>>().join(" ")
+}
+
+/// Places events with their kind, URL and time, and compares their labels.
+fn check(visits: &mut VisitTracker, events: &[(&str, &str, i64, &str)]) {
+    for &(kind, url, time_ms, expected) in events {
+        let mut event = on_page(kind, url, time_ms);
+        visits.place(&mut event, NOW + time_ms);
+        assert_eq!(labels(&event), expected, "{kind} of {url} at {time_ms}");
+    }
+}
+
+/// The same with the number of views, and the story that the device tells.
+fn check_on_device(events: &[(&str, &str, u64, LastStory, &str)]) {
+    let mut visits = tracker();
+    for (kind, url, views, story, expected) in events {
+        let mut event = on_page(kind, url, 0);
+        let place = DevicePlace { views: *views, ..DevicePlace::default() };
+        let trail = DeviceTrail { entry: Some("/a".into()), story: story.clone() };
+        visits.place_with_trail(&mut event, NOW, &place, &trail);
+        assert_eq!(labels(&event), *expected, "{kind} of {url} after {views} views");
+    }
+}
+
+fn story(url: &'static str) -> LastStory {
+    LastStory::Url(url.into())
+}
+
+#[test]
+fn an_event_names_the_last_story_before_it_until_the_visit_ends() {
+    check(
+        &mut tracker(),
+        &[
+            ("view", "/s1", 0, "/s1"),
+            ("view", "/s2", 1, "/s1 /s1"),
+            ("signup", "/s2", 1, "/s1 /s2"),
+            ("signup", "/s1", 2, "/s1 /s1"),
+            ("view", "/", 3, "/s1 /s2"),
+            ("view", "/pay", 4, "/s1 /s2"),
+            ("purchase", "/pay", 5, "/s1 /s2"),
+            ("purchase", "/pay", 31 * MINUTE, ""),
+            ("view", "/pay", 32 * MINUTE, "/pay"),
+        ],
+    );
+}
+
+#[test]
+fn a_late_event_never_names_a_later_story() {
+    check(
+        &mut tracker(),
+        &[
+            ("view", "/a", 0, "/a"),
+            ("view", "/s2", 20, "/a"),
+            ("signup", "/a", 5, "/a"),
+            ("view", "/s1", 10, "/a"),
+            ("signup", "/a", 15, "/a /s1"),
+            ("signup", "/a", 5, ""),
+            ("view", "/s0", -90 * MINUTE, "/s0"),
+            ("signup", "/a", 25, "/a /s2"),
+        ],
+    );
+}
+
+#[test]
+fn undoing_a_view_restores_story_and_memory() {
+    let mut visits = tracker();
+    check(&mut visits, &[("view", "/s1", 0, "/s1")]);
+    let bytes = visits.bytes;
+    let lost = visits.place(&mut on_page("view", "/s2", 1), NOW);
+    visits.undo(lost.change.into_iter().collect());
+    assert_eq!(visits.bytes, bytes);
+    check(&mut visits, &[("view", "/s2", 1, "/s1 /s1")]);
+    visits.forget_ended(NOW + 41 * MINUTE);
+    assert_eq!(visits.bytes, 0);
+}
+
+#[test]
+fn a_url_that_no_dimension_can_hold_is_unknown() {
+    let longest = format!("/{}", "s".repeat(MAX_DIMENSION_BYTES - 1));
+    let too_long = format!("{longest}s");
+    let both = format!("{longest} {longest}");
+    check(
+        &mut tracker(),
+        &[("view", &longest, 0, &longest), ("view", &too_long, 1, &both), ("view", "/a", 2, "")],
+    );
+    check(&mut tracker(), &[("view", &too_long, 0, "")]);
+
+    // Nodes would reject all events with these bytes in a dimension.
+    let mut visits = tracker();
+    visits.place(&mut v1::Event { url: Bytes::from_static(b"/\xff"), ..on_page("view", "", 0) }, NOW);
+    check(&mut visits, &[("view", "/a", 1, "")]);
+}
+
+#[test]
+fn the_entry_of_a_log_is_spelled_like_its_page() {
+    check(&mut tracker(), &[("view", "/x/../café?p=1&utm_source=a", 0, "/caf%C3%A9?p=1")]);
+}
+
+#[test]
+fn a_device_stands_in_only_for_views_that_were_not_seen() {
+    check_on_device(&[
+        ("purchase", "/pay", 3, story("/s1"), "/a /s1"),
+        ("view", "/list", 4, story("/s1"), "/a /s1"),
+        ("view", "/pay", 5, story("/list"), "/a /s1"),
+        ("view", "/s1", 2, LastStory::NoStory, "/a"),
+        ("purchase", "/pay", 5, story("/list"), "/a /s1"),
+        ("purchase", "/pay", 7, story("/s2"), "/a /s2"),
+    ]);
+}
+
+#[test]
+fn a_story_that_neither_side_knows_is_unknown() {
+    check_on_device(&[
+        ("view", "/b", 2, LastStory::Unknown, ""),
+        ("view", "/s1", 3, LastStory::Unknown, ""),
+        ("view", "/pay", 4, LastStory::Unknown, "/a /s1"),
+        ("purchase", "/pay", 6, LastStory::NoStory, ""),
+        ("purchase", "/pay", 6, story("/"), ""),
+    ]);
+}
+
+#[test]
+fn a_view_at_another_process_keeps_the_visit_direct_and_its_mark_has_the_reader() {
+    let mut view = on_page("view", "/thanks", 0);
+    let shared = ["reader", "loyalty", "subdivision"];
+    for name in shared.into_iter().chain(["source"]) {
+        add_dimension(&mut view, name, &"x".into());
+    }
+    let place = DevicePlace { views: 2, pause_ms: None, previous_url: Some("/a".into()) };
+    let trail = DeviceTrail { entry: Some("/a".into()), story: LastStory::NoStory };
+    let mark = tracker().place_with_trail(&mut view, NOW, &place, &trail).mark.unwrap();
+    assert_eq!(dimension(&view, VISIT_SOURCE), None);
+    assert!(shared.iter().all(|name| dimension(&mark, name).is_some()), "{mark:?}");
+    assert_eq!(labels(&mark), "/a");
+}
