@@ -1,6 +1,6 @@
 //! Shapes of JSON values and parameters, as constants.
 //!
-//! Most replies are written without a Rust type of the same form, so no derive macro could describe them. `tests/tests/openapi` compares the
+//! Most replies are written without a Rust type of the same form, so no derive macro could describe them. `tests/tests/clients/openapi` compares the
 //! shapes with the real replies.
 
 /// Type of a JSON value or of a parameter.

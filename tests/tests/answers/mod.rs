@@ -1,0 +1,12 @@
+//! Answers of a whole cluster about visits, single events and unusual data, and the records of sites.
+
+mod conversions;
+mod goals;
+mod large_values;
+pub(crate) mod notes;
+mod site_names;
+mod stored_events;
+mod typed_answers;
+mod viral;
+mod visits;
+mod wide_schema;

@@ -1,0 +1,155 @@
+//! A site has one name, and its events are found under all spellings that earlier releases have stored.
+#![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
+
+use crate::forms::history::{clock, relax_timeouts, restart};
+use crate::forms::months::{days_before, until_files};
+use serde_json::{Value, json};
+use std::time::Duration;
+use tidemark_client::{Producer, ProducerConfig, QueryClient};
+use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_proto::v1;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::run;
+use tidemark_tests::traffic::history_support::DAY;
+
+const SHARDS: u32 = 8;
+
+fn views(site: &str, url: &str, count: usize, time: EventTime) -> Vec<v1::Event> {
+    let (site, url) = (site.to_owned().into(), url.to_owned().into());
+    vec![v1::Event { site, url, time_ms: time.as_unix_ms(), ..v1::Event::default() }; count]
+}
+
+/// Sends blocks that have the sites as they are spelled.
+async fn send_as_earlier_release(cluster: &Cluster, events: Vec<v1::Event>, now: EventTime) {
+    let mut config = ProducerConfig::new(cluster.url(0));
+    config.keep_params = config.keep_params.with_sites_as_spelled();
+    let mut producer = Producer::connect(config, ProducerId::from_u128(u128::MAX)).await.unwrap();
+    let sent = events.len() as u64;
+    producer.send(events, now).await.unwrap();
+    assert_eq!(producer.finish().await.unwrap().accepted, sent);
+}
+
+async fn get(cluster: &Cluster, path: &str) -> Value {
+    let (status, body) = cluster.http.get(path).await;
+    assert_eq!(status, 200, "{body}");
+    serde_json::from_str(&body).unwrap()
+}
+
+async fn sites(cluster: &Cluster) -> v1::SitesReply {
+    let client = QueryClient::connect(&format!("http://{}", cluster.http_address)).await.unwrap();
+    client.sites().await.unwrap()
+}
+
+async fn assert_found_together(cluster: &Cluster, day: EventTime) {
+    let rows = async |mut query: Value| {
+        query["from"] = day.to_string().into();
+        query["to"] = day.plus(DAY).to_string().into();
+        json!(cluster.http.rows(query).await)
+    };
+    for (site, views) in
+        [("a.example", 242), ("WWW.a.example", 242), ("bücher.example", 3), ("xn--bcher-kva.example", 3)]
+    {
+        assert_eq!(rows(json!({"site": site})).await, json!([[views]]), "{site}");
+    }
+    // Under each spelling alone, twenty pages have more views.
+    let top = json!({"site": "www.a.example", "groupBy": ["url"], "limit": 1});
+    assert_eq!(rows(top).await, json!([["/both", 10]]));
+    let top = json!({"site": "*", "groupBy": ["site", "url"], "limit": 1});
+    assert_eq!(rows(top).await, json!([["a.example", "/both", 10]]));
+    let by_site = json!({"site": "*", "groupBy": ["site"]});
+    assert_eq!(rows(by_site).await, json!([["a.example", 242], ["bücher.example", 3]]));
+    let filtered = json!({"site": "*", "filters": [{"dimension": "site", "in": ["www.a.example"]}]});
+    assert_eq!(rows(filtered).await, json!([[242]]));
+    let prefixed = json!({"site": "*", "filters": [{"dimension": "site", "prefix": "www.a."}]});
+    assert_eq!(rows(prefixed).await, json!([[242]]));
+    let unrelated =
+        json!({"site": "*", "groupBy": ["site"], "filters": [{"dimension": "site", "prefix": "www.b"}]});
+    assert_eq!(rows(unrelated).await, json!([]));
+    assert_eq!(sites(cluster).await.sites, ["a.example", "bücher.example"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_node_finds_all_spellings_together_in_memory_tables_days_and_months() {
+    find_all_spellings(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_nodes_find_all_spellings_together_in_memory_tables_days_and_months() {
+    find_all_spellings(2).await;
+}
+
+async fn find_all_spellings(nodes: usize) {
+    let clock = clock();
+    let now = clock.now();
+    let day = days_before(now, 10);
+    let time = day.plus(DAY / 2);
+    let mut cluster = Cluster::start(nodes, SHARDS, clock, relax_timeouts).await;
+    let mut events = Vec::new();
+    for site in ["a.example", "www.a.example"] {
+        events.extend(views(site, "/both", 5, time));
+        events.extend((0..19).flat_map(|page| views(site, &format!("/{site}/{page}"), 6, time)));
+        let visit = views(site, "/visited", 1, time).into_iter();
+        events.extend(visit.map(|event| v1::Event { visitor: "ann".into(), ..event }));
+    }
+    for site in ["bÜcher.example", "www.xn--bcher-kva.example"] {
+        events.extend(views(site, "/", 1, time));
+    }
+    send_as_earlier_release(&cluster, events, now).await;
+    let posted = ["www.a.example", "a.example", "www.a.example", "xn--bcher-kva.example"].into_iter();
+    let posted = posted.zip(["1", "1", "2", "3"]);
+    let posted =
+        posted.map(|(site, id)| json!({"site": site, "url": "/", "id": id, "time": time.to_string()}));
+    for event in posted {
+        assert_eq!(cluster.http.post("/v1/events", event.to_string()).await.0, 200);
+    }
+    assert_found_together(&cluster, day).await;
+
+    cluster.until_committed().await;
+    restart(&mut cluster, nodes, |node| node.keep = Duration::ZERO).await;
+    assert_found_together(&cluster, day).await;
+    let search = format!("/v1/events?site=www.a.example&visitor=ann&from={day}");
+    let found = get(&cluster, &search).await;
+    let sites: Vec<&Value> = found["events"].as_array().unwrap().iter().map(|event| &event["site"]).collect();
+    assert_eq!(sites, ["a.example"; 2], "{found}");
+
+    let history = cluster.folder.path().join("history");
+    restart(&mut cluster, nodes, |node| node.compact_after = Duration::ZERO).await;
+    until_files(&history, "replacements", 1).await;
+    restart(&mut cluster, nodes, |_| {}).await;
+    assert_found_together(&cluster, day).await;
+
+    let (store, shards) = (history.to_str().unwrap(), SHARDS.to_string());
+    let forgotten =
+        run(&["forget", "--site", "a.example", "--visitor", "ann", "--store", store, "--shards", &shards])
+            .await;
+    assert!(forgotten.status.success(), "{}", String::from_utf8_lossy(&forgotten.stderr));
+    restart(&mut cluster, nodes, |_| {}).await;
+    assert_eq!(get(&cluster, &search).await["events"], json!([]));
+
+    restart(&mut cluster, nodes, |node| node.retention.raw = DAY).await;
+    until_files(&history, "months", 1).await;
+    restart(&mut cluster, nodes, |_| {}).await;
+    assert_found_together(&cluster, day).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_of_more_sites_than_a_commit_names_is_right_or_says_that_it_is_not() {
+    let clock = clock();
+    let now = clock.now();
+    let mut cluster = Cluster::start(1, SHARDS, clock, relax_timeouts).await;
+    let events = (0..1_001).flat_map(|site| views(&format!("www.s{site}.example"), "/", 1, now.minus(DAY)));
+    send_as_earlier_release(&cluster, events.collect(), now).await;
+    cluster.until_committed().await;
+    restart(&mut cluster, 1, |node| node.keep = Duration::ZERO).await;
+    assert_eq!(json!(cluster.http.rows(json!({"site": "s7.example", "from": "-2d"})).await), json!([[1]]));
+    let listed = async {
+        loop {
+            let list = sites(&cluster).await;
+            if list.complete {
+                return list.sites.len();
+            }
+        }
+    };
+    assert_eq!(tokio::time::timeout(tidemark_tests::WAIT_TIMEOUT, listed).await, Ok(1_001));
+}

@@ -1,0 +1,194 @@
+//! Schemas with more than the 32 dimensions that released programs read.
+#![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
+
+use crate::forms::months::days_before;
+use serde_json::{Map, Value, json};
+use std::path::Path;
+use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, MAX_DIMENSIONS};
+use tidemark_model::data::time::Clock as _;
+use tidemark_node::clock::SystemClock;
+use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::churn::members::until;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, free_port, program};
+use tidemark_tests::clusters::released::unpack_release;
+use tidemark_tests::http::{Http, until_ready};
+use tokio::process::Command;
+
+const SITE: &str = "example.com";
+const FREE: usize = MAX_DIMENSIONS - DEFAULT_DIMENSIONS.len();
+
+fn address() -> String {
+    format!("127.0.0.1:{}", free_port())
+}
+
+fn own_names(count: usize) -> Vec<String> {
+    (0..count).map(|at| format!("d{at}")).collect()
+}
+
+/// Returns the user's dimensions and the last default, all with this value.
+fn dimensions(own: usize, value: &str) -> Map<String, Value> {
+    own_names(own).into_iter().chain(["loyalty".to_owned()]).map(|name| (name, json!(value))).collect()
+}
+
+/// Single node that commits and compacts late events at once.
+struct Single {
+    process: Process,
+    grpc: String,
+    http: Http,
+    own: usize,
+}
+
+impl Single {
+    async fn start(program: &Path, data: &Path, own: usize, settings: &[&str]) -> Self {
+        let grpc = address();
+        let http = address();
+        let names = own_names(own).join(",");
+        let mut arguments = vec!["node", "--single", "--id", "n", "--listen", &grpc, "--http", &http];
+        arguments.extend(["--data", data.to_str().unwrap(), "--add-dimensions", &names, "--shards", "2"]);
+        arguments.extend(["--settle", "100ms", "--keep", "0s", "--compact-after", "0s"]);
+        arguments.extend_from_slice(settings);
+        let process = Process::start_program(program, &[], &arguments, READY_COORDINATOR).await.unwrap();
+        until_ready(std::slice::from_ref(&http)).await;
+        Self { process, grpc, http: Http::new(&http), own }
+    }
+
+    /// Posts a view of three days ago for each value.
+    async fn post(&self, values: &[&str]) {
+        let time = days_before(SystemClock.now(), 3).to_string();
+        let events: Vec<Value> = values
+            .iter()
+            .map(|value| json!({ "site": SITE, "url": "/", "time": time, "dimensions": dimensions(self.own, value) }))
+            .collect();
+        assert_eq!(self.http.post("/v1/events", json!(events).to_string()).await.1["accepted"], values.len());
+    }
+
+    /// Returns the answer by a dimension, once a cold table gives it. Such a table answers only if it has the column.
+    async fn cold_answer(&self, dimension: &str) -> Value {
+        until(&format!("a cold table has {dimension}"), WAIT_TIMEOUT, || async {
+            let answer = self.answer(dimension).await;
+            let facts = &answer["facts"];
+            (facts["complete"] != true || facts["fromTables"][0].is_null()).then(|| answer.to_string())
+        })
+        .await;
+        self.answer(dimension).await
+    }
+
+    async fn answer(&self, dimension: &str) -> Value {
+        let [from, to] = [5, 1].map(|days| days_before(SystemClock.now(), days).to_string());
+        self.http.query(json!({ "site": SITE, "from": from, "to": to, "groupBy": [dimension] })).await
+    }
+}
+
+/// Runs a command on the store, which must succeed. Returns its warnings.
+async fn run_on_store(program: &Path, data: &Path, arguments: &[&str]) -> String {
+    let output = Command::new(program)
+        .args(arguments)
+        .args(["--since", "5d", "--data"])
+        .arg(data)
+        .output()
+        .await
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+async fn upgrade_and_go_back(old: &Path, keeps_data_folder: bool) {
+    let folder = tempfile::tempdir().unwrap();
+    let new = program();
+    let mut data = folder.path().join("data");
+    let node = Single::start(old, &data, 12, &[]).await;
+    node.post(&["a"]).await;
+    node.cold_answer("d11").await;
+    node.process.terminate().await;
+    if !keeps_data_folder {
+        let store = data.join("history");
+        data = folder.path().join("other");
+        std::fs::create_dir(&data).unwrap();
+        std::fs::rename(store, data.join("history")).unwrap();
+    }
+
+    let node = Single::start(&new, &data, 12, &[]).await;
+    node.http.until_complete().await;
+    node.post(&["a"]).await;
+    assert_eq!(node.answer("loyalty").await["rows"], json!([["a", 2]]));
+    node.process.terminate().await;
+    run_on_store(old, &data, &["verify"]).await;
+    let warnings = run_on_store(&new, &data, &["rebuild", "--site", "*"]).await;
+    assert!(warnings.contains("only raw events have tag, "), "{warnings}");
+
+    let node = Single::start(old, &data, 12, &[]).await;
+    assert_eq!(node.cold_answer("d11").await["rows"], json!([["a", 2]]));
+    node.process.terminate().await;
+
+    let node = Single::start(&new, &data, 12, &["--keep-rollback", "0s"]).await;
+    assert_eq!(node.cold_answer("loyalty").await["rows"], json!([["a", 2]]));
+    node.process.terminate().await;
+    run_on_store(&new, &data, &["verify"]).await;
+}
+
+#[tokio::test]
+async fn files_get_all_dimensions_only_after_the_time_to_go_back_and_lose_no_values() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(old) = unpack_release("0.4.0", "going back", folder.path()) else { return };
+    tokio::join!(upgrade_and_go_back(&old, true), upgrade_and_go_back(&old, false));
+}
+
+#[tokio::test]
+async fn a_new_cluster_stores_the_largest_schema_at_once_and_limits_the_values_of_its_last_dimension() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Single::start(&program(), folder.path(), FREE, &["--dimension-values", "2"]).await;
+    node.post(&["a", "b", "c", "d"]).await;
+    let last = own_names(FREE).pop().unwrap();
+    let answer = node.cold_answer(&last).await;
+    assert_eq!((&answer["rows"][0], &answer["facts"]["capped"]), (&json!(["(other)", 2]), &json!([last])));
+    node.process.terminate().await;
+    run_on_store(&program(), folder.path(), &["verify"]).await;
+}
+
+#[tokio::test]
+async fn events_of_released_edges_count_in_all_dimensions() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Single::start(&program(), &folder.path().join("data"), FREE, &[]).await;
+    for version in ["0.3.0", "0.4.0"] {
+        let Some(old) = unpack_release(version, "a wide schema", folder.path()) else { continue };
+        let listen = address();
+        let spool = folder.path().join(format!("spool-{version}"));
+        let arguments = [
+            "edge",
+            "--listen",
+            &listen,
+            "--to",
+            &node.grpc,
+            "--sites",
+            SITE,
+            "--spool",
+            spool.to_str().unwrap(),
+        ];
+        let edge = Process::start_program(&old, &[], &arguments, "the edge is listening").await.unwrap();
+        until_ready(std::slice::from_ref(&listen)).await;
+        let sent = dimensions(FREE, version);
+        let post = json!({ "site": SITE, "events": [{ "url": "/", "dimensions": sent }] });
+        let (status, reply) = Http::new(&listen).post("/v1/collect", post.to_string()).await;
+        assert!(status < 300, "{reply}");
+        for name in sent.keys() {
+            let question = json!({ "site": SITE, "filters": [{ "dimension": name, "in": [version] }] });
+            until(&format!("{name} of {version} counts"), WAIT_TIMEOUT, || async {
+                let answer = node.http.query(question.clone()).await;
+                (answer["rows"] != json!([[1]])).then(|| answer.to_string())
+            })
+            .await;
+        }
+        edge.terminate().await;
+    }
+    node.process.terminate().await;
+}
+
+#[tokio::test]
+async fn one_dimension_past_the_limit_names_the_default_that_gave_way() {
+    let folder = tempfile::tempdir().unwrap();
+    let names = own_names(FREE + 1).join(",");
+    let data = folder.path().to_str().unwrap();
+    let arguments = ["node", "--listen", "127.0.0.1:0", "--data", data, "--add-dimensions", &names];
+    let warning = format!("the schema is full gave_way={} ", DEFAULT_DIMENSIONS.last().unwrap());
+    Process::start(&arguments, &warning).await.unwrap().kill().await;
+}

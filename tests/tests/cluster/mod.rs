@@ -1,0 +1,10 @@
+//! Members that start, join, leave and change, in one region or two.
+
+mod one_process;
+mod readiness;
+mod real_processes;
+mod regions;
+mod replication;
+mod rolling_upgrade;
+mod s3_cluster;
+mod upgrade;

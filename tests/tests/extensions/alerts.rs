@@ -1,0 +1,166 @@
+//! Alerts of a whole cluster: real events cause a real message.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
+
+use crate::extensions::mcp::McpProcess;
+use axum::Router;
+use axum::routing::post;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tidemark_alerts::detection::summary::SummaryInterval;
+use tidemark_alerts::{AlertConfig, Alerts, Destination, Secret};
+use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::run;
+use tidemark_tests::traffic::history_support::{DAY, MINUTE, advance, noon, quick};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+
+const SITE: &str = "example.com";
+
+/// Starts a server for webhooks. Returns its URL and the messages.
+async fn receiver() -> (String, mpsc::UnboundedReceiver<Value>) {
+    let (sender, messages) = mpsc::unbounded_channel();
+    let accept = move |body: String| async move {
+        sender.send(serde_json::from_str(&body).unwrap()).unwrap();
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    tokio::spawn(async move { axum::serve(listener, Router::new().route("/", post(accept))).await });
+    (url, messages)
+}
+
+/// Returns views of a page, all at the same time.
+fn views(url: &str, count: usize, time: EventTime) -> Vec<Value> {
+    vec![json!({ "site": SITE, "url": url, "time": time.to_string(), "visitor": "v" }); count]
+}
+
+async fn post_all(cluster: &Cluster, events: Vec<Value>) {
+    let count = events.len();
+    let (status, reply) = cluster.http.post("/v1/events", Value::Array(events).to_string()).await;
+    assert_eq!((status, &reply["accepted"]), (200, &json!(count)), "{reply}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_seconds() {
+    let clock = noon();
+    let (url, mut messages) = receiver().await;
+    let alert = AlertConfig {
+        name: "editors".to_owned(),
+        site: SITE.to_owned(),
+        watch: vec!["url".to_owned()],
+        destinations: vec![Destination::Webhook(Secret(url.clone()))],
+        quiet: None,
+        summary: None,
+        dashboard: None,
+    };
+    let cluster = Cluster::start(2, 8, clock.clone(), |node, coordinator| {
+        quick(node, coordinator);
+        node.times.accept_late = 8 * DAY;
+        let alerts = Alerts { configs: vec![alert.clone()], interval: Duration::from_millis(30) };
+        coordinator.extensions = vec![Arc::new(alerts)];
+        coordinator.ingest_timeout = Duration::from_secs(60);
+    })
+    .await;
+    let days = (1..=7).map(|day| clock.now().minus(day * DAY));
+    post_all(
+        &cluster,
+        days.flat_map(|day| [views("/", 600, day), views("/quiet", 60, day)].concat()).collect(),
+    )
+    .await;
+    cluster.until_committed().await;
+    // Time runs in steps. Usual views are read after 15 minutes.
+    for _ in 0..21 {
+        advance(&clock, MINUTE);
+        post_all(&cluster, views("/", 10, clock.now())).await;
+        tokio::time::sleep(Duration::from_millis(60)).await;
+    }
+    assert!(messages.try_recv().is_err(), "usual views cause no message");
+    let begin = Instant::now();
+    let message = loop {
+        post_all(&cluster, views("/quiet", 100, clock.now())).await;
+        if let Ok(message) = tokio::time::timeout(Duration::from_millis(300), messages.recv()).await {
+            break message.unwrap();
+        }
+        advance(&clock, MINUTE);
+    };
+    assert!(begin.elapsed() < Duration::from_secs(30), "{:?}", begin.elapsed());
+    let incident = &message["incidents"][0];
+    assert_eq!((&message["site"], &incident["subject"]), (&json!(SITE), &json!("/quiet")), "{message}");
+    assert_eq!(incident["direction"], "more");
+    assert!(
+        incident["views"].as_u64().unwrap() >= 100 && incident["usual"].as_f64().unwrap() < 20.0,
+        "{message}"
+    );
+    let mcp = McpProcess::start(&cluster.http_address, &[]).await;
+    let result = mcp.call(&[], "alerts", json!({ "site": SITE })).await;
+    assert_eq!(result["structuredContent"]["incidents"][0]["id"], incident["id"], "{result}");
+    assert!(result["content"][0]["text"].as_str().unwrap().contains("UNUSUAL VIEWS"), "{result}");
+    assert!(!result.to_string().contains(&url), "the webhook is a secret: {result}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiver() {
+    let clock = noon();
+    let (url, mut messages) = receiver().await;
+    let alert = AlertConfig {
+        name: "editors".to_owned(),
+        site: SITE.to_owned(),
+        watch: Vec::new(),
+        destinations: vec![
+            Destination::Slack(Secret(format!("{url}secret"))),
+            Destination::Webhook(Secret(url)),
+        ],
+        quiet: None,
+        summary: Some(SummaryInterval::Daily),
+        dashboard: Some("https://stats.example.com/".parse().unwrap()),
+    };
+    let cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
+        quick(node, coordinator);
+        node.times.accept_late = 40 * DAY;
+        coordinator.extensions = vec![Arc::new(Alerts::new(vec![alert.clone()]))];
+        coordinator.ingest_timeout = Duration::from_secs(60);
+    })
+    .await;
+    let days_ago = |days: u32| clock.now().minus(days * DAY);
+    let mut events = views("/storm", 150, days_ago(1));
+    for event in &mut events {
+        event["dimensions"] = json!({ "title": "Storm", "source": "Google" });
+    }
+    // The views of two days ago are those of another weekday. Counting began 36 days ago, in the middle of the day.
+    for (days, count) in [(1, 90), (2, 500), (8, 100), (15, 200), (29, 120), (36, 5)] {
+        for mut event in views("/", count, days_ago(days)) {
+            event["dimensions"] = json!({ "source": "Bing" });
+            events.push(event);
+        }
+    }
+    post_all(&cluster, events).await;
+    cluster.until_history_is_read().await;
+
+    let output = run(&["alerts", "--test", "--at", &cluster.http_address]).await;
+    let report = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{report}");
+    let has_line = |words: [&str; 2]| report.lines().any(|line| words.iter().all(|word| line.contains(word)));
+    assert!(
+        has_line(["slack", "404"]) && has_line(["webhook", "delivered"]) && !report.contains("secret"),
+        "{report}"
+    );
+    let message = messages.recv().await.unwrap();
+    let title = "Test: example.com, Monday, 9 March: 240 views, better than usual (+100%)\n";
+    assert!(message["text"].as_str().unwrap().starts_with(title), "{message}");
+    assert_eq!(message["totals"]["views"], json!({ "value": 240, "aWeekEarlier": 100, "usual": 120 }));
+    let storm = json!({
+        "url": "/storm", "views": 150, "aWeekEarlier": 0, "usual": null, "title": "Storm", "link": "https://example.com/storm",
+    });
+    assert_eq!((&message["top"][0], &message["top"][1]["usual"]), (&storm, &json!(120)));
+    let changes = json!([
+        { "dimension": "source", "subject": "Google", "views": 150, "usual": 0 },
+        { "dimension": "source", "subject": "Bing", "views": 90, "usual": 120 },
+    ]);
+    assert_eq!((&message["changes"], &message["earlierWeeks"]), (&changes, &json!(3)));
+    assert_eq!(message["link"], "https://stats.example.com/?site=example.com&range=2026-03-09..2026-03-09");
+
+    let unknown = run(&["alerts", "--test", "sport", "--at", &cluster.http_address]).await;
+    assert_eq!(unknown.status.code(), Some(2));
+    assert!(String::from_utf8(unknown.stderr).unwrap().contains("editors"));
+}

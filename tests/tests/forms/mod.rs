@@ -1,0 +1,7 @@
+//! The same answers from every form in which events are stored.
+
+mod ad_hoc;
+pub(crate) mod history;
+mod lists_and_minutes;
+pub(crate) mod months;
+mod old_days;

@@ -1,0 +1,259 @@
+//! A cluster answers random questions the same from memory, from cold days and from months, also about data of the released version.
+#![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
+
+use super::history::{clock, relax_timeouts, restart};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+use tidemark_history::store::retry::SplitMix64;
+use tidemark_model::data::calendar::SiteCalendars;
+use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_node::clock::SystemClock;
+use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::churn::members::until;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::{Process, free_port, program};
+use tidemark_tests::clusters::released::unpack_release;
+use tidemark_tests::http::{Http, until_ready};
+use tidemark_tests::traffic::history_support::{DAY, files};
+
+/// Its days are those of New York, and so is the salt of its visitors.
+pub(crate) const DAILY: &str = "daily.example";
+/// Its visitors come back.
+pub(crate) const RETURNING: &str = "returning.example";
+const NEW_YORK: &str = "America/New_York";
+
+pub(crate) const DAYS: u32 = 6;
+
+fn pick<T: Clone>(random: &mut SplitMix64, choices: &[T]) -> T {
+    choices[random.next() as usize % choices.len()].clone()
+}
+
+/// Returns midnight in UTC, this many days before `now`.
+pub(crate) fn days_before(now: EventTime, days: u32) -> EventTime {
+    EventTime::from_unix_ms(now.as_unix_ms() / 86_400_000 * 86_400_000).minus(days * DAY)
+}
+
+/// Posts events of some days. The second day has `large` more events of one site, half of them for one URL.
+pub(crate) async fn post_days(http: &Http, first: EventTime, large: usize) {
+    let mut random = SplitMix64::new(1);
+    for day in 0..DAYS {
+        let event = |at: usize| {
+            // The first two are in the evening of the day before in New York.
+            let minute: u32 = if at < 200 { pick(&mut random, &[0, 130, 720, 1_435]) } else { 720 };
+            let site = if at < 200 { pick(&mut random, &[DAILY, RETURNING]) } else { DAILY };
+            let salt = if site == DAILY { day + u32::from(minute > 300) } else { 100 };
+            json!({
+                "site": site,
+                "url": format!("/{}", if at.is_multiple_of(2) { 0 } else { random.next() % 30 }),
+                "time": first.plus(day * DAY + minute * Duration::from_secs(60)).to_string(),
+                "kind": pick(&mut random, &["view", "view", "share"]),
+                "visitor": format!("{salt}-{}", random.next() % 150),
+                "dimensions": { "country": pick(&mut random, &["DE", "US", "FR"]), "device": pick(&mut random, &["mobile", "desktop"]) },
+                "values": { "load_ms": random.next() % 400, "engaged_ms": random.next() % 9_000 },
+            })
+        };
+        let events: Vec<Value> = (0..200 + if day == 1 { large } else { 0 }).map(event).collect();
+        for events in events.chunks(6_000) {
+            assert_eq!(http.post("/v1/events", json!(events).to_string()).await.1["accepted"], events.len());
+        }
+    }
+}
+
+pub(crate) fn questions(first: EventTime) -> Vec<Value> {
+    let mut random = SplitMix64::new(2);
+    let date = |day: u32| first.plus(day * DAY).to_string()[..10].to_owned();
+    let question = |_| {
+        let filters = [
+            json!([]),
+            json!([]),
+            json!([]),
+            json!([{ "dimension": "url", "in": ["/0"] }]),
+            json!([{ "dimension": "country", "in": ["US"] }]),
+        ];
+        let mut question = json!({
+            "site": pick(&mut random, &[DAILY, DAILY, DAILY, RETURNING, "*"]),
+            "from": date(pick(&mut random, &[0, 0, 1])),
+            "to": date(pick(&mut random, &[3, DAYS + 1])),
+            "granularity": pick(&mut random, &["all", "all", "1d", "1d", "1w", "1h", "5m"]),
+            "groupBy": pick(&mut random, &[&[][..], &[], &["url"], &["url"], &["country"], &["url", "device"]]),
+            "measures": pick(&mut random, &[&["views"][..], &["visitors", "views"], &["engaged_ms", "visitors"], &["shares", "load_ms.p95"]]),
+            "filters": pick(&mut random, &filters),
+            "limit": pick(&mut random, &[3, 1_000]),
+        });
+        if random.next().is_multiple_of(5) && question["granularity"] != "1w" {
+            question["versus"] = json!("1d");
+        }
+        question
+    };
+    (0..60).map(question).collect()
+}
+
+/// Returns the rows of complete answers, and the tables that have answered.
+pub(crate) async fn ask_all(http: &Http, questions: &[Value]) -> (Vec<Value>, BTreeSet<String>) {
+    let mut rows = Vec::new();
+    let mut tables = BTreeSet::new();
+    for question in questions {
+        let answer = http.query(question.clone()).await;
+        assert_eq!(answer["facts"]["complete"], true, "{question}: {answer}");
+        let names = answer["facts"]["fromTables"].as_array().into_iter().flatten();
+        tables.extend(names.map(|name| name.as_str().unwrap().to_owned()));
+        rows.push(answer["rows"].clone());
+    }
+    (rows, tables)
+}
+
+pub(crate) async fn assert_same_answers(
+    http: &Http,
+    questions: &[Value],
+    expected: &[Value],
+) -> BTreeSet<String> {
+    let (rows, tables) = ask_all(http, questions).await;
+    for ((question, rows), expected) in questions.iter().zip(&rows).zip(expected) {
+        assert_eq!(rows, expected, "{question}");
+    }
+    tables
+}
+
+/// Waits until a store has this many files in a folder.
+pub(crate) async fn until_files(history: &Path, folder: &str, count: usize) {
+    let has_too_few = || {
+        files(history).iter().filter(|path| path.starts_with(folder) && !path.contains('#')).count() < count
+    };
+    until(folder, WAIT_TIMEOUT, || async { has_too_few().then(String::new) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_url_that_is_small_on_each_day_can_be_the_first_of_all_days() {
+    let clock = clock();
+    let first = days_before(clock.now(), 10);
+    let mut cluster = Cluster::start(1, 2, clock, relax_timeouts).await;
+    for day in 0..2 {
+        let event = |url: String, engaged_ms: u64| json!({"site": DAILY, "url": url, "time": first.plus(day * DAY).to_string(), "values": {"engaged_ms": engaged_ms}});
+        // More pages than a cold table adds to a ranking at first.
+        let mut events: Vec<Value> = (0..4_200).map(|page| event(format!("/{day}-{page}"), 10)).collect();
+        events.push(event("/steady".to_owned(), 9));
+        events.extend(vec![event("/popular".to_owned(), 0); 50]);
+        assert_eq!(
+            cluster.http.post("/v1/events", json!(events).to_string()).await.1["accepted"],
+            events.len()
+        );
+    }
+    cluster.until_committed().await;
+    restart(&mut cluster, 1, |node| node.compact_after = Duration::ZERO).await;
+    until_files(&cluster.folder.path().join("history"), "replacements", 2).await;
+    restart(&mut cluster, 1, |_| {}).await;
+
+    let top = |measure: &str| json!({"site": DAILY, "from": first.to_string(), "to": first.plus(2 * DAY).to_string(), "groupBy": ["url"], "measures": [measure], "limit": 1});
+    // The plan shows the fallback, and that only the first query reads files.
+    for is_cached in [false, true] {
+        let (_, reply) = cluster.http.post("/v1/explain", top("engaged_ms").to_string()).await;
+        let step =
+            |name: &str| reply["plan"].as_array().unwrap().iter().find(|step| step["name"] == name).unwrap();
+        assert_eq!(reply["answer"]["rows"], json!([["/steady", 18]]));
+        assert_eq!(
+            step("rank 4096 URLs per cold table")["note"],
+            "failed: a dropped URL may be among the first"
+        );
+        assert_eq!(step("rank all URLs")["rows"], 2 * 4_202, "{reply}");
+        assert_eq!(step("read all groups")["timeUs"], Value::Null);
+        assert_eq!(step("query")["bytes"] == 0, is_cached, "{reply}");
+        assert_eq!(step("store: cold tables")["counts"]["cache hits"] == 2, is_cached, "{reply}");
+    }
+    let (rows, tables) = ask_all(&cluster.http, &[top("views"), top("engaged_ms")]).await;
+    assert_eq!(rows, [json!([["/popular", 100]]), json!([["/steady", 18]])]);
+    assert_eq!(Vec::from_iter(tables), ["events"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_nodes_answer_the_same_from_memory_days_and_months() {
+    let clock = clock();
+    // The days are in January and February.
+    let first = days_before(clock.now(), 40);
+    let calendars = SiteCalendars::new([(DAILY.to_owned(), NEW_YORK.parse().unwrap())], []);
+    let mut cluster = Cluster::start(3, 8, clock, |node, coordinator| {
+        relax_timeouts(node, coordinator);
+        node.verify_every = None;
+        node.calendars = calendars.clone();
+        coordinator.calendars = calendars.clone();
+    })
+    .await;
+    post_days(&cluster.http, first, 17_000).await;
+    let questions = questions(first);
+    let (expected, _) = ask_all(&cluster.http, &questions).await;
+    assert!(expected.iter().filter(|rows| rows[0].is_array()).count() > 50);
+    cluster.until_committed().await;
+
+    let history = cluster.folder.path().join("history");
+    restart(&mut cluster, 3, |node| node.compact_after = Duration::ZERO).await;
+    until_files(&history, "replacements", DAYS as usize).await;
+    // Some nodes do not know all replacements yet.
+    assert_same_answers(&cluster.http, &questions, &expected).await;
+
+    restart(&mut cluster, 3, |node| node.retention.raw = DAY).await;
+    until_files(&history, "replacements", DAYS as usize + 3).await;
+    restart(&mut cluster, 3, |_| {}).await;
+    let tables = assert_same_answers(&cluster.http, &questions, &expected).await;
+    assert_eq!(Vec::from_iter(tables), ["events", "totals", "totals by country", "totals by url"]);
+}
+
+async fn start(program: &Path, data: &Path, settings: &[&str]) -> (Process, Http) {
+    let [grpc, address] = [0, 1].map(|_| format!("127.0.0.1:{}", free_port()));
+    let zone = format!("{DAILY}={NEW_YORK}");
+    let node = ["node", "--single", "--listen", &grpc, "--http", &address, "--data", data.to_str().unwrap()];
+    let old_days = [
+        "--accept-late",
+        "100d",
+        "--settle",
+        "100ms",
+        "--keep-five-minutes",
+        "100d",
+        "--site-timezone",
+        &zone,
+    ];
+    let node =
+        Process::start_program(program, &[], &[&node[..], &old_days, settings].concat(), "the node serves")
+            .await
+            .unwrap();
+    until_ready(std::slice::from_ref(&address)).await;
+    let http = Http::new(&address);
+    http.until_complete().await;
+    (node, http)
+}
+
+#[tokio::test]
+async fn days_of_the_released_version_give_its_answers_as_months() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(old) = unpack_release("0.1.0", "months of its days", folder.path()) else { return };
+    let data = folder.path().join("data");
+    let history = data.join("history");
+    let first = days_before(SystemClock.now(), 20);
+    let questions = questions(first);
+
+    let (node, http) = start(&old, &data, &[]).await;
+    post_days(&http, first, 0).await;
+    until_files(&history, "commits", 4 * DAYS as usize).await;
+    node.terminate().await;
+    let (node, http) = start(&old, &data, &["--compact-after", "0s"]).await;
+    until_files(&history, "replacements", DAYS as usize).await;
+    let (expected, _) = ask_all(&http, &questions).await;
+    node.terminate().await;
+
+    // The first table ends the time to go back.
+    let (node, http) = start(&program(), &data, &["--keep-rollback", "0s"]).await;
+    let view = json!({ "site": DAILY, "url": "/", "time": SystemClock.now().minus(Duration::from_secs(1_200)).to_string() });
+    assert_eq!(http.post("/v1/events", view.to_string()).await.1["accepted"], 1);
+    until_files(&history, "commits", 4 * DAYS as usize + 1).await;
+    node.terminate().await;
+
+    let (node, _) = start(&program(), &data, &["--keep-raw", "2d"]).await;
+    until_files(&history, "replacements", 2 * DAYS as usize + 1).await;
+    node.terminate().await;
+    // A month that the stop has interrupted is merged now.
+    let (node, http) = start(&program(), &data, &["--keep-raw", "2d"]).await;
+    until_files(&history, "months", 1).await;
+    let tables = assert_same_answers(&http, &questions, &expected).await;
+    assert_eq!(Vec::from_iter(tables), ["events"]);
+    node.terminate().await;
+}
