@@ -1,0 +1,13 @@
+//! Jobs that rewrite, check, copy and delete history.
+
+mod compaction;
+mod event_tables;
+mod forget;
+mod local_days;
+mod rebuild;
+mod rebuilt_tables;
+mod repair;
+mod retention;
+mod transfer;
+mod transfer_stores;
+mod verify;
