@@ -1,8 +1,8 @@
 //! Memory and permits of readers: no site takes all of them, and all come back.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::paused_cluster::{PausedCluster, paused_config};
-use super::test_cluster::event;
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::paused_cluster::{PausedCluster, paused_config};
+use super::support::test_cluster::event;
 use crate::CoordinatorConfig;
 use axum::body::to_bytes;
 use axum::http::Method;

@@ -1,6 +1,6 @@
 //! Streams of single events.
 
-use super::paused_cluster::PausedCluster;
+use super::support::paused_cluster::PausedCluster;
 use std::time::Duration;
 use tidemark_proto::v1;
 

@@ -1,7 +1,7 @@
 //! `POST /v1/events`.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::test_cluster::{TestCluster, config, dead_member, now};
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::test_cluster::{TestCluster, config, dead_member, now};
 use serde_json::json;
 use std::io::Write as _;
 use tidemark_proto::MAX_BATCH_BYTES;

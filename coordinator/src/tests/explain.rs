@@ -1,8 +1,8 @@
 //! Rounds and requests in the plan of a query. Fake nodes report no steps, like nodes up to 0.3.0.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::paused_cluster::PausedCluster;
-use super::test_cluster::event;
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::paused_cluster::PausedCluster;
+use super::support::test_cluster::event;
 use axum::http::Method;
 use serde_json::{Value, json};
 use tonic::Status;

@@ -1,7 +1,7 @@
 //! Reports on the flow of events.
 
-use super::fake_node::{Behavior, FakeNode, NodeCall};
-use super::test_cluster::{TestCluster, config, dead_member, now};
+use super::support::fake_node::{Behavior, FakeNode, NodeCall};
+use super::support::test_cluster::{TestCluster, config, dead_member, now};
 use crate::CoordinatorConfig;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! gRPC interface.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::test_cluster::{TestCluster, event};
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::test_cluster::{TestCluster, event};
 use serde_json::json;
 use std::time::Duration;
 use tidemark_proto::v1;

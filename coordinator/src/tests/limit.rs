@@ -1,7 +1,7 @@
 //! Dimensions with more values than the limit, spread over several nodes.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::test_cluster::{MAX_ANSWER_TIME, TestCluster, config, event};
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::test_cluster::{MAX_ANSWER_TIME, TestCluster, config, event};
 use crate::CoordinatorConfig;
 use serde_json::{Value, json};
 use tidemark_model::data::sharding::ShardCount;

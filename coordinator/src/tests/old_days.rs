@@ -1,7 +1,7 @@
 //! Old days that nodes see in different forms, and their totals, which the node with the first shard adds for all shards.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::test_cluster::{TestCluster, config, event};
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::test_cluster::{TestCluster, config, event};
 use serde_json::{Value, json};
 use tonic::Status;
 

@@ -1,7 +1,7 @@
 //! Posts beside busy nodes and greedy senders.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::paused_cluster::{PausedCluster, paused_config};
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::paused_cluster::{PausedCluster, paused_config};
 use crate::CoordinatorConfig;
 use axum::body::Body;
 use futures::future::join_all;

@@ -1,8 +1,8 @@
 //! Shards with several owners, some of which are slow, gone, or not ready.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::paused_cluster::{PausedCluster, paused_config};
-use super::test_cluster::event;
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::paused_cluster::{PausedCluster, paused_config};
+use super::support::test_cluster::event;
 use crate::CoordinatorConfig;
 use axum::http::Method;
 use serde_json::{Value, json};

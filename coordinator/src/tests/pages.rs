@@ -1,9 +1,9 @@
 //! Routes, errors, health and pages.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::http_client;
-use super::paused_cluster::PausedCluster;
-use super::test_cluster::{TestCluster, config, dead_member, event, parts};
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::http_client;
+use super::support::paused_cluster::PausedCluster;
+use super::support::test_cluster::{TestCluster, config, dead_member, event, parts};
 use crate::{Coordinator, CoordinatorConfig, StartError};
 use axum::http::Method;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Queries over several nodes.
 
-use super::fake_node::{Behavior, HISTORY_GAP, NodeCall};
-use super::paused_cluster::PausedCluster;
-use super::test_cluster::{MAX_ANSWER_TIME, TestCluster, config, dead_member, event, now};
+use super::support::fake_node::{Behavior, HISTORY_GAP, NodeCall};
+use super::support::paused_cluster::PausedCluster;
+use super::support::test_cluster::{MAX_ANSWER_TIME, TestCluster, config, dead_member, event, now};
 use crate::CoordinatorConfig;
 use serde_json::{Value, json};
 use std::num::NonZeroUsize;

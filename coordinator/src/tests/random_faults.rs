@@ -1,8 +1,8 @@
 //! Queries while random nodes fail, hang or are slow.
 
-use super::fake_node::{Behavior, HISTORY_GAP, NodeCall};
-use super::paused_cluster::{PausedCluster, paused_config};
-use super::test_cluster::event;
+use super::support::fake_node::{Behavior, HISTORY_GAP, NodeCall};
+use super::support::paused_cluster::{PausedCluster, paused_config};
+use super::support::test_cluster::event;
 use crate::CoordinatorConfig;
 use proptest::prelude::*;
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! Posts beside another region.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::paused_cluster::{PausedCluster, paused_config};
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::paused_cluster::{PausedCluster, paused_config};
 use futures::stream::BoxStream;
 use std::time::Duration;
 use tidemark_proto::v1;

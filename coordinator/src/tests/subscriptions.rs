@@ -1,8 +1,8 @@
 //! Subscriptions, with paused time.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::paused_cluster::PausedCluster;
-use super::test_cluster::event;
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::paused_cluster::PausedCluster;
+use super::support::test_cluster::event;
 use axum::body::BodyDataStream;
 use futures::StreamExt as _;
 use proptest::prelude::*;
@@ -302,7 +302,10 @@ async fn subscriptions_above_the_limit_are_refused() {
     let max = std::num::NonZeroUsize::new(3).unwrap();
     let cluster = PausedCluster::with(
         1,
-        crate::CoordinatorConfig { max_subscriptions: max, ..super::paused_cluster::paused_config() },
+        crate::CoordinatorConfig {
+            max_subscriptions: max,
+            ..super::support::paused_cluster::paused_config()
+        },
     )
     .await;
     let mut client = cluster.analytics();

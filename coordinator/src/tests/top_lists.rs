@@ -1,8 +1,8 @@
 //! Top lists with more rows than a node sends.
 
-use super::fake_node::Behavior;
-use super::paused_cluster::PausedCluster;
-use super::test_cluster::event;
+use super::support::fake_node::Behavior;
+use super::support::paused_cluster::PausedCluster;
+use super::support::test_cluster::event;
 use serde_json::json;
 use tidemark_model::query::MAX_LIMIT;
 use tidemark_proto::v1;

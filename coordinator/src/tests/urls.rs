@@ -1,8 +1,8 @@
 //! Filters on URLs with parameters.
 
-use super::fake_node::{Behavior, NodeCall};
-use super::paused_cluster::PausedCluster;
-use super::test_cluster::{config, event, now};
+use super::support::fake_node::{Behavior, NodeCall};
+use super::support::paused_cluster::PausedCluster;
+use super::support::test_cluster::{config, event, now};
 use axum::http::Method;
 use serde_json::{Value, json};
 use tidemark_model::data::block::ProducerId;

@@ -1,7 +1,7 @@
 //! Live queries of browsers, and refusals when a limit is reached.
 
-use super::paused_cluster::{PausedCluster, paused_config};
-use super::test_cluster::{TestCluster, config, dead_member};
+use super::support::paused_cluster::{PausedCluster, paused_config};
+use super::support::test_cluster::{TestCluster, config, dead_member};
 use crate::CoordinatorConfig;
 use axum::body::to_bytes;
 use axum::response::Response;

@@ -32,10 +32,10 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Reason of nodes that [lack history](Behavior::LacksHistory).
-pub(super) const HISTORY_GAP: &str = "history cannot be read";
+pub(crate) const HISTORY_GAP: &str = "history cannot be read";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NodeCall {
+pub(crate) enum NodeCall {
     Partial,
     FoldedPartial,
     Census,
@@ -45,7 +45,7 @@ pub(super) enum NodeCall {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Behavior {
+pub(crate) enum Behavior {
     Healthy,
     /// Never replies to calls of this kind.
     HangsOn(NodeCall),
@@ -72,8 +72,8 @@ pub(super) enum Behavior {
     HalfOverloaded,
 }
 
-pub(super) struct FakeNode {
-    pub(super) member: Member,
+pub(crate) struct FakeNode {
+    pub(crate) member: Member,
     state: Arc<FakeNodeState>,
     _stop: Option<DropGuard>,
 }
@@ -91,7 +91,7 @@ struct FakeNodeState {
 
 impl FakeNode {
     /// Creates a node without a port.
-    pub(super) fn new(name: &str, address: String, rules: &ShardRules, now: EventTime) -> Self {
+    pub(crate) fn new(name: &str, address: String, rules: &ShardRules, now: EventTime) -> Self {
         let shards = rules.shards.shards().map(|id| Shard::new(id, rules.clone())).collect();
         let state = Arc::new(FakeNodeState {
             rules: rules.clone(),
@@ -110,7 +110,7 @@ impl FakeNode {
     }
 
     /// Starts a node on a free port.
-    pub(super) async fn start(name: &str, rules: &ShardRules, now: EventTime) -> Self {
+    pub(crate) async fn start(name: &str, rules: &ShardRules, now: EventTime) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let node = Self::new(name, listener.local_addr().unwrap().to_string(), rules, now);
         let stop = CancellationToken::new();
@@ -123,7 +123,7 @@ impl FakeNode {
         Self { _stop: Some(stop.drop_guard()), ..node }
     }
 
-    pub(super) fn routes(&self) -> Routes {
+    pub(crate) fn routes(&self) -> Routes {
         let (_, health) = tonic_health::server::health_reporter();
         let cluster = ClusterServer::from_arc(Arc::clone(&self.state))
             .max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES)
@@ -131,20 +131,20 @@ impl FakeNode {
         Routes::new(cluster).add_service(IngestServer::from_arc(Arc::clone(&self.state))).add_service(health)
     }
 
-    pub(super) fn set_behavior(&self, behavior: Behavior) {
+    pub(crate) fn set_behavior(&self, behavior: Behavior) {
         *self.state.behavior.lock().unwrap() = behavior;
     }
 
-    pub(super) fn set_status(&self, status: v1::StatusReply) {
+    pub(crate) fn set_status(&self, status: v1::StatusReply) {
         *self.state.status.lock().unwrap() = status;
     }
 
     /// Returns the calls since the last use of this function.
-    pub(super) fn take_calls(&self) -> Vec<NodeCall> {
+    pub(crate) fn take_calls(&self) -> Vec<NodeCall> {
         std::mem::take(&mut self.state.calls.lock().unwrap())
     }
 
-    pub(super) fn apply(&self, block: &v1::Block) {
+    pub(crate) fn apply(&self, block: &v1::Block) {
         self.state.apply(block);
     }
 }

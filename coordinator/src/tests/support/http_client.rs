@@ -5,26 +5,26 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-pub(super) struct Reply {
-    pub(super) status: u16,
+pub(crate) struct Reply {
+    pub(crate) status: u16,
     /// Status line and headers, in lower case.
-    pub(super) head: String,
-    pub(super) body: Vec<u8>,
+    pub(crate) head: String,
+    pub(crate) body: Vec<u8>,
 }
 
 impl Reply {
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.text()))
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
 impl Reply {
     /// Returns the text of a body that was sent in chunks.
-    pub(super) fn unchunked(&self) -> String {
+    pub(crate) fn unchunked(&self) -> String {
         let mut rest = self.body.as_slice();
         let mut text = Vec::new();
         loop {
@@ -39,20 +39,20 @@ impl Reply {
     }
 }
 
-pub(super) async fn get(address: SocketAddr, path: &str) -> Reply {
+pub(crate) async fn get(address: SocketAddr, path: &str) -> Reply {
     request(address, "GET", path, b"").await
 }
 
-pub(super) async fn post(address: SocketAddr, path: &str, body: impl AsRef<[u8]>) -> Reply {
+pub(crate) async fn post(address: SocketAddr, path: &str, body: impl AsRef<[u8]>) -> Reply {
     request(address, "POST", path, body.as_ref()).await
 }
 
-pub(super) async fn request(address: SocketAddr, method: &str, path: &str, body: &[u8]) -> Reply {
+pub(crate) async fn request(address: SocketAddr, method: &str, path: &str, body: &[u8]) -> Reply {
     request_with(address, method, path, "", body).await
 }
 
 /// Sends a request with further headers. Each header includes its line break.
-pub(super) async fn request_with(
+pub(crate) async fn request_with(
     address: SocketAddr,
     method: &str,
     path: &str,

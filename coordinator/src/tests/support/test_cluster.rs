@@ -35,15 +35,15 @@ impl Clock for FixedClock {
 }
 
 /// Returns the time of all tests, 2026-11-22T12:02:30Z.
-pub(super) fn now() -> EventTime {
+pub(crate) fn now() -> EventTime {
     EventTime::parse_rfc3339("2026-11-22T12:02:30Z").unwrap()
 }
 
 /// Maximum latency of an answer with these settings, on a machine that is busy with other tests.
-pub(super) const MAX_ANSWER_TIME: Duration = Duration::from_millis(2500);
+pub(crate) const MAX_ANSWER_TIME: Duration = Duration::from_millis(2500);
 
 /// Returns settings with any port, one owner per shard, and short time limits.
-pub(super) fn config() -> CoordinatorConfig {
+pub(crate) fn config() -> CoordinatorConfig {
     CoordinatorConfig {
         http: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         replication: Replication::ONE,
@@ -53,24 +53,24 @@ pub(super) fn config() -> CoordinatorConfig {
     }
 }
 
-pub(super) struct TestCluster {
-    pub(super) nodes: Vec<FakeNode>,
-    pub(super) address: SocketAddr,
-    pub(super) view: watch::Sender<Arc<View>>,
-    pub(super) stop: CancellationToken,
-    pub(super) running: Option<RunningCoordinator>,
+pub(crate) struct TestCluster {
+    pub(crate) nodes: Vec<FakeNode>,
+    pub(crate) address: SocketAddr,
+    pub(crate) view: watch::Sender<Arc<View>>,
+    pub(crate) stop: CancellationToken,
+    pub(crate) running: Option<RunningCoordinator>,
     rules: ShardRules,
     replication: Replication,
 }
 
 impl TestCluster {
     /// Starts fake nodes and a coordinator.
-    pub(super) async fn of(nodes: usize) -> Self {
+    pub(crate) async fn of(nodes: usize) -> Self {
         Self::with(nodes, Vec::new(), config()).await
     }
 
     /// Starts fake nodes and a coordinator, with further members in the view and other settings.
-    pub(super) async fn with(nodes: usize, others: Vec<Member>, config: CoordinatorConfig) -> Self {
+    pub(crate) async fn with(nodes: usize, others: Vec<Member>, config: CoordinatorConfig) -> Self {
         let rules = rules(&config);
         let replication = config.replication;
         let mut started = Vec::new();
@@ -87,12 +87,12 @@ impl TestCluster {
     }
 
     /// Counts events on the nodes that own their shards.
-    pub(super) fn ingest(&self, events: Vec<v1::Event>) {
+    pub(crate) fn ingest(&self, events: Vec<v1::Event>) {
         self.ingest_batch(1, events);
     }
 
     /// Counts events like [`ingest`](Self::ingest), in a batch of this number.
-    pub(super) fn ingest_batch(&self, seq: u64, events: Vec<v1::Event>) {
+    pub(crate) fn ingest_batch(&self, seq: u64, events: Vec<v1::Event>) {
         ingest(&self.nodes, &self.placement(), &self.rules, seq, events);
     }
 
@@ -100,37 +100,37 @@ impl TestCluster {
         Placement::of(&self.view.borrow(), self.rules.shards, self.replication)
     }
 
-    pub(super) async fn get(&self, path: &str) -> Reply {
+    pub(crate) async fn get(&self, path: &str) -> Reply {
         http_client::get(self.address, path).await
     }
 
-    pub(super) async fn post(&self, path: &str, body: impl AsRef<[u8]>) -> Reply {
+    pub(crate) async fn post(&self, path: &str, body: impl AsRef<[u8]>) -> Reply {
         http_client::post(self.address, path, body).await
     }
 
     /// Sends a post with further headers. Each header includes its line break.
-    pub(super) async fn post_with(&self, path: &str, headers: &str, body: impl AsRef<[u8]>) -> Reply {
+    pub(crate) async fn post_with(&self, path: &str, headers: &str, body: impl AsRef<[u8]>) -> Reply {
         http_client::request_with(self.address, "POST", path, headers, body.as_ref()).await
     }
 
-    pub(super) async fn query(&self, query: &Value) -> Value {
+    pub(crate) async fn query(&self, query: &Value) -> Value {
         let reply = self.post("/v1/query", query.to_string()).await;
         assert_eq!(reply.status, 200, "{}", reply.text());
         reply.json()
     }
 
     /// Returns the number of shards of which a member is the first reader.
-    pub(super) fn shards_of(&self, id: &NodeId) -> usize {
+    pub(crate) fn shards_of(&self, id: &NodeId) -> usize {
         let placement = self.placement();
         let is_first = |&shard: &_| placement.readers(shard).next().is_some_and(|node| node.id == *id);
         placement.shards().filter(is_first).count()
     }
 
-    pub(super) async fn channel(&self) -> Channel {
+    pub(crate) async fn channel(&self) -> Channel {
         Endpoint::from_shared(format!("http://{}", self.address)).unwrap().connect().await.unwrap()
     }
 
-    pub(super) async fn analytics(&self) -> AnalyticsClient<Channel> {
+    pub(crate) async fn analytics(&self) -> AnalyticsClient<Channel> {
         AnalyticsClient::new(self.channel().await)
     }
 }
@@ -141,7 +141,7 @@ impl Drop for TestCluster {
     }
 }
 
-pub(super) fn rules(config: &CoordinatorConfig) -> ShardRules {
+pub(crate) fn rules(config: &CoordinatorConfig) -> ShardRules {
     ShardRules {
         schema: Arc::clone(&config.schema),
         shards: config.shards,
@@ -151,7 +151,7 @@ pub(super) fn rules(config: &CoordinatorConfig) -> ShardRules {
 }
 
 /// Counts events on all nodes that own their shards.
-pub(super) fn ingest(
+pub(crate) fn ingest(
     nodes: &[FakeNode],
     placement: &Placement,
     rules: &ShardRules,
@@ -173,7 +173,7 @@ pub(super) fn ingest(
     }
 }
 
-pub(super) fn parts(
+pub(crate) fn parts(
     view: watch::Receiver<Arc<View>>,
     port: Port,
     connect: Arc<dyn Connect>,
@@ -194,7 +194,7 @@ pub(super) fn parts(
 }
 
 /// Returns a member at an unused address. The port stays reserved, so that no other test can listen on it.
-pub(super) fn dead_member(name: &str) -> Member {
+pub(crate) fn dead_member(name: &str) -> Member {
     let held = TcpSocket::new_v4().unwrap();
     held.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = held.local_addr().unwrap().to_string();
@@ -203,7 +203,7 @@ pub(super) fn dead_member(name: &str) -> Member {
 }
 
 /// Returns a page view, five minutes ago.
-pub(super) fn event(site: &str, url: &str, visitor: &str, dimensions: &[(&str, &str)]) -> v1::Event {
+pub(crate) fn event(site: &str, url: &str, visitor: &str, dimensions: &[(&str, &str)]) -> v1::Event {
     let entry = |&(key, value): &(&str, &str)| v1::event::DimensionsEntry {
         key: key.to_owned().into(),
         value: value.to_owned().into(),

@@ -53,11 +53,11 @@ impl Connect for Net {
 }
 
 /// Fake nodes with a coordinator.
-pub(super) struct PausedCluster {
-    pub(super) nodes: Vec<FakeNode>,
-    pub(super) view: watch::Sender<Arc<View>>,
-    pub(super) running: RunningCoordinator,
-    pub(super) stop: CancellationToken,
+pub(crate) struct PausedCluster {
+    pub(crate) nodes: Vec<FakeNode>,
+    pub(crate) view: watch::Sender<Arc<View>>,
+    pub(crate) running: RunningCoordinator,
+    pub(crate) stop: CancellationToken,
     batches: AtomicU64,
     net: Net,
     router: Router,
@@ -66,7 +66,7 @@ pub(super) struct PausedCluster {
 }
 
 /// Returns settings with two owners per shard, and two seconds for a query.
-pub(super) fn paused_config() -> CoordinatorConfig {
+pub(crate) fn paused_config() -> CoordinatorConfig {
     CoordinatorConfig {
         replication: Replication::DEFAULT,
         query_timeout: Duration::from_secs(2),
@@ -75,11 +75,11 @@ pub(super) fn paused_config() -> CoordinatorConfig {
 }
 
 impl PausedCluster {
-    pub(super) async fn of(nodes: usize) -> Self {
+    pub(crate) async fn of(nodes: usize) -> Self {
         Self::with(nodes, paused_config()).await
     }
 
-    pub(super) async fn with(nodes: usize, config: CoordinatorConfig) -> Self {
+    pub(crate) async fn with(nodes: usize, config: CoordinatorConfig) -> Self {
         let net = Net::default();
         let rules = rules(&config);
         let replication = config.replication;
@@ -105,49 +105,49 @@ impl PausedCluster {
     }
 
     /// Makes a node unreachable. The view does not change.
-    pub(super) fn kill(&self, node: usize) {
+    pub(crate) fn kill(&self, node: usize) {
         self.net.0.lock().unwrap().remove(&self.nodes[node].member.address);
     }
 
-    pub(super) fn serve(&self, address: &str, router: Router) {
+    pub(crate) fn serve(&self, address: &str, router: Router) {
         self.net.0.lock().unwrap().insert(address.to_owned(), router);
     }
 
     /// Makes a node leave all further calls unanswered.
-    pub(super) fn pause(&self, node: usize) {
+    pub(crate) fn pause(&self, node: usize) {
         let silent = Router::new().fallback(std::future::pending::<()>);
         self.net.0.lock().unwrap().insert(self.nodes[node].member.address.clone(), silent);
     }
 
-    pub(super) async fn post_events(&self, body: impl Into<Body>) -> u16 {
+    pub(crate) async fn post_events(&self, body: impl Into<Body>) -> u16 {
         let request = Request::post("/v1/events").body(body.into()).unwrap();
         self.router.clone().oneshot(request).await.unwrap().status().as_u16()
     }
 
-    pub(super) fn restart(&self, node: usize) {
+    pub(crate) fn restart(&self, node: usize) {
         let node = &self.nodes[node];
         self.net.0.lock().unwrap().insert(node.member.address.clone(), node.routes().into_axum_router());
     }
 
-    pub(super) fn placement(&self) -> Placement {
+    pub(crate) fn placement(&self) -> Placement {
         Placement::of(&self.view.borrow(), self.rules.shards, self.replication)
     }
 
     /// Returns the shards of which a node is the first reader.
-    pub(super) fn first_of(&self, node: usize) -> Vec<u32> {
+    pub(crate) fn first_of(&self, node: usize) -> Vec<u32> {
         let placement = self.placement();
         let id = &self.nodes[node].member.id;
         let is_first = |&shard: &_| placement.readers(shard).next().is_some_and(|reader| reader.id == *id);
         placement.shards().filter(is_first).map(|shard| shard.get()).collect()
     }
 
-    pub(super) fn ingest(&self, events: Vec<v1::Event>) {
+    pub(crate) fn ingest(&self, events: Vec<v1::Event>) {
         let seq = self.batches.fetch_add(1, Ordering::Relaxed) + 1;
         ingest(&self.nodes, &self.placement(), &self.rules, seq, events);
     }
 
     /// Starts another coordinator for the same nodes.
-    pub(super) async fn another_coordinator(&self) -> AnalyticsClient<Link> {
+    pub(crate) async fn another_coordinator(&self) -> AnalyticsClient<Link> {
         let taken = Arc::new(Mutex::new(None));
         let taker = Arc::clone(&taken);
         let port = Port::InMemory {
@@ -160,7 +160,7 @@ impl PausedCluster {
     }
 
     /// Returns a response with a streaming body.
-    pub(super) async fn get(&self, path: &str, headers: &[(&str, &str)]) -> axum::response::Response {
+    pub(crate) async fn get(&self, path: &str, headers: &[(&str, &str)]) -> axum::response::Response {
         let mut request = Request::builder().uri(path);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -168,23 +168,23 @@ impl PausedCluster {
         self.router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap()
     }
 
-    pub(super) async fn request(&self, method: Method, path: &str, body: String) -> (StatusCode, Vec<u8>) {
+    pub(crate) async fn request(&self, method: Method, path: &str, body: String) -> (StatusCode, Vec<u8>) {
         let request = Request::builder().method(method).uri(path).body(Body::from(body)).unwrap();
         let reply = self.router.clone().oneshot(request).await.unwrap();
         (reply.status(), to_bytes(reply.into_body(), usize::MAX).await.unwrap().to_vec())
     }
 
-    pub(super) async fn query(&self, query: &Value) -> Value {
+    pub(crate) async fn query(&self, query: &Value) -> Value {
         let (status, body) = self.request(Method::POST, "/v1/query", query.to_string()).await;
         assert_eq!(status, 200, "{}", String::from_utf8_lossy(&body));
         serde_json::from_slice(&body).unwrap()
     }
 
-    pub(super) fn analytics(&self) -> AnalyticsClient<Link> {
+    pub(crate) fn analytics(&self) -> AnalyticsClient<Link> {
         client_of(self.router.clone())
     }
 
-    pub(super) async fn metric(&self, name: &str) -> u64 {
+    pub(crate) async fn metric(&self, name: &str) -> u64 {
         let (_, body) = self.request(Method::GET, "/metrics", String::new()).await;
         let text = String::from_utf8(body).unwrap();
         let line = text.lines().find(|line| line.starts_with(name)).expect(name);
@@ -198,6 +198,6 @@ fn client_of(router: Router) -> AnalyticsClient<Link> {
     AnalyticsClient::new(net.connect("here:1").unwrap())
 }
 
-pub(super) fn view_of(nodes: &[FakeNode]) -> View {
+pub(crate) fn view_of(nodes: &[FakeNode]) -> View {
     View::new(nodes.iter().map(|node| node.member.clone()).collect()).unwrap()
 }

@@ -1,0 +1,6 @@
+//! Fake nodes, clusters of them, and a client.
+
+pub(crate) mod fake_node;
+pub(crate) mod http_client;
+pub(crate) mod paused_cluster;
+pub(crate) mod test_cluster;
