@@ -1,7 +1,7 @@
 //! Alerts of a whole cluster: real events cause a real message.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
-use crate::extensions::mcp::McpProcess;
+use super::mcp::McpProcess;
 use axum::Router;
 use axum::routing::post;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Damaged segments cause errors that name the segment, and never wrong rows.
 #![allow(missing_docs, clippy::unwrap_used)]
 
-use crate::format::segment_common::*;
+use super::segment_common::*;
 use bytes::Bytes;
 use proptest::prelude::*;
 use std::sync::LazyLock;

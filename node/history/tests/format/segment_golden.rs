@@ -3,7 +3,7 @@
 //! `TIDEMARK_WRITE_GOLDEN=1` writes missing files, for a new version of the format under a new name.
 #![allow(missing_docs, clippy::unwrap_used)]
 
-use crate::format::segment_common::*;
+use super::segment_common::*;
 use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -85,15 +85,12 @@ fn the_golden_segment_is_still_read_to_the_same_rows() {
     let everything = Selection::everything(&schema());
     let of = |facts: bool| {
         let selection = Selection { facts, rows: !facts, ..everything.clone() };
-        groups()
-            .iter()
-            .flat_map(|rows| crate::format::segment_common::expected(rows, &selection))
-            .collect::<Vec<_>>()
+        groups().iter().flat_map(|rows| super::segment_common::expected(rows, &selection)).collect::<Vec<_>>()
     };
     assert!(text == summary(&[of(false), of(true)].concat()));
     let part = Selection { sites: Some(vec!["a.example".to_owned()]), facts: false, ..everything };
     let read = read_from(&object, &segment, &part).unwrap();
-    assert_eq!(dump(&read), crate::format::segment_common::expected(&groups()[0], &part));
+    assert_eq!(dump(&read), super::segment_common::expected(&groups()[0], &part));
 }
 
 /// Formats the rows. Represents those of the large site by a hash.

@@ -1,7 +1,7 @@
 //! Reads return what was written, as a whole and in part.
 #![allow(missing_docs, clippy::unwrap_used)]
 
-use crate::format::segment_common::*;
+use super::segment_common::*;
 use parquet::file::reader::FileReader as _;
 use parquet::file::serialized_reader::SerializedFileReader;
 use proptest::prelude::*;

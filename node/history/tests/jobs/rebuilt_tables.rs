@@ -1,8 +1,8 @@
 //! Rebuild of a new store. None of its records ever names rows.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
-use crate::jobs::event_tables::archive;
-use crate::jobs::rebuild::{assert_rows, is_mine, rebuild};
+use super::event_tables::archive;
+use super::rebuild::{assert_rows, is_mine, rebuild};
 use crate::world::{TestEvent, World, after, bucket, day, days, events, new_schema, old_schema};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

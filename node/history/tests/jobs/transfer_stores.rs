@@ -1,7 +1,7 @@
 //! Backups, restores and moves with imitations of real stores: slow links, Object Lock, archives, folder markers and throttling.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use crate::jobs::transfer::{empty, events_in, source, world};
+use super::transfer::{empty, events_in, source, world};
 use crate::store::responses::{error, open, responding};
 use crate::world::{World, hours};
 use std::collections::BTreeSet;

@@ -28,7 +28,7 @@ import duckdb
 import duckdb_extensions
 from chdb.session import Session
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "live-sql.md"
+PAGE = Path(__file__).resolve().parents[4] / "docs" / "live-sql.md"
 PROGRAM = os.environ.get("TIDEMARK_PROGRAM", "tidemark")
 SITE = "example.com"
 TIMEOUT = 180
