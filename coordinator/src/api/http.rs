@@ -8,7 +8,6 @@ mod app_state;
 mod body;
 mod check;
 mod csv;
-mod event_export;
 mod events;
 mod explain;
 mod export;
@@ -20,10 +19,8 @@ pub(crate) mod params;
 mod proxy_path;
 pub(crate) mod query;
 mod receipts;
-mod refused;
 mod routes;
 mod site_records;
-mod stored_events;
 mod typed;
 mod watch;
 

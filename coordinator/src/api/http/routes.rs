@@ -3,10 +3,7 @@
 mod replies;
 mod requests;
 
-use super::{
-    AppState, check, events, explain, flow, pages, query, receipts, refused, site_records, stored_events,
-    watch,
-};
+use super::{AppState, check, events, explain, flow, pages, query, receipts, site_records, watch};
 use crate::output::typed_file::FileFormat;
 use requests::{BOM, FILTER, FORMAT, FROM, PARTIAL, SITE, TO};
 use std::sync::Arc;
@@ -115,7 +112,7 @@ fn single_events() -> Routes<Arc<AppState>> {
                 .body(&[Json(requests::EVENTS), Content::Media("application/x-ndjson")])
                 .reply(200, &[Json(replies::ACKNOWLEDGEMENT)])
                 .asks_nodes(),
-            events::post,
+            events::post::accept,
         )
         .route(
             Route::get("/v1/events", Requirement::EVENTS, "Find single events")
@@ -124,7 +121,7 @@ fn single_events() -> Routes<Arc<AppState>> {
                 .parameters(&[requests::LIMIT_OR_ALL, FORMAT, BOM, PARTIAL, requests::BUCKETS])
                 .reply(200, &[Json(replies::STORED_EVENTS), Content::CSV, ARROW, PARQUET])
                 .asks_nodes(),
-            stored_events::get,
+            events::stored::get,
         )
         .route(
             Route::get("/v1/events/follow", Requirement::EVENTS, "Follow single events as they arrive")
@@ -133,7 +130,7 @@ fn single_events() -> Routes<Arc<AppState>> {
                 .parameters(&[requests::LIMIT])
                 .reply(200, &[STREAM])
                 .asks_nodes(),
-            stored_events::follow,
+            events::stored::follow,
         )
         .route(
             Route::get("/v1/events/refused", Requirement::EVENTS, "List rejected events")
@@ -142,7 +139,7 @@ fn single_events() -> Routes<Arc<AppState>> {
                 .parameters(&[Field::optional("format", Shape::Choice(&["json", "csv"])), BOM])
                 .reply(200, &[Json(replies::REFUSED_EVENTS), Content::CSV])
                 .asks_nodes(),
-            refused::get,
+            events::refused::get,
         )
         .route(
             Route::post(
@@ -154,7 +151,7 @@ fn single_events() -> Routes<Arc<AppState>> {
             .parameters(requests::REFUSED)
             .reply(200, &[Json(replies::RESENT)])
             .asks_nodes(),
-            refused::resend,
+            events::refused::resend,
         )
 }
 

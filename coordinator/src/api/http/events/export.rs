@@ -6,10 +6,10 @@
 //! Each search continues before the place of the last event, and an event keeps its place through commits and compactions. So an export has
 //! every event that was acknowledged before it began, and none twice.
 
-use super::app_state::AppState;
-use super::export::with_retries;
-use super::typed::{Page, PageStream, first_reason};
 use crate::admission::{Held, Job};
+use crate::api::http::app_state::AppState;
+use crate::api::http::export::with_retries;
+use crate::api::http::typed::{Page, PageStream, first_reason};
 use crate::output::record_batches;
 use crate::query::CheckedSearch;
 use futures::{StreamExt as _, stream};

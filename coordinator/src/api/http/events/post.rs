@@ -3,9 +3,8 @@
 //! Owns: the result for each element of the body, and for the post as a whole.
 //! Does not own: identities from callers (`identity`), parsing the body (`event_json`), sending events (`event_forwarder`).
 
-mod identity;
-
-use super::app_state::AppState;
+use super::identity::GivenIdentity;
+use crate::api::http::app_state::AppState;
 use crate::cluster::fanout::Deadline;
 use crate::events::admission::ReceivedPost;
 use crate::events::event_forwarder::{BatchIdentity, DedupKey, FailedPost, PostError};
@@ -15,7 +14,6 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::{Extension, Json};
-use identity::GivenIdentity;
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +34,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const MAX_MESSAGES: usize = 100;
 
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Reply {
+pub(crate) struct Reply {
     accepted: u32,
     duplicate: u32,
     /// Ascending by index.
@@ -51,7 +49,7 @@ struct IgnoredName {
     events: u32,
 }
 
-pub(super) async fn post(
+pub(crate) async fn accept(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
     uri: Uri,

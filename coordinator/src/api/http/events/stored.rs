@@ -2,18 +2,18 @@
 //!
 //! Owns: the parameters, and the form of the stream.
 //! Does not own: the fields of events (`stored_event_json`), searches (`query::event_search`), following (`event_feed`),
-//! Arrow and Parquet (`event_export`).
+//! Arrow and Parquet (`export`).
 //!
 //! The parameters are `site`, `from`, `to`, `filter`, `visitor`, `limit`, `before`, `timezone`, `format` and `bom`. The stream has events named
 //! `events`, with the JSON of `GET /v1/events`, the oldest event first. It begins with the newest events that exist.
 
-use super::app_state::AppState;
-use super::csv::{CsvFormat, FormatParameters, TRUNCATED, csv_headers, flag};
-use super::event_export::{ExportParameters, event_pages};
-use super::params::{self, Pairs};
-use super::query::json_response;
-use super::typed::TypedRequest;
-use super::watch::{event_stream, is_transient, last_event};
+use super::export::{ExportParameters, event_pages};
+use crate::api::http::app_state::AppState;
+use crate::api::http::csv::{CsvFormat, FormatParameters, TRUNCATED, csv_headers, flag};
+use crate::api::http::params::{self, Pairs};
+use crate::api::http::query::json_response;
+use crate::api::http::typed::TypedRequest;
+use crate::api::http::watch::{event_stream, is_transient, last_event};
 use crate::live::event_feed::EventFeed;
 use crate::output::file_name;
 use crate::output::stored_event_csv::events_to_csv;
@@ -32,7 +32,7 @@ use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::listener::RequestConnection;
 
-pub(super) async fn get(
+pub(crate) async fn get(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
     method: Method,
@@ -57,7 +57,7 @@ pub(super) async fn get(
     Ok((head, truncated, reply.render(move |reply| csv.begin(events_to_csv(&reply))).await?).into_response())
 }
 
-pub(super) async fn follow(
+pub(crate) async fn follow(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
     connection: Option<Extension<RequestConnection>>,

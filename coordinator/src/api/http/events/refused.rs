@@ -3,10 +3,10 @@
 //! Owns: the parameters. Both have the same, and the first one also `format` and `bom`.
 //! Does not own: searching and sending (`refused_events`).
 
-use super::app_state::AppState;
-use super::csv::{FormatParameters, TRUNCATED, csv_headers, flag};
-use super::params::{Pairs, set_once};
 use crate::admission::Reader;
+use crate::api::http::app_state::AppState;
+use crate::api::http::csv::{FormatParameters, TRUNCATED, csv_headers, flag};
+use crate::api::http::params::{Pairs, set_once};
 use crate::output::answer_csv::answer_to_csv;
 use crate::output::file_name;
 use axum::extract::State;
@@ -23,7 +23,7 @@ use tidemark_refused::json::{refused_to_json, refused_to_table, resent_to_json};
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 
-pub(super) async fn get(
+pub(crate) async fn get(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
     uri: Uri,
@@ -50,7 +50,7 @@ pub(super) async fn get(
     Ok((head, truncated, no_store, file).into_response())
 }
 
-pub(super) async fn resend(
+pub(crate) async fn resend(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
     uri: Uri,
