@@ -112,7 +112,7 @@ fn single_events() -> Routes<Arc<AppState>> {
                 .body(&[Json(requests::EVENTS), Content::Media("application/x-ndjson")])
                 .reply(200, &[Json(replies::ACKNOWLEDGEMENT)])
                 .asks_nodes(),
-            events::post::accept,
+            events::post,
         )
         .route(
             Route::get("/v1/events", Requirement::EVENTS, "Find single events")

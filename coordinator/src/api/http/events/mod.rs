@@ -2,6 +2,8 @@
 
 mod export;
 mod identity;
-pub(super) mod post;
+mod post;
 pub(super) mod refused;
 pub(super) mod stored;
+
+pub(super) use post::post;

@@ -49,7 +49,7 @@ struct IgnoredName {
     events: u32,
 }
 
-pub(crate) async fn accept(
+pub(crate) async fn post(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
     uri: Uri,
