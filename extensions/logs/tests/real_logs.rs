@@ -47,7 +47,7 @@ fn page_views_are_those_of_an_independent_count() {
     let real = real_log("elastic-apache-combined.log.gz").map(|log| (log, "semicomplete.com"));
     let sample = (workspace().join("tests/data/sample-combined.log"), "example.com");
     for (log, site) in [sample].into_iter().chain(real) {
-        let script = workspace().join("tests/data/page_views.py");
+        let script = workspace().join("tests/recounts/page_views.py");
         let Ok(output) = Command::new("python3").arg(script).arg(&log).arg(site).output() else {
             skipped("page views are not counted twice: there is no python3");
             return;

@@ -22,7 +22,7 @@ static NEXT_PRODUCER: AtomicU64 = AtomicU64::new(1);
 
 /// Runs the script that makes logs and counts them.
 fn script(arguments: &[&str]) -> Vec<u8> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/visits.py");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("recounts/visits.py");
     let output = Command::new("python3").arg(script).args(arguments).output().expect("python3 is installed");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     output.stdout
