@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::WriteError;
-use tidemark_history::jobs::compact::CompactError;
+use tidemark_history::jobs::JobError;
 use tidemark_history::jobs::publish::{HistoryAccess, RowBatch, RowSource};
 use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::hot_keys::{unsalted_url, url_of};
@@ -21,7 +21,7 @@ use tidemark_proto::v1;
 use tidemark_server::work;
 
 /// Returns the events of a table or raw segment, without forgotten ones.
-pub(crate) async fn events(files: &HistoryAccess, segment: &v1::Segment) -> Result<DeltaFile, CompactError> {
+pub(crate) async fn events(files: &HistoryAccess, segment: &v1::Segment) -> Result<DeltaFile, JobError> {
     let blocks = files.blocks(segment).await?;
     let mut writer = EventsWriter::new(files.schema())?;
     let shards = files.shards();
@@ -37,13 +37,13 @@ pub(crate) async fn cold_events(
     files: &HistoryAccess,
     table: &v1::Segment,
     day: DayStart,
-) -> Result<DeltaFile, CompactError> {
+) -> Result<DeltaFile, JobError> {
     let events = files.cold_events(table, day).await?;
     let schema = Arc::clone(files.schema());
     let write = move || {
         let mut writer = EventsWriter::new(&schema)?;
-        events.try_for_each(&schema, |part| writer.push_table(part).map_err(CompactError::from))?;
-        writer.finish().map_err(CompactError::from)
+        events.try_for_each(&schema, |part| writer.push_table(part).map_err(JobError::from))?;
+        writer.finish().map_err(JobError::from)
     };
     work::run_on_own_thread(write).await
 }
@@ -52,7 +52,7 @@ pub(crate) async fn cold_events(
 pub(crate) async fn rows(
     files: &HistoryAccess,
     source: &RowSource,
-) -> Result<(Vec<DeltaFile>, DeltaFile), CompactError> {
+) -> Result<(Vec<DeltaFile>, DeltaFile), JobError> {
     let period = if source.is_by_day() { "1d" } else { "5m" };
     let mut encoder = RowsEncoder { schema: Arc::clone(files.schema()), period, ..RowsEncoder::default() };
     let mut batches = files.open(source).await?;

@@ -32,7 +32,7 @@ use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::export::day_flushes;
 use tidemark_history::format::table::is_table;
-use tidemark_history::jobs::compact::CompactError;
+use tidemark_history::jobs::JobError;
 use tidemark_history::jobs::publish::{
     HistoryAccess, Publisher, RowSource, name_of, replacement_name, row_sources,
 };
@@ -115,9 +115,9 @@ impl FromStr for DeltaTable {
 /// Table that could not be updated. Its last version stays readable.
 #[derive(Debug, thiserror::Error)]
 pub enum DeltaError {
-    /// See [`CompactError`].
+    /// See [`JobError`].
     #[error(transparent)]
-    Read(#[from] CompactError),
+    Read(#[from] JobError),
     /// Try again later.
     #[error("cannot write a table: {0}")]
     Store(#[from] RetryError<StoreError>),

@@ -16,9 +16,9 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tidemark_history::format::cold::OldEvents;
-use tidemark_history::jobs::compact::CompactorSettings;
 use tidemark_history::jobs::publish::HistoryAccess;
 use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::{self, JobSettings};
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
 use tidemark_model::data::calendar::SiteCalendars;
@@ -33,7 +33,7 @@ async fn update(
     tables: &[DeltaTable],
 ) -> Result<BTreeMap<DeltaTable, DeltaReport>, DeltaError> {
     Tables(tables.iter().copied().collect())
-        .update(&HistoryAccess::new(world.compactor(writer), old_schema()))
+        .update(&HistoryAccess::new(world.context(writer), old_schema()))
         .await
 }
 
@@ -126,23 +126,23 @@ async fn follow_changes(mut world: World) {
     check(&world, &["5m"]).await;
     assert_eq!(rows_of(&world, DeltaTable::Events).await.len(), 300);
     world.commit(&events(2, 200, day(), &[7, 8])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(3, 100, day(), &[8])).await;
     check(&world, &["5m"]).await;
     assert_eq!(rows_of(&world, DeltaTable::Events).await.len(), 600);
-    let rebuilt = world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &old_schema()).await;
+    let rebuilt = jobs::rebuild(&world.context(1), None, bucket(day(), 0), after(day()), &old_schema()).await;
     rebuilt.unwrap().unwrap();
     check(&world, &["5m"]).await;
     // Five-minute rows have expired. Tables stay as long as raw events.
     world.clock.set(day().end().plus(Duration::from_secs(20 * 86_400)));
     let days = |days: u64| Duration::from_secs(days * 86_400);
     let retention = Retention { five_minutes: days(9), raw: days(30), days: days(700) };
-    let expired = world.compactor(1).expire(&retention).await.unwrap();
+    let expired = jobs::expire(&world.context(1), &retention).await.unwrap();
     let has_rows = world.format == world::Format::RowsAndRaw;
     assert_eq!(expired.is_some(), has_rows);
     check(&world, &[if has_rows { "1d" } else { "5m" }]).await;
     world.clock.set(day().end().plus(days(31)));
-    world.compactor(1).expire(&retention).await.unwrap().unwrap();
+    jobs::expire(&world.context(1), &retention).await.unwrap().unwrap();
     check_sums(&world, &["1d"]).await;
     assert!(rows_of(&world, DeltaTable::Raw).await.is_empty());
     assert!(rows_of(&world, DeltaTable::Events).await.is_empty());
@@ -188,7 +188,7 @@ async fn check_old_events(world: &World) {
 async fn the_table_all_events_outlives_raw_events() {
     for form in [OldEvents::Anonymous, OldEvents::Returning] {
         let mut world = World::of_tables(4, 10_000).await;
-        let compactor = world.compactor_with(CompactorSettings {
+        let context = world.context_with(JobSettings {
             calendars: SiteCalendars::new([("*".to_owned(), "America/New_York".parse().unwrap())], []),
             old_events: [("*".to_owned(), form)].into(),
             ..world.settings(1)
@@ -205,12 +205,12 @@ async fn the_table_all_events_outlives_raw_events() {
             .await;
         let retention = Retention::default();
         for day in [day(), next] {
-            compactor.compact(day).await.unwrap().unwrap();
+            jobs::compact(&context, day).await.unwrap().unwrap();
         }
         for day in [day(), next] {
             world.clock.set(day.end().plus(retention.raw));
-            compactor.expire(&retention).await.unwrap().unwrap();
-            compactor.merge_months(&retention).await.unwrap();
+            jobs::expire(&context, &retention).await.unwrap().unwrap();
+            jobs::merge_months(&context, &retention).await.unwrap();
             check_old_events(&world).await;
         }
 
@@ -220,11 +220,11 @@ async fn the_table_all_events_outlives_raw_events() {
             .collect();
         world.commit(&late).await;
         check_old_events(&world).await;
-        compactor.compact(day()).await.unwrap().unwrap();
+        jobs::compact(&context, day()).await.unwrap().unwrap();
         check_old_events(&world).await;
 
         world.clock.set(next.end().plus(retention.days));
-        compactor.expire(&retention).await.unwrap().unwrap();
+        jobs::expire(&context, &retention).await.unwrap().unwrap();
         world.events.clear();
         check_old_events(&world).await;
 
@@ -232,7 +232,7 @@ async fn the_table_all_events_outlives_raw_events() {
         for seed in 5..7 {
             world.commit(&events(seed, 20, day(), &[100, 200])).await;
             check_old_events(&world).await;
-            compactor.compact(day()).await.unwrap().unwrap();
+            jobs::compact(&context, day()).await.unwrap().unwrap();
             check_old_events(&world).await;
             check(&world, &["5m"]).await;
         }
@@ -244,10 +244,10 @@ async fn world_with_cold_days() -> World {
     let mut world = World::of_tables(2, 10_000).await;
     for day in std::iter::successors(Some(day()), |day| day.next()).take(17) {
         world.commit(&events(1, 10, day, &[5])).await;
-        world.compactor(1).compact(day).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day).await.unwrap().unwrap();
     }
     world.clock.set(day().end().plus(world::days(60)));
-    world.compactor(1).expire(&Retention::default()).await.unwrap().unwrap();
+    jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
     world
 }
 
@@ -257,7 +257,7 @@ async fn old_days_come_in_several_versions_and_replaced_files_go_without_a_chang
     let reports = update(&world, 1, &[DeltaTable::AllEvents]).await.unwrap();
     assert_eq!(reports[&DeltaTable::AllEvents], DeltaReport { version: 1, added: 17, removed: 0 });
 
-    world.compactor(1).merge_months(&Retention::default()).await.unwrap();
+    jobs::merge_months(&world.context(1), &Retention::default()).await.unwrap();
     for (days, files) in [(60, 2 * 17), (61, 2 * 17), (62, 17)] {
         world.clock.set(day().end().plus(world::days(days)));
         update(&world, 1, &[DeltaTable::AllEvents]).await.unwrap();
@@ -291,7 +291,7 @@ async fn the_table_raw_adds_only_a_log_and_deletes_no_stored_file() {
     for seed in 0..12 {
         world.commit(&events(seed, 10, day(), &[seed as usize])).await;
         if seed == 5 {
-            world.compactor(1).compact(day()).await.unwrap().unwrap();
+            jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         }
         let before = world.paths().await;
         // The checkpoint of version 10 deletes files that no version has had for a day.
@@ -311,7 +311,7 @@ async fn a_writer_with_other_bytes_overwrites_no_converted_file() {
     let first = world.store.list("raw/converted").await.unwrap().remove(0);
     // The second writer has not seen the version of the first one.
     world.store.delete("raw/_delta_log/00000000000000000000.json").await.unwrap();
-    let files = HistoryAccess::new(world.compactor(2), world::new_schema());
+    let files = HistoryAccess::new(world.context(2), world::new_schema());
     Tables([DeltaTable::Raw].into()).update(&files).await.unwrap();
     let converted = world.store.list("raw/converted").await.unwrap();
     assert!(converted.len() == 2 && converted.contains(&first), "{converted:?}");
@@ -329,7 +329,7 @@ async fn a_hot_url_is_one_url_with_one_row_per_key() {
     }
     world.commit(&hot).await;
     world.commit(&events(2, 50, day(), &[3])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     check(&world, &["5m"]).await;
     let rows = rows_of(&world, DeltaTable::Rows).await;
     let hot: Vec<_> = rows.iter().filter(|row| row["site"].to_string().contains("hot.example")).collect();
@@ -436,10 +436,10 @@ async fn publish(world: &World, folder: &Path) {
 /// Changes history like a node. Every tenth step is a compaction, a rebuild, or the end of five-minute rows.
 async fn change(world: &mut World, step: usize) {
     match step % 10 {
-        5 => _ = world.compactor(1).compact(day()).await.unwrap(),
+        5 => _ = jobs::compact(&world.context(1), day()).await.unwrap(),
         8 => {
             let rebuilt =
-                world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &old_schema()).await;
+                jobs::rebuild(&world.context(1), None, bucket(day(), 0), after(day()), &old_schema()).await;
             _ = rebuilt.unwrap();
         }
         _ => world.commit(&events(step as u64, 30, day(), &[step % 288, step * 7 % 288])).await,

@@ -10,6 +10,7 @@ use super::wire::within;
 use super::{ALL_TIMES, Exchange, ExchangeError, LIST_WITHIN};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tidemark_history::jobs;
 use tidemark_history::jobs::forget::{ForgetRequest, UNCOMMITTED};
 use tidemark_history::regions::erasures;
 use tidemark_proto::v1;
@@ -139,11 +140,9 @@ impl Exchange {
     async fn run_erasure(&self, id: u64, run: Run) -> Result<(), ExchangeError> {
         let store = self.node.history.store();
         if let Some(v1::Erasure { site, visitor_hash, .. }) = erasures::read(store, id).await? {
-            let schema = self.node.compactors.rollback.file_schema().await;
-            let report = self
-                .compactor()?
-                .forget(&ForgetRequest { site, visitor: visitor_hash, schema, dry_run: false })
-                .await?;
+            let schema = self.node.job_contexts.rollback.file_schema().await;
+            let request = ForgetRequest { site, visitor: visitor_hash, schema, dry_run: false };
+            let report = jobs::forget(&self.job_context()?, &request).await?;
             self.node.history.publish().await;
             tracing::info!(
                 request = format!("{id:016x}"),

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::commit::{CommitOutcome, listed_sites};
 use tidemark_history::day::DayStart;
-use tidemark_history::jobs::compact::CompactError;
+use tidemark_history::jobs::JobError;
 use tidemark_history::regions::parts::{CoverageByShard, SharedPart, WantedParts, table_of};
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::data::sharding::ShardId;
@@ -125,7 +125,7 @@ impl Exchange {
     async fn commit_parts(&self, region: &OtherRegion, table: PendingTable) -> Result<(), ExchangeError> {
         let history = &self.node.history;
         let mut rules = self.node.resources.rules.clone();
-        rules.schema = self.node.compactors.rollback.file_schema().await;
+        rules.schema = self.node.job_contexts.rollback.file_schema().await;
         let shard_count = rules.shards.get();
         let bucket = table.wanted.bucket;
         let name =
@@ -133,8 +133,8 @@ impl Exchange {
         let attempt = name.attempt;
         let write = move || {
             let parts = table_of(&table.parts, &table.wanted, (bucket, attempt), &rules);
-            let (writer, coverage) = parts.map_err(|source| CompactError::Block { bucket, source })?;
-            Ok::<_, CompactError>((writer.finish(GROUP_EVENTS)?, coverage))
+            let (writer, coverage) = parts.map_err(|source| JobError::Block { bucket, source })?;
+            Ok::<_, JobError>((writer.finish(GROUP_EVENTS)?, coverage))
         };
         let ((encoded, sites), coverage) = work::run_on_own_thread(write).await?;
         let writer = name.writer.to_string();
@@ -172,7 +172,7 @@ impl Exchange {
         let history = committed.history().ok_or(HistoryError::NotLoaded)?;
         // A lost commit may be restored, and cover the same blocks.
         if let Some(damage) = history.damage_of(day).into_iter().next() {
-            return Err(CompactError::Damaged { day, damage: Box::new(damage) }.into());
+            return Err(JobError::Damaged { day, damage: Box::new(damage) }.into());
         }
         for (&shard, blocks) in blocks {
             if !committed.coverage(bucket, shard).map_err(HistoryError::from)?.is_disjoint(blocks) {

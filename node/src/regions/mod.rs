@@ -38,15 +38,15 @@ use crate::replication::completeness::Completeness;
 use crate::replication::router::Router;
 use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardError, ShardResources};
-use crate::upkeep::Compactors;
+use crate::upkeep::JobContexts;
 use futures::future::join_all;
 use pacer::Pacer;
 use progress::{Gap, Progress};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tidemark_history::jobs::compact::{CompactError, Compactor};
 use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::{JobContext, JobError};
 use tidemark_history::regions::bindings::BindingLogError;
 use tidemark_history::store::StoreError;
 use tidemark_model::cluster::binding_log::BindingLog;
@@ -87,7 +87,7 @@ enum ExchangeError {
     #[error(transparent)]
     History(#[from] HistoryError),
     #[error(transparent)]
-    Compact(#[from] CompactError),
+    Job(#[from] JobError),
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
@@ -110,7 +110,7 @@ pub(crate) struct ExchangeParts {
     pub(crate) router: Arc<Router>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) history: Arc<NodeHistory>,
-    pub(crate) compactors: Compactors,
+    pub(crate) job_contexts: JobContexts,
     pub(crate) completeness: Arc<Completeness>,
     /// Random number of this run of the node.
     pub(crate) run: u64,
@@ -321,8 +321,8 @@ impl Exchange {
             .ok_or(HistoryError::NotLoaded)
     }
 
-    fn compactor(&self) -> Result<Compactor, HistoryError> {
-        self.node.compactors.get().ok_or(HistoryError::NotLoaded)
+    fn job_context(&self) -> Result<JobContext, HistoryError> {
+        self.node.job_contexts.get().ok_or(HistoryError::NotLoaded)
     }
 
     /// Checks that this store may get tables, which version 0.1.0 cannot read.

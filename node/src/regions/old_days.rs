@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_history::catalog::DayRecord;
 use tidemark_history::day::DayStart;
-use tidemark_history::regions::old_days::{CopiedSegments, adoptable};
+use tidemark_history::regions::old_days::{CopiedSegments, adopt, adoptable, put_copy, renew_copies};
 use tidemark_proto::v1;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -48,7 +48,7 @@ impl Exchange {
 
     async fn copy_days(&self, region: &OtherRegion, state: &mut CopyState) -> Result<(), ExchangeError> {
         self.check_format()?;
-        let compactor = self.compactor()?;
+        let context = self.job_context()?;
         let request = v1::ListOldDaysRequest { region: self.name().to_owned() };
         let offered =
             within(TRANSFER_WITHIN, region.history_client()?.list_old_days(request)).await?.into_inner().days;
@@ -70,7 +70,7 @@ impl Exchange {
         let segments: Vec<&v1::Segment> = days.iter().flat_map(DayRecord::segments).collect();
         for segment in segments {
             if renewed_at.is_none_or(|at| at.elapsed() >= RENEW_EVERY) {
-                compactor.renew_copies(&days, &mut state.copied).await?;
+                renew_copies(&context, &days, &mut state.copied).await?;
                 renewed_at = Some(Instant::now());
             }
             if state.copied.contains_key(&segment.path) {
@@ -78,13 +78,13 @@ impl Exchange {
             }
             let pulled = self.pull_segment(region, segment, &mut state.partial).await?;
             if let Some((copy, bytes)) = &pulled {
-                compactor.put_copy(copy, bytes.clone()).await?;
+                put_copy(&context, copy, bytes.clone()).await?;
             }
             state.copied.insert(segment.path.clone(), pulled.map(|(copy, _)| copy));
         }
-        compactor.renew_copies(&days, &mut state.copied).await?;
+        renew_copies(&context, &days, &mut state.copied).await?;
         let count = days.len();
-        compactor.adopt(&history, days, &state.copied).await?;
+        adopt(&context, &history, days, &state.copied).await?;
         *state = CopyState::default();
         self.node.history.publish().await;
         self.note_own_days(region);

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tidemark_history::catalog::{DayHistory, DayRecord};
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::archive::ArchiveReader;
-use tidemark_history::regions::parts::{CoverageByShard, SharedPart, WantedParts};
+use tidemark_history::regions::parts::{CoverageByShard, SharedPart, WantedParts, shared_parts};
 use tidemark_history::regions::{erasures, old_days};
 use tidemark_journal::{Entry, ReadError};
 use tidemark_model::cluster::region::SiteBindings;
@@ -315,21 +315,21 @@ impl Exchange {
     ) -> Result<(), ExchangeError> {
         // The semaphore is never closed.
         let _turn = self.history_transfers.acquire().await;
-        let compactor = self.compactor()?;
+        let context = self.job_context()?;
         let history = self.committed()?.history().cloned().ok_or(HistoryError::NotLoaded)?;
         let archive = ArchiveReader::default();
         for v1::BucketCoverage { bucket_start_s, shards } in request.wanted {
             let blocks = read_coverage(&shards, self.node.resources.rules.shards)?;
             let wanted = Arc::new(WantedParts { bucket: read_bucket(bucket_start_s)?, blocks });
             for segment in wanted.segments(&history) {
-                let parts = compactor
-                    .shared_parts(
-                        &archive,
-                        &segment,
-                        Arc::clone(&wanted),
-                        self.withheld_from(&transfer.region),
-                    )
-                    .await?;
+                let parts = shared_parts(
+                    &context,
+                    &archive,
+                    &segment,
+                    Arc::clone(&wanted),
+                    self.withheld_from(&transfer.region),
+                )
+                .await?;
                 for parts in messages_of(parts, self.message_bytes(), |part| part.block.encoded_len()) {
                     transfer
                         .send(v1::PackedBlocks {
@@ -351,7 +351,8 @@ impl Exchange {
         let _turn = self.history_transfers.acquire().await;
         let segment = request.segment.ok_or_else(|| malformed("a file"))?;
         let Some((copy, bytes)) =
-            self.compactor()?.shared_segment(&segment, &self.withheld_from(&transfer.region)).await?
+            old_days::shared_segment(&self.job_context()?, &segment, &self.withheld_from(&transfer.region))
+                .await?
         else {
             transfer.send(v1::SegmentChunk::default()).await;
             return Ok(());

@@ -23,7 +23,7 @@ use crate::shard::backlog::Backlog;
 use crate::shard::quarantine::Quarantine;
 use crate::shard::unreadable::UnreadableBlocks;
 use crate::shard::{ShardHandle, ShardResources, Supervisor};
-use crate::upkeep::{BackgroundTasks, Compactors, Rollback, TaskContext};
+use crate::upkeep::{BackgroundTasks, JobContexts, Rollback, TaskContext};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
@@ -100,7 +100,7 @@ impl RunningParts {
 
         let admission = Arc::new(Admission::new(config.in_flight_bytes, config.memory_budget_bytes));
         let rollback = Rollback::new(&config, &storage.acceptance, &storage.history, &parts.clock);
-        let compactors = Compactors::new(&config, &storage.history, &parts.clock, rollback);
+        let job_contexts = JobContexts::new(&config, &storage.history, &parts.clock, rollback);
         let exchange = ExchangeParts {
             config: config.regions.clone(),
             retention: config.retention,
@@ -111,7 +111,7 @@ impl RunningParts {
             router: Arc::clone(&router),
             admission: Arc::clone(&admission),
             history: Arc::clone(&storage.history),
-            compactors: compactors.clone(),
+            job_contexts: job_contexts.clone(),
             completeness: Arc::clone(&storage.completeness),
             run: parts.seed,
         };
@@ -122,7 +122,7 @@ impl RunningParts {
             acceptance: Arc::clone(&storage.acceptance),
             admission,
             query_budgets: Arc::new(QueryBudgets::new(config.max_queries.get(), config.memory_budget_bytes)),
-            compactors,
+            job_contexts,
             regions: Arc::new(Exchange::new(exchange, &connect)),
             quotas: Arc::new(QuotaTracker::new(config.site_quotas.clone())),
             config,

@@ -1,6 +1,6 @@
 //! Dependencies of the background tasks.
 
-use super::Compactors;
+use super::JobContexts;
 use crate::committed::history::NodeHistory;
 use crate::config::NodeConfig;
 use crate::ingest::acceptance::Acceptance;
@@ -29,7 +29,7 @@ pub(crate) struct TaskContext {
     pub(crate) shards: Vec<ShardHandle>,
     pub(crate) anti_entropy: Arc<AntiEntropy>,
     pub(crate) history: Arc<NodeHistory>,
-    pub(crate) compactors: Compactors,
+    pub(crate) job_contexts: JobContexts,
     pub(crate) regions: Arc<Exchange>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) query_budgets: Arc<QueryBudgets>,

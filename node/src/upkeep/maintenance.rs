@@ -2,8 +2,8 @@
 
 mod rules;
 
-use super::compactors::Compactors;
 use super::context::TaskContext;
+use super::job_contexts::JobContexts;
 use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::replication::routing::ShardRouting;
@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::DayForm;
 use tidemark_history::day::DayStart;
-use tidemark_history::jobs::compact::{self, Compactor};
 use tidemark_history::jobs::publish::{HistoryAccess, Publisher};
 use tidemark_history::jobs::retention::{GARBAGE_AFTER, Retention};
+use tidemark_history::jobs::{self, JobContext, compact};
 use tidemark_history::rules::StoreRules;
 use tidemark_model::cluster::member::{MemberState, View};
 use tidemark_model::data::schema::Schema;
@@ -38,7 +38,7 @@ const WIDEN_AGAIN_AFTER: Duration = Duration::from_secs(600);
 pub(super) struct DayMaintainer {
     history: Arc<NodeHistory>,
     clock: Arc<dyn Clock>,
-    compactors: Compactors,
+    job_contexts: JobContexts,
     rules: RulesKeeper,
     compact_after: Duration,
     routing: watch::Receiver<Arc<ShardRouting>>,
@@ -59,7 +59,7 @@ impl DayMaintainer {
         Self {
             history: Arc::clone(&context.history),
             clock: Arc::clone(&context.clock),
-            compactors: context.compactors.clone(),
+            job_contexts: context.job_contexts.clone(),
             rules: RulesKeeper::new(context),
             compact_after: context.config.compact_after,
             routing: context.resources.routing.clone(),
@@ -98,15 +98,15 @@ impl DayMaintainer {
     async fn compact(&mut self, view: &View, stop: &CancellationToken) {
         let committed = self.history.committed();
         let Some(history) = committed.history() else { return };
-        let keep_raw = self.compactors.rules().retention.raw;
+        let keep_raw = self.job_contexts.rules().retention.raw;
         let mut due = compact::plan_with_imports(history, self.clock.now(), self.compact_after, keep_raw);
         self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
         due.retain(|day| !self.damaged_days.contains_key(day));
         if due.is_empty() {
             return;
         }
-        let compactor = match self.rules.agreed(view).await {
-            Ok(agreed) => self.compactors.with_rules(&agreed),
+        let context = match self.rules.agreed(view).await {
+            Ok(agreed) => self.job_contexts.with_rules(&agreed),
             Err(_) => {
                 // Days that keep their raw events need not wait for rules that cannot be read.
                 due.retain(|&day| {
@@ -114,16 +114,16 @@ impl DayMaintainer {
                         !matches!(day.form(), DayForm::Cold { .. } | DayForm::DayRows { .. })
                     })
                 });
-                self.compactors.get()
+                self.job_contexts.get()
             }
         };
-        let Some(compactor) = compactor else { return };
+        let Some(context) = context else { return };
         for day in due {
             self.widened_days.remove(&day);
             let began = Instant::now();
             tokio::select! {
                 biased;
-                compacted = compactor.compact(day) => match compacted {
+                compacted = jobs::compact(&context, day) => match compacted {
                     Ok(compacted) => self.replaced(usize::from(compacted.is_some())).await,
                     Err(error) => {
                         self.meter.store_failures.inc();
@@ -142,7 +142,7 @@ impl DayMaintainer {
 
     /// Gives one day the dimensions that had no columns during the time for going back. The oldest comes first: its raw events expire next.
     async fn widen_next_day(&mut self, view: &View, stop: &CancellationToken) {
-        if !self.compactors.rules().schema.is_wide() || self.compactors.rollback.may_go_back() {
+        if !self.job_contexts.rules().schema.is_wide() || self.job_contexts.rollback.may_go_back() {
             return;
         }
         let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return };
@@ -155,8 +155,8 @@ impl DayMaintainer {
         });
         let Some(day) = next else { return };
         let Ok(agreed) = self.rules.agreed(view).await else { return };
-        let Some(compactor) = self.compactors.with_rules(&agreed) else { return };
-        match stop.run_until_cancelled(compactor.widen(day, &agreed.schema)).await {
+        let Some(context) = self.job_contexts.with_rules(&agreed) else { return };
+        match stop.run_until_cancelled(jobs::widen(&context, day, &agreed.schema)).await {
             Some(Ok(rebuilt)) => {
                 self.widened_days.insert(day.start());
                 self.replaced(usize::from(rebuilt.is_some())).await;
@@ -185,7 +185,7 @@ impl DayMaintainer {
                 return;
             }
         };
-        let is_own = agreed == **self.compactors.rules();
+        let is_own = agreed == **self.job_contexts.rules();
         self.read_rules_at = now + if is_own { RETAIN_EVERY } else { COMPARE_RULES_EVERY };
         let is_done = |(at, rules): &(Instant, StoreRules)| *rules == agreed && at.elapsed() < RETAIN_EVERY;
         if self.retained.as_ref().is_some_and(is_done) {
@@ -194,19 +194,19 @@ impl DayMaintainer {
         if !is_own {
             tracing::warn!(retention = ?agreed.retention, "retention follows a node that keeps more");
         }
-        let Some(compactor) = self.compactors.with_rules(&agreed) else { return };
-        self.retain(&compactor, &agreed.retention, stop).await;
+        let Some(context) = self.job_contexts.with_rules(&agreed) else { return };
+        self.retain(&context, &agreed.retention, stop).await;
         self.retained = Some((now, agreed));
     }
 
-    async fn retain(&self, compactor: &Compactor, retention: &Retention, stop: &CancellationToken) {
+    async fn retain(&self, context: &JobContext, retention: &Retention, stop: &CancellationToken) {
         let retaining = async {
-            let expired = compactor.expire(retention).await.map_err(|error| error.to_string())?;
+            let expired = jobs::expire(context, retention).await.map_err(|error| error.to_string())?;
             self.replaced(expired.map_or(0, |record| record.days().count())).await;
-            let merged = compactor.merge_months(retention).await.map_err(|error| error.to_string())?;
+            let merged = jobs::merge_months(context, retention).await.map_err(|error| error.to_string())?;
             self.replaced(merged).await;
             let garbage =
-                compactor.collect_garbage(GARBAGE_AFTER).await.map_err(|error| error.to_string())?;
+                jobs::collect_garbage(context, GARBAGE_AFTER).await.map_err(|error| error.to_string())?;
             if !garbage.paths.is_empty() {
                 tracing::info!(
                     objects = garbage.paths.len(),
@@ -239,7 +239,7 @@ const fn is_compacted(form: &DayForm) -> bool {
 /// Calls the publisher after each change of history.
 pub(super) struct PublisherTask {
     history: Arc<NodeHistory>,
-    compactors: Compactors,
+    job_contexts: JobContexts,
     publisher: Arc<dyn Publisher>,
     schema: Arc<Schema>,
     routing: watch::Receiver<Arc<ShardRouting>>,
@@ -251,7 +251,7 @@ impl PublisherTask {
     pub(super) fn new(context: &TaskContext) -> Option<Self> {
         context.config.publisher.clone().map(|publisher| Self {
             history: Arc::clone(&context.history),
-            compactors: context.compactors.clone(),
+            job_contexts: context.job_contexts.clone(),
             publisher,
             schema: Arc::clone(&context.config.schema),
             routing: context.resources.routing.clone(),
@@ -269,8 +269,8 @@ impl PublisherTask {
             };
             // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
             let maintains = self.routing.borrow().is_maintainer();
-            if let Some(compactor) = self.compactors.get().filter(|_| maintains && !is_done) {
-                let files = HistoryAccess::new(compactor, Arc::clone(&self.schema));
+            if let Some(context) = self.job_contexts.get().filter(|_| maintains && !is_done) {
+                let files = HistoryAccess::new(context, Arc::clone(&self.schema));
                 tokio::select! {
                     biased;
                     published = self.publisher.publish(&files) => match published {

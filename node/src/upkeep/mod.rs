@@ -4,9 +4,9 @@
 //! commits, maintain days, verify, export events, and pull from other regions.
 //! Does not own: the schedule of flushes (`flush`), compaction and retention themselves (`tidemark-history`).
 
-mod compactors;
 mod context;
 mod destinations;
+mod job_contexts;
 mod maintenance;
 mod memory;
 mod merge;
@@ -26,8 +26,8 @@ use tidemark_model::cluster::member::NodeId;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use compactors::Compactors;
 pub(crate) use context::TaskContext;
+pub(crate) use job_contexts::JobContexts;
 pub(crate) use rollback::Rollback;
 
 /// Timeout for a shard to count the blocks of the journal.
@@ -57,7 +57,7 @@ impl BackgroundTasks {
             metrics: meter.clone(),
             reader: Arc::default(),
             format: FormatChoice::new(config.keep_rollback).into(),
-            rollback: Arc::clone(&context.compactors.rollback),
+            rollback: Arc::clone(&context.job_contexts.rollback),
         });
         let flushing = tokio::spawn({
             let flusher = Arc::clone(&flusher);

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::commit::CommitRecord;
-use tidemark_history::jobs::compact::CompactorSettings;
+use tidemark_history::jobs::JobSettings;
 use tidemark_history::jobs::verify::{Verifier, VerifyError, VerifyReport};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardCount;
@@ -105,13 +105,9 @@ impl CommitVerifier {
 
     fn verifier(&self) -> Option<Verifier> {
         let catalog = Arc::clone(self.history.catalog()?);
-        let settings = CompactorSettings::new(
-            self.shards,
-            self.dimension_values,
-            self.id.clone(),
-            self.history.new_attempt(),
-        );
-        let settings = CompactorSettings { parallel: PARALLEL, ..settings };
+        let settings =
+            JobSettings::new(self.shards, self.dimension_values, self.id.clone(), self.history.new_attempt());
+        let settings = JobSettings { parallel: PARALLEL, ..settings };
         Some(Verifier::new(self.history.store().clone(), catalog, &settings))
     }
 

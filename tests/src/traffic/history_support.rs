@@ -13,7 +13,7 @@ use std::time::Duration;
 use tidemark_client::{Producer, ProducerConfig, Totals};
 use tidemark_coordinator::CoordinatorConfig;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
-use tidemark_history::jobs::compact::CompactorSettings;
+use tidemark_history::jobs::JobSettings;
 use tidemark_history::jobs::verify::{Verifier, VerifyReport};
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::FaultyStore;
@@ -284,10 +284,10 @@ pub async fn catalog(store: &Store) -> Arc<Catalog> {
     Arc::new(Catalog::load(store.clone(), CatalogSettings::new(1)).await.unwrap())
 }
 
-/// Returns settings for a compactor or verifier that a test runs itself.
-pub fn compactor_settings(shards: u32) -> CompactorSettings {
+/// Returns settings for a job that a test runs itself.
+pub fn job_settings(shards: u32) -> JobSettings {
     let shards = ShardCount::new(shards).unwrap();
-    CompactorSettings::new(
+    JobSettings::new(
         shards,
         tidemark_model::data::cardinality::DEFAULT_LIMIT,
         NodeId::new("by-hand").unwrap(),
@@ -302,7 +302,7 @@ pub async fn verify(store: &Store, shards: u32) -> VerifyReport {
 
 /// Compares all of a catalog with the raw events.
 pub async fn verify_catalog(store: &Store, catalog: Arc<Catalog>, shards: u32) -> VerifyReport {
-    let verifier = Verifier::new(store.clone(), catalog, &compactor_settings(shards));
+    let verifier = Verifier::new(store.clone(), catalog, &job_settings(shards));
     let from = EventTime::EPOCH;
     let to = EventTime::from_unix_ms(4_000_000_000_000);
     verifier.verify(BucketStart::containing(from), BucketStart::containing(to)).await.unwrap()

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::known_records::KnownRecords;
 use tidemark_history::day::DayStart;
-use tidemark_history::jobs::compact::Compactor;
+use tidemark_history::jobs::{self, JobContext};
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::clusters::processes::{Process, free_port, run};
 use tidemark_tests::traffic::history_support::{
     Counts, DAY, Damage, DamagedFile, MINUTE, Stream, advance, ask, ask_in_steps, ask_until, assert_sound,
-    catalog, compactor_settings, files, noon, quick, until_all_is_history, verify_catalog,
+    catalog, files, job_settings, noon, quick, until_all_is_history, verify_catalog,
 };
 
 const SHARDS: u32 = 4;
@@ -48,9 +48,9 @@ impl Site {
         let days = [2, 1, 0].map(|ago| DayStart::containing(now.minus(ago * DAY)));
         let site = Self { cluster, clock, stream, days };
         let store = site.store();
-        let settings = compactor_settings(SHARDS);
-        let compactor = Compactor::new(store.clone(), catalog(&store).await, settings, site.clock.clone());
-        compactor.compact(days[0]).await.unwrap().expect("there is something to compact");
+        let settings = job_settings(SHARDS);
+        let context = JobContext::new(store.clone(), catalog(&store).await, settings, site.clock.clone());
+        jobs::compact(&context, days[0]).await.unwrap().expect("there is something to compact");
         assert_sound(&store, SHARDS, site.stream.len()).await;
         site
     }

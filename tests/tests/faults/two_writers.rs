@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_client::ProducerConfig;
-use tidemark_history::jobs::compact::{Compactor, plan};
+use tidemark_history::jobs::compact::plan;
+use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::faults::{Action, Faults, FaultyStore};
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_history::store::{Operation, Store};
@@ -21,8 +22,8 @@ use tidemark_node::NodeConfig;
 use tidemark_proto::v1;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::traffic::history_support::{
-    Counts, DAY, MINUTE, advance, ask, assert_sound, catalog, compactor_settings, counts, event,
-    faulty_store, noon, quick, seeds, send_blocks, until_all_is_history,
+    Counts, DAY, MINUTE, advance, ask, assert_sound, catalog, counts, event, faulty_store, job_settings,
+    noon, quick, seeds, send_blocks, until_all_is_history,
 };
 
 const SHARDS: u32 = 4;
@@ -217,15 +218,13 @@ async fn a_day_that_two_compact_at_once_is_replaced_as_a_whole_and_answers_stay(
     let catalogs = [catalog(&store).await, catalog(&store).await];
     let days = plan(&catalogs[0].current(), clock.now(), Some(Duration::ZERO));
     assert_eq!(days.len(), 2);
-    let compactors = [0, 1].map(|who| {
-        let settings = tidemark_history::jobs::compact::CompactorSettings {
-            seed: who as u64,
-            ..compactor_settings(SHARDS)
-        };
-        Compactor::new(store.clone(), Arc::clone(&catalogs[who]), settings, clock.clone())
+    let job_contexts = [0, 1].map(|who| {
+        let settings = JobSettings { seed: who as u64, ..job_settings(SHARDS) };
+        JobContext::new(store.clone(), Arc::clone(&catalogs[who]), settings, clock.clone())
     });
     for day in days {
-        let (first, second) = futures::join!(compactors[0].compact(day), compactors[1].compact(day));
+        let (first, second) =
+            futures::join!(jobs::compact(&job_contexts[0], day), jobs::compact(&job_contexts[1], day));
         let made = [first.unwrap(), second.unwrap()].into_iter().flatten().count();
         assert_eq!(made, 1, "the second one finds nothing to do");
     }

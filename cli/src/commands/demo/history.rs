@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::day::DayStart;
-use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
+use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::join::join;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_loadgen::traffic::newspaper::Newspaper;
@@ -41,14 +41,14 @@ pub(super) async fn write(
     join(&store, ShardCount::DEFAULT, None, random::seed()?).await?;
     let catalog = Catalog::load(store.clone(), CatalogSettings::new(random::seed()?)).await?;
     let settings =
-        CompactorSettings::new(ShardCount::DEFAULT, DEFAULT_LIMIT, NodeId::new("demo")?, random::seed()?);
-    let compactor = Compactor::new(store, Arc::new(catalog), settings, Arc::new(SystemClock));
+        JobSettings::new(ShardCount::DEFAULT, DEFAULT_LIMIT, NodeId::new("demo")?, random::seed()?);
+    let context = JobContext::new(store, Arc::new(catalog), settings, Arc::new(SystemClock));
 
     let (sender, days) = mpsc::channel(1);
     let producer = PastProducer { newspaper, schema: Arc::clone(schema), id: random::producer_id()?, seq: 0 };
     let producing = tokio::task::spawn_blocking(move || producer.send_days(from, until, &sender));
     let days = stream::unfold(days, async |mut days| Some((days.recv().await?, days)));
-    let imports = days.map(|day| compactor.import(day.start, Arc::clone(schema), day.blocks));
+    let imports = days.map(|day| jobs::import(&context, day.start, Arc::clone(schema), day.blocks));
     imports.buffer_unordered(PARALLEL).try_collect::<()>().await?;
     producing.await.context("the history was not generated")?
 }
@@ -135,8 +135,7 @@ mod tests {
         for day in catalog.current().all_days() {
             assert!(matches!(day.form(), DayForm::Compacted { .. }) && !day.has_rows(), "{:?}", day.form());
         }
-        let settings =
-            CompactorSettings::new(ShardCount::DEFAULT, DEFAULT_LIMIT, NodeId::new("test").unwrap(), 1);
+        let settings = JobSettings::new(ShardCount::DEFAULT, DEFAULT_LIMIT, NodeId::new("test").unwrap(), 1);
         let report = Verifier::new(store, catalog, &settings).verify(from, until).await.unwrap();
         let events = newspaper().events_before(until.time()).count() as u64;
         assert_eq!(report.differences, []);

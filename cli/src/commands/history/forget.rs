@@ -6,6 +6,7 @@ use crate::process::random;
 use crate::settings::values;
 use anyhow::Context as _;
 use clap::Args;
+use tidemark_history::jobs;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest, UNCOMMITTED};
 use tidemark_history::regions::erasures;
 use tidemark_history::store::Store;
@@ -54,11 +55,11 @@ pub(crate) async fn run(options: &ForgetOptions) -> anyhow::Result<()> {
         schema: maintenance.file_schema(),
         dry_run: options.dry_run,
     };
-    let compactor = maintenance.compactor("forget")?;
+    let context = maintenance.job_context("forget")?;
     let started = SystemClock.now();
     // This comes first: a damaged day here must not keep the request from the other regions.
     let has_regions = !options.dry_run && request_elsewhere(&maintenance.store, &request, started).await?;
-    let report = compactor.forget(&request).await?;
+    let report = jobs::forget(&context, &request).await?;
     output::print(&to_text(report, options.dry_run, started))?;
     if has_regions {
         output::print(

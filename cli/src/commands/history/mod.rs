@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::known_records::KnownRecords;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
-use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
+use tidemark_history::jobs::{JobContext, JobSettings};
 use tidemark_history::rules::{StoreRules, rollback_end};
 use tidemark_history::store::Store;
 use tidemark_history::store::known_store::read_known_store;
@@ -148,9 +148,9 @@ impl MaintenanceOptions {
 }
 
 impl Maintenance {
-    fn compactor_settings(&self, writer: &str) -> anyhow::Result<CompactorSettings> {
-        let settings = self.rules.compactor_settings(self.shards, NodeId::new(writer)?, random::seed()?);
-        Ok(CompactorSettings { may_go_back: self.may_go_back, ..settings })
+    fn job_settings(&self, writer: &str) -> anyhow::Result<JobSettings> {
+        let settings = self.rules.job_settings(self.shards, NodeId::new(writer)?, random::seed()?);
+        Ok(JobSettings { may_go_back: self.may_go_back, ..settings })
     }
 
     /// Returns the schema of new files. Warns if it lacks dimensions.
@@ -167,9 +167,9 @@ impl Maintenance {
         Arc::new(narrow)
     }
 
-    fn compactor(&self, writer: &str) -> anyhow::Result<Compactor> {
-        let settings = self.compactor_settings(writer)?;
-        Ok(Compactor::new(self.store.clone(), Arc::clone(&self.catalog), settings, Arc::new(SystemClock)))
+    fn job_context(&self, writer: &str) -> anyhow::Result<JobContext> {
+        let settings = self.job_settings(writer)?;
+        Ok(JobContext::new(self.store.clone(), Arc::clone(&self.catalog), settings, Arc::new(SystemClock)))
     }
 }
 

@@ -4,6 +4,7 @@ use super::{BucketRange, MaintenanceOptions};
 use crate::output;
 use crate::settings::values;
 use clap::Args;
+use tidemark_history::jobs;
 
 /// Options of `tidemark rebuild`.
 #[derive(Clone, Debug, Args)]
@@ -24,9 +25,9 @@ pub(crate) struct RebuildOptions {
 pub(crate) async fn run(options: &RebuildOptions) -> anyhow::Result<()> {
     let (from, to) = options.range.buckets()?;
     let maintenance = options.tool.open().await?;
-    let compactor = maintenance.compactor("rebuild")?;
+    let context = maintenance.job_context("rebuild")?;
     let site = Some(options.site.as_str()).filter(|site| *site != "*");
-    let text = match compactor.rebuild(site, from, to, &maintenance.file_schema()).await? {
+    let text = match jobs::rebuild(&context, site, from, to, &maintenance.file_schema()).await? {
         Some(rebuilt) => format!(
             "rebuilt {} buckets; {} is valid now, and nodes read it within five minutes\n",
             rebuilt.buckets,

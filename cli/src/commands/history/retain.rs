@@ -4,6 +4,7 @@ use super::MaintenanceOptions;
 use crate::output;
 use crate::settings::history::RetentionSettings;
 use clap::Args;
+use tidemark_history::jobs;
 use tidemark_history::jobs::retention::{Expiry, GARBAGE_AFTER, Retention, plan};
 use tidemark_history::rules::{Loss, LossKind, losses};
 use tidemark_model::data::time::Clock as _;
@@ -63,9 +64,9 @@ pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
             "warning: no node has recorded its rules in the store: only the periods that you give apply, and --site-old-events has its default",
         ),
     }
-    let compactor = maintenance.compactor("retain")?;
+    let context = maintenance.job_context("retain")?;
     let garbage = if options.delete {
-        compactor.expire(&retention).await?;
+        jobs::expire(&context, &retention).await?;
         let left = plan(&maintenance.catalog.current(), now, &retention);
         for kept in expired.extract_if(.., |expiry| left.contains(expiry)) {
             output::note(&format!(
@@ -73,10 +74,10 @@ pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
                 kept.day
             ));
         }
-        compactor.merge_months(&retention).await?;
-        compactor.collect_garbage(GARBAGE_AFTER).await?
+        jobs::merge_months(&context, &retention).await?;
+        jobs::collect_garbage(&context, GARBAGE_AFTER).await?
     } else {
-        compactor.garbage(GARBAGE_AFTER).await?
+        jobs::find_garbage(&context, GARBAGE_AFTER).await?
     };
     for damage in &garbage.damage {
         output::note(&format!("warning: unused objects of a day stay, because {damage}"));

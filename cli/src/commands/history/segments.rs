@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tidemark_history::catalog::{DayForm, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::format::table::is_table;
-use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
+use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardCount;
@@ -89,8 +89,8 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
         StoreLocation::Memory => String::new(),
         location => format!("{location}/"),
     };
-    let settings = CompactorSettings::new(shards, u32::MAX, NodeId::new("segments")?, 0);
-    let mut compactor = Compactor::new(store, catalog, settings, Arc::new(SystemClock));
+    let settings = JobSettings::new(shards, u32::MAX, NodeId::new("segments")?, 0);
+    let mut context = JobContext::new(store, catalog, settings, Arc::new(SystemClock));
     let mut stored_paths = BTreeSet::new();
     let mut stored = segments(&history, options.kind, from, to);
     // The commits of a compacted day share tables.
@@ -109,16 +109,16 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
     if computes_rows && !options.write {
         let folder = local_rows::prepare(&std::env::temp_dir())?;
         computed_root = format!("{}/", folder.display());
-        compactor = compactor.exporting_to(Store::open(&StoreLocation::Folder(folder))?);
+        context = context.exporting_to(Store::open(&StoreLocation::Folder(folder))?);
     }
-    let compactor = &compactor;
+    let context = &context;
     let segments: Vec<Vec<v1::Segment>> = match options.kind {
         SegmentKind::FiveMinutes => {
-            let rows = stored.into_iter().map(|(day, segment)| compactor.five_minute_rows(day, segment));
+            let rows = stored.into_iter().map(|(day, segment)| jobs::five_minute_rows(context, day, segment));
             stream::iter(rows).buffered(CONVERSIONS).try_collect().await?
         }
         SegmentKind::Days => {
-            let rows = days.into_iter().map(|day| compactor.rows_of_day(day));
+            let rows = days.into_iter().map(|day| jobs::rows_of_day(context, day));
             stream::iter(rows).buffered(CONVERSIONS).try_collect().await?
         }
         SegmentKind::Raw => vec![stored.into_iter().map(|(_, segment)| segment.clone()).collect()],

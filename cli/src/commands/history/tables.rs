@@ -25,9 +25,9 @@ pub(crate) struct TablesOptions {
 
 pub(crate) async fn run(options: &TablesOptions) -> anyhow::Result<()> {
     let maintenance = options.tool.open().await?;
-    let compactor = maintenance.compactor("tables")?;
+    let context = maintenance.job_context("tables")?;
     let tables = Tables(options.tables.iter().copied().collect());
-    let reports = tables.update(&HistoryAccess::new(compactor, maintenance.rules.schema)).await?;
+    let reports = tables.update(&HistoryAccess::new(context, maintenance.rules.schema)).await?;
     Ok(output::print(&to_text(&reports))?)
 }
 

@@ -8,8 +8,8 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
-use tidemark_history::jobs::compact::Compactor;
 use tidemark_history::jobs::verify::{Difference, Verifier, VerifyReport};
+use tidemark_history::jobs::{self, JobContext};
 
 /// Options of `tidemark verify`.
 #[derive(Clone, Debug, Args)]
@@ -35,11 +35,11 @@ pub(crate) struct VerifyOptions {
 pub(crate) async fn run(options: &VerifyOptions) -> anyhow::Result<()> {
     let (from, to) = options.range.buckets()?;
     let maintenance = options.tool.open().await?;
-    let settings = maintenance.compactor_settings("verify")?;
+    let settings = maintenance.job_settings("verify")?;
     let verifier = Verifier::new(maintenance.store.clone(), Arc::clone(&maintenance.catalog), &settings);
     let mut report = verifier.verify(from, to).await?;
     if options.repair && !report.is_equal() {
-        repair(&maintenance.compactor("repair")?, &report.different_days).await?;
+        repair(&maintenance.job_context("repair")?, &report.different_days).await?;
         report = verifier.verify(from, to).await?;
     }
     let text = if options.json { to_json(&report) } else { to_text(&report, output::terminal_width()) };
@@ -57,9 +57,9 @@ pub(crate) async fn run(options: &VerifyOptions) -> anyhow::Result<()> {
 }
 
 /// Repairs each day that can be repaired, and names the others.
-async fn repair(compactor: &Compactor, days: &BTreeSet<DayStart>) -> anyhow::Result<()> {
+async fn repair(context: &JobContext, days: &BTreeSet<DayStart>) -> anyhow::Result<()> {
     for &day in days {
-        output::note(&match compactor.repair(day).await {
+        output::note(&match jobs::repair(context, day).await {
             Ok(Some(record)) => format!("{day}: written again as {}", record.path()),
             Ok(None) => format!("{day}: has no tables to repair it from: rebuild it, or restore its files"),
             Err(error) if error.is_damage() => format!("{day}: cannot be repaired: {error}"),

@@ -8,7 +8,7 @@ use crate::catalog::{Catalog, DayHistory, History};
 use crate::day::DayStart;
 use crate::format::cold::ColdRequest;
 use crate::format::scan::Selection;
-use crate::jobs::compact::CompactError;
+use crate::jobs::JobError;
 use crate::jobs::files::ObjectError;
 use crate::jobs::files::segment_store::SegmentStore;
 use crate::store::Store;
@@ -48,7 +48,7 @@ pub async fn receipts(
     shards: ShardCount,
     site: Option<&str>,
     (from, to): (BucketStart, BucketStart),
-) -> Result<Receipts, CompactError> {
+) -> Result<Receipts, JobError> {
     let segment_store = SegmentStore::new(store.clone(), shards, u64::from(from.as_unix_seconds()));
     let history = catalog.current();
     let days = history.all_days();

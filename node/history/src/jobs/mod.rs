@@ -1,14 +1,46 @@
 //! Work on whole days and stores. Nodes run it in the background, and commands on demand.
 //!
-//! The jobs on days return boxed futures. An `async fn` would be compiled again in each crate that polls it.
+//! A job on days is a function over a [`JobContext`]. The head of its module says what it guarantees.
+//!
+//! | module | entry | effect |
+//! | --- | --- | --- |
+//! | [`mod@compact`] | [`compact()`], [`repair()`] | merges the commits of a day |
+//! | [`retention`] | [`expire()`] | removes expired data from the records of days |
+//! | [`months`] | [`merge_months()`] | moves cold tables into their month |
+//! | [`garbage`] | [`collect_garbage()`], [`find_garbage()`] | deletes the objects that no record names |
+//! | [`mod@forget`] | [`forget()`] | removes a visitor |
+//! | [`mod@rebuild`] | [`rebuild()`], [`widen()`] | recounts raw events under another schema |
+//! | [`mod@import`] | [`import()`] | writes a compacted day from blocks |
+//! | [`exported_rows`] | [`rows_of_day()`], [`five_minute_rows()`] | writes rows for other programs |
+//!
+//! They are made of shared `steps`, which read and write through [`files`]. The large ones return boxed futures: an `async fn` would be compiled
+//! again in each crate that polls it.
+//!
+//! [`verify`] checks a store, [`transfer`] copies one, and [`publish`] opens one to extensions.
 
 pub mod compact;
-pub(crate) mod exported_rows;
+mod context;
+mod error;
+pub mod exported_rows;
 pub mod files;
 pub mod forget;
-pub(crate) mod months;
+pub mod garbage;
+pub mod import;
+pub mod months;
 pub mod publish;
 pub mod rebuild;
 pub mod retention;
+pub(crate) mod steps;
 pub mod transfer;
 pub mod verify;
+
+pub use compact::{compact, repair};
+pub use context::{JobContext, JobSettings};
+pub use error::JobError;
+pub use exported_rows::{five_minute_rows, rows_of_day};
+pub use forget::forget;
+pub use garbage::{collect_garbage, find_garbage};
+pub use import::import;
+pub use months::merge_months;
+pub use rebuild::{rebuild, widen};
+pub use retention::expire;

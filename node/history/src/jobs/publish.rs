@@ -5,10 +5,10 @@
 
 use super::files::batches::{ShardBatch, divide_into_batches};
 use super::files::inputs::{InputGroup, InputLoader, by_schema};
+use super::{JobContext, JobError};
 use crate::catalog::{DayForm, DayHistory, History, RefreshScope};
 use crate::day::DayStart;
 use crate::format::cold::{ColdEvents, ColdRequest};
-use crate::jobs::compact::{CompactError, Compactor};
 use crate::legacy::raw_v2::RawWriter;
 use crate::store::Store;
 use crate::store::retry::RetryPolicy;
@@ -97,14 +97,14 @@ pub fn name_of(segment: &v1::Segment) -> String {
 
 /// Access of a publisher to history and its store.
 pub struct HistoryAccess {
-    compactor: Compactor,
+    context: JobContext,
     schema: Arc<Schema>,
 }
 
 impl HistoryAccess {
-    /// Reads the history of a compactor.
-    pub const fn new(compactor: Compactor, schema: Arc<Schema>) -> Self {
-        Self { compactor, schema }
+    /// Reads the history of a context.
+    pub const fn new(context: JobContext, schema: Arc<Schema>) -> Self {
+        Self { context, schema }
     }
 
     /// Returns the schema of the files.
@@ -114,52 +114,52 @@ impl HistoryAccess {
 
     /// Returns the store.
     pub const fn store(&self) -> &Store {
-        &self.compactor.loader.segment_store.store
+        &self.context.segments().store
     }
 
     /// Returns the retries of a request for this path.
     pub fn retry(&self, path: &str) -> RetryPolicy {
-        self.compactor.loader.segment_store.retry(path)
+        self.context.segments().retry(path)
     }
 
     /// Returns the current time.
     pub fn now(&self) -> EventTime {
-        self.compactor.clock.now()
+        self.context.clock.now()
     }
 
     /// Returns a random number.
     pub fn random(&self) -> u64 {
-        self.compactor.attempt()
+        self.context.attempt()
     }
 
     /// Reads the current state of history.
     ///
     /// # Errors
     /// If the store does not answer.
-    pub async fn history(&self) -> Result<Arc<History>, CompactError> {
-        self.compactor.catalog.refresh(RefreshScope::All).await?;
-        Ok(self.compactor.catalog.current())
+    pub async fn history(&self) -> Result<Arc<History>, JobError> {
+        self.context.catalog.refresh(RefreshScope::All).await?;
+        Ok(self.context.catalog.current())
     }
 
     /// Returns the shard count of the cluster.
     pub const fn shards(&self) -> ShardCount {
-        self.compactor.settings.shards
+        self.context.settings.shards
     }
 
     /// Returns the blocks of a table or raw segment, without forgotten events.
     ///
     /// # Errors
     /// If the segment cannot be read.
-    pub async fn blocks(&self, segment: &v1::Segment) -> Result<Vec<v1::Block>, CompactError> {
-        Ok(self.compactor.loader.segment_store.blocks(segment).await?)
+    pub async fn blocks(&self, segment: &v1::Segment) -> Result<Vec<v1::Block>, JobError> {
+        Ok(self.context.segments().blocks(segment).await?)
     }
 
     /// Returns the events of a day in one of its cold tables.
     ///
     /// # Errors
     /// If the table cannot be read.
-    pub async fn cold_events(&self, table: &v1::Segment, day: DayStart) -> Result<ColdEvents, CompactError> {
-        let store = &self.compactor.loader.segment_store;
+    pub async fn cold_events(&self, table: &v1::Segment, day: DayStart) -> Result<ColdEvents, JobError> {
+        let store = self.context.segments();
         let footer = store.cold_footer(table).await?;
         let (plan, parts) = store.fetch_cold(&footer, ColdRequest::for_events(day)).await?;
         Ok(ColdEvents::new(plan, parts))
@@ -169,8 +169,8 @@ impl HistoryAccess {
     ///
     /// # Errors
     /// If the segment cannot be read.
-    pub async fn converted(&self, segment: &v1::Segment) -> Result<Bytes, CompactError> {
-        let store = &self.compactor.loader.segment_store;
+    pub async fn converted(&self, segment: &v1::Segment) -> Result<Bytes, JobError> {
+        let store = self.context.segments();
         let blocks = store.blocks(segment).await?;
         let mut writer = RawWriter::new(&self.schema, store.shards)?;
         let encode = move || {
@@ -186,8 +186,8 @@ impl HistoryAccess {
     ///
     /// # Errors
     /// If a segment cannot be read.
-    pub async fn open(&self, source: &RowSource) -> Result<RowBatches<'_>, CompactError> {
-        let loader = &self.compactor.loader;
+    pub async fn open(&self, source: &RowSource) -> Result<RowBatches<'_>, JobError> {
+        let loader = &self.context.loader;
         let groups = match &source.content {
             SourceContent::FiveMinutes(segments) | SourceContent::DayRows(segments) => {
                 by_schema(loader.open(segments).await?)
@@ -219,7 +219,7 @@ impl RowBatches<'_> {
     ///
     /// # Errors
     /// If a segment cannot be read.
-    pub async fn load_next(&mut self) -> Result<Option<RowBatch>, CompactError> {
+    pub async fn load_next(&mut self) -> Result<Option<RowBatch>, JobError> {
         let Some(batch) = self.batches.next() else { return Ok(None) };
         let mut loaded = self.loader.load(&self.groups[batch.group], &batch.shards).await?;
         // A source has five minutes or days, never both.

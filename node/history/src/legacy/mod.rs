@@ -11,9 +11,9 @@
 //! `query/segment_selection` with `rows`. The [writer of rows](crate::format::rows) stays: `tidemark segments` exports them.
 
 pub mod commit_format;
-mod faults;
+pub(crate) mod faults;
 pub(crate) mod forget;
 pub(crate) mod raw_v1;
 pub mod raw_v2;
-mod repeated_blocks;
+pub(crate) mod repeated_blocks;
 pub(crate) mod rows;

@@ -9,10 +9,10 @@ use crate::catalog::DayHistory;
 use crate::catalog::replacement::DayCoverage;
 use crate::day::DayStart;
 use crate::format::table::{FlushId, TableWriter, is_table};
-use crate::jobs::compact::day::CoverageByBucket;
-use crate::jobs::compact::merge_tables::moved_flush;
-use crate::jobs::compact::{CompactError, Compactor};
 use crate::jobs::files::ObjectError;
+use crate::jobs::steps::day::CoverageByBucket;
+use crate::jobs::steps::tables::{moved_flush, put_table};
+use crate::jobs::{JobContext, JobError};
 use crate::reader::archive::flush_id;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,104 +31,105 @@ struct Remainder {
 /// Remainders by the path of the old segment.
 type Remainders = BTreeMap<String, Remainder>;
 
-impl Compactor {
-    /// Returns the day with each block once. Reads no segment if no block is repeated.
-    pub(crate) async fn without_repeated_blocks(&self, day: &DayHistory) -> Result<DayHistory, CompactError> {
-        let covered = self.replaced_coverage(day).await?;
-        let mut remainders = Remainders::new();
-        let mut seen = CoverageByBucket::new();
-        for table in overfull_tables(day, &covered) {
-            seen = self.drop_seen(day.start(), table, seen, &mut remainders).await?;
-        }
-        self.drop_from_commits(day, &covered, &mut remainders).await?;
-        if remainders.is_empty() {
-            return Ok(day.clone());
-        }
-        tracing::warn!(day = %day.start(), segments = remainders.len(), "dropping blocks that were committed twice");
-        let queried = |segment: &v1::Segment| match remainders.get(&segment.path) {
-            Some(remainder) => remainder.table.clone(),
-            None => Some(segment.clone()),
-        };
-        let raw = |segment: &v1::Segment| {
-            let Some(remainder) = remainders.get(&segment.path) else { return Some(segment.clone()) };
-            flush_id(segment).filter(|flush| remainder.flushes.contains(flush))?;
-            Some(moved_flush(segment, remainder.table.as_ref()?))
-        };
-        Ok(day.with_segments(queried, raw))
+/// Returns the day with each block once. Reads no segment if no block is repeated.
+pub(crate) async fn without_repeated_blocks(
+    context: &JobContext,
+    day: &DayHistory,
+) -> Result<DayHistory, JobError> {
+    let covered = replaced_coverage(context, day).await?;
+    let mut remainders = Remainders::new();
+    let mut seen = CoverageByBucket::new();
+    for table in overfull_tables(day, &covered) {
+        seen = drop_seen(context, day.start(), table, seen, &mut remainders).await?;
     }
-
-    /// Returns true if the tables of a compacted day have more blocks than it covers.
-    pub(crate) async fn has_repeated_blocks(&self, day: &DayHistory) -> Result<bool, CompactError> {
-        Ok(!overfull_tables(day, &*self.replaced_coverage(day).await?).is_empty())
+    drop_from_commits(context, day, &covered, &mut remainders).await?;
+    if remainders.is_empty() {
+        return Ok(day.clone());
     }
+    tracing::warn!(day = %day.start(), segments = remainders.len(), "dropping blocks that were committed twice");
+    let queried = |segment: &v1::Segment| match remainders.get(&segment.path) {
+        Some(remainder) => remainder.table.clone(),
+        None => Some(segment.clone()),
+    };
+    let raw = |segment: &v1::Segment| {
+        let Some(remainder) = remainders.get(&segment.path) else { return Some(segment.clone()) };
+        flush_id(segment).filter(|flush| remainder.flushes.contains(flush))?;
+        Some(moved_flush(segment, remainder.table.as_ref()?))
+    };
+    Ok(day.with_segments(queried, raw))
+}
 
-    async fn replaced_coverage(&self, day: &DayHistory) -> Result<Arc<DayCoverage>, CompactError> {
-        Ok(match day.replacement() {
-            Some(_) => self.catalog.day_coverage(day.start()).await?.unwrap_or_default(),
-            None => Arc::default(),
-        })
-    }
+/// Returns true if the tables of a compacted day have more blocks than it covers.
+pub(super) async fn has_repeated_blocks(context: &JobContext, day: &DayHistory) -> Result<bool, JobError> {
+    Ok(!overfull_tables(day, &*replaced_coverage(context, day).await?).is_empty())
+}
 
-    async fn drop_from_commits(
-        &self,
-        day: &DayHistory,
-        covered: &DayCoverage,
-        remainders: &mut Remainders,
-    ) -> Result<(), CompactError> {
-        for bucket in day.open_buckets().collect::<Vec<_>>() {
-            let mut earlier = covered.shards_of(bucket);
-            for commit in day.bucket(bucket).commits {
-                let mut blocks = 0;
-                let mut repeated = 0;
-                let before = CoverageByBucket::from([(bucket, earlier.clone())]);
-                for shard in commit.shards() {
-                    let coverage = commit.coverage(shard);
-                    let earlier = earlier.entry(shard).or_default();
-                    blocks += coverage.len();
-                    repeated += coverage.intersection(earlier).len();
-                    earlier.merge(&coverage);
+async fn replaced_coverage(context: &JobContext, day: &DayHistory) -> Result<Arc<DayCoverage>, JobError> {
+    Ok(match day.replacement() {
+        Some(_) => context.catalog.day_coverage(day.start()).await?.unwrap_or_default(),
+        None => Arc::default(),
+    })
+}
+
+async fn drop_from_commits(
+    context: &JobContext,
+    day: &DayHistory,
+    covered: &DayCoverage,
+    remainders: &mut Remainders,
+) -> Result<(), JobError> {
+    for bucket in day.open_buckets().collect::<Vec<_>>() {
+        let mut earlier = covered.shards_of(bucket);
+        for commit in day.bucket(bucket).commits {
+            let mut blocks = 0;
+            let mut repeated = 0;
+            let before = CoverageByBucket::from([(bucket, earlier.clone())]);
+            for shard in commit.shards() {
+                let coverage = commit.coverage(shard);
+                let earlier = earlier.entry(shard).or_default();
+                blocks += coverage.len();
+                repeated += coverage.intersection(earlier).len();
+                earlier.merge(&coverage);
+            }
+            if repeated == 0 {
+                continue;
+            }
+            if repeated == blocks {
+                for segment in commit.segments() {
+                    remainders.insert(segment.path.clone(), Remainder::default());
                 }
-                if repeated == 0 {
-                    continue;
-                }
-                if repeated == blocks {
-                    for segment in commit.segments() {
-                        remainders.insert(segment.path.clone(), Remainder::default());
-                    }
-                } else if let Some(table) = commit.raw().filter(|raw| is_table(raw)) {
-                    self.drop_seen(day.start(), table, before, remainders).await?;
-                }
+            } else if let Some(table) = commit.raw().filter(|raw| is_table(raw)) {
+                drop_seen(context, day.start(), table, before, remainders).await?;
             }
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Writes a table again if it has blocks that were `seen`, or a block twice. Returns `seen` with its blocks.
-    async fn drop_seen(
-        &self,
-        day: DayStart,
-        segment: &v1::Segment,
-        mut seen: CoverageByBucket,
-        remainders: &mut Remainders,
-    ) -> Result<CoverageByBucket, CompactError> {
-        let mut table = self.loader.segment_store.table(segment).await?;
-        let shards = self.settings.shards;
-        let path = segment.path.clone();
-        let filter = move || {
-            let dropped = table.retain_blocks(&path, |bucket, block| {
-                let Some(shard) = shards.shard(block.shard) else { return true };
-                seen.entry(bucket).or_default().entry(shard).or_default().insert(block.producer, block.seq)
-            })?;
-            let flushes: BTreeSet<FlushId> = table.flushes().collect();
-            Ok::<_, ObjectError>(((dropped > 0).then(|| (TableWriter::of_table(table), flushes)), seen))
-        };
-        let (changed, seen) = work::run_on_own_thread(filter).await?;
-        if let Some((writer, flushes)) = changed {
-            let table = if flushes.is_empty() { None } else { Some(self.put_table(day, writer).await?) };
-            remainders.insert(segment.path.clone(), Remainder { table, flushes });
-        }
-        Ok(seen)
+/// Writes a table again if it has blocks that were `seen`, or a block twice. Returns `seen` with its blocks.
+async fn drop_seen(
+    context: &JobContext,
+    day: DayStart,
+    segment: &v1::Segment,
+    mut seen: CoverageByBucket,
+    remainders: &mut Remainders,
+) -> Result<CoverageByBucket, JobError> {
+    let mut table = context.segments().table(segment).await?;
+    let shards = context.settings.shards;
+    let path = segment.path.clone();
+    let filter = move || {
+        let dropped = table.retain_blocks(&path, |bucket, block| {
+            let Some(shard) = shards.shard(block.shard) else { return true };
+            seen.entry(bucket).or_default().entry(shard).or_default().insert(block.producer, block.seq)
+        })?;
+        let flushes: BTreeSet<FlushId> = table.flushes().collect();
+        Ok::<_, ObjectError>(((dropped > 0).then(|| (TableWriter::of_table(table), flushes)), seen))
+    };
+    let (changed, seen) = work::run_on_own_thread(filter).await?;
+    if let Some((writer, flushes)) = changed {
+        let table = if flushes.is_empty() { None } else { Some(put_table(context, day, writer).await?) };
+        remainders.insert(segment.path.clone(), Remainder { table, flushes });
     }
+    Ok(seen)
 }
 
 /// Returns the tables of a day's replacement if they have more blocks than their buckets cover.

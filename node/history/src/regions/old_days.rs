@@ -12,11 +12,12 @@ use crate::day::DayStart;
 use crate::format::cold::ColdWriter;
 use crate::format::table::is_table;
 use crate::format::{EncodedSegment, SegmentError};
-use crate::jobs::compact::replace::ReplaceAttempt;
-use crate::jobs::compact::{CompactError, Compactor};
 use crate::jobs::files::ObjectError;
 use crate::jobs::files::cold_files::ColdFile;
 use crate::jobs::retention::{GARBAGE_AFTER, Retention};
+use crate::jobs::steps::replace::{ReplaceAttempt, replace};
+use crate::jobs::{JobContext, JobError};
+use crate::legacy::rows::share::unbound_rows;
 use crate::store::paths::ObjectPath;
 use crate::store::retry::retry;
 use bytes::Bytes;
@@ -88,142 +89,135 @@ pub fn adoptable(
 /// Copies in this store, by path. `None` for a file that had bound sites only.
 pub type CopiedSegments = BTreeMap<String, Option<v1::Segment>>;
 
-impl Compactor {
-    /// Returns a file of an old day without bound sites, with its description; `None` if it has no other sites.
-    ///
-    /// # Errors
-    /// If the file cannot be read, or is a table of single events although sites are bound.
-    pub async fn shared_segment(
-        &self,
-        segment: &v1::Segment,
-        bindings: &SiteBindings,
-    ) -> Result<Option<(v1::Segment, Bytes)>, CompactError> {
-        let store = &self.loader.segment_store;
-        let path = segment.path.parse::<ObjectPath>().ok().filter(|path| path.day().is_some());
-        let unshared = |what: &str| {
-            let error = SegmentError::Unreadable { path: segment.path.clone(), what: what.to_owned() };
-            Err(ObjectError::from(error).into())
+/// Returns a file of an old day without bound sites, with its description; `None` if it has no other sites.
+///
+/// # Errors
+/// If the file cannot be read, or is a table of single events although sites are bound.
+pub async fn shared_segment(
+    context: &JobContext,
+    segment: &v1::Segment,
+    bindings: &SiteBindings,
+) -> Result<Option<(v1::Segment, Bytes)>, JobError> {
+    let store = context.segments();
+    let path = segment.path.parse::<ObjectPath>().ok().filter(|path| path.day().is_some());
+    let unshared = |what: &str| {
+        let error = SegmentError::Unreadable { path: segment.path.clone(), what: what.to_owned() };
+        Err(ObjectError::from(error).into())
+    };
+    let encoded = match path {
+        None => return unshared("it is not a file of a day"),
+        Some(path) if bindings.is_empty() || matches!(path, ObjectPath::Coverage { .. }) => {
+            return Ok(Some((segment.clone(), store.get(&segment.path).await?)));
+        }
+        Some(ObjectPath::ColdDay(_) | ObjectPath::ColdMonth(_)) => {
+            unbound_cold(context, segment, bindings).await?
+        }
+        Some(ObjectPath::DayFiveMinutes(_) | ObjectPath::DayRows(_)) if !is_table(segment) => {
+            unbound_rows(context, segment, bindings).await?
+        }
+        Some(_) => return unshared("it may have single events of bound sites"),
+    };
+    Ok(encoded.map(|encoded| {
+        (
+            v1::Segment {
+                expires_with_day_s: segment.expires_with_day_s,
+                ..encoded.to_segment(&segment.path)
+            },
+            encoded.bytes,
+        )
+    }))
+}
+
+async fn unbound_cold(
+    context: &JobContext,
+    segment: &v1::Segment,
+    bindings: &SiteBindings,
+) -> Result<Option<EncodedSegment>, JobError> {
+    let mut file = ColdFile::open(context.segments(), segment).await?;
+    let footer = file.footer.clone();
+    let mut writer = ColdWriter::new(footer.schema(), context.settings.shards)?;
+    for site in footer.sites().filter(|site| !bindings.is_bound(site)) {
+        let Some(mut section) = file.section(site).await? else { continue };
+        let site = site.to_owned();
+        let copy = move || {
+            for position in 0..section.heads().len() {
+                writer.push(&site, section.slice(position).map_err(ObjectError::from)?)?;
+            }
+            Ok::<_, JobError>(writer)
         };
-        let encoded = match path {
-            None => return unshared("it is not a file of a day"),
-            Some(path) if bindings.is_empty() || matches!(path, ObjectPath::Coverage { .. }) => {
-                return Ok(Some((segment.clone(), store.get(&segment.path).await?)));
-            }
-            Some(ObjectPath::ColdDay(_) | ObjectPath::ColdMonth(_)) => {
-                self.unbound_cold(segment, bindings).await?
-            }
-            Some(ObjectPath::DayFiveMinutes(_) | ObjectPath::DayRows(_)) if !is_table(segment) => {
-                self.unbound_rows(segment, bindings).await?
-            }
-            Some(_) => return unshared("it may have single events of bound sites"),
-        };
-        Ok(encoded.map(|encoded| {
-            (
-                v1::Segment {
-                    expires_with_day_s: segment.expires_with_day_s,
-                    ..encoded.to_segment(&segment.path)
-                },
-                encoded.bytes,
-            )
-        }))
+        writer = work::run_on_own_thread(copy).await?;
     }
+    let (encoded, days) = work::run_on_own_thread(move || writer.finish()).await?;
+    Ok((!days.is_empty()).then_some(encoded))
+}
 
-    async fn unbound_cold(
-        &self,
-        segment: &v1::Segment,
-        bindings: &SiteBindings,
-    ) -> Result<Option<EncodedSegment>, CompactError> {
-        let mut file = ColdFile::open(&self.loader.segment_store, segment).await?;
-        let footer = file.footer.clone();
-        let mut writer = ColdWriter::new(footer.schema(), self.settings.shards)?;
-        for site in footer.sites().filter(|site| !bindings.is_bound(site)) {
-            let Some(mut section) = file.section(site).await? else { continue };
-            let site = site.to_owned();
-            let copy = move || {
-                for position in 0..section.heads().len() {
-                    writer.push(&site, section.slice(position).map_err(ObjectError::from)?)?;
-                }
-                Ok::<_, CompactError>(writer)
-            };
-            writer = work::run_on_own_thread(copy).await?;
+/// Stores a file of another region under its path.
+///
+/// # Errors
+/// If the bytes are not those of the description, or cannot be stored.
+pub async fn put_copy(context: &JobContext, segment: &v1::Segment, bytes: Bytes) -> Result<(), JobError> {
+    let is_of_day = segment.path.parse::<ObjectPath>().is_ok_and(|path| path.day().is_some());
+    if !is_of_day || xxhash_rust::xxh3::xxh3_64(&bytes) != segment.checksum {
+        let what = "its copy from another region does not match its checksum".to_owned();
+        return Err(ObjectError::from(SegmentError::Damaged { path: segment.path.clone(), what }).into());
+    }
+    Ok(context.segments().put(&segment.path, bytes).await?)
+}
+
+/// Brings `copied` in line with the store: adds the files of these days that an earlier run has copied, and removes those that are gone.
+/// Writes old copies again, because garbage collection deletes them until a record names them.
+///
+/// # Errors
+/// If the store does not answer.
+pub async fn renew_copies(
+    context: &JobContext,
+    days: &[DayRecord],
+    copied: &mut CopiedSegments,
+) -> Result<(), JobError> {
+    let store = context.segments();
+    let offered: BTreeMap<&str, &v1::Segment> =
+        days.iter().flat_map(DayRecord::segments).map(|segment| (segment.path.as_str(), segment)).collect();
+    let folders: BTreeSet<&str> = offered.keys().filter_map(|path| path.split('/').next()).collect();
+    let mut earlier = std::mem::take(copied);
+    copied.extend(earlier.extract_if(.., |path, copy| copy.is_none() && offered.contains_key(path.as_str())));
+    for folder in folders {
+        for object in retry(&store.retry(folder), pending(), || store.store.list(folder)).await? {
+            let Some(&original) = offered.get(object.path.as_str()) else { continue };
+            let copy = earlier.remove(&object.path).flatten().unwrap_or_else(|| original.clone());
+            if copy.size_bytes != object.size_bytes {
+                continue;
+            }
+            if context.clock.now().since(object.modified) > GARBAGE_AFTER / 2 {
+                store.put(&object.path, store.get(&object.path).await?).await?;
+            }
+            copied.insert(object.path, Some(copy));
         }
-        let (encoded, days) = work::run_on_own_thread(move || writer.finish()).await?;
-        Ok((!days.is_empty()).then_some(encoded))
     }
+    Ok(())
+}
 
-    /// Stores a file of another region under its path.
-    ///
-    /// # Errors
-    /// If the bytes are not those of the description, or cannot be stored.
-    pub async fn put_copy(&self, segment: &v1::Segment, bytes: Bytes) -> Result<(), CompactError> {
-        let is_of_day = segment.path.parse::<ObjectPath>().is_ok_and(|path| path.day().is_some());
-        if !is_of_day || xxhash_rust::xxh3::xxh3_64(&bytes) != segment.checksum {
-            let what = "its copy from another region does not match its checksum".to_owned();
-            return Err(ObjectError::from(SegmentError::Damaged { path: segment.path.clone(), what }).into());
+/// Makes days part of history that were [adoptable] in `then`, and whose files are all in `copied`.
+///
+/// # Errors
+/// [`JobError::Busy`] if the store has received any of these days meanwhile, or lacks a file.
+pub fn adopt<'a>(
+    context: &'a JobContext,
+    then: &'a History,
+    mut days: Vec<DayRecord>,
+    copied: &'a CopiedSegments,
+) -> BoxFuture<'a, Result<(), JobError>> {
+    Box::pin(async move {
+        if !days.iter().flat_map(DayRecord::segments).all(|segment| copied.contains_key(&segment.path)) {
+            return Err(JobError::Busy);
         }
-        Ok(self.loader.segment_store.put(&segment.path, bytes).await?)
-    }
-
-    /// Brings `copied` in line with the store: adds the files of these days that an earlier run has copied, and removes those that are gone.
-    /// Writes old copies again, because garbage collection deletes them until a record names them.
-    ///
-    /// # Errors
-    /// If the store does not answer.
-    pub async fn renew_copies(
-        &self,
-        days: &[DayRecord],
-        copied: &mut CopiedSegments,
-    ) -> Result<(), CompactError> {
-        let store = &self.loader.segment_store;
-        let offered: BTreeMap<&str, &v1::Segment> = days
-            .iter()
-            .flat_map(DayRecord::segments)
-            .map(|segment| (segment.path.as_str(), segment))
-            .collect();
-        let folders: BTreeSet<&str> = offered.keys().filter_map(|path| path.split('/').next()).collect();
-        let mut earlier = std::mem::take(copied);
-        copied.extend(
-            earlier.extract_if(.., |path, copy| copy.is_none() && offered.contains_key(path.as_str())),
-        );
-        for folder in folders {
-            for object in retry(&store.retry(folder), pending(), || store.store.list(folder)).await? {
-                let Some(&original) = offered.get(object.path.as_str()) else { continue };
-                let copy = earlier.remove(&object.path).flatten().unwrap_or_else(|| original.clone());
-                if copy.size_bytes != object.size_bytes {
-                    continue;
-                }
-                if self.clock.now().since(object.modified) > GARBAGE_AFTER / 2 {
-                    store.put(&object.path, store.get(&object.path).await?).await?;
-                }
-                copied.insert(object.path, Some(copy));
-            }
+        for day in &mut days {
+            day.form.map_segments(|segment| copied[&segment.path].clone());
         }
-        Ok(())
-    }
-
-    /// Makes days part of history that were [adoptable] in `then`, and whose files are all in `copied`.
-    ///
-    /// # Errors
-    /// [`CompactError::Busy`] if the store has received any of these days meanwhile, or lacks a file.
-    pub fn adopt<'a>(
-        &'a self,
-        then: &'a History,
-        mut days: Vec<DayRecord>,
-        copied: &'a CopiedSegments,
-    ) -> BoxFuture<'a, Result<(), CompactError>> {
-        Box::pin(async move {
-            if !days.iter().flat_map(DayRecord::segments).all(|segment| copied.contains_key(&segment.path)) {
-                return Err(CompactError::Busy);
-            }
-            for day in &mut days {
-                day.form.map_segments(|segment| copied[&segment.path].clone());
-            }
-            match self.replace(then, "region", &days).await? {
-                ReplaceAttempt::Done(_) => Ok(()),
-                ReplaceAttempt::Raced => Err(CompactError::Busy),
-            }
-        })
-    }
+        match replace(context, then, "region", &days).await? {
+            ReplaceAttempt::Done(_) => Ok(()),
+            ReplaceAttempt::Raced => Err(JobError::Busy),
+        }
+    })
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 use crate::catalog::History;
 use crate::day::DayStart;
 use crate::format::table::{ArchivedBlocks, FlushId, TableWriter, is_table};
-use crate::jobs::compact::{CompactError, Compactor};
+use crate::jobs::{JobContext, JobError};
 use crate::reader::archive::ArchiveReader;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -103,25 +103,23 @@ impl WantedParts {
     }
 }
 
-impl Compactor {
-    /// Reads the wanted parts from one of their [segments](WantedParts::segments), without the events of bound sites.
-    ///
-    /// # Errors
-    /// If the segment cannot be read.
-    pub async fn shared_parts(
-        &self,
-        archive: &ArchiveReader,
-        segment: &v1::Segment,
-        wanted: Arc<WantedParts>,
-        bindings: SiteBindings,
-    ) -> Result<Vec<SharedPart>, CompactError> {
-        let flushed = archive.read(segment, self.loader.segment_store.get(&segment.path)).await?;
-        let rules = self.loader.rules(&Arc::<Schema>::default());
-        let is_sliced = is_table(segment);
-        let bucket = wanted.bucket;
-        let select = move || wanted.select(flushed, is_sliced, &bindings, &rules);
-        work::run_on_own_thread(select).await.map_err(|source| CompactError::Block { bucket, source })
-    }
+/// Reads the wanted parts from one of their [segments](WantedParts::segments), without the events of bound sites.
+///
+/// # Errors
+/// If the segment cannot be read.
+pub async fn shared_parts(
+    context: &JobContext,
+    archive: &ArchiveReader,
+    segment: &v1::Segment,
+    wanted: Arc<WantedParts>,
+    bindings: SiteBindings,
+) -> Result<Vec<SharedPart>, JobError> {
+    let flushed = archive.read(segment, context.segments().get(&segment.path)).await?;
+    let rules = context.loader.rules(&Arc::<Schema>::default());
+    let is_sliced = is_table(segment);
+    let bucket = wanted.bucket;
+    let select = move || wanted.select(flushed, is_sliced, &bindings, &rules);
+    work::run_on_own_thread(select).await.map_err(|source| JobError::Block { bucket, source })
 }
 
 /// Returns a writer with parts from another region, and the blocks of these parts.

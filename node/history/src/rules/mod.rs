@@ -19,7 +19,7 @@ use crate::catalog::History;
 use crate::day::DayStart;
 use crate::format::cold::OldEvents;
 use crate::format::record::{self, RecordError, RecordFault, RecordKind};
-use crate::jobs::compact::CompactorSettings;
+use crate::jobs::JobSettings;
 use crate::jobs::files::segment_store::SegmentStore;
 use crate::jobs::retention::Retention;
 use crate::store::{ObjectInfo, Store, StoreError};
@@ -140,12 +140,12 @@ impl RulesRecord {
 }
 
 impl StoreRules {
-    /// Returns the settings of a compactor that follows these rules.
-    pub fn compactor_settings(&self, shards: ShardCount, writer: NodeId, seed: u64) -> CompactorSettings {
-        CompactorSettings {
+    /// Returns the settings of jobs that follow these rules.
+    pub fn job_settings(&self, shards: ShardCount, writer: NodeId, seed: u64) -> JobSettings {
+        JobSettings {
             calendars: self.calendars.clone(),
             old_events: self.old_events.clone(),
-            ..CompactorSettings::new(shards, self.dimension_values, writer, seed)
+            ..JobSettings::new(shards, self.dimension_values, writer, seed)
         }
     }
 

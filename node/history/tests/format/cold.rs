@@ -18,10 +18,11 @@ use std::time::Duration;
 use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::{ColdRequest, OldEvents, Span};
-use tidemark_history::jobs::compact::{Compactor, CompactorSettings, plan};
+use tidemark_history::jobs::compact::plan;
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::jobs::verify::Verifier;
+use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::faults::Faults;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::event::visitor_hash;
@@ -58,9 +59,9 @@ impl ColdWorld {
         SiteCalendars::new([("*".to_owned(), self.timezone.parse().unwrap())], [])
     }
 
-    fn compactor(&mut self) -> Compactor {
+    fn context(&mut self) -> JobContext {
         self.seeds += 1;
-        self.world.compactor_with(CompactorSettings {
+        self.world.context_with(JobSettings {
             calendars: self.calendars(),
             old_events: BTreeMap::from([("*".to_owned(), self.form)]),
             rows_at_once: self.rows_at_once,
@@ -88,7 +89,7 @@ impl ColdWorld {
 
     async fn compact(&mut self) {
         for day in plan(&self.world.catalog.current(), self.world.clock.now(), None) {
-            self.compactor().compact(day).await.unwrap().unwrap();
+            jobs::compact(&self.context(), day).await.unwrap().unwrap();
         }
     }
 
@@ -96,10 +97,10 @@ impl ColdWorld {
     async fn expire_through(&mut self, number: u64) {
         let now = nth_day(number).end().plus(Retention::default().raw);
         self.world.clock.set(now);
-        let compactor = self.compactor();
-        compactor.expire(&Retention::default()).await.unwrap();
-        compactor.merge_months(&Retention::default()).await.unwrap();
-        compactor.collect_garbage(Duration::ZERO).await.unwrap();
+        let context = self.context();
+        jobs::expire(&context, &Retention::default()).await.unwrap();
+        jobs::merge_months(&context, &Retention::default()).await.unwrap();
+        jobs::collect_garbage(&context, Duration::ZERO).await.unwrap();
     }
 
     fn folders(&self) -> Vec<String> {
@@ -171,7 +172,7 @@ impl ColdWorld {
         let visitor = visitor_hash(format!("v{}", event.visitor.unwrap()).as_bytes());
         let request =
             ForgetRequest { site: event.site.clone(), visitor, schema: self.world.schema.clone(), dry_run };
-        self.compactor().forget(&request).await.unwrap().events
+        jobs::forget(&self.context(), &request).await.unwrap().events
     }
 }
 
@@ -424,7 +425,7 @@ async fn days_of_rows_become_months_despite_interruptions() {
     cold.compact().await;
     // The first two days lose their five-minute rows.
     cold.world.clock.set(nth_day(1).end().plus(Retention::default().five_minutes));
-    cold.compactor().expire(&Retention::default()).await.unwrap().unwrap();
+    jobs::expire(&cold.context(), &Retention::default()).await.unwrap().unwrap();
     cold.world.format = Format::Table;
     cold.commit_day(60, 10, |_, _| {}).await;
     cold.compact().await;
@@ -436,10 +437,10 @@ async fn days_of_rows_become_months_despite_interruptions() {
         .faulty
         .set(Faults { slow: Some(Duration::from_millis(1)..Duration::from_millis(2)), ..Faults::default() });
     for milliseconds in (1..).map(|step| step * step) {
-        let compactor = cold.compactor();
+        let context = cold.context();
         let run = async {
-            compactor.expire(&retention).await.unwrap();
-            compactor.merge_months(&retention).await.unwrap()
+            jobs::expire(&context, &retention).await.unwrap();
+            jobs::merge_months(&context, &retention).await.unwrap()
         };
         if tokio::time::timeout(Duration::from_millis(milliseconds), run).await.is_ok() {
             assert!(milliseconds > 9, "some runs were interrupted");

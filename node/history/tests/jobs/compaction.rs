@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::catalog::replacement::replace;
-use tidemark_history::jobs::compact::{CompactorSettings, plan, plan_with_imports};
+use tidemark_history::jobs::compact::{plan, plan_with_imports};
+use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::faults::{Action, Faults};
 use tidemark_history::store::{Operation, Store};
 use tidemark_proto::v1;
@@ -33,16 +34,16 @@ async fn five_minute_rows_stay_and_rows_of_the_day_are_what_a_recount_says() {
         world.commit(&events(seed, 300, day(), &[0, 7, 100, 287])).await;
     }
     assert_whole(&world).await;
-    let compactor = world.compactor(1);
-    assert!(compactor.compact(day()).await.unwrap().is_some());
+    let context = world.context(1);
+    assert!(jobs::compact(&context, day()).await.unwrap().is_some());
     assert_compacted(&world).await;
-    assert!(compactor.compact(day()).await.unwrap().is_none(), "nothing is left to compact");
+    assert!(jobs::compact(&context, day()).await.unwrap().is_none(), "nothing is left to compact");
 
     // Late events of old and new buckets, twice.
     for seed in 3..5 {
         world.commit(&events(seed, 120, day(), &[7, 8])).await;
         assert_whole(&world).await;
-        compactor.compact(day()).await.unwrap().unwrap();
+        jobs::compact(&context, day()).await.unwrap().unwrap();
         assert_compacted(&world).await;
     }
     assert!(world.verify(day()).await.is_equal());
@@ -55,14 +56,14 @@ async fn how_many_rows_are_in_memory_at_once_changes_no_row() {
         for seed in 0..2 {
             world.commit(&events(seed, 200, day(), &[1, 2])).await;
         }
-        let settings = CompactorSettings { rows_at_once, ..world.settings(1) };
-        let compactor = world.compactor_with(settings);
-        let done = compactor.compact(day()).await.unwrap().unwrap();
+        let settings = JobSettings { rows_at_once, ..world.settings(1) };
+        let context = world.context_with(settings);
+        let done = jobs::compact(&context, day()).await.unwrap().unwrap();
         assert!(done.message().days[0].five_minutes.len() > 1);
         assert_compacted(&world).await;
         // Compacted segments are inputs now.
         world.commit(&events(9, 50, day(), &[2])).await;
-        compactor.compact(day()).await.unwrap().unwrap();
+        jobs::compact(&context, day()).await.unwrap().unwrap();
         assert_compacted(&world).await;
         let report = world.verify(day()).await;
         assert!(report.is_equal(), "{:?}", report.differences);
@@ -77,7 +78,7 @@ async fn values_beyond_the_limit_are_cut_over_all_shards_and_commits() {
             world.commit(&events(seed, 60, day(), &[0, 5])).await;
         }
         assert_whole(&world).await;
-        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         assert_compacted(&world).await;
         let report = world.verify(day()).await;
         assert!(report.is_equal(), "{:?}", report.differences);
@@ -91,14 +92,18 @@ async fn two_compactors_at_once_leave_one_result() {
     world.commit(&events(1, 200, day(), &[0, 9])).await;
     world.commit(&events(2, 200, next, &[0, 9])).await;
     let other = Arc::new(world.fresh().await);
-    let [first, mut second] = [1, 2].map(|seed| world.compactor(seed));
+    let [first, mut second] = [1, 2].map(|seed| world.context(seed));
     second = {
         let clock = Arc::clone(&world.clock) as Arc<dyn tidemark_model::data::time::Clock>;
         drop(second);
-        tidemark_history::jobs::compact::Compactor::new(world.store.clone(), other, world.settings(2), clock)
+        JobContext::new(world.store.clone(), other, world.settings(2), clock)
     };
-    let (a, b, c, d) =
-        tokio::join!(first.compact(day()), second.compact(day()), first.compact(next), second.compact(next));
+    let (a, b, c, d) = tokio::join!(
+        jobs::compact(&first, day()),
+        jobs::compact(&second, day()),
+        jobs::compact(&first, next),
+        jobs::compact(&second, next)
+    );
     for result in [a, b, c, d] {
         result.unwrap();
     }
@@ -133,7 +138,7 @@ async fn a_number_that_is_taken_for_another_day_costs_no_more_than_the_next_numb
     world.commit(&events(1, 60, day(), &[0])).await;
     let next = day().next().unwrap().as_unix_seconds();
     overtake(&world, 1, vec![v1::ReplacedDay { day_start_s: next, ..Default::default() }]);
-    let record = world.compactor(1).compact(day()).await.unwrap().unwrap();
+    let record = jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     assert_eq!(record.number(), 2);
     assert_compacted(&world).await;
     let segments = world.paths().await.into_iter().filter(|path| path.starts_with("rollup/1d/")).count();
@@ -144,11 +149,11 @@ async fn a_number_that_is_taken_for_another_day_costs_no_more_than_the_next_numb
 async fn a_day_that_another_writer_replaces_meanwhile_is_compacted_again() {
     let mut world = World::new(2, 100).await;
     world.commit(&events(1, 60, day(), &[0])).await;
-    let compactor = world.compactor(1);
-    let first = compactor.compact(day()).await.unwrap().unwrap();
+    let context = world.context(1);
+    let first = jobs::compact(&context, day()).await.unwrap().unwrap();
     world.commit(&events(2, 60, day(), &[0, 1])).await;
     overtake(&world, 2, first.message().days.clone());
-    let record = compactor.compact(day()).await.unwrap().unwrap();
+    let record = jobs::compact(&context, day()).await.unwrap().unwrap();
     assert_eq!(record.number(), 3);
     assert_compacted(&world).await;
     let segments = world.paths().await.into_iter().filter(|path| path.starts_with("rollup/1d/")).count();
@@ -167,15 +172,10 @@ async fn compacting(world: &World, at: usize, action: Action) -> usize {
     if let Ok(catalog) = catalog {
         let clock = Arc::clone(&world.clock) as Arc<dyn tidemark_model::data::time::Clock>;
         let settings = world.settings(1_000 + at as u64);
-        let compactor = tidemark_history::jobs::compact::Compactor::new(
-            world.store.clone(),
-            Arc::new(catalog),
-            settings,
-            clock,
-        );
+        let context = JobContext::new(world.store.clone(), Arc::new(catalog), settings, clock);
         let patience = std::time::Duration::from_secs(5);
         // The compaction hangs, or retries for a while. Either way it is cancelled.
-        let _ = tokio::time::timeout(patience, compactor.compact(day())).await;
+        let _ = tokio::time::timeout(patience, jobs::compact(&context, day())).await;
     }
     world.faulty.set_hook(|_, _| Action::AsSet);
     calls.load(Ordering::SeqCst)
@@ -186,7 +186,7 @@ async fn an_interruption_at_any_call_of_the_store_leaves_history_whole() {
     for action in [Action::Fail, Action::LoseReply, Action::Hang] {
         let mut world = World::new(2, 3).await;
         world.commit(&events(1, 60, day(), &[0, 1])).await;
-        world.compactor(7).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(7), day()).await.unwrap().unwrap();
         world.commit(&events(2, 40, day(), &[1, 2])).await;
         for at in 0.. {
             let calls = compacting(&world, at, action).await;
@@ -221,13 +221,8 @@ async fn a_store_that_fails_now_and_then_is_asked_again() {
         }
     };
     let clock = Arc::clone(&world.clock) as Arc<dyn tidemark_model::data::time::Clock>;
-    let compactor = tidemark_history::jobs::compact::Compactor::new(
-        world.store.clone(),
-        catalog,
-        world.settings(1),
-        clock,
-    );
-    compactor.compact(day()).await.unwrap().unwrap();
+    let context = JobContext::new(world.store.clone(), catalog, world.settings(1), clock);
+    jobs::compact(&context, day()).await.unwrap().unwrap();
     world.faulty.set(Faults::default());
     assert_compacted(&world).await;
     world.refresh().await;
@@ -250,7 +245,7 @@ async fn days_are_due_when_they_and_their_newest_commit_are_old_enough() {
     let due = |now, wait| plan(&world.catalog.current(), now, wait);
     assert_eq!(due(now.plus(hours(2)), wait), []);
     assert_eq!(due(now.plus(hours(3)), wait), [day()]);
-    world.compactor(1).compact(day()).await.unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap();
     assert_eq!(plan(&world.catalog.current(), now.plus(days(9)), wait), []);
 }
 
@@ -272,7 +267,7 @@ async fn an_imported_day_is_due_after_seconds() {
     assert_eq!([3_599, 3_600].map(|seconds| is_due(&world, seconds, days(3) + hours(1))), [false, true]);
 
     // A further import needs a quarter of the 60 compacted events.
-    world.compactor(1).compact(day()).await.unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap();
     for at in 0..15 {
         assert!(!is_due(&world, 10, days(30)), "{at} events");
         world.commit(&events(20 + at as u64, 1, day(), &[at])).await;
@@ -287,7 +282,7 @@ async fn commits_of_different_schemas_lose_nothing() {
     world.schema = new_schema();
     world.commit(&events(2, 100, day(), &[1, 2])).await;
     let before = world.five_minutes(&new_schema()).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     assert_same(&world.five_minutes(&new_schema()).await, &before);
     let report = world.verify(day()).await;
     assert!(report.is_equal(), "{:?}", report.differences);
@@ -308,7 +303,7 @@ async fn receipts_say_the_same_before_and_after_and_of_whole_days_where_buckets_
     let counted: u64 = before.values().map(|receipt| receipt.facts.counted).sum();
     assert_eq!(counted, 250);
     assert!(before.values().all(|receipt| receipt.facts.duplicate > 0 && !receipt.of_day));
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     assert_eq!(read(&world, from, to).await, before);
     let one = receipts(&world.store, &world.catalog, world.shards, Some("site1.com"), (bucket(day(), 7), to));
     let one = one.await.unwrap();
@@ -316,7 +311,7 @@ async fn receipts_say_the_same_before_and_after_and_of_whole_days_where_buckets_
     assert_eq!(one.values().next(), before.get(&(bucket(day(), 7), "site1.com".to_owned())));
 
     world.clock.set(day().end().plus(days(10)));
-    world.compactor(1).expire(&Default::default()).await.unwrap().unwrap();
+    jobs::expire(&world.context(1), &Default::default()).await.unwrap().unwrap();
     let of_days = read(&world, from, to).await;
     assert_eq!(of_days.len(), 3);
     for ((start, site), receipt) in of_days {
@@ -345,11 +340,14 @@ async fn flushes_of_two_writers_with_the_same_attempt_keep_their_own_events() {
                 world.commit_flush_as(writer, attempt, bucket, flush).await;
             }
         }
-        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         assert_compacted(&world).await;
         assert_eq!(world.verify(day()).await.differences, []);
     }
-    world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &world.schema).await.unwrap().unwrap();
+    jobs::rebuild(&world.context(1), None, bucket(day(), 0), after(day()), &world.schema)
+        .await
+        .unwrap()
+        .unwrap();
     assert_compacted(&world).await;
     assert_eq!(world.verify(day()).await.differences, []);
 }
@@ -359,8 +357,8 @@ async fn compactors_with_the_same_seed_do_not_overwrite_each_others_coverage() {
     let mut world = World::of_tables(4, 10_000).await;
     for writer in 1..=2 {
         world.commit(&events(writer, 40, day(), &[3, 4])).await;
-        let compactor = world.compactor_with(CompactorSettings { seed: 1, ..world.settings(writer) });
-        compactor.compact(day()).await.unwrap().unwrap();
+        let context = world.context_with(JobSettings { seed: 1, ..world.settings(writer) });
+        jobs::compact(&context, day()).await.unwrap().unwrap();
     }
     assert_eq!(world.store.list("coverage").await.unwrap().len(), 2);
 }

@@ -12,9 +12,9 @@ use tidemark_history::export::stored_flushes;
 use tidemark_history::format::SegmentError;
 use tidemark_history::format::scan::{Footer, ReadPlan, Selection};
 use tidemark_history::format::table::{ArchivedBlocks, is_table, read_table};
-use tidemark_history::jobs::compact::CompactorSettings;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
 use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::{self, JobSettings};
 use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::event::visitor_hash;
@@ -118,7 +118,7 @@ async fn compaction_makes_one_table_of_a_day() {
         );
         for late_seed in 3..5 {
             let flushes = archive(&world).await;
-            world.compactor(1).compact(day()).await.unwrap().unwrap();
+            jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
             assert_compacted(&world).await;
             assert_eq!(day_tables(&world).iter().map(is_table).collect::<Vec<_>>(), [true]);
             assert_eq!(archive(&world).await, flushes, "destinations see the same flushes");
@@ -132,8 +132,8 @@ async fn compaction_makes_one_table_of_a_day() {
 async fn a_large_day_stays_in_several_tables() {
     let mut world = World::of_tables(4, 4).await;
     world.commit(&events(1, 600, day(), &[0, 1, 2, 3, 4, 5])).await;
-    let settings = CompactorSettings { rows_at_once: 500, ..world.settings(1) };
-    world.compactor_with(settings).compact(day()).await.unwrap().unwrap();
+    let settings = JobSettings { rows_at_once: 500, ..world.settings(1) };
+    jobs::compact(&world.context_with(settings), day()).await.unwrap().unwrap();
     assert_compacted(&world).await;
     let sizes: Vec<u64> = day_tables(&world).iter().map(|table| table.rows).collect();
     assert!(sizes.len() == 3 && sizes.iter().all(|&events| events <= 250), "{sizes:?}");
@@ -150,7 +150,7 @@ async fn a_day_of_both_formats_counts_each_event_once() {
             event.lateness_ms = 0;
         }
         if seed > 0 {
-            world.compactor(1).compact(day()).await.unwrap().unwrap();
+            jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
             assert_compacted(&world).await;
         }
     }
@@ -166,7 +166,7 @@ async fn receipts_stay_when_tables_are_merged() {
     let before = read().await;
     assert_eq!(before.values().map(|receipt| receipt.facts.counted).sum::<u64>(), 250);
     assert_eq!(before[&(bucket(day(), 7), "site0.com".to_owned())].facts.duplicate, 4);
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     assert_eq!(read().await, before);
 }
 
@@ -174,29 +174,32 @@ async fn receipts_stay_when_tables_are_merged() {
 async fn a_rebuild_counts_a_new_dimension_from_tables() {
     let mut world = World::of_tables(4, 10_000).await;
     world.commit(&events(1, 300, day(), &[0, 7])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 100, day(), &[7])).await;
     world.schema = new_schema();
-    world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &world.schema).await.unwrap().unwrap();
+    jobs::rebuild(&world.context(1), None, bucket(day(), 0), after(day()), &world.schema)
+        .await
+        .unwrap()
+        .unwrap();
     assert_compacted(&world).await;
 }
 
 /// Applies the retention at this age of the day, and deletes the garbage.
 async fn expire(world: &World, retention: &Retention, age_days: u64) {
     world.clock.set(day().end().plus(days(age_days)));
-    world.compactor(1).expire(retention).await.unwrap().unwrap();
+    jobs::expire(&world.context(1), retention).await.unwrap().unwrap();
     world.clock.set(day().end().plus(days(age_days + 1)));
-    world.compactor(1).collect_garbage(days(1)).await.unwrap();
+    jobs::collect_garbage(&world.context(1), days(1)).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_table_stays_as_long_as_its_events_are_kept() {
     let mut world = World::of_tables(2, 100).await;
     world.commit(&events(1, 80, day(), &[0, 3])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let flushes = archive(&world).await;
     world.clock.set(day().end().plus(days(29)));
-    assert!(world.compactor(1).expire(&Retention::default()).await.unwrap().is_none());
+    assert!(jobs::expire(&world.context(1), &Retention::default()).await.unwrap().is_none());
     assert_eq!(archive(&world).await, flushes);
     assert!(world.verify(day()).await.is_equal());
     expire(&world, &Retention::default(), 30).await;
@@ -208,7 +211,7 @@ async fn a_table_stays_as_long_as_its_events_are_kept() {
 async fn a_forgotten_visitor_is_in_no_table_and_no_sketch() {
     let mut world = World::of_tables(4, 10_000).await;
     world.commit(&events(1, 900, day(), &[0, 7])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 300, day(), &[7, 8])).await;
     let request = ForgetRequest {
         site: "site1.com".to_owned(),
@@ -223,8 +226,8 @@ async fn a_forgotten_visitor_is_in_no_table_and_no_sketch() {
         forgotten += 1;
     }
     assert!(forgotten > 3);
-    assert_eq!(world.compactor(1).forget(&request).await.unwrap().events, forgotten);
-    assert_eq!(world.compactor(1).forget(&request).await.unwrap(), ForgetReport::default());
+    assert_eq!(jobs::forget(&world.context(1), &request).await.unwrap().events, forgotten);
+    assert_eq!(jobs::forget(&world.context(1), &request).await.unwrap(), ForgetReport::default());
     // All numbers are those of events without a visitor.
     assert_compacted(&world).await;
     let flushes = archive(&world).await;

@@ -5,6 +5,7 @@ use crate::world::{World, after, assert_same, bucket, day, events, naive};
 use std::sync::Arc;
 use tidemark_history::export::{exported, mark, stored_flushes};
 use tidemark_history::format::table::read_raw;
+use tidemark_history::jobs;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
@@ -34,7 +35,7 @@ async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
     let mut world = World::new(4, 10_000).await;
     let next = day().next().unwrap();
     world.commit(&events(1, 900, day(), &[0, 7, 100])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     // Late events of a compacted day, and a day that is not compacted.
     world.commit(&events(2, 300, day(), &[7, 8])).await;
     world.commit(&events(3, 300, next, &[1])).await;
@@ -51,7 +52,7 @@ async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
     assert!(mine > 3);
 
     let paths = world.paths().await;
-    let planned = world.compactor(1).forget(&request(true)).await.unwrap();
+    let planned = jobs::forget(&world.context(1), &request(true)).await.unwrap();
     assert_eq!((planned.days, planned.events), (2, mine as u64));
     assert_eq!(world.paths().await, paths, "a dry run writes nothing");
 
@@ -65,16 +66,16 @@ async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
         }
         _ => Action::AsSet,
     });
-    let compactor = world.compactor(1);
+    let context = world.context(1);
     let deletion = request(false);
     tokio::select! {
-        _ = compactor.forget(&deletion) => panic!("it waits for the store"),
+        _ = jobs::forget(&context, &deletion) => panic!("it waits for the store"),
         () = reached.notified() => {}
     }
     world.faulty.set_hook(|_, _| Action::AsSet);
-    let rest = world.compactor(1).forget(&request(false)).await.unwrap();
+    let rest = jobs::forget(&world.context(1), &request(false)).await.unwrap();
     assert!(rest.days == 1 && rest.events < planned.events, "{rest:?}");
-    assert_eq!(world.compactor(1).forget(&request(false)).await.unwrap(), ForgetReport::default());
+    assert_eq!(jobs::forget(&world.context(1), &request(false)).await.unwrap(), ForgetReport::default());
 
     let (left, left_blocks) = archive(&world).await;
     assert_eq!((left.len(), left_blocks), (before.len() - mine, blocks));
@@ -84,7 +85,7 @@ async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
     let report = world.verify(day()).await;
     assert!(report.is_equal() && report.without_visitors > 0, "{:?}", report.differences);
     // A rebuild counts what is left.
-    let rebuilt = world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &world.schema).await;
+    let rebuilt = jobs::rebuild(&world.context(1), None, bucket(day(), 0), after(day()), &world.schema).await;
     assert_eq!(rebuilt.unwrap().unwrap().buckets, 4);
     assert!(world.verify(day()).await.is_equal());
 }
@@ -103,7 +104,7 @@ async fn destinations_do_not_get_the_other_events_again() {
         schema: Arc::clone(&world.schema),
         dry_run: false,
     };
-    assert_eq!(world.compactor(1).forget(&request).await.unwrap().segments, 2);
+    assert_eq!(jobs::forget(&world.context(1), &request).await.unwrap().segments, 2);
     let new: Vec<_> = stored_flushes(&world.catalog.current()).collect();
     assert!(new.iter().all(|new| old.iter().all(|old| old.name != new.name)));
     let marked = exported(&world.store, &crm, day()).await.unwrap();
@@ -135,7 +136,7 @@ async fn marks_of_the_visitor_are_deleted_as_well() {
         schema: Arc::clone(&world.schema),
         dry_run: false,
     };
-    assert_eq!(world.compactor(1).forget(&request).await.unwrap().events, 2);
+    assert_eq!(jobs::forget(&world.context(1), &request).await.unwrap().events, 2);
     let left = archive(&world).await.0.into_iter().filter(|event| &event.site[..] == b"marked.com");
     let mut left: Vec<String> = left.map(|event| String::from_utf8(event.url.to_vec()).unwrap()).collect();
     left.sort();

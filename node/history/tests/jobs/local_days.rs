@@ -7,8 +7,8 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
 use tidemark_history::catalog::RefreshScope;
 use tidemark_history::day::DayStart;
-use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
 use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -24,8 +24,8 @@ fn calendars(of: [&str; 2]) -> SiteCalendars {
     SiteCalendars::new(sites.map(|(site, zone)| (site.to_owned(), zone.parse().unwrap())), [])
 }
 
-fn compactor(world: &World, seed: u64, of: [&str; 2]) -> Compactor {
-    world.compactor_with(CompactorSettings { calendars: calendars(of), ..world.settings(seed) })
+fn context(world: &World, seed: u64, of: [&str; 2]) -> JobContext {
+    world.context_with(JobSettings { calendars: calendars(of), ..world.settings(seed) })
 }
 
 /// Returns the views in rows of days, and those that a count of the events gives for the same rows.
@@ -35,7 +35,7 @@ async fn counts(world: &World) -> (Views, Views) {
     let mut counted = Views::new();
     for day in history.all_days() {
         let rows = day.division();
-        for segment in &world.compactor(1).rows_of_day(day).await.unwrap() {
+        for segment in &jobs::rows_of_day(&world.context(1), day).await.unwrap() {
             let read = world.read(segment).await;
             let MeasureColumn::Integers(views) = &read.measures[0] else { panic!("views are integers") };
             for (row, (&site, &start)) in read.site.iter().zip(&read.bucket).enumerate() {
@@ -72,20 +72,23 @@ async fn events_count_once_while_members_disagree_on_time_zones() {
             // Each day is compacted by a member with its own idea of the zones.
             for &day in &all {
                 let zones = [0, 1].map(|_| ZONES[random.random_range(0..ZONES.len())]);
-                compactor(&world, seed, zones).compact(day).await.unwrap().unwrap();
+                jobs::compact(&context(&world, seed, zones), day).await.unwrap().unwrap();
             }
             let zones = [0, 1].map(|_| ZONES[random.random_range(0..ZONES.len())]);
             match random.random_range(0..4) {
                 0 => {
                     let short = Retention { five_minutes: days(0), ..Retention::default() };
-                    compactor(&world, seed, zones).expire(&short).await.unwrap();
+                    jobs::expire(&context(&world, seed, zones), &short).await.unwrap();
                 }
                 1 => {
                     let site = Some("site0.com").filter(|_| random.random_range(0..2) == 0);
                     let from = bucket(all[0], 0);
                     let to = after(all[1]);
                     let schema = world.schema.clone();
-                    compactor(&world, seed, zones).rebuild(site, from, to, &schema).await.unwrap().unwrap();
+                    jobs::rebuild(&context(&world, seed, zones), site, from, to, &schema)
+                        .await
+                        .unwrap()
+                        .unwrap();
                 }
                 _ => {}
             }
@@ -104,7 +107,7 @@ async fn events_count_once_while_members_disagree_on_time_zones() {
 async fn rows_end_at_local_midnight_and_keep_their_division_without_five_minute_rows() {
     let mut world = World::new(2, 100).await;
     world.commit(&events(1, 300, day(), &[0, 59, 60, 287])).await;
-    compactor(&world, 1, ["America/New_York", "UTC"]).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&context(&world, 1, ["America/New_York", "UTC"]), day()).await.unwrap().unwrap();
     // In New York, the day begins at 05:00 UTC, which is bucket 60.
     let (stored, _) = counts(&world).await;
     let starts = |stored: &Views, site: &str| -> Vec<BucketStart> {
@@ -115,11 +118,11 @@ async fn rows_end_at_local_midnight_and_keep_their_division_without_five_minute_
 
     world.clock.set(day().end().plus(days(1)));
     let short = Retention { five_minutes: days(0), ..Retention::default() };
-    compactor(&world, 2, ["UTC", "UTC"]).expire(&short).await.unwrap().unwrap();
+    jobs::expire(&context(&world, 2, ["UTC", "UTC"]), &short).await.unwrap().unwrap();
     let mut late = events(2, 300, day(), &[70]);
     late[0].site = "new.com".to_owned();
     world.commit(&late).await;
-    compactor(&world, 3, ["Asia/Tokyo", "Asia/Tokyo"]).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&context(&world, 3, ["Asia/Tokyo", "Asia/Tokyo"]), day()).await.unwrap().unwrap();
     let (stored, counted) = counts(&world).await;
     assert_eq!(stored, counted);
     assert_eq!(starts(&stored, "site0.com"), [bucket(day(), 0), bucket(day(), 60)]);
@@ -132,8 +135,8 @@ async fn rows_end_at_local_midnight_and_keep_their_division_without_five_minute_
 
     // Raw events are still kept, so a rebuild makes days of the new zone.
     let schema = world.schema.clone();
-    let tokyo = compactor(&world, 4, ["Asia/Tokyo", "UTC"]);
-    tokyo.rebuild(Some("site0.com"), bucket(day(), 0), after(day()), &schema).await.unwrap().unwrap();
+    let tokyo = context(&world, 4, ["Asia/Tokyo", "UTC"]);
+    jobs::rebuild(&tokyo, Some("site0.com"), bucket(day(), 0), after(day()), &schema).await.unwrap().unwrap();
     let (stored, counted) = counts(&world).await;
     assert_eq!(stored, counted);
     assert_eq!(starts(&stored, "site0.com"), [bucket(day(), 0), bucket(day(), 180)]);

@@ -6,6 +6,7 @@ use crate::world::{
 };
 use std::sync::Arc;
 use tidemark_history::catalog::known_records::KnownRecords;
+use tidemark_history::jobs;
 use tidemark_history::jobs::rebuild::{RebuildError, Rebuilt};
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::Operation;
@@ -49,7 +50,7 @@ pub(crate) async fn rebuild(
     from: BucketStart,
     to: BucketStart,
 ) -> Result<Option<Rebuilt>, RebuildError> {
-    world.compactor(world.paths().await.len() as u64).rebuild(site, from, to, &new_schema()).await
+    jobs::rebuild(&world.context(world.paths().await.len() as u64), site, from, to, &new_schema()).await
 }
 
 pub(crate) fn is_mine(event: &TestEvent) -> bool {
@@ -61,7 +62,7 @@ async fn a_new_dimension_and_a_new_measure_reach_into_the_past_of_one_site() {
     for limit in [10_000, 3] {
         let mut world = World::new(4, limit).await;
         world.commit(&events(1, 300, day(), &[0, 7, 100])).await;
-        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         world.commit(&events(2, 100, day(), &[7, 8])).await;
         let rebuilt = rebuild(&world, Some("site1.com"), bucket(day(), 0), after(day()));
         let rebuilt = rebuilt.await.unwrap().unwrap();
@@ -83,7 +84,7 @@ async fn a_new_dimension_and_a_new_measure_reach_into_the_past_of_one_site() {
 async fn other_sites_and_other_buckets_stay_as_they_are() {
     let mut world = World::new(4, 10_000).await;
     world.commit(&events(1, 400, day(), &[0, 7, 100])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let before = of_others(&world, &old_schema()).await;
     let from = bucket(day(), 7);
     let to = bucket(day(), 8);
@@ -121,8 +122,8 @@ async fn all_days_change_at_once() {
     for of in [day(), next] {
         world.commit(&events(1, 100, of, &[0, 7])).await;
     }
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
-    world.compactor(1).compact(next).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), next).await.unwrap().unwrap();
     let before = (world.five_minutes(&old_schema()).await, world.day_rows(&old_schema()).await);
     // Interrupts the rebuild after the first day. No day has changed then.
     let hook_fails = |operation: Operation, path: &str| match path {
@@ -143,10 +144,10 @@ async fn all_days_change_at_once() {
 async fn nothing_is_rebuilt_without_raw_events_and_the_bucket_is_named() {
     let mut world = World::new(2, 10_000).await;
     world.commit(&events(1, 100, day(), &[0, 7])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.clock.set(day().end().plus(days(31)));
     let keeps_rows = Retention { five_minutes: days(100), ..Retention::default() };
-    world.compactor(1).expire(&keeps_rows).await.unwrap().unwrap();
+    jobs::expire(&world.context(1), &keeps_rows).await.unwrap().unwrap();
     let error = rebuild(&world, None, bucket(day(), 3), after(day())).await.unwrap_err();
     assert!(matches!(error, RebuildError::RawGone(gone) if gone == bucket(day(), 7)), "{error}");
     assert!(error.to_string().contains("2090-03-01T00:35:00Z"), "{error}");
@@ -163,9 +164,9 @@ async fn of_a_day_without_five_minute_rows_all_is_rebuilt_or_nothing() {
     for limit in [10_000, 3] {
         let mut world = World::new(2, limit).await;
         world.commit(&events(1, 200, day(), &[0, 7])).await;
-        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         world.clock.set(day().end().plus(days(10)));
-        world.compactor(1).expire(&Retention::default()).await.unwrap().unwrap();
+        jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
         let report = world.verify(day()).await;
         assert!(report.is_equal() && report.days == 1 && report.without_rows == 2, "{report:?}");
         let part = rebuild(&world, Some("site1.com"), bucket(day(), 0), bucket(day(), 1));
@@ -181,7 +182,7 @@ async fn of_a_day_without_five_minute_rows_all_is_rebuilt_or_nothing() {
 async fn what_is_damaged_of_a_day_is_repaired_from_raw_events_of_all_sites() {
     let mut world = World::new(4, 10_000).await;
     world.commit(&events(1, 200, day(), &[0, 7])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 100, day(), &[7])).await;
     let rollups = world.paths().await.into_iter().filter(|path| path.starts_with("rollup/"));
     for path in rollups.collect::<Vec<_>>() {

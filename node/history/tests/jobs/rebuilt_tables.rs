@@ -12,10 +12,10 @@ use tidemark_history::catalog::replacement::{ReplacementRecord, replace};
 use tidemark_history::catalog::{DayForm, DayHistory, DayRecord};
 use tidemark_history::export::stored_flushes;
 use tidemark_history::format::table::is_table;
-use tidemark_history::jobs::compact::{CompactError, CompactorSettings};
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::rebuild::RebuildError;
 use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::{self, JobError, JobSettings};
 use tidemark_history::store::paths::ObjectPath;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;
@@ -30,7 +30,7 @@ const SITE: Option<&str> = Some("site1.com");
 async fn compacted_day(limit: u32) -> World {
     let mut world = World::of_tables(4, limit).await;
     world.commit(&events(1, 200, day(), &[0, 7, 100])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 60, day(), &[7, 8])).await;
     world
 }
@@ -95,14 +95,14 @@ async fn forget(world: &mut World, site: &str) {
     for dry_run in [true, false] {
         let visitor = visitor_hash(format!("v{visitor}").as_bytes());
         let request = ForgetRequest { site: site.to_owned(), visitor, schema: old_schema(), dry_run };
-        assert_eq!(world.compactor(1).forget(&request).await.unwrap().events, events);
+        assert_eq!(jobs::forget(&world.context(1), &request).await.unwrap().events, events);
     }
 }
 
 async fn retain(world: &World, age_days: u64) {
     world.clock.set(day().end().plus(days(age_days)));
-    world.compactor(1).expire(&Retention::default()).await.unwrap();
-    world.compactor(1).merge_months(&Retention::default()).await.unwrap();
+    jobs::expire(&world.context(1), &Retention::default()).await.unwrap();
+    jobs::merge_months(&world.context(1), &Retention::default()).await.unwrap();
 }
 
 #[tokio::test]
@@ -137,7 +137,10 @@ async fn rebuilds_add_up_and_can_be_undone() {
     rebuild_day(&world, SITE).await;
     rebuild_day(&world, Some("site0.com")).await;
     assert_rebuilt(&world, |event| event.site != "site2.com").await;
-    world.compactor(1).rebuild(SITE, bucket(day(), 0), after(day()), &old_schema()).await.unwrap().unwrap();
+    jobs::rebuild(&world.context(1), SITE, bucket(day(), 0), after(day()), &old_schema())
+        .await
+        .unwrap()
+        .unwrap();
     assert_rebuilt(&world, |event| event.site == "site0.com").await;
     rebuild_day(&world, None).await;
     assert_rebuilt(&world, |_| true).await;
@@ -165,7 +168,7 @@ async fn a_rebuilt_site_takes_late_events_and_forgets_visitors() {
     rebuild_day(&world, SITE).await;
     world.schema = new_schema();
     world.commit(&events(3, 90, day(), &[7, 200]).into_iter().filter(is_mine).collect::<Vec<_>>()).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     assert_rebuilt(&world, is_mine).await;
     forget(&mut world, "site1.com").await;
     forget(&mut world, "site2.com").await;
@@ -189,12 +192,12 @@ async fn a_narrow_day_is_widened_once_and_only_if_it_loses_nothing() {
     let mut world = World::of_tables(4, 100).await;
     world.schema = Arc::new(wide.narrow());
     world.commit(&events(1, 20, day(), &[0])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let cases = [(&renamed, 100, false), (&wide, 99, false), (&wide, 100, true), (&wide, 100, false)];
     for (seed, (schema, dimension_values, is_rebuilt)) in (2..).zip(cases) {
-        let compactor = world.compactor_with(CompactorSettings { dimension_values, ..world.settings(seed) });
+        let context = world.context_with(JobSettings { dimension_values, ..world.settings(seed) });
         assert_eq!(
-            compactor.widen(&stored_day(&world), schema).await.unwrap().is_some(),
+            jobs::widen(&context, &stored_day(&world), schema).await.unwrap().is_some(),
             is_rebuilt,
             "{seed}"
         );
@@ -205,8 +208,8 @@ async fn a_narrow_day_is_widened_once_and_only_if_it_loses_nothing() {
 async fn a_rebuild_divides_the_day_by_the_present_time_zone() {
     let world = compacted_day(100).await;
     let calendars = SiteCalendars::new([("site1.com".to_owned(), "America/New_York".parse().unwrap())], []);
-    let compactor = world.compactor_with(CompactorSettings { calendars, ..world.settings(5) });
-    compactor.rebuild(SITE, bucket(day(), 0), after(day()), &old_schema()).await.unwrap().unwrap();
+    let context = world.context_with(JobSettings { calendars, ..world.settings(5) });
+    jobs::rebuild(&context, SITE, bucket(day(), 0), after(day()), &old_schema()).await.unwrap().unwrap();
     let division = stored_day(&world).division();
     assert_eq!(division.of_site("site1.com").spans[1].0, bucket(day(), 60));
     assert_eq!(division.of_site("site0.com").spans.len(), 1);
@@ -250,12 +253,12 @@ async fn a_lost_commit_is_no_gap_after_a_rebuild() {
 #[tokio::test]
 async fn rows_of_an_earlier_rebuild_become_tables_if_all_sites_are_rebuilt() {
     let world = compacted_day(100).await;
-    let compactor = world.compactor(1);
-    let mut message = compactor.compact(day()).await.unwrap().unwrap().message().clone();
+    let context = world.context(1);
+    let mut message = jobs::compact(&context, day()).await.unwrap().unwrap().message().clone();
     // As a rebuild of version 0.3.0 has left the day.
     let record = &mut message.days[0];
-    record.five_minutes = compactor.five_minute_rows(day(), &record.five_minutes[0]).await.unwrap();
-    record.days = compactor.rows_of_day(&stored_day(&world)).await.unwrap();
+    record.five_minutes = jobs::five_minute_rows(&context, day(), &record.five_minutes[0]).await.unwrap();
+    record.days = jobs::rows_of_day(&context, &stored_day(&world)).await.unwrap();
     record.cold.clear();
     replace(&world.store, world.catalog.current().next_replacement(), &message).await.unwrap();
 
@@ -297,8 +300,8 @@ async fn an_import_hides_no_commit() {
     let mut world = World::of_tables(4, 100).await;
     world.commit(&events(1, 20, day(), &[7])).await;
     let blocks = BTreeMap::from([(bucket(day(), 7), world.blocks(&events(2, 20, day(), &[7])))]);
-    let refused = world.compactor(1).import(day(), old_schema(), blocks).await;
-    assert!(matches!(refused, Err(CompactError::Busy)), "{refused:?}");
+    let refused = jobs::import(&world.context(1), day(), old_schema(), blocks).await;
+    assert!(matches!(refused, Err(JobError::Busy)), "{refused:?}");
     assert_eq!(*stored_day(&world).form(), DayForm::Commits);
 }
 
@@ -311,7 +314,7 @@ async fn no_record_names_rows_in_the_whole_life_of_a_day() {
     for age_days in [10, 70, 731] {
         retain(&world, age_days).await;
         world.commit(&events(age_days, 20, day(), &[7, 9])).await;
-        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         assert_eq!(world.verify(day()).await.differences, []);
     }
     // No garbage was collected, so the store still has every record and every segment.

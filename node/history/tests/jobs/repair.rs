@@ -10,9 +10,9 @@ use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::catalog::replacement::replace;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::OldEvents;
-use tidemark_history::jobs::compact::CompactorSettings;
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::{self, JobSettings};
 use tidemark_history::rules::{LossKind, StoreRules, losses, losses_without_record};
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
@@ -23,7 +23,7 @@ use tidemark_proto::v1;
 async fn compacted() -> World {
     let mut world = World::of_tables(2, 100).await;
     world.commit(&events(1, 60, day(), &[0, 3])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world
 }
 
@@ -48,8 +48,8 @@ async fn flip_a_bit(world: &World, path: &str) {
 
 async fn expire_after(world: &World, age: u64) {
     world.clock.set(day().end().plus(days(age)));
-    world.compactor(1).expire(&Retention::default()).await.unwrap();
-    world.compactor(1).merge_months(&Retention::default()).await.unwrap();
+    jobs::expire(&world.context(1), &Retention::default()).await.unwrap();
+    jobs::merge_months(&world.context(1), &Retention::default()).await.unwrap();
 }
 
 async fn counted(world: &World) -> u64 {
@@ -81,7 +81,7 @@ async fn late_events_do_not_make_an_expired_bucket_complete() {
         // The retention is set back.
         world.clock.set(day().end());
         world.commit(&events(2, 10, day(), &[3, 4])).await;
-        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         if is_of_earlier_version {
             replace_as_earlier_version(&world, record(&world)).await;
         }
@@ -89,7 +89,7 @@ async fn late_events_do_not_make_an_expired_bucket_complete() {
         assert_eq!(expired_buckets(&world), expired.to_vec());
         expire_after(&world, 30).await;
         world.commit(&events(3, 10, day(), &[0, 5])).await;
-        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         assert!(matches!(form(&world, day()), DayForm::Cold { .. }));
         assert_eq!(expired_buckets(&world), expired.to_vec());
         assert_eq!(counted(&world).await, 20);
@@ -115,7 +115,7 @@ async fn a_day_that_cannot_be_repaired_keeps_its_data_and_delays_no_other() {
         let next = day().next().unwrap();
         for of in [day(), next] {
             world.commit(&events(1, 60, of, &[0, 3])).await;
-            world.compactor(1).compact(of).await.unwrap().unwrap();
+            jobs::compact(&world.context(1), of).await.unwrap().unwrap();
         }
         let before = record(&world);
         let damaged = if format == Format::Table {
@@ -142,12 +142,12 @@ async fn garbage_stays_while_the_month_that_replaced_it_is_damaged() {
     let month = record(&world).cold[0].path.clone();
     let before = world.paths().await;
     flip_a_bit(&world, &month).await;
-    let garbage = world.compactor(1).collect_garbage(Duration::ZERO).await.unwrap();
+    let garbage = jobs::collect_garbage(&world.context(1), Duration::ZERO).await.unwrap();
     assert!(garbage.damage.len() == 1 && garbage.damage[0].contains(&month), "{garbage:?}");
     assert_eq!(world.paths().await, before);
 
     flip_a_bit(&world, &month).await;
-    world.compactor(1).collect_garbage(Duration::ZERO).await.unwrap();
+    jobs::collect_garbage(&world.context(1), Duration::ZERO).await.unwrap();
     assert!(world.paths().await.iter().all(|path| !path.starts_with("days/") && !path.starts_with("raw/")));
 }
 
@@ -159,7 +159,7 @@ async fn a_replacement_names_no_file_that_cannot_be_read_back() {
         if operation != Operation::Put && path.starts_with("days/") { Action::Fail } else { Action::AsSet }
     });
     tokio::time::pause();
-    assert!(world.compactor(1).compact(day()).await.is_err());
+    assert!(jobs::compact(&world.context(1), day()).await.is_err());
     assert_eq!(form(&world, day()), DayForm::Commits);
 }
 
@@ -169,7 +169,7 @@ async fn a_damaged_file_keeps_no_visitor_in_other_days() {
     let next = day().next().unwrap();
     for of in [day(), next] {
         world.commit(&events(1, 60, of, &[0])).await;
-        world.compactor(1).compact(of).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), of).await.unwrap().unwrap();
     }
     let event = world.events.iter().find(|event| event.visitor.is_some()).unwrap();
     let visitor = visitor_hash(format!("v{}", event.visitor.unwrap()).as_bytes());
@@ -184,7 +184,7 @@ async fn a_damaged_file_keeps_no_visitor_in_other_days() {
     for segment in [&record(&world).cold[0], &record(&world).five_minutes[0]] {
         flip_a_bit(&world, &segment.path).await;
     }
-    assert!(world.compactor(1).forget(&request).await.unwrap_err().is_damage());
+    assert!(jobs::forget(&world.context(1), &request).await.unwrap_err().is_damage());
     assert!(of_next().five_minutes[0].removed_events > 0 && of_next().cold != before.cold);
 }
 
@@ -203,11 +203,14 @@ async fn repair_and_rebuild_drop_repeated_commits_with_and_without_raw_events() 
         expire_after(&world, age).await;
         commit_repeatedly(&mut world).await;
         assert_eq!(world.verify(day()).await.different_days, [day()].into());
-        let compactor = world.compactor(1);
+        let context = world.context(1);
         if rebuilds {
-            compactor.rebuild(None, bucket(day(), 0), after(day()), &world.schema).await.unwrap().unwrap();
+            jobs::rebuild(&context, None, bucket(day(), 0), after(day()), &world.schema)
+                .await
+                .unwrap()
+                .unwrap();
         } else {
-            compactor.repair(day()).await.unwrap().unwrap();
+            jobs::repair(&context, day()).await.unwrap().unwrap();
         }
         assert_eq!(world.verify(day()).await.differences, [], "{age} {rebuilds}");
         assert_eq!(counted(&world).await, 100);
@@ -222,7 +225,7 @@ async fn compaction_drops_a_commit_that_repeats_compacted_blocks() {
     let blocks = world.blocks(&events(1, 60, day(), &[0, 3]));
     for _ in 0..2 {
         world.commit_blocks(&blocks).await;
-        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     }
     assert_eq!((counted(&world).await, world.verify(day()).await.different), (60, 0));
 }
@@ -233,7 +236,7 @@ async fn blocks_that_an_earlier_version_has_compacted_twice_are_found_and_droppe
         let mut world = World::of_tables(2, 100).await;
         let blocks = world.blocks(&events(1, 60, day(), &[3]));
         world.commit_blocks(&blocks).await;
-        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         world.commit_blocks(&blocks).await;
         let repeated =
             world.catalog.current().bucket(bucket(day(), 3)).commits[0].message().raw.clone().unwrap();
@@ -247,7 +250,7 @@ async fn blocks_that_an_earlier_version_has_compacted_twice_are_found_and_droppe
             expire_after(&world, 30).await;
             assert_eq!(record(&world).dimension_values, 100, "the day was written again");
         } else {
-            world.compactor(1).repair(day()).await.unwrap().unwrap();
+            jobs::repair(&world.context(1), day()).await.unwrap().unwrap();
         }
         assert_eq!((counted(&world).await, world.verify(day()).await.different), (60, 0));
     }
@@ -265,13 +268,12 @@ async fn a_day_with_late_values_beyond_the_limit_keeps_its_earlier_names_once_go
                 .await;
             world.seal_after_ms += 3_600_000;
         }
-        world
-            .compactor_with(CompactorSettings { may_go_back, ..world.settings(1) })
-            .compact(day())
+        jobs::compact(&world.context_with(JobSettings { may_go_back, ..world.settings(1) }), day())
             .await
             .unwrap()
             .unwrap();
-        let rows = world.compactor(1).rows_of_day(world.catalog.current().day(day()).unwrap()).await.unwrap();
+        let rows =
+            jobs::rows_of_day(&world.context(1), world.catalog.current().day(day()).unwrap()).await.unwrap();
         assert_eq!(world.read(&rows[0]).await.values[0], ["", "(other)", kept, "/late"]);
         assert_eq!(world.verify(day()).await.differences, []);
     }
@@ -291,10 +293,10 @@ async fn the_homepage_keeps_its_name_in_day_rows_and_cold_tables() {
             ..events(1, 1, day(), &[0]).remove(0)
         };
         world.commit(&(0..20).rev().map(click).collect::<Vec<_>>()).await;
-        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         let mut names = Vec::new();
         for segment in
-            world.compactor(1).rows_of_day(world.catalog.current().day(day()).unwrap()).await.unwrap()
+            jobs::rows_of_day(&world.context(1), world.catalog.current().day(day()).unwrap()).await.unwrap()
         {
             let rows = world.read(&segment).await;
             names.extend(rows.dimensions[0].iter().map(|&id| rows.values[0][id as usize].clone()));
@@ -360,7 +362,7 @@ async fn a_damaged_coverage_delays_the_expiry_of_no_other_day() {
     replace_as_earlier_version(&world, record(&world)).await;
     let later = day().next().unwrap();
     world.commit(&events(2, 40, later, &[0])).await;
-    world.compactor(1).compact(later).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), later).await.unwrap().unwrap();
     flip_a_bit(&world, &record(&world).coverage.unwrap().path).await;
     // A new catalog has no coverage in its cache.
     world.catalog = Arc::new(world.fresh().await);

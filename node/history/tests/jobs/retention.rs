@@ -9,7 +9,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_history::day::DayStart;
 use tidemark_history::export::{mark, stored_flushes};
-use tidemark_history::jobs::retention::{Expiry, GarbageError, Retention, plan};
+use tidemark_history::jobs;
+use tidemark_history::jobs::garbage::GarbageError;
+use tidemark_history::jobs::retention::{Expiry, Retention, plan};
 use tidemark_model::data::time::EventTime;
 
 const GRACE: Duration = Duration::from_secs(86_400);
@@ -21,7 +23,7 @@ async fn each_kind_goes_when_it_is_old_enough_and_not_before() {
     let retention = Retention::default();
     let due = |world: &World, age| plan(&world.catalog.current(), day().end().plus(age), &retention);
     assert_eq!(due(&world, days(800)), [], "nothing goes before it is compacted");
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let second = Duration::from_secs(1);
     let expiry = |five_minutes, raw, all| vec![Expiry { day: day(), five_minutes, raw, all }];
     assert_eq!(due(&world, days(9) - second), []);
@@ -34,10 +36,10 @@ async fn each_kind_goes_when_it_is_old_enough_and_not_before() {
     let kinds = ["rollup/5m/", "raw/", "rollup/1d/", "coverage/", "commits/", "replacements/"];
     for (age, left) in [(9, [0, 2, 1, 1, 0, 1]), (30, [0, 0, 1, 1, 0, 1]), (730, [0, 0, 0, 1, 0, 1])] {
         world.clock.set(day().end().plus(days(age)));
-        world.compactor(1).expire(&retention).await.unwrap().unwrap();
-        assert!(world.compactor(1).expire(&retention).await.unwrap().is_none());
+        jobs::expire(&world.context(1), &retention).await.unwrap().unwrap();
+        assert!(jobs::expire(&world.context(1), &retention).await.unwrap().is_none());
         world.clock.set(day().end().plus(days(age)).plus(GRACE));
-        world.compactor(1).collect_garbage(GRACE).await.unwrap();
+        jobs::collect_garbage(&world.context(1), GRACE).await.unwrap();
         let paths = world.paths().await;
         let counts = kinds.map(|kind| paths.iter().filter(|path| path.starts_with(kind)).count());
         assert_eq!(counts, left, "after {age} days: {paths:#?}");
@@ -57,10 +59,10 @@ async fn many_days_go_in_one_replacement() {
     let of: Vec<DayStart> = std::iter::successors(Some(day()), |day| day.next()).take(4).collect();
     for (seed, &day) in of.iter().enumerate() {
         world.commit(&events(seed as u64, 20, day, &[0])).await;
-        world.compactor(1).compact(day).await.unwrap().unwrap();
+        jobs::compact(&world.context(1), day).await.unwrap().unwrap();
     }
     world.clock.set(of[2].end().plus(days(9)));
-    let record = world.compactor(1).expire(&Retention::default()).await.unwrap().unwrap();
+    let record = jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
     assert_eq!(record.days().collect::<Vec<_>>(), of[..3]);
     assert_eq!(record.message().reason, "retention");
 }
@@ -69,11 +71,11 @@ async fn many_days_go_in_one_replacement() {
 async fn late_events_of_a_day_without_five_minute_rows_join_its_rows() {
     let mut world = World::new(4, 10_000).await;
     world.commit(&events(1, 100, day(), &[0, 3])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.clock.set(day().end().plus(days(10)));
-    world.compactor(1).expire(&Retention::default()).await.unwrap().unwrap();
+    jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
     world.commit(&events(2, 50, day(), &[3, 4])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     assert_same(&world.day_rows(&world.schema).await, &naive(&world.events, &world.schema, 10_000, true));
     assert_eq!(world.five_minutes(&world.schema).await, Vec::<String>::new());
     let report = world.verify(day()).await;
@@ -85,7 +87,7 @@ async fn garbage_is_unreferenced_for_longer_than_the_grace() {
     let mut world = World::new(2, 100).await;
     world.commit(&events(1, 60, day(), &[0, 3])).await;
     let before = world.paths().await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let named = world.catalog.current().referenced_paths();
     // Objects of an interrupted writer, of another member, and of an unknown one.
     let lost = [
@@ -102,25 +104,25 @@ async fn garbage_is_unreferenced_for_longer_than_the_grace() {
     }
     let replaced = before.iter().filter(|path| !path.starts_with("raw/")).map(String::as_str);
     let expected: BTreeSet<&str> = replaced.chain(lost).collect();
-    let compactor = world.compactor(2);
+    let context = world.context(2);
 
     // Queries in progress may still read the replaced segments.
-    let early = compactor.garbage(GRACE).await.unwrap();
+    let early = jobs::find_garbage(&context, GRACE).await.unwrap();
     assert_eq!(
         early.paths,
         ["probe/00000000000004d2-race", "rollup/1d/2090-02-01/node-00000000000000ff-0.parquet"]
     );
     world.clock.set(day().end().plus(GRACE));
-    let dry = compactor.garbage(GRACE).await.unwrap();
+    let dry = jobs::find_garbage(&context, GRACE).await.unwrap();
     assert_eq!(dry.paths.iter().map(String::as_str).collect::<BTreeSet<_>>(), expected);
     assert!(dry.bytes > 0);
     let all = world.paths().await;
-    assert_eq!(compactor.collect_garbage(GRACE).await.unwrap(), dry);
+    assert_eq!(jobs::collect_garbage(&context, GRACE).await.unwrap(), dry);
     let left = world.paths().await;
     assert_eq!(all.difference(&left).cloned().collect::<Vec<_>>(), dry.paths);
     assert!(named.iter().all(|path| path == "cluster" || left.contains(path)));
     assert!(foreign.iter().all(|path| left.contains(*path)));
-    assert_eq!(compactor.collect_garbage(GRACE).await.unwrap().paths, Vec::<String>::new());
+    assert_eq!(jobs::collect_garbage(&context, GRACE).await.unwrap().paths, Vec::<String>::new());
 }
 
 #[tokio::test]
@@ -130,32 +132,32 @@ async fn young_objects_stay_whatever_their_writer() {
     // The clock of the store determines the age of an object.
     let written = world.store.list("raw").await.unwrap()[0].modified;
     world.clock.set(written.plus(GRACE).minus(Duration::from_millis(1)));
-    assert_eq!(world.compactor(1).garbage(GRACE).await.unwrap().paths.len(), 0);
+    assert_eq!(jobs::find_garbage(&world.context(1), GRACE).await.unwrap().paths.len(), 0);
     world.clock.set(written.plus(GRACE));
-    assert_eq!(world.compactor(1).garbage(GRACE).await.unwrap().paths.len(), 1);
+    assert_eq!(jobs::find_garbage(&world.context(1), GRACE).await.unwrap().paths.len(), 1);
 }
 
 #[tokio::test]
 async fn nothing_is_deleted_while_anything_of_history_is_damaged() {
     let mut world = World::new(2, 100).await;
     world.commit(&events(1, 60, day(), &[0, 3])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 60, day(), &[3])).await;
     world.commit(&events(3, 60, day(), &[3])).await;
     world.clock.set(day().end().plus(days(3)));
     let named = world.catalog.current().referenced_paths();
     let all = world.paths().await;
-    assert!(!world.compactor(1).garbage(GRACE).await.unwrap().paths.is_empty());
+    assert!(!jobs::find_garbage(&world.context(1), GRACE).await.unwrap().paths.is_empty());
     for path in named.iter().filter(|path| *path != "cluster" && !path.ends_with("/00000003")) {
         let whole = world.store.get(path).await.unwrap();
         let is_record = path.starts_with("commits/") || path.starts_with("replacements/");
         world.store.delete(path).await.unwrap();
-        let error = world.compactor(1).collect_garbage(GRACE).await.unwrap_err();
+        let error = jobs::collect_garbage(&world.context(1), GRACE).await.unwrap_err();
         let GarbageError::Damaged(unreadable) = &error else { panic!("{error}") };
         assert!(unreadable.first.iter().any(|text| text.contains(path)), "{path}: {error}");
         if is_record {
             world.store.put(path, whole.slice(..whole.len() - 1)).await.unwrap();
-            let error = world.compactor(1).collect_garbage(GRACE).await.unwrap_err();
+            let error = jobs::collect_garbage(&world.context(1), GRACE).await.unwrap_err();
             assert!(error.to_string().contains(path.as_str()), "{path}: {error}");
         }
         world.store.put(path, whole).await.unwrap();
@@ -213,7 +215,7 @@ async fn perform(world: &mut World, act: &Act, now: &mut EventTime, of: &[DaySta
             models[day].open.extend(events);
         }
         Act::Compact { day } => {
-            world.compactor(1).compact(of[day]).await.unwrap();
+            jobs::compact(&world.context(1), of[day]).await.unwrap();
             models[day].replace();
         }
         Act::Rebuild { day, site, whole } => {
@@ -221,7 +223,8 @@ async fn perform(world: &mut World, act: &Act, now: &mut EventTime, of: &[DaySta
             let to = if whole { after(of[day]) } else { bucket(of[day], 2) };
             // The rebuild may be refused, and then changes nothing.
             let rebuilt =
-                world.compactor(1).rebuild(site.as_deref(), bucket(of[day], 0), to, &old_schema()).await;
+                jobs::rebuild(&world.context(1), site.as_deref(), bucket(of[day], 0), to, &old_schema())
+                    .await;
             if matches!(rebuilt, Ok(Some(_))) {
                 models[day].replace();
             }
@@ -234,9 +237,9 @@ async fn perform(world: &mut World, act: &Act, now: &mut EventTime, of: &[DaySta
                     model.replaced.clear();
                 }
             }
-            world.compactor(1).expire(&Retention::default()).await.unwrap();
+            jobs::expire(&world.context(1), &Retention::default()).await.unwrap();
         }
-        Act::Garbage => _ = world.compactor(1).collect_garbage(GRACE).await.unwrap(),
+        Act::Garbage => _ = jobs::collect_garbage(&world.context(1), GRACE).await.unwrap(),
         Act::Wait { hours: some } => {
             *now = now.plus(hours(some));
             world.clock.set(*now);
@@ -299,14 +302,14 @@ async fn markers_of_destinations_go_with_their_raw_segments() {
         mark(&world.store, &crm, &raw.name, Some(5)).await.unwrap();
         mark(&world.store, &crm, &raw.name, None).await.unwrap();
     }
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let kept: Vec<u64> = stored_flushes(&world.catalog.current()).map(|raw| raw.commit).collect();
     assert_eq!(kept, [1, 1], "segments stay under the numbers of their commits");
     for (age, markers) in [(20, 4), (31, 0)] {
         world.clock.set(day().end().plus(days(age)));
-        world.compactor(1).expire(&Retention::default()).await.unwrap();
+        jobs::expire(&world.context(1), &Retention::default()).await.unwrap();
         world.clock.set(day().end().plus(days(age)).plus(GRACE));
-        world.compactor(1).collect_garbage(GRACE).await.unwrap();
+        jobs::collect_garbage(&world.context(1), GRACE).await.unwrap();
         assert_eq!(world.store.list("destinations").await.unwrap().len(), markers, "after {age} days");
     }
 }

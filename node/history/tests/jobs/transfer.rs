@@ -10,6 +10,7 @@ use tidemark_history::catalog::Catalog;
 use tidemark_history::catalog::usage::StoreUsage;
 use tidemark_history::export::{exported, mark, stored_flushes};
 use tidemark_history::format::record::{self, RecordKind};
+use tidemark_history::jobs;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::jobs::transfer::RetryingStore;
 use tidemark_history::jobs::transfer::backup::Backups;
@@ -75,8 +76,10 @@ async fn a_backup_is_complete_while_compaction_and_garbage_collection_run() {
         });
         let maintenance = async {
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
-            world.compactor(1).compact(day()).await.unwrap().unwrap();
-            assert!(!world.compactor(1).collect_garbage(Duration::ZERO).await.unwrap().paths.is_empty());
+            jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+            assert!(
+                !jobs::collect_garbage(&world.context(1), Duration::ZERO).await.unwrap().paths.is_empty()
+            );
         };
         let slow_source = retrying(&Store::of(Arc::new(slow.clone())));
         let (report, ()) = tokio::join!(backups.take(&slow_source, &*world.clock), maintenance);
@@ -103,8 +106,8 @@ async fn each_backup_restores_its_day_until_it_expires() {
 
     world.clock.set(first.time.plus(days(1)));
     world.commit(&events(2, 40, day(), &[3, 4])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
-    world.compactor(1).collect_garbage(Duration::ZERO).await.unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+    jobs::collect_garbage(&world.context(1), Duration::ZERO).await.unwrap();
     let second = backups.take(&source(&world), &*world.clock).await.unwrap();
     world.clock.set(second.time.plus(hours(1)));
     let third = backups.take(&source(&world), &*world.clock).await.unwrap();
@@ -253,7 +256,7 @@ async fn an_intact_backup_stays_while_the_later_ones_are_damaged() {
     let backups = Backups::at(retrying(&location));
     let first = backups.take(&source(&world), &*world.clock).await.unwrap().time;
     world.clock.set(first.plus(days(9)));
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let second = backups.take(&source(&world), &*world.clock).await.unwrap().time;
     let table = location.list("objects/days").await.unwrap().remove(0);
     location.put(&table.path, vec![0; table.size_bytes as usize].into()).await.unwrap();
@@ -269,14 +272,14 @@ async fn an_intact_backup_stays_while_the_later_ones_are_damaged() {
 async fn usage_has_a_forecast_after_a_whole_day_and_levels_off() {
     let mut world = world().await;
     let usage = |world: &World| StoreUsage::of(&world.catalog.current(), world.clock.now());
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     assert_eq!((usage(&world).total.events, usage(&world).daily), (60, None));
 
     let next = day().next().unwrap();
     world.clock.set(next.end());
     world.commit(&events(2, 40, next, &[3, 4])).await;
     assert_eq!(usage(&world).daily, None, "the day lacks its cold table");
-    world.compactor(1).compact(next).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), next).await.unwrap().unwrap();
     let usage = usage(&world);
     let daily = usage.daily.unwrap();
     assert_eq!((usage.total.events, daily.events), (100, 40));

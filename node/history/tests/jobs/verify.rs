@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use crate::world::{Flush, TestEvent, World, bucket, day, days, events};
+use tidemark_history::jobs;
 use tidemark_history::jobs::verify::{ComparedPart, DifferenceKind, VerifyReport};
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::SegmentRows;
@@ -36,17 +37,21 @@ async fn everything_is_equal_after_flush_compaction_late_commits_and_rebuild() {
     assert_equal(&flushed);
     assert_eq!((flushed.buckets, flushed.events, flushed.days), (4, 600, 0));
     assert!(flushed.rows > 100 && flushed.cells == flushed.rows * 5 && flushed.blocks > 30);
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let compacted = world.verify(day()).await;
     assert_equal(&compacted);
     assert_eq!((compacted.buckets, compacted.events, compacted.days), (3, 600, 1));
     world.commit(&events(3, 100, day(), &[7])).await;
     assert_equal(&world.verify(day()).await);
-    world
-        .compactor(1)
-        .rebuild(Some("site0.com"), bucket(day(), 7), bucket(day(), 8), &crate::world::new_schema())
-        .await
-        .unwrap();
+    jobs::rebuild(
+        &world.context(1),
+        Some("site0.com"),
+        bucket(day(), 7),
+        bucket(day(), 8),
+        &crate::world::new_schema(),
+    )
+    .await
+    .unwrap();
     let rebuilt = world.verify(day()).await;
     assert_equal(&rebuilt);
     assert_eq!((rebuilt.events, rebuilt.days), (700, 1));
@@ -188,7 +193,7 @@ async fn commits_that_cover_one_block_twice_are_found_replaced_or_not() {
         let blocks = world.blocks(&events);
         world.commit_blocks(&blocks).await;
         if compacted {
-            world.compactor(1).compact(day()).await.unwrap().unwrap();
+            jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         }
         assert_equal(&world.verify(day()).await);
         world.commit_blocks(&blocks[..1]).await;
@@ -204,7 +209,7 @@ async fn truncated_changed_and_missing_segments_are_found_of_commits_and_of_comp
         let mut world = World::new(4, 10_000).await;
         world.commit(&events(1, 200, day(), &[5, 6])).await;
         if compacted {
-            world.compactor(1).compact(day()).await.unwrap().unwrap();
+            jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         }
         assert_equal(&world.verify(day()).await);
         let history = world.catalog.current();
@@ -249,14 +254,14 @@ async fn a_changed_row_of_a_compacted_bucket_and_of_a_day_is_found() {
     })
     .await;
     assert_eq!(report.different, 1);
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let report = world.verify(day()).await;
     assert_eq!(report.different, 1, "{:#?}", report.differences);
     assert_eq!(report.differences[0].differs, DifferenceKind::Measure("load_ms".into()));
     assert_eq!(report.days, 1, "the day's rows are those of its five-minute rows");
     // Without five-minute rows, verify compares the day itself with raw events.
     world.clock.set(day().end().plus(days(10)));
-    world.compactor(1).expire(&Default::default()).await.unwrap().unwrap();
+    jobs::expire(&world.context(1), &Default::default()).await.unwrap().unwrap();
     let report = world.verify(day()).await;
     assert_eq!(report.different, 1, "{:#?}", report.differences);
     assert_eq!(report.differences[0].at, ComparedPart::Day(day()));
@@ -266,9 +271,9 @@ async fn a_changed_row_of_a_compacted_bucket_and_of_a_day_is_found() {
 async fn buckets_without_raw_events_are_reported_and_not_compared() {
     let mut world = World::new(2, 10_000).await;
     world.commit(&events(1, 60, day(), &[5, 6])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.clock.set(day().end().plus(days(31)));
-    world.compactor(1).expire(&Default::default()).await.unwrap().unwrap();
+    jobs::expire(&world.context(1), &Default::default()).await.unwrap().unwrap();
     let report = world.verify(day()).await;
     assert_equal(&report);
     assert_eq!((report.buckets, report.without_raw, report.days), (0, 2, 0));

@@ -19,8 +19,8 @@ use tidemark_history::format::EncodedSegment;
 use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_history::format::table::TableWriter;
-use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
 use tidemark_history::jobs::verify::{Verifier, VerifyReport};
+use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::FaultyStore;
@@ -200,7 +200,7 @@ pub struct World {
     /// All committed events.
     pub events: Vec<TestEvent>,
     seq: u64,
-    compactors: AtomicI64,
+    job_contexts: AtomicI64,
 }
 
 pub fn catalog_settings() -> CatalogSettings {
@@ -229,7 +229,7 @@ impl World {
             schema: old_schema(),
             events: Vec::new(),
             seq: 0,
-            compactors: AtomicI64::new(0),
+            job_contexts: AtomicI64::new(0),
         }
     }
 
@@ -237,20 +237,20 @@ impl World {
         Self { format: Format::Table, ..Self::new(shards, limit).await }
     }
 
-    pub fn settings(&self, seed: u64) -> CompactorSettings {
+    pub fn settings(&self, seed: u64) -> JobSettings {
         let writer = NodeId::new(format!("compactor-{seed}")).unwrap();
-        CompactorSettings { group_rows: 40, ..CompactorSettings::new(self.shards, self.limit, writer, seed) }
+        JobSettings { group_rows: 40, ..JobSettings::new(self.shards, self.limit, writer, seed) }
     }
 
-    /// Creates a compactor that uses unique names.
-    pub fn compactor(&self, seed: u64) -> Compactor {
-        let seed = seed + 10 * self.compactors.fetch_add(1, Ordering::SeqCst) as u64;
-        self.compactor_with(self.settings(seed))
+    /// Creates a context that uses unique names.
+    pub fn context(&self, seed: u64) -> JobContext {
+        let seed = seed + 10 * self.job_contexts.fetch_add(1, Ordering::SeqCst) as u64;
+        self.context_with(self.settings(seed))
     }
 
-    pub fn compactor_with(&self, settings: CompactorSettings) -> Compactor {
+    pub fn context_with(&self, settings: JobSettings) -> JobContext {
         let clock: Arc<dyn Clock> = Arc::clone(&self.clock) as Arc<dyn Clock>;
-        Compactor::new(self.store.clone(), Arc::clone(&self.catalog), settings, clock)
+        JobContext::new(self.store.clone(), Arc::clone(&self.catalog), settings, clock)
     }
 
     pub async fn verify(&self, of: DayStart) -> VerifyReport {
@@ -431,7 +431,7 @@ impl World {
         let history = self.fresh().await.current();
         let mut segments = Vec::new();
         for day in history.all_days() {
-            segments.extend(self.compactor(2).rows_of_day(day).await.unwrap());
+            segments.extend(jobs::rows_of_day(&self.context(2), day).await.unwrap());
         }
         self.text(&segments, schema, &CardinalityCutoffs::default(), None).await
     }

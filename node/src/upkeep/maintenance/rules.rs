@@ -46,9 +46,9 @@ impl RulesKeeper {
             id: context.config.id.clone(),
             former_id: context.acceptance.former_id.clone(),
             shards: context.config.shards,
-            own: Arc::clone(context.compactors.rules()),
+            own: Arc::clone(context.job_contexts.rules()),
             record_at: None,
-            rollback: Arc::clone(&context.compactors.rollback),
+            rollback: Arc::clone(&context.job_contexts.rollback),
             pending_end: None,
         }
     }

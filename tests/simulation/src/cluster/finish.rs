@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
-use tidemark_history::jobs::compact::CompactorSettings;
+use tidemark_history::jobs::JobSettings;
 use tidemark_history::jobs::verify::Verifier;
 use tidemark_history::store::Store;
 use tidemark_model::cluster::member::NodeId;
@@ -312,7 +312,7 @@ impl Cluster {
                 let catalog = Arc::new(catalog.map_err(|error| error.to_string())?);
                 let writer = NodeId::new("verifier").unwrap();
                 let limit = tidemark_model::data::cardinality::DEFAULT_LIMIT;
-                let settings = CompactorSettings::new(shards, limit, writer, 7);
+                let settings = JobSettings::new(shards, limit, writer, 7);
                 let verifier = Verifier::new(store, Arc::clone(&catalog), &settings);
                 let from = EventTime::EPOCH;
                 let to = EventTime::from_unix_ms(4_000_000_000_000);

@@ -10,13 +10,13 @@ use crate::settings::{calendars, shards};
 use crate::traffic::{SITES, VISITORS};
 use std::sync::Arc;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
-use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::retention::GARBAGE_AFTER;
 use tidemark_history::jobs::transfer::backup::Backups;
 use tidemark_history::jobs::transfer::relocation::move_store;
 use tidemark_history::jobs::transfer::{RetryingStore, TransferError};
 use tidemark_history::jobs::verify::Verifier;
+use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::regions::erasures;
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::FaultyStore;
@@ -35,7 +35,7 @@ pub(crate) struct Backup {
 /// Store of a region with the settings of a command.
 struct Command {
     store: Store,
-    settings: CompactorSettings,
+    settings: JobSettings,
 }
 
 impl Command {
@@ -45,25 +45,27 @@ impl Command {
         ))
     }
 
-    async fn compactor(&self, host: &HostContext) -> Checked<Compactor> {
-        Ok(Compactor::new(self.store.clone(), self.catalog(host).await?, self.settings.clone(), host.clock()))
+    async fn job_context(&self, host: &HostContext) -> Checked<JobContext> {
+        Ok(JobContext::new(
+            self.store.clone(),
+            self.catalog(host).await?,
+            self.settings.clone(),
+            host.clock(),
+        ))
     }
 }
 
 impl Life<'_> {
     fn command(&mut self, region: usize) -> Command {
         let shared = self.cluster.shared;
-        let settings = CompactorSettings::new(
+        let settings = JobSettings::new(
             shards(),
             shared.dimension_values,
             NodeId::new("command").unwrap(),
             self.dice.seed(),
         );
-        let settings = CompactorSettings {
-            calendars: calendars(shared.zone),
-            old_events: shared.old_events(),
-            ..settings
-        };
+        let settings =
+            JobSettings { calendars: calendars(shared.zone), old_events: shared.old_events(), ..settings };
         Command { store: open(&self.cluster.regions[region].store), settings }
     }
 
@@ -75,10 +77,10 @@ impl Life<'_> {
         let command = self.command(0);
         let retention = self.cluster.nodes[0].settings.retention();
         self.cluster.run(|host| async move {
-            let compactor = command.compactor(&host).await?;
-            compactor.expire(&retention).await.map_err(text)?;
-            compactor.merge_months(&retention).await.map_err(text)?;
-            compactor.collect_garbage(GARBAGE_AFTER).await.map(drop).map_err(text)
+            let context = command.job_context(&host).await?;
+            jobs::expire(&context, &retention).await.map_err(text)?;
+            jobs::merge_months(&context, &retention).await.map_err(text)?;
+            jobs::collect_garbage(&context, GARBAGE_AFTER).await.map(drop).map_err(text)
         })
     }
 
@@ -107,7 +109,7 @@ impl Life<'_> {
                 };
                 erasures::write(&command.store, &erasure).await.map_err(text)?;
             }
-            command.compactor(&host).await?.forget(&request).await.map(drop).map_err(text)
+            jobs::forget(&command.job_context(&host).await?, &request).await.map(drop).map_err(text)
         })?;
         self.model.forget(site, visitor, now);
         if has_regions {
@@ -130,9 +132,8 @@ impl Life<'_> {
         let command = self.command(region);
         let schema = self.cluster.shared.schema();
         self.cluster.run(|host| async move {
-            let compactor = command.compactor(&host).await?;
-            compactor
-                .rebuild(site, bucket(from), bucket(from + 2 * DAY), &schema)
+            let context = command.job_context(&host).await?;
+            jobs::rebuild(&context, site, bucket(from), bucket(from + 2 * DAY), &schema)
                 .await
                 .map(drop)
                 .map_err(text)

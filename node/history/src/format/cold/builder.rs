@@ -1,7 +1,7 @@
 //! Collects events into a slice.
 //!
 //! Owns: the order of events, the numbers of visitors, and applying the limit on values.
-//! Does not own: choosing the events, and computing the cutoffs (`compact::cold_day`).
+//! Does not own: choosing the events, and computing the cutoffs (`steps::cold_day`).
 
 use super::slice::{DIMENSIONS, Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
 use foldhash::fast::RandomState;

@@ -5,7 +5,7 @@
 
 use super::cutoffs::{CutoffFinder, dimensions_over_limit};
 use super::inputs::{InputGroup, InputLoader, LoadedInputs};
-use crate::jobs::compact::CompactError;
+use crate::jobs::JobError;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ impl<'a> ShardBatches<'a> {
         Self { loader, groups, batches, last: None }
     }
 
-    async fn load(&mut self, at: usize) -> Result<Arc<LoadedInputs>, CompactError> {
+    async fn load(&mut self, at: usize) -> Result<Arc<LoadedInputs>, JobError> {
         if let Some((last, loaded)) = &self.last
             && *last == at
         {
@@ -74,7 +74,7 @@ impl<'a> ShardBatches<'a> {
     }
 
     /// Returns the cutoffs over all batches together.
-    pub(crate) async fn cutoffs(&mut self) -> Result<CardinalityCutoffs, CompactError> {
+    pub(crate) async fn cutoffs(&mut self) -> Result<CardinalityCutoffs, JobError> {
         let limit = self.loader.limit;
         // If all batches together exceed the limit, at least one of them exceeds its share.
         let share = u64::from(limit) / (self.batches.len().max(1) as u64);
@@ -114,7 +114,7 @@ impl<'a> ShardBatches<'a> {
     pub(crate) async fn get(
         &mut self,
         at: usize,
-    ) -> Result<(Arc<LoadedInputs>, Arc<Schema>, Vec<ShardId>), CompactError> {
+    ) -> Result<(Arc<LoadedInputs>, Arc<Schema>, Vec<ShardId>), JobError> {
         let loaded = self.load(at).await?;
         let batch = &self.batches[at];
         let shards = self.loader.segment_store.shards;

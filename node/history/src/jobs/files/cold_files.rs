@@ -8,7 +8,7 @@ use crate::catalog::{DayForm, DayRecord, History};
 use crate::day::DayStart;
 use crate::format::SegmentError;
 use crate::format::cold::{ColdFooter, ColdWriter, SectionReader, Slice, SliceHead};
-use crate::jobs::compact::{CompactError, Compactor};
+use crate::jobs::{JobContext, JobError};
 use crate::store::paths::{DaySegment, ObjectPath};
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -106,7 +106,7 @@ pub(crate) type WrittenCold = (v1::Segment, BTreeSet<DayStart>);
 
 /// New cold tables of one kind. Each has one schema, and a limited size.
 pub(crate) struct ColdOutput<'a> {
-    compactor: &'a Compactor,
+    context: &'a JobContext,
     kind: ColdKind,
     attempt: u64,
     writers: Vec<ColdWriter>,
@@ -114,8 +114,8 @@ pub(crate) struct ColdOutput<'a> {
 }
 
 impl<'a> ColdOutput<'a> {
-    pub(crate) fn new(compactor: &'a Compactor, kind: ColdKind) -> Self {
-        Self { compactor, kind, attempt: compactor.attempt(), writers: Vec::new(), written: Vec::new() }
+    pub(crate) fn new(context: &'a JobContext, kind: ColdKind) -> Self {
+        Self { context, kind, attempt: context.attempt(), writers: Vec::new(), written: Vec::new() }
     }
 
     /// Adds slices of a site. The iterator runs on another thread, and may do the work of making them.
@@ -124,8 +124,8 @@ impl<'a> ColdOutput<'a> {
         schema: &Arc<Schema>,
         site: &str,
         mut slices: impl Iterator<Item = Result<Slice, SegmentError>> + Send + 'static,
-    ) -> Result<(), CompactError> {
-        let rows = self.compactor.settings.rows_at_once;
+    ) -> Result<(), JobError> {
+        let rows = self.context.settings.rows_at_once;
         let is_full = move |writer: &ColdWriter| {
             writer.memory_bytes() as u64 >= rows * FILE_BYTES_PER_ROW
                 || writer.event_count() >= rows * FILE_EVENTS_PER_ROW
@@ -138,7 +138,7 @@ impl<'a> ColdOutput<'a> {
                     let Some(slice) = slices.next() else { break };
                     writer.push(&site, slice.map_err(ObjectError::from)?)?;
                 }
-                Ok::<_, CompactError>((writer, slices))
+                Ok::<_, JobError>((writer, slices))
             };
             (writer, slices) = work::run_on_own_thread(fill).await?;
             if !is_full(&writer) {
@@ -150,14 +150,14 @@ impl<'a> ColdOutput<'a> {
     }
 
     /// Stores the remaining tables, and returns all.
-    pub(crate) async fn finish(mut self) -> Result<Vec<WrittenCold>, CompactError> {
+    pub(crate) async fn finish(mut self) -> Result<Vec<WrittenCold>, JobError> {
         for writer in std::mem::take(&mut self.writers) {
             self.store(writer).await?;
         }
         Ok(self.written)
     }
 
-    async fn take_writer(&mut self, schema: &Arc<Schema>, site: &str) -> Result<ColdWriter, CompactError> {
+    async fn take_writer(&mut self, schema: &Arc<Schema>, site: &str) -> Result<ColdWriter, JobError> {
         if let Some(position) = self.writers.iter().position(|writer| writer.schema() == schema) {
             let writer = self.writers.swap_remove(position);
             if writer.accepts(site) {
@@ -165,15 +165,15 @@ impl<'a> ColdOutput<'a> {
             }
             self.store(writer).await?;
         }
-        Ok(ColdWriter::new(schema, self.compactor.settings.shards)?)
+        Ok(ColdWriter::new(schema, self.context.settings.shards)?)
     }
 
-    async fn store(&mut self, writer: ColdWriter) -> Result<(), CompactError> {
+    async fn store(&mut self, writer: ColdWriter) -> Result<(), JobError> {
         let (encoded, days) = work::run_on_own_thread(move || writer.finish()).await?;
         if days.is_empty() {
             return Ok(());
         }
-        let writer = self.compactor.settings.writer.clone();
+        let writer = self.context.settings.writer.clone();
         let name = |day| DaySegment { day, writer, attempt: self.attempt, n: self.written.len() as u32 };
         let (path, expires_with_day_s) = match self.kind {
             ColdKind::Day { day, expires_with } => {
@@ -182,38 +182,33 @@ impl<'a> ColdOutput<'a> {
             ColdKind::Month { last_day } => (ObjectPath::ColdMonth(name(last_day)), 0),
         };
         let segment = v1::Segment { expires_with_day_s, ..encoded.to_segment(&path.to_string()) };
-        self.compactor.loader.segment_store.put(&segment.path, encoded.bytes).await?;
+        self.context.segments().put(&segment.path, encoded.bytes).await?;
         self.written.push((segment, days));
         Ok(())
     }
 }
 
-impl Compactor {
-    /// Writes a cold table again. `change` returns the new slice for a site, its section, and the position of the old slice.
-    pub(crate) async fn rewrite_cold(
-        &self,
-        segment: &v1::Segment,
-        mut file: ColdFile<'_>,
-        change: impl Fn(&str, &mut SectionReader, usize) -> Result<Slice, SegmentError> + Clone + Send + 'static,
-    ) -> Result<Vec<WrittenCold>, CompactError> {
-        let Some(kind) = ColdKind::of(segment) else {
-            let what = "it is not the path of a cold table".to_owned();
-            return Err(
-                ObjectError::from(SegmentError::Unreadable { path: segment.path.clone(), what }).into()
-            );
-        };
-        let mut output = ColdOutput::new(self, kind);
-        let footer = file.footer.clone();
-        for site in footer.sites() {
-            let Some(mut section) = file.section(site).await? else { continue };
-            let name = site.to_owned();
-            let change = change.clone();
-            let slices =
-                (0..section.heads().len()).map(move |position| change(&name, &mut section, position));
-            output.write(footer.schema(), site, slices).await?;
-        }
-        output.finish().await
+/// Writes a cold table again. `change` returns the new slice for a site, its section, and the position of the old slice.
+pub(crate) async fn rewrite_cold(
+    context: &JobContext,
+    segment: &v1::Segment,
+    mut file: ColdFile<'_>,
+    change: impl Fn(&str, &mut SectionReader, usize) -> Result<Slice, SegmentError> + Clone + Send + 'static,
+) -> Result<Vec<WrittenCold>, JobError> {
+    let Some(kind) = ColdKind::of(segment) else {
+        let what = "it is not the path of a cold table".to_owned();
+        return Err(ObjectError::from(SegmentError::Unreadable { path: segment.path.clone(), what }).into());
+    };
+    let mut output = ColdOutput::new(context, kind);
+    let footer = file.footer.clone();
+    for site in footer.sites() {
+        let Some(mut section) = file.section(site).await? else { continue };
+        let name = site.to_owned();
+        let change = change.clone();
+        let slices = (0..section.heads().len()).map(move |position| change(&name, &mut section, position));
+        output.write(footer.schema(), site, slices).await?;
     }
+    output.finish().await
 }
 
 /// Returns the records of all days that name one of the `old` tables, with the `new` ones in their place.

@@ -8,7 +8,7 @@ use super::segment_store::SegmentStore;
 use crate::catalog::{DayDivision, DayHistory};
 use crate::format::cold::{ColdFooter, ColdRequest};
 use crate::format::scan::{Footer, Selection};
-use crate::jobs::compact::CompactError;
+use crate::jobs::JobError;
 use crate::legacy::rows::recount::RawInput;
 use crate::reader::archive::ArchiveReader;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -147,7 +147,7 @@ pub(crate) struct InputLoader {
 
 impl InputLoader {
     /// Opens whole tables or rows, in this order.
-    pub(crate) async fn open(&self, segments: &[v1::Segment]) -> Result<Vec<SegmentInput>, CompactError> {
+    pub(crate) async fn open(&self, segments: &[v1::Segment]) -> Result<Vec<SegmentInput>, JobError> {
         let mut inputs = Vec::new();
         for segment in segments {
             inputs.push(SegmentInput::whole(self.segment_store.footer(segment).await?, segment));
@@ -160,7 +160,7 @@ impl InputLoader {
         &self,
         group: &InputGroup,
         shards: &Range<u32>,
-    ) -> Result<LoadedInputs, CompactError> {
+    ) -> Result<LoadedInputs, JobError> {
         let mut loaded = LoadedInputs::default();
         let picks = group.inputs.iter().flat_map(|input| input.picks.iter().map(move |pick| (input, pick)));
         let picks: Vec<(SegmentInput, RowPick)> = picks
@@ -188,7 +188,7 @@ impl InputLoader {
     }
 
     /// Opens the cold tables of a day as inputs for rows of that day.
-    pub(crate) async fn cold_groups(&self, day: &DayHistory) -> Result<Vec<InputGroup>, CompactError> {
+    pub(crate) async fn cold_groups(&self, day: &DayHistory) -> Result<Vec<InputGroup>, JobError> {
         let mut groups = Vec::new();
         for segment in day.form().cold_tables() {
             let footer = self.segment_store.cold_footer(segment).await?;
@@ -204,7 +204,7 @@ impl InputLoader {
         footer: &ColdFooter,
         day_rows: &DayDivision,
         shards: &Range<u32>,
-    ) -> Result<LoadedPart, CompactError> {
+    ) -> Result<LoadedPart, JobError> {
         let count = self.segment_store.shards;
         let shards = Some(shards.clone().filter_map(|shard| count.shard(shard)).collect());
         let request = ColdRequest { shards, ..ColdRequest::of_export(footer.schema(), day_rows.spans()) };
@@ -226,7 +226,7 @@ impl InputLoader {
         input: SegmentInput,
         pick: RowPick,
         shards: Range<u32>,
-    ) -> Result<LoadedPart, CompactError> {
+    ) -> Result<LoadedPart, JobError> {
         let count = self.segment_store.shards;
         let wanted = shards.clone().filter_map(|shard| count.shard(shard)).collect();
         let selection = Selection { shards: Some(wanted), ..pick.selection };
@@ -288,9 +288,9 @@ impl Recount {
     }
 
     /// Counts these blocks, each once.
-    pub(crate) fn add(mut self, blocks: &[v1::Block]) -> Result<Self, CompactError> {
+    pub(crate) fn add(mut self, blocks: &[v1::Block]) -> Result<Self, JobError> {
         for block in blocks.iter().filter(|block| self.shards.contains(&block.shard)) {
-            let unreadable = |source| CompactError::Block { bucket: self.bucket, source };
+            let unreadable = |source| JobError::Block { bucket: self.bucket, source };
             let id = BlockId::of(block, self.rules.shards).map_err(unreadable)?;
             let shard = self.made.entry(id.shard).or_insert_with(|| Shard::new(id.shard, self.rules.clone()));
             shard.restore(block, &|start| start == self.bucket).map_err(unreadable)?;

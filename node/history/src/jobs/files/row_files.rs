@@ -13,7 +13,7 @@ use crate::catalog::DayDivision;
 use crate::day::{DAY_SECONDS, DayStart};
 use crate::format::EncodedSegment;
 use crate::format::rows::{RowGroup, RowsWriter};
-use crate::jobs::compact::{CompactError, Compactor};
+use crate::jobs::{JobContext, JobError, JobSettings};
 use crate::store::paths::{DaySegment, ObjectPath};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,73 +37,67 @@ pub(crate) fn first_bucket(day: DayStart) -> BucketStart {
     BucketStart::containing(day.time())
 }
 
-impl Compactor {
-    /// Makes and stores day rows, and five-minute rows if these are kept.
-    pub(crate) async fn make_rows(
-        &self,
-        day_rows: &DayDivision,
-        groups: &[InputGroup],
-        keep_five_minutes: bool,
-    ) -> Result<DaySegments, CompactError> {
-        let day = DayStart::of(day_rows.first());
-        let mut batches = ShardBatches::new(&self.loader, groups, self.settings.rows_at_once);
-        let cutoffs = Arc::new(batches.cutoffs().await?);
-        let mut made = DaySegments::default();
-        let attempt = self.attempt();
-        for at in 0..batches.len() {
-            let (loaded, schema, shards) = batches.get(at).await?;
-            let encoder = self.encoder(schema, shards);
-            let name = |n| DaySegment { day, writer: self.settings.writer.clone(), attempt, n };
-            if keep_five_minutes {
-                let encoder = encoder.clone();
-                let loaded = Arc::clone(&loaded);
-                let written = work::run_on_own_thread(move || encoder.five_minutes(&loaded)).await?;
-                let path = ObjectPath::DayFiveMinutes(name(made.five_minutes.len() as u32));
-                self.store(&mut made.five_minutes, path, written).await?;
-            }
-            let cutoffs = Arc::clone(&cutoffs);
-            let day_rows = day_rows.clone();
-            let written = work::run_on_own_thread(move || encoder.days(&loaded, &cutoffs, &day_rows)).await?;
-            let path = ObjectPath::DayRows(name(made.days.len() as u32));
-            self.store(&mut made.days, path, written).await?;
-        }
-        Ok(made)
-    }
-
-    /// Makes and stores only five-minute rows. `path` returns the path of a segment by its number.
-    pub(crate) async fn make_five_minutes(
-        &self,
-        groups: &[InputGroup],
-        path: impl Fn(u32) -> ObjectPath,
-    ) -> Result<Vec<v1::Segment>, CompactError> {
-        let mut batches = ShardBatches::new(&self.loader, groups, self.settings.rows_at_once);
-        let mut made = Vec::new();
-        for at in 0..batches.len() {
-            let (loaded, schema, shards) = batches.get(at).await?;
-            let encoder = self.encoder(schema, shards);
+/// Makes and stores day rows, and five-minute rows if these are kept.
+pub(crate) async fn make_rows(
+    context: &JobContext,
+    day_rows: &DayDivision,
+    groups: &[InputGroup],
+    keep_five_minutes: bool,
+) -> Result<DaySegments, JobError> {
+    let day = DayStart::of(day_rows.first());
+    let mut batches = ShardBatches::new(&context.loader, groups, context.settings.rows_at_once);
+    let cutoffs = Arc::new(batches.cutoffs().await?);
+    let mut made = DaySegments::default();
+    let attempt = context.attempt();
+    for at in 0..batches.len() {
+        let (loaded, schema, shards) = batches.get(at).await?;
+        let encoder = SegmentEncoder::new(&context.settings, schema, shards);
+        let name = |n| DaySegment { day, writer: context.settings.writer.clone(), attempt, n };
+        if keep_five_minutes {
+            let encoder = encoder.clone();
+            let loaded = Arc::clone(&loaded);
             let written = work::run_on_own_thread(move || encoder.five_minutes(&loaded)).await?;
-            let path = path(made.len() as u32);
-            self.store(&mut made, path, written).await?;
+            let path = ObjectPath::DayFiveMinutes(name(made.five_minutes.len() as u32));
+            put_rows(context, &mut made.five_minutes, path, written).await?;
         }
-        Ok(made)
+        let cutoffs = Arc::clone(&cutoffs);
+        let day_rows = day_rows.clone();
+        let written = work::run_on_own_thread(move || encoder.days(&loaded, &cutoffs, &day_rows)).await?;
+        let path = ObjectPath::DayRows(name(made.days.len() as u32));
+        put_rows(context, &mut made.days, path, written).await?;
     }
+    Ok(made)
+}
 
-    fn encoder(&self, schema: Arc<Schema>, shards: Vec<ShardId>) -> SegmentEncoder {
-        SegmentEncoder { schema, shards, count: self.settings.shards, rows: self.settings.group_rows }
+/// Makes and stores only five-minute rows. `path` returns the path of a segment by its number.
+pub(crate) async fn make_five_minutes(
+    context: &JobContext,
+    groups: &[InputGroup],
+    path: impl Fn(u32) -> ObjectPath,
+) -> Result<Vec<v1::Segment>, JobError> {
+    let mut batches = ShardBatches::new(&context.loader, groups, context.settings.rows_at_once);
+    let mut made = Vec::new();
+    for at in 0..batches.len() {
+        let (loaded, schema, shards) = batches.get(at).await?;
+        let encoder = SegmentEncoder::new(&context.settings, schema, shards);
+        let written = work::run_on_own_thread(move || encoder.five_minutes(&loaded)).await?;
+        let path = path(made.len() as u32);
+        put_rows(context, &mut made, path, written).await?;
     }
+    Ok(made)
+}
 
-    async fn store(
-        &self,
-        segments: &mut Vec<v1::Segment>,
-        path: ObjectPath,
-        written: Option<EncodedSegment>,
-    ) -> Result<(), CompactError> {
-        let Some(written) = written else { return Ok(()) };
-        let path = path.to_string();
-        segments.push(written.to_segment(&path));
-        self.loader.segment_store.put(&path, written.bytes).await?;
-        Ok(())
-    }
+async fn put_rows(
+    context: &JobContext,
+    segments: &mut Vec<v1::Segment>,
+    path: ObjectPath,
+    written: Option<EncodedSegment>,
+) -> Result<(), JobError> {
+    let Some(written) = written else { return Ok(()) };
+    let path = path.to_string();
+    segments.push(written.to_segment(&path));
+    context.segments().put(&path, written.bytes).await?;
+    Ok(())
 }
 
 #[derive(Clone)]
@@ -115,7 +109,11 @@ struct SegmentEncoder {
 }
 
 impl SegmentEncoder {
-    fn five_minutes(&self, loaded: &LoadedInputs) -> Result<Option<EncodedSegment>, CompactError> {
+    fn new(settings: &JobSettings, schema: Arc<Schema>, shards: Vec<ShardId>) -> Self {
+        Self { schema, shards, count: settings.shards, rows: settings.group_rows }
+    }
+
+    fn five_minutes(&self, loaded: &LoadedInputs) -> Result<Option<EncodedSegment>, JobError> {
         let Some(&shard) = self.shards.first() else { return Ok(None) };
         self.write(&sums::five_minutes(&self.schema, loaded, shard), BUCKET_SECONDS)
     }
@@ -125,12 +123,12 @@ impl SegmentEncoder {
         loaded: &LoadedInputs,
         cutoffs: &CardinalityCutoffs,
         day_rows: &DayDivision,
-    ) -> Result<Option<EncodedSegment>, CompactError> {
+    ) -> Result<Option<EncodedSegment>, JobError> {
         let Some(&shard) = self.shards.first() else { return Ok(None) };
         self.write(&sums::days(&self.schema, loaded, cutoffs, (day_rows, shard, self.count)), DAY_SECONDS)
     }
 
-    fn write(&self, rows: &SegmentRows, row_seconds: u32) -> Result<Option<EncodedSegment>, CompactError> {
+    fn write(&self, rows: &SegmentRows, row_seconds: u32) -> Result<Option<EncodedSegment>, JobError> {
         if rows.is_empty() {
             return Ok(None);
         }

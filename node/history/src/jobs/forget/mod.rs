@@ -1,7 +1,8 @@
 //! Forget: removes one visitor from the stored events.
 //!
 //! Owns: finding the segments with the visitor's events, and replacing them.
-//! Does not own: segments of old stores (`legacy`), cold tables (`cold`), replacing commits (`compact`), deleting the old objects (`retention`), the memory and journals of nodes.
+//! Does not own: segments of old stores (`legacy`), cold tables (`cold`), replacing commits (`steps::replace`), deleting the old objects
+//! (`garbage`), the memory and journals of nodes.
 //!
 //! In a table the events stay, so that they still count, but without visitor, properties, id and exact time. Marks of visits have no visitor. Those of a
 //! visitor are found by their times, which are the times of the views that made them.
@@ -12,16 +13,19 @@
 
 mod cold;
 
+use super::compact::compacted;
 use super::files::ObjectError;
+use super::steps::day::check_damage;
+use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
+use super::steps::tables::{ReplacedTables, put_table, replace_tables};
+use super::{JobContext, JobError};
 use crate::catalog::{DayHistory, DayRecord, History, RefreshScope};
 use crate::day::DayStart;
 use crate::format::table::{TableWriter, is_table};
-use crate::jobs::compact::compactor::MAX_ATTEMPTS;
-use crate::jobs::compact::merge_tables::{ReplacedTables, replace_tables};
-use crate::jobs::compact::replace::ReplaceAttempt;
-use crate::jobs::compact::{CompactError, Compactor, check_damage};
-use crate::legacy::forget::RewrittenSegments;
+use crate::legacy::forget::{RewrittenSegments, keep_markers, rewrite_raw, times_in_raw};
+use crate::legacy::rows::upkeep::forget_in_rows;
 use crate::reader::archive::flush_name;
+use cold::forget_in_cold;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,162 +76,163 @@ impl ForgetReport {
 /// Times of the visitor's events, by path of the segment.
 type TimesBySegment = BTreeMap<String, BTreeSet<i64>>;
 
-impl Compactor {
-    /// Removes a visitor from all stored events.
-    ///
-    /// # Errors
-    /// See [`CompactError`]. A damaged day is reported after all others are done. Repeat the call: it skips what is done.
-    pub fn forget<'a>(
-        &'a self,
-        request: &'a ForgetRequest,
-    ) -> BoxFuture<'a, Result<ForgetReport, CompactError>> {
-        Box::pin(async move {
-            self.catalog.refresh(RefreshScope::All).await?;
-            let days: Vec<DayStart> = self.catalog.current().all_days().map(|day| day.start()).collect();
-            let mut report = ForgetReport::default();
-            let mut damaged = None;
-            for day in days {
-                match self.forget_on(day, request).await {
-                    Ok(of_day) => report.add(of_day),
-                    Err(error) if error.is_damage() => _ = damaged.get_or_insert(error),
-                    Err(error) => return Err(error),
-                }
-            }
-            report.add(self.forget_in_cold(request).await?);
-            damaged.map_or(Ok(report), Err)
-        })
-    }
-
-    async fn forget_on(&self, day: DayStart, request: &ForgetRequest) -> Result<ForgetReport, CompactError> {
-        // A further attempt searches only new segments.
-        let mut times = TimesBySegment::new();
-        for _ in 0..MAX_ATTEMPTS {
-            self.catalog.refresh(RefreshScope::Days(&[day])).await?;
-            let history = self.catalog.current();
-            check_damage(&history, day)?;
-            let (report, replaced) = match self.without_visitor(&history, day, request, &mut times).await {
-                Err(_) if self.is_outdated(&history, day).await => continue,
-                other => other?,
-            };
-            let Some(replaced) = replaced else { return Ok(report) };
-            if let ReplaceAttempt::Done(record) = self.replace(&history, "forget", &[replaced]).await? {
-                tracing::info!(%day, events = report.events, number = record.number(), "deleted events of a visitor");
-                return Ok(report);
+/// Removes a visitor from all stored events.
+///
+/// # Errors
+/// See [`JobError`]. A damaged day is reported after all others are done. Repeat the call: it skips what is done.
+pub fn forget<'a>(
+    context: &'a JobContext,
+    request: &'a ForgetRequest,
+) -> BoxFuture<'a, Result<ForgetReport, JobError>> {
+    Box::pin(async move {
+        context.catalog.refresh(RefreshScope::All).await?;
+        let days: Vec<DayStart> = context.catalog.current().all_days().map(|day| day.start()).collect();
+        let mut report = ForgetReport::default();
+        let mut damaged = None;
+        for day in days {
+            match forget_on(context, day, request).await {
+                Ok(of_day) => report.add(of_day),
+                Err(error) if error.is_damage() => _ = damaged.get_or_insert(error),
+                Err(error) => return Err(error),
             }
         }
-        Err(CompactError::Busy)
-    }
+        report.add(forget_in_cold(context, request).await?);
+        damaged.map_or(Ok(report), Err)
+    })
+}
 
-    /// Returns what is deleted from a day, and its replacement if there is one.
-    async fn without_visitor(
-        &self,
-        history: &History,
-        day: DayStart,
-        request: &ForgetRequest,
-        times: &mut TimesBySegment,
-    ) -> Result<(ForgetReport, Option<DayRecord>), CompactError> {
-        let Some(day) = history.day(day) else { return Ok((ForgetReport::default(), None)) };
-        let before = day.event_files();
-        let times = Arc::new(self.times_in_all(&before, request, times).await?);
-        if times.is_empty() {
-            return Ok((ForgetReport::default(), None));
-        }
-        let has_excerpts = day.record().is_some_and(DayRecord::has_excerpts);
-        if request.dry_run {
-            let rewritten = self.rewrite_all(day, &before, request, &times).await?;
-            return Ok((rewritten.report(&day.next_record(), has_excerpts), None));
-        }
-        let mut record = match day.record().filter(|_| day.open_buckets().next().is_none()) {
-            Some(record) => record.clone(),
-            None => self.compacted(history, day).await?,
+async fn forget_on(
+    context: &JobContext,
+    day: DayStart,
+    request: &ForgetRequest,
+) -> Result<ForgetReport, JobError> {
+    // A further attempt searches only new segments.
+    let mut times = TimesBySegment::new();
+    for _ in 0..MAX_ATTEMPTS {
+        context.catalog.refresh(RefreshScope::Days(&[day])).await?;
+        let history = context.catalog.current();
+        check_damage(&history, day)?;
+        let (report, replaced) = match without_visitor(context, &history, day, request, &mut times).await {
+            Err(_) if is_outdated(context, &history, day).await => continue,
+            other => other?,
         };
-        let rewritten = self.rewrite_all(day, &record.event_files(), request, &times).await?;
-        let report = rewritten.report(&record, has_excerpts);
-        record
-            .map_raw_events(|raw| Some(rewritten.raw.get(&raw.path).map_or(raw, |new| &new.segment).clone()));
-        replace_tables(&mut record, &rewritten.tables);
-        self.forget_in_rows(&mut record, &rewritten.tables).await?;
-        self.keep_markers(&rewritten.raw).await?;
-        Ok((report, Some(record)))
-    }
-
-    /// Returns the times of the visitor's events in these segments. Reads those that are not `cached` yet.
-    async fn times_in_all(
-        &self,
-        segments: &[v1::Segment],
-        request: &ForgetRequest,
-        cached: &mut TimesBySegment,
-    ) -> Result<BTreeSet<i64>, CompactError> {
-        let unread: Vec<v1::Segment> =
-            segments.iter().filter(|segment| !cached.contains_key(&segment.path)).cloned().collect();
-        let reads = stream::iter(unread).map(|segment| async move {
-            let times = if is_table(&segment) {
-                let table = self.loader.segment_store.table(&segment).await?;
-                let request = request.clone();
-                work::run_on_own_thread(move || table.times_of(&request.site, request.visitor)).await
-            } else {
-                self.times_in_raw(&segment, request).await?
-            };
-            Ok::<_, CompactError>((segment.path, times))
-        });
-        let mut reads = reads.buffered(PARALLEL);
-        while let Some((path, times)) = reads.try_next().await? {
-            cached.insert(path, times);
+        let Some(replaced) = replaced else { return Ok(report) };
+        if let ReplaceAttempt::Done(record) = replace(context, &history, "forget", &[replaced]).await? {
+            tracing::info!(%day, events = report.events, number = record.number(), "deleted events of a visitor");
+            return Ok(report);
         }
-        Ok(segments.iter().filter_map(|segment| cached.get(&segment.path)).flatten().copied().collect())
     }
+    Err(JobError::Busy)
+}
 
-    /// Rewrites the segments that have events at these times. A view and its mark can be in different segments. A dry run writes nothing.
-    async fn rewrite_all(
-        &self,
-        day: &DayHistory,
-        segments: &[v1::Segment],
-        request: &ForgetRequest,
-        times: &Arc<BTreeSet<i64>>,
-    ) -> Result<RewrittenDay, CompactError> {
-        let buckets: BTreeSet<BucketStart> =
-            times.iter().map(|&time| BucketStart::containing(EventTime::from_unix_ms(time))).collect();
-        let mut rewritten = RewrittenDay::default();
-        // A table of a day has no bucket in its name.
-        for segment in segments
-            .iter()
-            .filter(|segment| flush_name(segment).is_none_or(|name| buckets.contains(&name.bucket)))
-        {
-            if is_table(segment) {
-                let Some((table, events)) =
-                    self.rewrite_table(day.start(), segment, request, Arc::clone(times)).await?
-                else {
-                    continue;
-                };
-                rewritten.tables.insert(segment.path.clone(), table);
-                rewritten.events.push((segment.clone(), events));
-            } else if let Some(raw) = self.rewrite_raw(segment.clone(), request, Arc::clone(times)).await? {
-                rewritten.events.push((segment.clone(), raw.removed.len() as u64));
-                rewritten.raw.insert(segment.path.clone(), raw);
-            }
-        }
-        Ok(rewritten)
+/// Returns what is deleted from a day, and its replacement if there is one.
+async fn without_visitor(
+    context: &JobContext,
+    history: &History,
+    day: DayStart,
+    request: &ForgetRequest,
+    times: &mut TimesBySegment,
+) -> Result<(ForgetReport, Option<DayRecord>), JobError> {
+    let Some(day) = history.day(day) else { return Ok((ForgetReport::default(), None)) };
+    let before = day.event_files();
+    let times = Arc::new(times_in_all(context, &before, request, times).await?);
+    if times.is_empty() {
+        return Ok((ForgetReport::default(), None));
     }
+    let has_excerpts = day.record().is_some_and(DayRecord::has_excerpts);
+    if request.dry_run {
+        let rewritten = rewrite_all(context, day, &before, request, &times).await?;
+        return Ok((rewritten.report(&day.next_record(), has_excerpts), None));
+    }
+    let mut record = match day.record().filter(|_| day.open_buckets().next().is_none()) {
+        Some(record) => record.clone(),
+        None => compacted(context, history, day).await?,
+    };
+    let rewritten = rewrite_all(context, day, &record.event_files(), request, &times).await?;
+    let report = rewritten.report(&record, has_excerpts);
+    record.map_raw_events(|raw| Some(rewritten.raw.get(&raw.path).map_or(raw, |new| &new.segment).clone()));
+    replace_tables(&mut record, &rewritten.tables);
+    forget_in_rows(context, &mut record, &rewritten.tables).await?;
+    keep_markers(context, &rewritten.raw).await?;
+    Ok((report, Some(record)))
+}
 
-    /// Makes the visitor's events in a table anonymous. Returns the new table and their number, if there are any.
-    async fn rewrite_table(
-        &self,
-        day: DayStart,
-        segment: &v1::Segment,
-        request: &ForgetRequest,
-        times: Arc<BTreeSet<i64>>,
-    ) -> Result<Option<(v1::Segment, u64)>, CompactError> {
-        let mut table = self.loader.segment_store.table(segment).await?;
-        let ForgetRequest { site, visitor, dry_run, .. } = request.clone();
-        let path = segment.path.clone();
-        let forget = move || {
-            let events = table.forget(&site, visitor, &times, &path)?;
-            Ok::<_, ObjectError>((events > 0).then(|| (TableWriter::of_table(table), events)))
+/// Returns the times of the visitor's events in these segments. Reads those that are not `cached` yet.
+async fn times_in_all(
+    context: &JobContext,
+    segments: &[v1::Segment],
+    request: &ForgetRequest,
+    cached: &mut TimesBySegment,
+) -> Result<BTreeSet<i64>, JobError> {
+    let unread: Vec<v1::Segment> =
+        segments.iter().filter(|segment| !cached.contains_key(&segment.path)).cloned().collect();
+    let reads = stream::iter(unread).map(|segment| async move {
+        let times = if is_table(&segment) {
+            let table = context.segments().table(&segment).await?;
+            let request = request.clone();
+            work::run_on_own_thread(move || table.times_of(&request.site, request.visitor)).await
+        } else {
+            times_in_raw(context, &segment, request).await?
         };
-        let Some((writer, events)) = work::run_on_own_thread(forget).await? else { return Ok(None) };
-        let table = if dry_run { segment.clone() } else { self.put_table(day, writer).await? };
-        Ok(Some((table, events)))
+        Ok::<_, JobError>((segment.path, times))
+    });
+    let mut reads = reads.buffered(PARALLEL);
+    while let Some((path, times)) = reads.try_next().await? {
+        cached.insert(path, times);
     }
+    Ok(segments.iter().filter_map(|segment| cached.get(&segment.path)).flatten().copied().collect())
+}
+
+/// Rewrites the segments that have events at these times. A view and its mark can be in different segments. A dry run writes nothing.
+async fn rewrite_all(
+    context: &JobContext,
+    day: &DayHistory,
+    segments: &[v1::Segment],
+    request: &ForgetRequest,
+    times: &Arc<BTreeSet<i64>>,
+) -> Result<RewrittenDay, JobError> {
+    let buckets: BTreeSet<BucketStart> =
+        times.iter().map(|&time| BucketStart::containing(EventTime::from_unix_ms(time))).collect();
+    let mut rewritten = RewrittenDay::default();
+    // A table of a day has no bucket in its name.
+    for segment in segments
+        .iter()
+        .filter(|segment| flush_name(segment).is_none_or(|name| buckets.contains(&name.bucket)))
+    {
+        if is_table(segment) {
+            let Some((table, events)) =
+                rewrite_table(context, day.start(), segment, request, Arc::clone(times)).await?
+            else {
+                continue;
+            };
+            rewritten.tables.insert(segment.path.clone(), table);
+            rewritten.events.push((segment.clone(), events));
+        } else if let Some(raw) = rewrite_raw(context, segment.clone(), request, Arc::clone(times)).await? {
+            rewritten.events.push((segment.clone(), raw.removed.len() as u64));
+            rewritten.raw.insert(segment.path.clone(), raw);
+        }
+    }
+    Ok(rewritten)
+}
+
+/// Makes the visitor's events in a table anonymous. Returns the new table and their number, if there are any.
+async fn rewrite_table(
+    context: &JobContext,
+    day: DayStart,
+    segment: &v1::Segment,
+    request: &ForgetRequest,
+    times: Arc<BTreeSet<i64>>,
+) -> Result<Option<(v1::Segment, u64)>, JobError> {
+    let mut table = context.segments().table(segment).await?;
+    let ForgetRequest { site, visitor, dry_run, .. } = request.clone();
+    let path = segment.path.clone();
+    let forget = move || {
+        let events = table.forget(&site, visitor, &times, &path)?;
+        Ok::<_, ObjectError>((events > 0).then(|| (TableWriter::of_table(table), events)))
+    };
+    let Some((writer, events)) = work::run_on_own_thread(forget).await? else { return Ok(None) };
+    let table = if dry_run { segment.clone() } else { put_table(context, day, writer).await? };
+    Ok(Some((table, events)))
 }
 
 /// Segments of a day that had events of the visitor.

@@ -13,14 +13,13 @@ mod batch;
 mod returning;
 
 use super::files::cold_files::{ColdFile, ColdKind, ColdOutput, WrittenCold, with_cold_replaced};
+use super::retention::Retention;
+use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, replace};
+use super::{JobContext, JobError};
 use crate::catalog::{History, RefreshScope};
 use crate::day::DayStart;
 use crate::format::SegmentError;
 use crate::format::cold::{LocalDay, OldEvents, SectionReader, Slice, SliceBuilder, SliceHead};
-use crate::jobs::compact::compactor::MAX_ATTEMPTS;
-use crate::jobs::compact::replace::ReplaceAttempt;
-use crate::jobs::compact::{CompactError, Compactor};
-use crate::jobs::retention::Retention;
 use batch::MonthBatch;
 use futures::future::BoxFuture;
 use returning::ReturningVisitors;
@@ -31,59 +30,57 @@ use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 
-impl Compactor {
-    /// Moves the days whose raw events have [expired](Self::expire) into their months. Returns the number of replaced days.
-    ///
-    /// # Errors
-    /// See [`CompactError`]. A month with a damaged table is left as it is. Retries are idempotent.
-    pub fn merge_months<'a>(
-        &'a self,
-        retention: &'a Retention,
-    ) -> BoxFuture<'a, Result<usize, CompactError>> {
-        Box::pin(async move {
-            self.catalog.refresh(RefreshScope::All).await?;
-            let mut replaced_days = 0;
-            let mut lost_races = 0;
-            let mut done_through = None;
-            loop {
-                let history = self.catalog.current();
-                let Some(batch) =
-                    MonthBatch::next(&history, self.clock.now().minus(retention.raw), done_through)
-                else {
-                    return Ok(replaced_days);
-                };
-                match self.merge_month(&history, &batch).await {
-                    Ok(Some(days)) => replaced_days += days,
-                    Ok(None) if lost_races < MAX_ATTEMPTS => {
-                        lost_races += 1;
-                        continue;
-                    }
-                    Ok(None) => return Err(CompactError::Busy),
-                    Err(error) if error.is_damage() => {
-                        tracing::warn!(%error, "skipped a month with a damaged table")
-                    }
-                    Err(error) => return Err(error),
+/// Moves the days whose raw events have [expired](super::expire) into their months. Returns the number of replaced days.
+///
+/// # Errors
+/// See [`JobError`]. A month with a damaged table is left as it is. Retries are idempotent.
+pub fn merge_months<'a>(
+    context: &'a JobContext,
+    retention: &'a Retention,
+) -> BoxFuture<'a, Result<usize, JobError>> {
+    Box::pin(async move {
+        context.catalog.refresh(RefreshScope::All).await?;
+        let mut replaced_days = 0;
+        let mut lost_races = 0;
+        let mut done_through = None;
+        loop {
+            let history = context.catalog.current();
+            let Some(batch) =
+                MonthBatch::next(&history, context.clock.now().minus(retention.raw), done_through)
+            else {
+                return Ok(replaced_days);
+            };
+            match merge_month(context, &history, &batch).await {
+                Ok(Some(days)) => replaced_days += days,
+                Ok(None) if lost_races < MAX_ATTEMPTS => {
+                    lost_races += 1;
+                    continue;
                 }
-                done_through = Some(batch.through);
+                Ok(None) => return Err(JobError::Busy),
+                Err(error) if error.is_damage() => {
+                    tracing::warn!(%error, "skipped a month with a damaged table")
+                }
+                Err(error) => return Err(error),
             }
-        })
-    }
+            done_through = Some(batch.through);
+        }
+    })
+}
 
-    /// Returns the number of replaced days; `None` if another writer has replaced one of them first.
-    async fn merge_month(
-        &self,
-        history: &History,
-        batch: &MonthBatch,
-    ) -> Result<Option<usize>, CompactError> {
-        let written = MonthMerge::open(self, batch).await?.run().await?;
-        let inputs: Vec<v1::Segment> = batch.days.iter().chain(&batch.month).cloned().collect();
-        let days = with_cold_replaced(history, &inputs, &written);
-        let count = days.len();
-        let attempt = self.replace(history, "month", &days).await?;
-        let ReplaceAttempt::Done(record) = attempt else { return Ok(None) };
-        tracing::info!(through = %batch.through, number = record.number(), "merged days into their month");
-        Ok(Some(count))
-    }
+/// Returns the number of replaced days; `None` if another writer has replaced one of them first.
+async fn merge_month(
+    context: &JobContext,
+    history: &History,
+    batch: &MonthBatch,
+) -> Result<Option<usize>, JobError> {
+    let written = MonthMerge::open(context, batch).await?.run().await?;
+    let inputs: Vec<v1::Segment> = batch.days.iter().chain(&batch.month).cloned().collect();
+    let days = with_cold_replaced(history, &inputs, &written);
+    let count = days.len();
+    let attempt = replace(context, history, "month", &days).await?;
+    let ReplaceAttempt::Done(record) = attempt else { return Ok(None) };
+    tracing::info!(through = %batch.through, number = record.number(), "merged days into their month");
+    Ok(Some(count))
 }
 
 /// Slice of an input.
@@ -96,7 +93,7 @@ struct SlicePlace {
 
 /// Merge of a batch, one site after the other.
 struct MonthMerge<'a> {
-    compactor: &'a Compactor,
+    context: &'a JobContext,
     batch: &'a MonthBatch,
     days: Vec<ColdFile<'a>>,
     month: Vec<ColdFile<'a>>,
@@ -107,27 +104,24 @@ struct MonthMerge<'a> {
 }
 
 impl<'a> MonthMerge<'a> {
-    async fn open(compactor: &'a Compactor, batch: &'a MonthBatch) -> Result<Self, CompactError> {
-        let store = &compactor.loader.segment_store;
+    async fn open(context: &'a JobContext, batch: &'a MonthBatch) -> Result<Self, JobError> {
+        let store = context.segments();
         let day = batch.through;
         Ok(Self {
-            compactor,
+            context,
             batch,
             days: ColdFile::open_all(store, &batch.days).await?,
             month: ColdFile::open_all(store, &batch.month).await?,
             returning: ReturningVisitors::open(store, &batch.nearby).await?,
             merged: ColdOutput::new(
-                compactor,
+                context,
                 ColdKind::Month { last_day: batch.live.last().copied().unwrap_or(day) },
             ),
-            waiting: ColdOutput::new(
-                compactor,
-                ColdKind::Day { day, expires_with: day.next().unwrap_or(day) },
-            ),
+            waiting: ColdOutput::new(context, ColdKind::Day { day, expires_with: day.next().unwrap_or(day) }),
         })
     }
 
-    async fn run(mut self) -> Result<Vec<WrittenCold>, CompactError> {
+    async fn run(mut self) -> Result<Vec<WrittenCold>, JobError> {
         let sites = self.days.iter().chain(&self.month).flat_map(|file| file.footer.sites());
         let sites: BTreeSet<String> = sites.map(str::to_owned).collect();
         for site in &sites {
@@ -140,7 +134,7 @@ impl<'a> MonthMerge<'a> {
     }
 
     /// Copies the slices that the month has already, unless their days have expired.
-    async fn copy_month(&mut self, site: &str) -> Result<(), CompactError> {
+    async fn copy_month(&mut self, site: &str) -> Result<(), JobError> {
         for file in &mut self.month {
             let Some(mut section) = file.section(site).await? else { continue };
             let is_live = |head: &SliceHead| {
@@ -155,7 +149,7 @@ impl<'a> MonthMerge<'a> {
         Ok(())
     }
 
-    async fn add_days(&mut self, site: &str) -> Result<(), CompactError> {
+    async fn add_days(&mut self, site: &str) -> Result<(), JobError> {
         let mut by_day: BTreeMap<LocalDay, Vec<SlicePlace>> = BTreeMap::new();
         for (file, table) in self.days.iter_mut().enumerate() {
             for (position, head) in table.heads(site).await?.into_iter().enumerate() {
@@ -170,10 +164,10 @@ impl<'a> MonthMerge<'a> {
             let is_due = DayStart::of(day.last) <= self.batch.through;
             let events: u64 = places.iter().map(|place| place.head.events as u64).sum();
             let schema_of = |place: &SlicePlace| self.days[place.file].footer.schema();
-            let is_one_slice = (places.len() == 1 || events <= self.compactor.settings.rows_at_once)
+            let is_one_slice = (places.len() == 1 || events <= self.context.settings.rows_at_once)
                 && places.iter().all(|place| schema_of(place) == schema_of(&places[0]));
             let identity = if is_one_slice {
-                Identity::Numbers(self.compactor.attempt())
+                Identity::Numbers(self.context.attempt())
             } else {
                 Identity::Pseudonyms(RandomState::new())
             };
@@ -199,8 +193,8 @@ impl<'a> MonthMerge<'a> {
         Ok(())
     }
 
-    async fn form_of(&mut self, site: &str) -> Result<OldEvents, CompactError> {
-        Ok(match OldEvents::for_site(&self.compactor.settings.old_events, &site_name(site)) {
+    async fn form_of(&mut self, site: &str) -> Result<OldEvents, JobError> {
+        Ok(match OldEvents::for_site(&self.context.settings.old_events, &site_name(site)) {
             OldEvents::Auto if self.returning.are_in(site, &mut self.days).await? => OldEvents::Returning,
             OldEvents::Auto => OldEvents::Anonymous,
             form => form,

@@ -1,7 +1,7 @@
 //! Rebuild: recounts the past of a site from raw events with the current schema.
 //!
 //! Owns: the buckets to recount, and the replacement.
-//! Does not own: writing tables under another schema (`tables`), their cold tables (`compact`), days of rows (`legacy`).
+//! Does not own: writing tables under another schema (`tables`), their cold tables (`steps`), days of rows (`legacy`).
 //!
 //! A rebuilt day is a compacted day whose tables have the new schema. But a table has one schema, and a flush must stay in one table, where destinations
 //! and searches find it. So if only one of its sites is rebuilt, the table stays as the raw events, and queries read two *excerpts* in its place: that
@@ -15,16 +15,22 @@
 mod tables;
 mod widen;
 
+pub use widen::widen;
+
+use super::compact::repair;
 use super::files::row_files::first_bucket;
+use super::steps::day::{check_damage, covered_blocks, open_queried, put_coverage};
+use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
+use super::{JobContext, JobError};
 use crate::catalog::replacement::ReplacementRecord;
 use crate::catalog::{DamageScope, DayForm, DayHistory, DayRecord, History, HistoryFault, RefreshScope};
 use crate::day::DayStart;
 use crate::format::table::is_table;
-use crate::jobs::compact::compactor::MAX_ATTEMPTS;
-use crate::jobs::compact::replace::ReplaceAttempt;
-use crate::jobs::compact::{CompactError, Compactor, check_damage};
+use crate::legacy::repeated_blocks::without_repeated_blocks;
+use crate::legacy::rows::rebuild::rebuilt_rows;
 use futures::future::BoxFuture;
 use std::sync::Arc;
+use tables::{rebuilt_from_raw, rebuilt_in_part};
 use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
@@ -40,7 +46,7 @@ pub enum RebuildError {
     FiveMinutesGone(DayStart),
     /// Error of the store or of the day's objects.
     #[error(transparent)]
-    Compact(#[from] CompactError),
+    Job(#[from] JobError),
 }
 
 /// Result of a rebuild.
@@ -50,6 +56,45 @@ pub struct Rebuilt {
     pub record: Arc<ReplacementRecord>,
     /// Number of recounted buckets.
     pub buckets: u64,
+}
+
+/// Recounts a site, or all sites if none is given, in the buckets from `from` up to but not including `to`, under
+/// `schema`. Returns `None` if nothing is committed there.
+///
+/// For all sites and whole days the rebuild also repairs damage of these days, except for raw events.
+///
+/// # Errors
+/// See [`RebuildError`]. Days without raw events may be repaired then; nothing else has changed. Retries are idempotent.
+pub fn rebuild<'a>(
+    context: &'a JobContext,
+    site: Option<&'a str>,
+    from: BucketStart,
+    to: BucketStart,
+    schema: &'a Arc<Schema>,
+) -> BoxFuture<'a, Result<Option<Rebuilt>, RebuildError>> {
+    Box::pin(async move {
+        let request = RebuildRequest { site: site.map(Arc::from), from, to, schema: Arc::clone(schema) };
+        let mut days = request.days();
+        let repaired = repair_days_without_raw(context, &mut days, &request).await?;
+        for _ in 0..MAX_ATTEMPTS {
+            context.catalog.refresh(RefreshScope::Days(&days)).await.map_err(JobError::from)?;
+            let history = context.catalog.current();
+            let (records, buckets) = match rebuilt_days(context, &history, &days, &request).await {
+                Ok(Some(rebuilt)) => rebuilt,
+                Ok(None) => return Ok(repaired),
+                Err(error) if are_outdated(context, &history, &days).await => {
+                    tracing::debug!(%error, "retrying the rebuild after a concurrent replacement");
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            if let ReplaceAttempt::Done(record) = replace(context, &history, "rebuild", &records).await? {
+                tracing::info!(?site, buckets, number = record.number(), "rebuilt from raw events");
+                return Ok(Some(Rebuilt { record, buckets }));
+            }
+        }
+        Err(JobError::Busy.into())
+    })
 }
 
 #[derive(Clone, Debug)]
@@ -112,7 +157,7 @@ fn buckets_of(day: &DayHistory, request: &RebuildRequest) -> Result<Vec<BucketSt
     }
 }
 
-fn check(history: &History, day: DayStart, request: &RebuildRequest) -> Result<(), CompactError> {
+fn check(history: &History, day: DayStart, request: &RebuildRequest) -> Result<(), JobError> {
     // An unreadable replacement may name any day, and may be in effect for this one. An unreadable commit names raw events
     // that no other record names: a rebuild would lose them for good.
     let hidden = history.damage_of(day).iter().any(|damage| {
@@ -121,119 +166,78 @@ fn check(history: &History, day: DayStart, request: &RebuildRequest) -> Result<(
     if request.repairs(day) && !hidden { Ok(()) } else { check_damage(history, day) }
 }
 
-impl Compactor {
-    /// Recounts a site, or all sites if none is given, in the buckets from `from` up to but not including `to`, under
-    /// `schema`. Returns `None` if nothing is committed there.
-    ///
-    /// For all sites and whole days the rebuild also repairs damage of these days, except for raw events.
-    ///
-    /// # Errors
-    /// See [`RebuildError`]. Days without raw events may be repaired then; nothing else has changed. Retries are idempotent.
-    pub fn rebuild<'a>(
-        &'a self,
-        site: Option<&'a str>,
-        from: BucketStart,
-        to: BucketStart,
-        schema: &'a Arc<Schema>,
-    ) -> BoxFuture<'a, Result<Option<Rebuilt>, RebuildError>> {
-        Box::pin(async move {
-            let request = RebuildRequest { site: site.map(Arc::from), from, to, schema: Arc::clone(schema) };
-            let mut days = request.days();
-            let repaired = self.repair_days_without_raw(&mut days, &request).await?;
-            for _ in 0..MAX_ATTEMPTS {
-                self.catalog.refresh(RefreshScope::Days(&days)).await.map_err(CompactError::from)?;
-                let history = self.catalog.current();
-                let (records, buckets) = match self.rebuilt(&history, &days, &request).await {
-                    Ok(Some(rebuilt)) => rebuilt,
-                    Ok(None) => return Ok(repaired),
-                    Err(error) if self.are_outdated(&history, &days).await => {
-                        tracing::debug!(%error, "retrying the rebuild after a concurrent replacement");
-                        continue;
-                    }
-                    Err(error) => return Err(error),
-                };
-                if let ReplaceAttempt::Done(record) = self.replace(&history, "rebuild", &records).await? {
-                    tracing::info!(?site, buckets, number = record.number(), "rebuilt from raw events");
-                    return Ok(Some(Rebuilt { record, buckets }));
-                }
-            }
-            Err(CompactError::Busy.into())
+/// Drops the repeated commits of days that cannot be recounted, and removes these days from `days`. Returns the last replacement.
+async fn repair_days_without_raw(
+    context: &JobContext,
+    days: &mut Vec<DayStart>,
+    request: &RebuildRequest,
+) -> Result<Option<Rebuilt>, JobError> {
+    context.catalog.refresh(RefreshScope::Days(days)).await?;
+    let history = context.catalog.current();
+    let needs_repair = |start: &mut DayStart| {
+        history.day(*start).is_some_and(|day| {
+            request.repairs(*start)
+                && day.damage().iter().any(|damage| matches!(damage.fault, HistoryFault::Overlaps { .. }))
+                && matches!(buckets_of(day, request), Err(RebuildError::RawGone(_)))
         })
+    };
+    let mut buckets = 0;
+    let mut last = None;
+    for day in days.extract_if(.., needs_repair).collect::<Vec<_>>() {
+        buckets += history.day(day).map_or(0, |day| day.open_buckets().count() as u64);
+        last = repair(context, day).await?.or(last);
     }
+    Ok(last.map(|record| Rebuilt { record, buckets }))
+}
 
-    /// Drops the repeated commits of days that cannot be recounted, and removes these days from `days`. Returns the last replacement.
-    async fn repair_days_without_raw(
-        &self,
-        days: &mut Vec<DayStart>,
-        request: &RebuildRequest,
-    ) -> Result<Option<Rebuilt>, CompactError> {
-        self.catalog.refresh(RefreshScope::Days(days)).await?;
-        let history = self.catalog.current();
-        let needs_repair = |start: &mut DayStart| {
-            history.day(*start).is_some_and(|day| {
-                request.repairs(*start)
-                    && day.damage().iter().any(|damage| matches!(damage.fault, HistoryFault::Overlaps { .. }))
-                    && matches!(buckets_of(day, request), Err(RebuildError::RawGone(_)))
-            })
-        };
-        let mut buckets = 0;
-        let mut last = None;
-        for day in days.extract_if(.., needs_repair).collect::<Vec<_>>() {
-            buckets += history.day(day).map_or(0, |day| day.open_buckets().count() as u64);
-            last = self.repair(day).await?.or(last);
+async fn are_outdated(context: &JobContext, then: &History, days: &[DayStart]) -> bool {
+    for &day in days {
+        if is_outdated(context, then, day).await {
+            return true;
         }
-        Ok(last.map(|record| Rebuilt { record, buckets }))
     }
+    false
+}
 
-    async fn are_outdated(&self, then: &History, days: &[DayStart]) -> bool {
-        for &day in days {
-            if self.is_outdated(then, day).await {
-                return true;
-            }
+async fn rebuilt_days(
+    context: &JobContext,
+    history: &History,
+    days: &[DayStart],
+    request: &RebuildRequest,
+) -> Result<Option<(Vec<DayRecord>, u64)>, RebuildError> {
+    let mut planned = Vec::new();
+    for day in days.iter().filter_map(|&day| history.day(day)) {
+        check(history, day.start(), request)?;
+        let buckets = buckets_of(day, request)?;
+        if !buckets.is_empty() || request.repairs(day.start()) && !day.damage().is_empty() {
+            planned.push((day, buckets));
         }
-        false
     }
+    let total = planned.iter().map(|(_, buckets)| buckets.len() as u64).sum();
+    let mut replaced = Vec::new();
+    for (day, buckets) in planned {
+        replaced.push(rebuilt_day(context, history, day, &buckets, request).await?);
+    }
+    Ok((!replaced.is_empty()).then_some((replaced, total)))
+}
 
-    async fn rebuilt(
-        &self,
-        history: &History,
-        days: &[DayStart],
-        request: &RebuildRequest,
-    ) -> Result<Option<(Vec<DayRecord>, u64)>, RebuildError> {
-        let mut planned = Vec::new();
-        for day in days.iter().filter_map(|&day| history.day(day)) {
-            check(history, day.start(), request)?;
-            let buckets = buckets_of(day, request)?;
-            if !buckets.is_empty() || request.repairs(day.start()) && !day.damage().is_empty() {
-                planned.push((day, buckets));
-            }
-        }
-        let total = planned.iter().map(|(_, buckets)| buckets.len() as u64).sum();
-        let mut replaced = Vec::new();
-        for (day, buckets) in planned {
-            replaced.push(self.rebuilt_day(history, day, &buckets, request).await?);
-        }
-        Ok((!replaced.is_empty()).then_some((replaced, total)))
-    }
-
-    async fn rebuilt_day(
-        &self,
-        history: &History,
-        day: &DayHistory,
-        buckets: &[BucketStart],
-        request: &RebuildRequest,
-    ) -> Result<DayRecord, CompactError> {
-        let day = &self.without_repeated_blocks(day).await?;
-        let coverage = self.coverage(history, day).await?;
-        let next = day.next_record();
-        let mut record = if request.repairs(day.start()) && next.raw_files().iter().all(is_table) {
-            self.rebuilt_from_raw(next, &request.schema).await?
-        } else if day.has_rows() {
-            self.rebuilt_rows(day, buckets, &coverage, request).await?
-        } else {
-            self.rebuilt_in_part(next, self.open_queried(day, false).await?, request).await?
-        };
-        record.coverage = Some(self.put_coverage(day.start(), &coverage).await?);
-        Ok(record)
-    }
+async fn rebuilt_day(
+    context: &JobContext,
+    history: &History,
+    day: &DayHistory,
+    buckets: &[BucketStart],
+    request: &RebuildRequest,
+) -> Result<DayRecord, JobError> {
+    let day = &without_repeated_blocks(context, day).await?;
+    let coverage = covered_blocks(context, history, day).await?;
+    let next = day.next_record();
+    let mut record = if request.repairs(day.start()) && next.raw_files().iter().all(is_table) {
+        rebuilt_from_raw(context, next, &request.schema).await?
+    } else if day.has_rows() {
+        rebuilt_rows(context, day, buckets, &coverage, request).await?
+    } else {
+        rebuilt_in_part(context, next, open_queried(context, day, false).await?, request).await?
+    };
+    record.coverage = Some(put_coverage(context, day.start(), &coverage).await?);
+    Ok(record)
 }

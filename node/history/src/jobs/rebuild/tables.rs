@@ -1,17 +1,17 @@
 //! Writes the tables of a day again, under the schema of a rebuild.
 //!
 //! Owns: the choice between keeping a table, dividing it by flush, and making excerpts.
-//! Does not own: copying events (`format::table`), merging the results and making their cold tables (`compact`).
+//! Does not own: copying events (`format::table`), merging the results and making their cold tables (`steps`).
 
 use super::RebuildRequest;
 use crate::catalog::DayRecord;
 use crate::format::SegmentError;
 use crate::format::scan::Footer;
 use crate::format::table::{FlushId, TableWriter, VerifiedFlushes};
-use crate::jobs::compact::merge_tables::moved_flush;
-use crate::jobs::compact::{CompactError, Compactor};
 use crate::jobs::files::ObjectError;
 use crate::jobs::files::inputs::SegmentInput;
+use crate::jobs::steps::tables::{moved_flush, put_table, with_tables};
+use crate::jobs::{JobContext, JobError};
 use crate::reader::archive::flush_id;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,90 +20,88 @@ use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
-impl Compactor {
-    /// Rebuilds a whole day. Reads only its raw files, so any other segment may be damaged.
-    pub(super) async fn rebuilt_from_raw(
-        &self,
-        mut record: DayRecord,
-        schema: &Arc<Schema>,
-    ) -> Result<DayRecord, CompactError> {
-        let mut tables = Vec::new();
-        for segment in record.raw_files() {
-            // Version 0.3.0 may have merged an excerpt into the table. No record names its flushes.
-            let named = record.buckets().filter_map(|bucket| record.raw_events(bucket)).flatten();
-            let named: BTreeSet<FlushId> =
-                named.filter(|raw| raw.path == segment.path).filter_map(flush_id).collect();
-            let schema = Arc::clone(schema);
-            let copies = self.copy_table(&segment, move |flushes| {
-                Ok(vec![flushes.copy(&schema, |flush| named.contains(&flush))?])
-            });
-            tables.extend(self.put_copies(&mut record, &segment, copies.await?).await?);
-        }
-        self.with_tables(record, self.loader.open(&tables).await?).await
-    }
-
-    /// Rebuilds one site or some buckets, from the tables that queries read.
-    pub(super) async fn rebuilt_in_part(
-        &self,
-        mut record: DayRecord,
-        inputs: Vec<SegmentInput>,
-        request: &RebuildRequest,
-    ) -> Result<DayRecord, CompactError> {
-        let mut tables = Vec::new();
-        for SegmentInput { footer, segment, .. } in inputs {
-            let request = request.clone();
-            let unique = [self.attempt(), self.attempt()];
-            let copies =
-                self.copy_table(&segment, move |flushes| divide(flushes, &footer, &request, unique)).await?;
-            if copies.is_empty() {
-                tables.push(segment);
-            } else {
-                let events: usize = copies.iter().map(TableWriter::event_count).sum();
-                assert_eq!(events as u64, segment.rows, "each event is in one copy");
-                tables.extend(self.put_copies(&mut record, &segment, copies).await?);
-            }
-        }
-        self.with_tables(record, self.loader.open(&tables).await?).await
-    }
-
-    /// Reads and verifies a table, and makes its copies on another thread.
-    async fn copy_table(
-        &self,
-        segment: &v1::Segment,
-        copy: impl FnOnce(&VerifiedFlushes) -> Result<Vec<TableWriter>, BlockError> + Send + 'static,
-    ) -> Result<Vec<TableWriter>, ObjectError> {
-        let table = self.loader.segment_store.table(segment).await?;
-        let path = segment.path.clone();
-        let copies = work::run_on_own_thread(move || {
-            copy(&VerifiedFlushes::new(table, &path)?)
-                .map_err(|error| SegmentError::Unreadable { path, what: error.to_string() })
+/// Rebuilds a whole day. Reads only its raw files, so any other segment may be damaged.
+pub(super) async fn rebuilt_from_raw(
+    context: &JobContext,
+    mut record: DayRecord,
+    schema: &Arc<Schema>,
+) -> Result<DayRecord, JobError> {
+    let mut tables = Vec::new();
+    for segment in record.raw_files() {
+        // Version 0.3.0 may have merged an excerpt into the table. No record names its flushes.
+        let named = record.buckets().filter_map(|bucket| record.raw_events(bucket)).flatten();
+        let named: BTreeSet<FlushId> =
+            named.filter(|raw| raw.path == segment.path).filter_map(flush_id).collect();
+        let schema = Arc::clone(schema);
+        let copies = copy_table(context, &segment, move |flushes| {
+            Ok(vec![flushes.copy(&schema, |flush| named.contains(&flush))?])
         });
-        Ok(copies.await?)
+        tables.extend(put_copies(context, &mut record, &segment, copies.await?).await?);
     }
+    with_tables(context, record, context.loader.open(&tables).await?).await
+}
 
-    /// Stores the copies of a table that are not empty. Notes in the record which flushes have moved into them.
-    async fn put_copies(
-        &self,
-        record: &mut DayRecord,
-        original: &v1::Segment,
-        copies: Vec<TableWriter>,
-    ) -> Result<Vec<v1::Segment>, CompactError> {
-        let mut tables = Vec::new();
-        for copy in copies {
-            let flushes = copy.flushes();
-            if flushes.is_empty() {
-                continue;
-            }
-            let table = self.put_table(record.start(), copy).await?;
-            record.map_raw_events(|raw| {
-                let has_moved =
-                    raw.path == original.path && flush_id(raw).is_some_and(|flush| flushes.contains(&flush));
-                Some(if has_moved { moved_flush(raw, &table) } else { raw.clone() })
-            });
-            tables.push(table);
+/// Rebuilds one site or some buckets, from the tables that queries read.
+pub(super) async fn rebuilt_in_part(
+    context: &JobContext,
+    mut record: DayRecord,
+    inputs: Vec<SegmentInput>,
+    request: &RebuildRequest,
+) -> Result<DayRecord, JobError> {
+    let mut tables = Vec::new();
+    for SegmentInput { footer, segment, .. } in inputs {
+        let request = request.clone();
+        let unique = [context.attempt(), context.attempt()];
+        let copies =
+            copy_table(context, &segment, move |flushes| divide(flushes, &footer, &request, unique)).await?;
+        if copies.is_empty() {
+            tables.push(segment);
+        } else {
+            let events: usize = copies.iter().map(TableWriter::event_count).sum();
+            assert_eq!(events as u64, segment.rows, "each event is in one copy");
+            tables.extend(put_copies(context, &mut record, &segment, copies).await?);
         }
-        Ok(tables)
     }
+    with_tables(context, record, context.loader.open(&tables).await?).await
+}
+
+/// Reads and verifies a table, and makes its copies on another thread.
+async fn copy_table(
+    context: &JobContext,
+    segment: &v1::Segment,
+    copy: impl FnOnce(&VerifiedFlushes) -> Result<Vec<TableWriter>, BlockError> + Send + 'static,
+) -> Result<Vec<TableWriter>, ObjectError> {
+    let table = context.segments().table(segment).await?;
+    let path = segment.path.clone();
+    let copies = work::run_on_own_thread(move || {
+        copy(&VerifiedFlushes::new(table, &path)?)
+            .map_err(|error| SegmentError::Unreadable { path, what: error.to_string() })
+    });
+    Ok(copies.await?)
+}
+
+/// Stores the copies of a table that are not empty. Notes in the record which flushes have moved into them.
+async fn put_copies(
+    context: &JobContext,
+    record: &mut DayRecord,
+    original: &v1::Segment,
+    copies: Vec<TableWriter>,
+) -> Result<Vec<v1::Segment>, JobError> {
+    let mut tables = Vec::new();
+    for copy in copies {
+        let flushes = copy.flushes();
+        if flushes.is_empty() {
+            continue;
+        }
+        let table = put_table(context, record.start(), copy).await?;
+        record.map_raw_events(|raw| {
+            let has_moved =
+                raw.path == original.path && flush_id(raw).is_some_and(|flush| flushes.contains(&flush));
+            Some(if has_moved { moved_flush(raw, &table) } else { raw.clone() })
+        });
+        tables.push(table);
+    }
+    Ok(tables)
 }
 
 /// Divides a table into the requested events under the new schema, and the others under its own. Returns nothing if the table can stay.

@@ -10,19 +10,18 @@
 //! * Only replaced commits expire: compaction comes first.
 //! * Replaced commits stay replaced, however little is left of their day: a late copy of one never counts again.
 
-mod garbage;
 mod repair;
 
-pub use garbage::{DamageSummary, Garbage, GarbageError};
-
+use super::steps::day::{CoverageByBucket, put_coverage};
+use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, replace};
+use super::{JobContext, JobError};
 use crate::catalog::replacement::ReplacementRecord;
 use crate::catalog::{DayForm, DayHistory, DayRecord, History, RefreshScope};
 use crate::day::DayStart;
-use crate::jobs::compact::compactor::MAX_ATTEMPTS;
-use crate::jobs::compact::day::CoverageByBucket;
-use crate::jobs::compact::replace::ReplaceAttempt;
-use crate::jobs::compact::{CompactError, Compactor};
+use crate::legacy::rows::migration::migrate_expired;
+use crate::legacy::rows::upkeep::expire_rows;
 use futures::future::BoxFuture;
+use repair::repair_expiring;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
@@ -68,6 +67,52 @@ pub struct Expiry {
     pub all: bool,
 }
 
+/// Removes the references to expired data, in one replacement for all days. Returns `None` if nothing is expired.
+/// Garbage collection deletes the objects later. A day with a damaged segment keeps everything.
+/// Call [`merge_months`](super::merge_months) next: it drops the hashes of visitors.
+///
+/// # Errors
+/// See [`JobError`]. Retries are idempotent.
+pub fn expire<'a>(
+    context: &'a JobContext,
+    retention: &'a Retention,
+) -> BoxFuture<'a, Result<Option<Arc<ReplacementRecord>>, JobError>> {
+    Box::pin(async move {
+        migrate_expired(context, retention).await?;
+        repair_expiring(context, retention).await?;
+        for _ in 0..MAX_ATTEMPTS {
+            context.catalog.refresh(RefreshScope::All).await?;
+            let history = context.catalog.current();
+            let due = plan(&history, context.clock.now(), retention);
+            // A replaced day must name its coverage. One empty object serves all days that expire completely.
+            let empty_coverage = match due.iter().find(|expiry| expiry.all) {
+                Some(expiry) => Some(put_coverage(context, expiry.day, &CoverageByBucket::new()).await?),
+                None => None,
+            };
+            let mut remains = Vec::new();
+            for expiry in &due {
+                let Some(record) = history.day(expiry.day).and_then(|day| day.record()) else { continue };
+                match checked_remainder(context, record.clone(), expiry, empty_coverage.as_ref()).await {
+                    Ok(record) => remains.push(record),
+                    Err(error) if error.is_damage() => {
+                        tracing::error!(%error, day = %expiry.day, "a damaged day keeps its expired data");
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            if remains.is_empty() {
+                return Ok(None);
+            }
+            let days = remains.len();
+            if let ReplaceAttempt::Done(record) = replace(context, &history, "retention", &remains).await? {
+                tracing::info!(days, number = record.number(), "expired old data");
+                return Ok(Some(record));
+            }
+        }
+        Err(JobError::Busy)
+    })
+}
+
 /// Returns the days with expired data, oldest first. Leaves out damaged days.
 pub fn plan(history: &History, now: EventTime, retention: &Retention) -> Vec<Expiry> {
     let due = history.all_days().filter_map(|day| expiry(day, now, retention));
@@ -90,68 +135,21 @@ fn expiry(day: &DayHistory, now: EventTime, retention: &Retention) -> Option<Exp
     (expiry.five_minutes || expiry.raw || expiry.all).then_some(expiry)
 }
 
-impl Compactor {
-    /// Returns the record of a day without its expired data, after a check of the segments that stay.
-    async fn checked_remainder(
-        &self,
-        mut record: DayRecord,
-        expiry: &Expiry,
-        empty_coverage: Option<&v1::Segment>,
-    ) -> Result<DayRecord, CompactError> {
-        if let Some(empty_coverage) = empty_coverage.filter(|_| expiry.all) {
-            record.expire(empty_coverage.clone());
-            return Ok(record);
-        }
-        if expiry.raw {
-            record.drop_raw_events();
-        }
-        self.expire_rows(&mut record, expiry).await?;
-        self.loader.segment_store.check_all(record.segments().cloned().collect()).await?;
-        Ok(record)
+/// Returns the record of a day without its expired data, after a check of the segments that stay.
+async fn checked_remainder(
+    context: &JobContext,
+    mut record: DayRecord,
+    expiry: &Expiry,
+    empty_coverage: Option<&v1::Segment>,
+) -> Result<DayRecord, JobError> {
+    if let Some(empty_coverage) = empty_coverage.filter(|_| expiry.all) {
+        record.expire(empty_coverage.clone());
+        return Ok(record);
     }
-
-    /// Removes the references to expired data, in one replacement for all days. Returns `None` if nothing is expired.
-    /// Garbage collection deletes the objects later. A day with a damaged segment keeps everything. Call [`merge_months`](Self::merge_months) next: it drops the hashes of visitors.
-    ///
-    /// # Errors
-    /// See [`CompactError`]. Retries are idempotent.
-    pub fn expire<'a>(
-        &'a self,
-        retention: &'a Retention,
-    ) -> BoxFuture<'a, Result<Option<Arc<ReplacementRecord>>, CompactError>> {
-        Box::pin(async move {
-            self.migrate_expired(retention).await?;
-            self.repair_expiring(retention).await?;
-            for _ in 0..MAX_ATTEMPTS {
-                self.catalog.refresh(RefreshScope::All).await?;
-                let history = self.catalog.current();
-                let due = plan(&history, self.clock.now(), retention);
-                // A replaced day must name its coverage. One empty object serves all days that expire completely.
-                let empty_coverage = match due.iter().find(|expiry| expiry.all) {
-                    Some(expiry) => Some(self.put_coverage(expiry.day, &CoverageByBucket::new()).await?),
-                    None => None,
-                };
-                let mut remains = Vec::new();
-                for expiry in &due {
-                    let Some(record) = history.day(expiry.day).and_then(|day| day.record()) else { continue };
-                    match self.checked_remainder(record.clone(), expiry, empty_coverage.as_ref()).await {
-                        Ok(record) => remains.push(record),
-                        Err(error) if error.is_damage() => {
-                            tracing::error!(%error, day = %expiry.day, "a damaged day keeps its expired data");
-                        }
-                        Err(error) => return Err(error),
-                    }
-                }
-                if remains.is_empty() {
-                    return Ok(None);
-                }
-                let days = remains.len();
-                if let ReplaceAttempt::Done(record) = self.replace(&history, "retention", &remains).await? {
-                    tracing::info!(days, number = record.number(), "expired old data");
-                    return Ok(Some(record));
-                }
-            }
-            Err(CompactError::Busy)
-        })
+    if expiry.raw {
+        record.drop_raw_events();
     }
+    expire_rows(context, &mut record, expiry).await?;
+    context.segments().check_all(record.segments().cloned().collect()).await?;
+    Ok(record)
 }

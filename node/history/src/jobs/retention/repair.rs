@@ -5,36 +5,36 @@
 
 use super::{Retention, plan};
 use crate::catalog::{DayForm, DayHistory};
-use crate::jobs::compact::{CompactError, Compactor};
+use crate::jobs::compact::repair;
+use crate::jobs::{JobContext, JobError};
+use crate::legacy::faults::has_known_faults;
 
-impl Compactor {
-    /// Makes the faulty cold tables of days whose raw events expire again, from these events.
-    pub(super) async fn repair_expiring(&self, retention: &Retention) -> Result<(), CompactError> {
-        let history = self.catalog.current();
-        for expiry in plan(&history, self.clock.now(), retention) {
-            let Some(day) = history.day(expiry.day).filter(|_| expiry.raw && !expiry.all) else { continue };
-            match self.check_cold_tables(day).await {
-                Ok(true) => continue,
-                Ok(false) => {}
-                Err(error) if error.is_damage() => {
-                    tracing::warn!(%error, day = %expiry.day, "repairing a damaged day before it expires");
-                }
-                Err(error) => return Err(error),
+/// Makes the faulty cold tables of days whose raw events expire again, from these events.
+pub(super) async fn repair_expiring(context: &JobContext, retention: &Retention) -> Result<(), JobError> {
+    let history = context.catalog.current();
+    for expiry in plan(&history, context.clock.now(), retention) {
+        let Some(day) = history.day(expiry.day).filter(|_| expiry.raw && !expiry.all) else { continue };
+        match check_cold_tables(context, day).await {
+            Ok(true) => continue,
+            Ok(false) => {}
+            Err(error) if error.is_damage() => {
+                tracing::warn!(%error, day = %expiry.day, "repairing a damaged day before it expires");
             }
-            match self.repair(expiry.day).await {
-                Err(error) if error.is_damage() => {
-                    tracing::warn!(%error, day = %expiry.day, "cannot repair a day")
-                }
-                other => _ = other?,
-            }
+            Err(error) => return Err(error),
         }
-        Ok(())
+        match repair(context, expiry.day).await {
+            Err(error) if error.is_damage() => {
+                tracing::warn!(%error, day = %expiry.day, "cannot repair a day")
+            }
+            other => _ = other?,
+        }
     }
+    Ok(())
+}
 
-    /// Reads the cold tables of a day. Returns false if they are intact, but may have the wrong numbers of version 0.3.0.
-    async fn check_cold_tables(&self, day: &DayHistory) -> Result<bool, CompactError> {
-        let (DayForm::Compacted { cold, .. } | DayForm::Cold { cold }) = day.form() else { return Ok(true) };
-        self.loader.segment_store.check_all(cold.clone()).await?;
-        Ok(!self.has_known_faults(day).await?)
-    }
+/// Reads the cold tables of a day. Returns false if they are intact, but may have the wrong numbers of version 0.3.0.
+async fn check_cold_tables(context: &JobContext, day: &DayHistory) -> Result<bool, JobError> {
+    let (DayForm::Compacted { cold, .. } | DayForm::Cold { cold }) = day.form() else { return Ok(true) };
+    context.segments().check_all(cold.clone()).await?;
+    Ok(!has_known_faults(context, day).await?)
 }

@@ -9,7 +9,7 @@
 use super::compare::{FactsBySite, RowComparison, compare_facts};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use super::second_count::SecondCount;
-use crate::jobs::compact::CompactError;
+use crate::jobs::JobError;
 use crate::jobs::files::cutoffs::cutoffs_of;
 use crate::jobs::files::inputs::Recount;
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,7 +143,7 @@ impl BucketCheck {
         schema: &Arc<Schema>,
         sites: Option<&BTreeSet<String>>,
         report: &mut VerifyReport,
-    ) -> Result<FactsBySite, CompactError> {
+    ) -> Result<FactsBySite, JobError> {
         let shards: ShardCount = self.rules.shards;
         let rules = ShardRules { schema: Arc::clone(schema), ..self.rules.clone() };
         let made = Recount::new(self.bucket, rules, 0..shards.get()).add(&self.blocks)?.finish();
@@ -165,7 +165,7 @@ impl BucketCheck {
             sites,
         }
         .compare(report);
-        let unreadable = |source| CompactError::Block { bucket: self.bucket, source };
+        let unreadable = |source| JobError::Block { bucket: self.bucket, source };
         let mut second = SecondCount::new(self.bucket, shards, schema);
         self.blocks.iter().try_for_each(|block| second.add(block)).map_err(unreadable)?;
         second.compare(&stored, sites, report);

@@ -9,7 +9,7 @@ use super::compare::{FactsBySite, RowComparison, compare_facts};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{DayForm, DayHistory};
-use crate::jobs::compact::CompactError;
+use crate::jobs::JobError;
 use crate::jobs::files::batches::ShardBatches;
 use crate::jobs::files::inputs::{InputGroup, InputLoader, by_schema, is_same};
 use crate::jobs::files::sums;
@@ -27,7 +27,7 @@ pub(super) async fn compare_days(
     five_minutes: Vec<InputGroup>,
     coverage: &DayCoverage,
     report: &mut VerifyReport,
-) -> Result<(), CompactError> {
+) -> Result<(), JobError> {
     let mut days = match day.form() {
         DayForm::Commits | DayForm::Cold { .. } | DayForm::Expired => return Ok(()),
         DayForm::Compacted { .. } => loader.cold_groups(day).await?,
@@ -76,7 +76,7 @@ async fn compare_groups(
     day: &DayHistory,
     inputs: &[InputGroup],
     days: &[InputGroup],
-) -> Result<VerifyReport, CompactError> {
+) -> Result<VerifyReport, JobError> {
     let mut report = VerifyReport::default();
     let mut batches = ShardBatches::new(loader, inputs, rows_at_once);
     let cutoffs = Arc::new(batches.cutoffs().await?);

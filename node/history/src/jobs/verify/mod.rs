@@ -29,6 +29,7 @@ use super::files::ObjectError;
 use super::files::inputs::{InputGroup, InputLoader, RowPick, SegmentInput, by_schema};
 use super::files::row_files::{by_bucket, first_bucket};
 use super::files::segment_store::SegmentStore;
+use super::{JobError, JobSettings};
 use crate::catalog::commit::CommitRecord;
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{
@@ -37,7 +38,6 @@ use crate::catalog::{
 };
 use crate::format::scan::Selection;
 use crate::format::table::is_table;
-use crate::jobs::compact::{CompactError, CompactorSettings};
 use crate::reader::archive::ArchiveReader;
 use crate::store::Store;
 use bucket::{BucketCheck, StoredRows};
@@ -69,7 +69,7 @@ pub enum VerifyError {
     Coverage(#[from] CoverageError),
     /// Try again later.
     #[error(transparent)]
-    Read(#[from] CompactError),
+    Read(#[from] JobError),
 }
 
 /// Compares stored rows with raw events.
@@ -82,7 +82,7 @@ pub struct Verifier {
 
 impl Verifier {
     /// Creates a verifier for `store` and its catalog. It writes nothing.
-    pub fn new(store: Store, catalog: Arc<Catalog>, settings: &CompactorSettings) -> Self {
+    pub fn new(store: Store, catalog: Arc<Catalog>, settings: &JobSettings) -> Self {
         let segment_store = SegmentStore::new(store, settings.shards, settings.seed);
         let limit = settings.dimension_values;
         let parallel = settings.parallel.max(1);
@@ -202,10 +202,7 @@ impl Verifier {
     }
 
     /// Loads the stored rows of a group, by bucket.
-    async fn load_stored(
-        &self,
-        group: &InputGroup,
-    ) -> Result<BTreeMap<BucketStart, BucketFrames>, CompactError> {
+    async fn load_stored(&self, group: &InputGroup) -> Result<BTreeMap<BucketStart, BucketFrames>, JobError> {
         let loaded = self.loader.load(group, &(0..self.loader.segment_store.shards.get())).await?;
         let mut by: BTreeMap<BucketStart, BucketFrames> = by_bucket(&loaded.buckets)
             .into_iter()
@@ -394,19 +391,15 @@ fn damaged(at: ComparedPart, error: ObjectError) -> Result<VerifyReport, VerifyE
     damaged_read(at, error.into())
 }
 
-fn damaged_read(at: ComparedPart, error: CompactError) -> Result<VerifyReport, VerifyError> {
+fn damaged_read(at: ComparedPart, error: JobError) -> Result<VerifyReport, VerifyError> {
     let mut report = VerifyReport::default();
     report_damage(at, error, &mut report).map(|()| report)
 }
 
-fn report_damage(
-    at: ComparedPart,
-    error: CompactError,
-    report: &mut VerifyReport,
-) -> Result<(), VerifyError> {
+fn report_damage(at: ComparedPart, error: JobError, report: &mut VerifyReport) -> Result<(), VerifyError> {
     match &error {
-        CompactError::Object(object) if !object.is_damage() => return Err(error.into()),
-        CompactError::Object(_) | CompactError::Block { .. } | CompactError::RawIncomplete { .. } => {}
+        JobError::Object(object) if !object.is_damage() => return Err(error.into()),
+        JobError::Object(_) | JobError::Block { .. } | JobError::RawIncomplete { .. } => {}
         _ => return Err(error.into()),
     }
     report.add(Difference::of(at, DifferenceKind::Object, error, "what was committed"));

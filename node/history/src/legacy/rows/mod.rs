@@ -1,10 +1,10 @@
 //! Days of rows: reading them, and keeping them up to date until they get cold tables or expire.
 
 pub(crate) mod facts;
-mod migration;
+pub(crate) mod migration;
 pub(crate) mod read;
-mod rebuild;
+pub(crate) mod rebuild;
 pub(crate) mod recount;
-mod share;
+pub(crate) mod share;
 mod site_rows;
-mod upkeep;
+pub(crate) mod upkeep;

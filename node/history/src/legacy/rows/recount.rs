@@ -3,7 +3,7 @@
 use super::site_rows::of_site;
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{DayHistory, DayRecord};
-use crate::jobs::compact::CompactError;
+use crate::jobs::JobError;
 use crate::jobs::files::inputs::{InputGroup, InputLoader, LoadedPart, Recount, named};
 use crate::reader::archive::ArchiveReader;
 use std::collections::BTreeMap;
@@ -64,7 +64,7 @@ impl InputLoader {
         raw: RawInput,
         schema: &Arc<Schema>,
         shards: Range<u32>,
-    ) -> Result<LoadedPart, CompactError> {
+    ) -> Result<LoadedPart, JobError> {
         let mut recount = Recount::new(raw.bucket, self.rules(schema), shards);
         for segment in &raw.segments {
             let blocks = self.segment_store.flushed(archive, segment).await?;
@@ -74,7 +74,7 @@ impl InputLoader {
     }
 }
 
-fn part_of_site(raw: &RawInput, recount: Recount) -> Result<LoadedPart, CompactError> {
+fn part_of_site(raw: &RawInput, recount: Recount) -> Result<LoadedPart, JobError> {
     let rules = recount.rules.clone();
     let shards = recount.shards.clone();
     let made = recount.finish();
@@ -82,7 +82,7 @@ fn part_of_site(raw: &RawInput, recount: Recount) -> Result<LoadedPart, CompactE
     let nothing = Coverage::default();
     for (&shard, coverage) in expected {
         if !made.get(&shard).map_or(&nothing, |bucket| bucket.coverage()).includes(coverage) {
-            return Err(CompactError::RawIncomplete { bucket: raw.bucket, shard });
+            return Err(JobError::RawIncomplete { bucket: raw.bucket, shard });
         }
     }
     let mut part = LoadedPart::default();

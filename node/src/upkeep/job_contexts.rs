@@ -1,18 +1,18 @@
-//! Compactors with the settings of a node.
+//! Contexts for the jobs of history, with the settings of a node.
 
 use super::Rollback;
 use crate::committed::history::NodeHistory;
 use crate::config::NodeConfig;
 use std::sync::Arc;
-use tidemark_history::jobs::compact::Compactor;
+use tidemark_history::jobs::JobContext;
 use tidemark_history::rules::StoreRules;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
 
-/// Source of compactors. There are none until the store has answered.
+/// Source of contexts. There are none until the store has answered.
 #[derive(Clone)]
-pub(crate) struct Compactors {
+pub(crate) struct JobContexts {
     history: Arc<NodeHistory>,
     clock: Arc<dyn Clock>,
     id: NodeId,
@@ -21,7 +21,7 @@ pub(crate) struct Compactors {
     pub(crate) rollback: Arc<Rollback>,
 }
 
-impl Compactors {
+impl JobContexts {
     pub(crate) fn new(
         config: &NodeConfig,
         history: &Arc<NodeHistory>,
@@ -50,14 +50,14 @@ impl Compactors {
         &self.rules
     }
 
-    pub(crate) fn get(&self) -> Option<Compactor> {
+    pub(crate) fn get(&self) -> Option<JobContext> {
         self.with_rules(&self.rules)
     }
 
-    pub(super) fn with_rules(&self, rules: &StoreRules) -> Option<Compactor> {
+    pub(super) fn with_rules(&self, rules: &StoreRules) -> Option<JobContext> {
         let catalog = Arc::clone(self.history.catalog()?);
-        let mut settings = rules.compactor_settings(self.shards, self.id.clone(), self.history.new_attempt());
+        let mut settings = rules.job_settings(self.shards, self.id.clone(), self.history.new_attempt());
         settings.may_go_back = self.rollback.may_go_back();
-        Some(Compactor::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))
+        Some(JobContext::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))
     }
 }

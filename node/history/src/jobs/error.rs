@@ -1,4 +1,4 @@
-//! Errors of compaction, rebuild and retention.
+//! Errors of the jobs on days.
 //!
 //! Owns: the causes, each with its remedy.
 
@@ -13,9 +13,9 @@ use tidemark_model::data::block::BlockError;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
-/// Failed compaction, rebuild or expiry. No answer has changed.
+/// Failed job. Each of its replacements has taken effect completely or not at all.
 #[derive(Debug, thiserror::Error)]
-pub enum CompactError {
+pub enum JobError {
     /// Try again later.
     #[error(transparent)]
     Catalog(#[from] CatalogError),
@@ -71,13 +71,13 @@ pub enum CompactError {
     },
 }
 
-impl From<SegmentError> for CompactError {
+impl From<SegmentError> for JobError {
     fn from(error: SegmentError) -> Self {
         Self::Object(error.into())
     }
 }
 
-impl CompactError {
+impl JobError {
     /// Returns whether stored data is at fault, so that a retry cannot help.
     pub const fn is_damage(&self) -> bool {
         match self {

@@ -9,11 +9,10 @@
 //! * A replacement names only new segments that were read back from the store.
 //! * If a replacement fails, nothing has changed except for unreferenced objects.
 
-use super::compactor::Compactor;
-use super::error::CompactError;
-use crate::catalog::replacement::{ReplaceOutcome, ReplacementRecord, replace};
+use crate::catalog::replacement::{self, ReplaceOutcome, ReplacementRecord};
 use crate::catalog::{DayRecord, History, RefreshScope};
 use crate::day::DayStart;
+use crate::jobs::{JobContext, JobError};
 use crate::store::paths::ObjectPath;
 use crate::store::retry::retry;
 use std::collections::BTreeSet;
@@ -21,6 +20,9 @@ use std::future::pending;
 use std::sync::Arc;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
+
+/// Maximum number of attempts at a day. Another writer may replace the day during each.
+pub(crate) const MAX_ATTEMPTS: u32 = 8;
 
 /// Maximum number of successive replacement numbers that other writers may take.
 const MAX_NUMBERS: u32 = 64;
@@ -30,6 +32,43 @@ pub(crate) enum ReplaceAttempt {
     Done(Arc<ReplacementRecord>),
     /// Another writer has replaced one of the days. Make the segments again.
     Raced,
+}
+
+/// Writes records that were made from the snapshot `then`, as one replacement.
+pub(crate) async fn replace(
+    context: &JobContext,
+    then: &History,
+    reason: &str,
+    records: &[DayRecord],
+) -> Result<ReplaceAttempt, JobError> {
+    let message = &encode_replacement(context, reason, records);
+    let days: Vec<DayStart> = records.iter().map(DayRecord::start).collect();
+    context.segments().check_all(new_segments(then, records)).await?;
+    for _ in 0..MAX_NUMBERS {
+        context.catalog.refresh(RefreshScope::Days(&days)).await?;
+        let now = context.catalog.current();
+        if !records.iter().all(|record| is_current(then, &now, record)) {
+            return Ok(ReplaceAttempt::Raced);
+        }
+        let number = now.next_replacement();
+        let again = context.segments().retry(&ObjectPath::Replacement { number }.to_string());
+        let store = &context.segments().store;
+        match retry(&again, pending(), || replacement::replace(store, number, message)).await? {
+            ReplaceOutcome::Committed(record) => {
+                context.catalog.note_replacement(&record);
+                return Ok(ReplaceAttempt::Done(record));
+            }
+            ReplaceOutcome::Taken(theirs) => context.catalog.note_replacement(&theirs),
+        }
+    }
+    Err(JobError::Busy)
+}
+
+/// Returns whether another writer has replaced the day since `then`.
+pub(crate) async fn is_outdated(context: &JobContext, then: &History, day: DayStart) -> bool {
+    let number = |history: &History| Some(history.day(day)?.replacement()?.number);
+    context.catalog.refresh(RefreshScope::Days(&[day])).await.is_ok()
+        && number(then) != number(&context.catalog.current())
 }
 
 /// Returns whether a replacement that was made from `then` may take effect. Later commits are no obstacle: they have higher
@@ -54,45 +93,13 @@ fn new_segments(then: &History, records: &[DayRecord]) -> Vec<v1::Segment> {
     named.filter(|segment| known.insert(&segment.path)).cloned().collect()
 }
 
-impl Compactor {
-    /// Writes records that were made from the snapshot `then`, as one replacement.
-    pub(crate) async fn replace(
-        &self,
-        then: &History,
-        reason: &str,
-        records: &[DayRecord],
-    ) -> Result<ReplaceAttempt, CompactError> {
-        let message = &self.replacement(reason, records);
-        let days: Vec<DayStart> = records.iter().map(DayRecord::start).collect();
-        self.loader.segment_store.check_all(new_segments(then, records)).await?;
-        for _ in 0..MAX_NUMBERS {
-            self.catalog.refresh(RefreshScope::Days(&days)).await?;
-            let now = self.catalog.current();
-            if !records.iter().all(|record| is_current(then, &now, record)) {
-                return Ok(ReplaceAttempt::Raced);
-            }
-            let number = now.next_replacement();
-            let again = self.loader.segment_store.retry(&ObjectPath::Replacement { number }.to_string());
-            let store = &self.loader.segment_store.store;
-            match retry(&again, pending(), || replace(store, number, message)).await? {
-                ReplaceOutcome::Committed(record) => {
-                    self.catalog.note_replacement(&record);
-                    return Ok(ReplaceAttempt::Done(record));
-                }
-                ReplaceOutcome::Taken(theirs) => self.catalog.note_replacement(&theirs),
-            }
-        }
-        Err(CompactError::Busy)
-    }
-
-    fn replacement(&self, reason: &str, records: &[DayRecord]) -> v1::Replacement {
-        v1::Replacement {
-            shard_count: self.settings.shards.get(),
-            writer: self.settings.writer.to_string(),
-            attempt: self.attempt(),
-            committed_at_ms: self.clock.now().as_unix_ms(),
-            reason: reason.to_owned(),
-            days: records.iter().map(DayRecord::encode).collect(),
-        }
+fn encode_replacement(context: &JobContext, reason: &str, records: &[DayRecord]) -> v1::Replacement {
+    v1::Replacement {
+        shard_count: context.settings.shards.get(),
+        writer: context.settings.writer.to_string(),
+        attempt: context.attempt(),
+        committed_at_ms: context.clock.now().as_unix_ms(),
+        reason: reason.to_owned(),
+        days: records.iter().map(DayRecord::encode).collect(),
     }
 }

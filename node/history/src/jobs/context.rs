@@ -1,10 +1,9 @@
-//! Settings and shared state of compaction, rebuild and retention.
+//! Context of the jobs on days.
 //!
-//! Owns: the store, the catalog and the clock that all three use, and unique names.
-//! Does not own: the work itself (`compact`, `rebuild`, `retention`).
+//! Owns: their settings, their access to the store, the catalog and the clock, and unique names.
+//! Does not own: any work. A job is a function in a module of its own.
 
-use crate::catalog::{Catalog, History, RefreshScope};
-use crate::day::DayStart;
+use crate::catalog::Catalog;
 use crate::format::cold::OldEvents;
 use crate::jobs::files::inputs::InputLoader;
 use crate::jobs::files::segment_store::SegmentStore;
@@ -18,12 +17,9 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Maximum number of attempts at a day. Another writer may replace the day during each.
-pub(crate) const MAX_ATTEMPTS: u32 = 8;
-
-/// Settings of a compactor.
+/// Settings that all jobs share.
 #[derive(Clone, Debug)]
-pub struct CompactorSettings {
+pub struct JobSettings {
     /// Shard count of the cluster.
     pub shards: ShardCount,
     /// Maximum number of distinct values per site, dimension and bucket.
@@ -47,7 +43,7 @@ pub struct CompactorSettings {
     pub may_go_back: bool,
 }
 
-impl CompactorSettings {
+impl JobSettings {
     /// Returns settings for 4 million rows in memory, 65,536 rows in a row group, and 8 objects read at once.
     pub fn new(shards: ShardCount, dimension_values: u32, writer: NodeId, seed: u64) -> Self {
         Self {
@@ -65,23 +61,18 @@ impl CompactorSettings {
     }
 }
 
-/// Replaces commits by compaction, rebuild and retention. Any number of compactors may work at once, on any members.
-pub struct Compactor {
+/// First argument of each job on days. Any number of jobs may work at once, with one context or on several members.
+pub struct JobContext {
     pub(crate) catalog: Arc<Catalog>,
-    pub(crate) settings: CompactorSettings,
+    pub(crate) settings: JobSettings,
     pub(crate) loader: InputLoader,
     pub(crate) clock: Arc<dyn Clock>,
     random: Mutex<SplitMix64>,
 }
 
-impl Compactor {
-    /// Creates a compactor for `store` and its catalog.
-    pub fn new(
-        store: Store,
-        catalog: Arc<Catalog>,
-        settings: CompactorSettings,
-        clock: Arc<dyn Clock>,
-    ) -> Self {
+impl JobContext {
+    /// Creates a context for `store` and its catalog.
+    pub fn new(store: Store, catalog: Arc<Catalog>, settings: JobSettings, clock: Arc<dyn Clock>) -> Self {
         let segment_store = SegmentStore::new(store, settings.shards, settings.seed);
         let limit = settings.dimension_values;
         let parallel = settings.parallel.max(1);
@@ -92,21 +83,25 @@ impl Compactor {
         Self { catalog, loader: InputLoader { segment_store, limit, parallel }, settings, clock, random }
     }
 
+    /// Writes rows to another store, so that read access to the history is enough. Such a context must only export rows.
+    #[must_use]
+    pub fn exporting_to(mut self, output: Store) -> Self {
+        self.loader.segment_store.output = output;
+        self
+    }
+
+    pub(crate) const fn segments(&self) -> &SegmentStore {
+        &self.loader.segment_store
+    }
+
     /// Returns a random number for a unique name.
     pub(crate) fn attempt(&self) -> u64 {
         self.random.lock().unwrap_or_else(PoisonError::into_inner).next()
     }
-
-    /// Returns whether another writer has replaced the day since `then`.
-    pub(crate) async fn is_outdated(&self, then: &History, day: DayStart) -> bool {
-        let number = |history: &History| Some(history.day(day)?.replacement()?.number);
-        self.catalog.refresh(RefreshScope::Days(&[day])).await.is_ok()
-            && number(then) != number(&self.catalog.current())
-    }
 }
 
-impl std::fmt::Debug for Compactor {
+impl std::fmt::Debug for JobContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Compactor").field("settings", &self.settings).finish_non_exhaustive()
+        f.debug_struct("JobContext").field("settings", &self.settings).finish_non_exhaustive()
     }
 }

@@ -1,0 +1,112 @@
+//! Inputs of a day's next record.
+//!
+//! Owns: the check for damage, the day's coverage, and opening the segments that its answers come from.
+//! Does not own: the record (`catalog`), making segments (`tables`, `cold_day`).
+
+use crate::catalog::replacement::DayCoverage;
+use crate::catalog::{DayHistory, History, HistoryFault};
+use crate::day::DayStart;
+use crate::jobs::files::inputs::{InputGroup, SegmentInput};
+use crate::jobs::{JobContext, JobError};
+use crate::store::paths::ObjectPath;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
+
+pub(crate) type CoverageByBucket = BTreeMap<BucketStart, BTreeMap<ShardId, Coverage>>;
+
+/// Returns the first damage of a day as an error.
+pub(crate) fn check_damage(history: &History, day: DayStart) -> Result<(), JobError> {
+    check_damage_except(history, day, |_| false)
+}
+
+/// Like [`check_damage`], but accepts the faults that the job repairs.
+pub(crate) fn check_damage_except(
+    history: &History,
+    day: DayStart,
+    is_repaired: impl Fn(&HistoryFault) -> bool,
+) -> Result<(), JobError> {
+    let first = history.damage_of(day).into_iter().find(|damage| !is_repaired(&damage.fault));
+    first.map_or(Ok(()), |damage| Err(JobError::Damaged { day, damage: Box::new(damage) }))
+}
+
+/// Returns the blocks that a day's commits cover, replaced or not.
+pub(crate) async fn covered_blocks(
+    context: &JobContext,
+    history: &History,
+    day: &DayHistory,
+) -> Result<CoverageByBucket, JobError> {
+    let mut coverage = CoverageByBucket::new();
+    let before = match day.replacement() {
+        Some(_) => context.catalog.day_coverage(day.start()).await?,
+        None => None,
+    };
+    for (bucket, packed) in before.iter().flat_map(|before| before.buckets()) {
+        let shards = coverage.entry(bucket).or_default();
+        for shard in packed.shards() {
+            shards.entry(shard).or_default().merge(&packed.of(shard));
+        }
+    }
+    let commits = history.day(day.start()).into_iter().flat_map(|day| day.commits());
+    for commit in commits {
+        let shards = coverage.entry(commit.bucket()).or_default();
+        for shard in commit.shards() {
+            shards.entry(shard).or_default().merge(&commit.coverage(shard));
+        }
+    }
+    Ok(coverage)
+}
+
+pub(crate) async fn put_coverage(
+    context: &JobContext,
+    day: DayStart,
+    coverage: &CoverageByBucket,
+) -> Result<v1::Segment, JobError> {
+    let bucket = |(bucket, shards): (&BucketStart, &BTreeMap<ShardId, Coverage>)| v1::BucketCoverage {
+        bucket_start_s: bucket.as_unix_seconds(),
+        shards: shards.iter().map(|(&shard, blocks)| blocks.to_shard_wire(shard)).collect(),
+    };
+    let message = v1::DayCoverage { buckets: coverage.iter().map(bucket).collect() };
+    let path = ObjectPath::Coverage { day, attempt: context.attempt() };
+    let (bytes, segment) = DayCoverage::encode(&path, &message);
+    context.segments().put(&segment.path, bytes).await?;
+    Ok(segment)
+}
+
+/// Opens the tables and rows that a day's answers come from, the oldest first. If `optional` is set, leaves out damaged
+/// ones.
+pub(crate) async fn open_queried(
+    context: &JobContext,
+    day: &DayHistory,
+    optional: bool,
+) -> Result<Vec<SegmentInput>, JobError> {
+    let mut commits: Vec<_> = day.commits().collect();
+    commits.sort_by_key(|commit| (commit.message().committed_at_ms, commit.bucket(), commit.number()));
+    let committed = commits.into_iter().filter_map(|commit| commit.queried());
+    let segments: Vec<v1::Segment> = day.form().finest_segments().iter().chain(committed).cloned().collect();
+    let objects = context.segments();
+    let open = |segment: v1::Segment| async move {
+        match objects.footer(&segment).await {
+            Ok(footer) => Ok(Some(SegmentInput { optional, ..SegmentInput::whole(footer, &segment) })),
+            Err(error) if optional && error.is_damage() => {
+                tracing::warn!(%error, "skipped a damaged segment");
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    };
+    let opened: Vec<Option<SegmentInput>> =
+        stream::iter(segments).map(open).buffered(context.loader.parallel).try_collect().await?;
+    Ok(opened.into_iter().flatten().collect())
+}
+
+pub(crate) fn collect_sites(
+    groups: &[InputGroup],
+    is_included: impl Fn(&SegmentInput) -> bool,
+) -> BTreeSet<String> {
+    let inputs = groups.iter().flat_map(|group| &group.inputs).filter(|input| is_included(input));
+    inputs.flat_map(|input| input.footer.sites()).map(str::to_owned).collect()
+}
