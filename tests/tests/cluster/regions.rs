@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig, SpoolConfig, Subscription};
 use tidemark_history::export::stored_flushes;
-use tidemark_history::format::table::read_raw;
+use tidemark_history::reader::raw::read_raw;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::cluster::placement::Replication;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::export::stored_flushes;
-use tidemark_history::format::table::read_raw;
+use tidemark_history::reader::raw::read_raw;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::sharding::ShardCount;

@@ -8,7 +8,9 @@
 //! | `faults`, `repeated_blocks` | faults of 0.3.0 | 0.3.0 may no longer be a member, and `--keep-raw` has passed |
 //!
 //! Two parts need the node's types, and stay there: `flush/rows_and_raw.rs` goes with the first part, and the choice of day rows in
-//! `query/segment_selection` with `rows`. The [writer of rows](crate::format::rows) stays: `tidemark segments` exports them.
+//! `query/segment_selection` with `rows`. The [format of rows](crate::format::rows) stays: `tidemark segments` exports them.
+//!
+//! Invariant: no format imports this module. [`crate::reader::raw`] and the jobs choose between the two.
 
 pub mod commit_format;
 pub(crate) mod faults;

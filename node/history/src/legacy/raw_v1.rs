@@ -1,4 +1,4 @@
-//! Raw segments of format 1, and telling them from those of format 2.
+//! Raw segments of format 1.
 //!
 //! The first release wrote one row per block:
 //!
@@ -11,7 +11,6 @@
 //! | `event_count` | unsigned | |
 //! | `columns` | binary | an encoded `tidemark.v1.Columns`: the events |
 
-use super::raw_v2;
 use crate::format::FormatError;
 use crate::format::parquet::chunk::PageSink;
 use crate::format::parquet::column::read_integers;
@@ -33,16 +32,8 @@ const COLUMNS: [(&str, Physical); 6] = [
     ("columns", Physical::BYTE_ARRAY),
 ];
 
-/// Reads the blocks of format 1 or 2.
-pub(crate) fn read_blocks(metadata: &ParquetMetaData, body: &Bytes) -> Result<Vec<v1::Block>, FormatError> {
-    if raw_v2::has_event_columns(metadata) {
-        raw_v2::read(metadata, body)
-    } else {
-        read_groups(metadata, body)
-    }
-}
-
-fn read_groups(metadata: &ParquetMetaData, body: &Bytes) -> Result<Vec<v1::Block>, FormatError> {
+/// Reads all blocks of a raw segment.
+pub(crate) fn read(metadata: &ParquetMetaData, body: &Bytes) -> Result<Vec<v1::Block>, FormatError> {
     let columns = metadata.file_metadata().schema_descr().columns();
     let expected = COLUMNS.iter().copied();
     let actual = columns.iter().map(|column| (column.name(), column.physical_type()));

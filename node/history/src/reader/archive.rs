@@ -3,8 +3,9 @@
 //! Owns: finding a flush in the table of its day, and keeping that table for the next flush.
 //! Does not own: the formats (`format`), fetching bytes and retries (the callers).
 
+use super::raw::read_raw;
 use crate::format::SegmentError;
-use crate::format::table::{ArchivedBlocks, FlushId, is_table, read_raw, read_table};
+use crate::format::table::{ArchivedBlocks, FlushId, is_table, read_table};
 use crate::store::paths::{BucketSegment, ObjectPath};
 use bytes::Bytes;
 use std::collections::BTreeMap;

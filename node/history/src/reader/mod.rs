@@ -31,6 +31,7 @@ mod fetch;
 mod lru;
 mod memory_cache;
 mod piece;
+pub mod raw;
 mod scan_request;
 mod shard_filter;
 mod shard_set;

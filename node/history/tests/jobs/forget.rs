@@ -4,9 +4,9 @@
 use crate::world::{World, after, assert_same, bucket, day, events, naive};
 use std::sync::Arc;
 use tidemark_history::export::{exported, mark, stored_flushes};
-use tidemark_history::format::table::read_raw;
 use tidemark_history::jobs;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
+use tidemark_history::reader::raw::read_raw;
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
 use tidemark_model::data::block::DecodedBlock;

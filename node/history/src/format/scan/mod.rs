@@ -4,10 +4,12 @@
 //! last footer_bytes ─> Footer::parse ─> plan(Selection) ─> bloom_ranges ─> apply_blooms ─> ranges ─> read
 //! ```
 
+mod facts;
 pub(crate) mod footer;
 pub(crate) mod index;
 pub(crate) mod plan;
 pub(crate) mod read;
+mod rows;
 mod table;
 pub(crate) mod verified_columns;
 

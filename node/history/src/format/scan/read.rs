@@ -4,13 +4,13 @@
 //! queries.
 //! Does not own: choosing the ranges (`plan`), columns (`column`), facts (`facts`).
 
+use super::facts::{self, GroupFacts};
 use super::plan::{GroupPlan, ReadPlan, RowSpan};
+use super::rows::RowsReader;
 use super::table::TableReader;
 use super::verified_columns::VerifiedColumns;
 use crate::format::parquet::page::NULL;
 use crate::format::{FetchedRanges, SegmentError};
-use crate::legacy::rows::facts::{self, GroupFacts};
-use crate::legacy::rows::read::RowsReader;
 use bytes::Bytes;
 use std::sync::Arc;
 use tidemark_model::data::allowance::Allowance;

@@ -15,8 +15,8 @@ mod write;
 
 pub(crate) use copy::VerifiedFlushes;
 pub(crate) use read::read_events;
-pub use read::{read_raw, read_table};
-pub use search::{RawSearch, search_raw};
+pub use read::read_table;
+pub use search::RawSearch;
 pub use write::TableWriter;
 
 use super::error::{FormatError, SegmentError};

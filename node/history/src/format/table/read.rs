@@ -6,11 +6,10 @@
 use super::columns::{decode_rejected, read_columns};
 use super::flat_events::FlatEvents;
 use super::index::{RejectedMessage, TableIndex};
-use super::{Origin, StoredTable, is_table};
+use super::{Origin, StoredTable};
 use crate::format::parquet::chunk_location::ChunkLocation;
 use crate::format::parquet::file::open_file;
 use crate::format::{FormatError, SegmentError};
-use crate::legacy::raw_v1::read_blocks;
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use parquet::file::metadata::ParquetMetaData;
@@ -52,27 +51,6 @@ pub(crate) fn read_events(
             .unreadable(&segment.path));
     }
     Ok(Some(flat.into_table()))
-}
-
-/// Reads the blocks of a raw segment or a table from all of its bytes, without forgotten events.
-///
-/// # Errors
-/// If the bytes differ from the committed ones, or are invalid.
-pub fn read_raw(segment: &v1::Segment, bytes: &Bytes) -> Result<Vec<v1::Block>, SegmentError> {
-    let path = &segment.path;
-    if is_table(segment) {
-        return read_table(segment, bytes)?.into_visible_blocks().map_err(|error| error.unreadable(path));
-    }
-    let (metadata, body) = open_file(segment, bytes)?;
-    let blocks = read_blocks(&metadata, &body).and_then(|blocks| {
-        if blocks.len() as u64 != segment.rows {
-            return Err(
-                format!("it has {} blocks, and its commit says {}", blocks.len(), segment.rows).into()
-            );
-        }
-        Ok(blocks)
-    });
-    blocks.map_err(|error| error.unreadable(path))
 }
 
 fn read(segment: &v1::Segment, metadata: &ParquetMetaData, body: &Bytes) -> Result<StoredTable, FormatError> {

@@ -1,8 +1,6 @@
-//! Days of rows: reading them, and keeping them up to date until they get cold tables or expire.
+//! Days of rows: keeping them up to date until they get cold tables or expire.
 
-pub(crate) mod facts;
 pub(crate) mod migration;
-pub(crate) mod read;
 pub(crate) mod rebuild;
 pub(crate) mod recount;
 pub(crate) mod share;

@@ -1,15 +1,15 @@
 //! Reads the parts of stored rows that a query needs.
 //!
 //! Owns: filtering rows by time and URL, and decoding their measures.
-//! Does not own: choosing row groups and sites, and adding rows up (`format::scan`).
+//! Does not own: choosing row groups and sites (`plan`), adding rows up (`read`).
 
+use super::plan::{GroupPlan, measure_kind, row_count, row_ranges};
+use super::read::{GroupMeasures, GroupRows, TextRows, narrow, retain};
+use super::verified_columns::VerifiedColumns;
 use crate::format::parquet::chunk::Chunk;
 use crate::format::parquet::column::{read_binaries, read_integers, read_texts};
 use crate::format::parquet::page::NULL;
 use crate::format::rows::layout::ColumnKind;
-use crate::format::scan::plan::{GroupPlan, measure_kind, row_count, row_ranges};
-use crate::format::scan::read::{GroupMeasures, GroupRows, TextRows, narrow, retain};
-use crate::format::scan::verified_columns::VerifiedColumns;
 use crate::format::{FormatError, SegmentError};
 use std::ops::Range;
 use tidemark_model::data::measure::MeasureColumn;
@@ -17,13 +17,13 @@ use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::Unique;
 use tidemark_model::data::rows::builder::PackedTexts;
 
-pub(crate) struct RowsReader<'a> {
-    pub(crate) columns: &'a VerifiedColumns<'a>,
+pub(super) struct RowsReader<'a> {
+    pub(super) columns: &'a VerifiedColumns<'a>,
 }
 
 impl RowsReader<'_> {
     /// Reads the selected rows of a row group.
-    pub(crate) fn rows(&self, group: &GroupPlan) -> Result<GroupRows, SegmentError> {
+    pub(super) fn rows(&self, group: &GroupPlan) -> Result<GroupRows, SegmentError> {
         let mut rows = self.pick(group)?;
         let group = group.group;
         let wanted = row_ranges(&rows.spans);

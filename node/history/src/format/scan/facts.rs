@@ -1,26 +1,26 @@
 //! Reads the facts of stored rows: numbers of counted, late, duplicate and rejected events of a site.
 
+use super::plan::{GroupPlan, row_ranges};
+use super::verified_columns::VerifiedColumns;
 use crate::format::parquet::column::{read_integers, read_texts};
 use crate::format::parquet::page::NULL;
 use crate::format::rows::layout::{ColumnKind, FactColumn};
 use crate::format::rows::reasons::parse_reasons;
-use crate::format::scan::plan::{GroupPlan, row_ranges};
-use crate::format::scan::verified_columns::VerifiedColumns;
 use crate::format::{FormatError, SegmentError};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
-pub(crate) struct GroupFacts {
+pub(super) struct GroupFacts {
     /// Position of the site in the row group.
-    pub(crate) site: usize,
-    pub(crate) bucket: BucketStart,
-    pub(crate) shard: ShardId,
-    pub(crate) facts: SiteFacts,
+    pub(super) site: usize,
+    pub(super) bucket: BucketStart,
+    pub(super) shard: ShardId,
+    pub(super) facts: SiteFacts,
 }
 
-pub(crate) fn read(
+pub(super) fn read(
     columns: &VerifiedColumns<'_>,
     group: &GroupPlan,
 ) -> Result<Vec<GroupFacts>, SegmentError> {
