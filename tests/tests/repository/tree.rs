@@ -180,6 +180,20 @@ fn a_module_of_the_coordinator_uses_only_those_below_it() {
     }
 }
 
+#[test]
+fn the_formats_of_history_know_neither_old_stores_nor_jobs() {
+    let Some(mut files) = tracked_files() else { return };
+    files.retain(|file| file.starts_with("node/history/src/format/"));
+    assert!(!files.is_empty(), "the formats have moved");
+    for file in files {
+        let code = fs::read_to_string(root().join(&file)).unwrap();
+        for line in code.lines().filter(|line| !line.trim_start().starts_with("//")) {
+            let mut words = line.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+            assert!(!words.any(|word| matches!(word, "legacy" | "jobs")), "{file} reaches upwards: {line}");
+        }
+    }
+}
+
 fn first_word(text: &str) -> &str {
     text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next().unwrap()
 }
