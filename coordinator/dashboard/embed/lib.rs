@@ -51,13 +51,13 @@ pub fn asset(path: &str) -> Option<&'static Asset> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::Read as _;
+    use std::io::{Read as _, Write as _};
 
     #[test]
     fn the_first_scripts_are_small_and_the_page_links_to_no_other_host() {
         let Some(index) = asset("index.html") else {
             assert!(!MISSING_REASON.is_empty());
-            eprintln!("SKIPPED: built without the dashboard: {MISSING_REASON}");
+            let _ = writeln!(std::io::stderr(), "SKIPPED: built without the dashboard: {MISSING_REASON}");
             return;
         };
         let html = std::str::from_utf8(index.plain).unwrap();
@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn the_page_links_to_the_notices_of_its_libraries_and_data() {
         let Some(index) = asset("index.html") else {
-            eprintln!("SKIPPED: built without the dashboard: {MISSING_REASON}");
+            let _ = writeln!(std::io::stderr(), "SKIPPED: built without the dashboard: {MISSING_REASON}");
             return;
         };
         let notices = ASSETS.iter().find(|asset| asset.path.starts_with("assets/notices-")).unwrap();
