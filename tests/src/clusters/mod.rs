@@ -2,6 +2,7 @@
 
 pub mod benchmark;
 pub mod in_process;
+mod outdated;
 pub mod processes;
 pub mod released;
 pub mod secured;

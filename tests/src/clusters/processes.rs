@@ -1,25 +1,43 @@
 //! Runs the program as real processes.
 
+use super::outdated::changed_source;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
+use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
-/// Returns the path of the program, which `cargo test --workspace` builds in a folder next to the tests.
+/// Returns the path of the program: `TIDEMARK_PROGRAM`, or the one that cargo has built in a folder next to the tests.
+///
+/// # Panics
+/// If cargo's program is missing, or older than its sources.
 pub fn program() -> PathBuf {
-    if let Some(path) = std::env::var_os("TIDEMARK_PROGRAM") {
-        return path.into();
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    match std::env::var_os("TIDEMARK_PROGRAM") {
+        Some(path) => path.into(),
+        None => BUILT.get_or_init(built_program).clone(),
     }
+}
+
+fn built_program() -> PathBuf {
+    const REMEDY: &str =
+        "use `cargo test --workspace NAME`, `cargo build --release` before a benchmark, or TIDEMARK_PROGRAM";
     let mut path = std::env::current_exe().unwrap();
     path.pop();
     if path.ends_with("deps") {
         path.pop();
     }
     let path = path.join("tidemark");
-    assert!(path.exists(), "{} is not built: run `cargo test --workspace`", path.display());
+    assert!(path.exists(), "{} is not built: {REMEDY}", path.display());
+    // Tests that run without cargo may be as old as the program.
+    if std::env::var_os("CARGO").is_some()
+        && let Some(source) = changed_source(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), &path)
+    {
+        panic!("{} is older than {}: {REMEDY}", path.display(), source.display());
+    }
     path
 }
 
