@@ -276,7 +276,7 @@ impl Coordinator {
                 }
                 let limits = Limits::of(config.max_connections);
                 let opened = Box::new(move || Some(telemetry.connection(ServerKind::coordinator)));
-                listener::serve(listener, router, limits, parts.tls, opened, shutdown).await;
+                listener::serve(listener, router.into(), limits, parts.tls, opened, shutdown).await;
             }),
             BoundPort::Handed(take) => {
                 take(router);

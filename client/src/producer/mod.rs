@@ -23,6 +23,7 @@ use crate::error::{ClientError, SendError};
 use crate::placement::region_routes::RegionRoutes;
 use crate::spool::sequence_file::RESERVED_NUMBERS;
 use crate::spool::{Spool, SpoolRecovery};
+use futures::future::BoxFuture;
 use hdrhistogram::Histogram;
 use seal::{SealedBatch, seal};
 use sequence_numbers::SequenceNumbers;
@@ -99,50 +100,61 @@ impl Producer {
         id: ProducerId,
         parts: ProducerParts,
     ) -> Result<Self, ClientError> {
-        let known_shards = config.spool.as_ref().map(Spool::shards_of).transpose()?.flatten();
-        let links = Arc::new(LinkPool::new(parts.connect));
-        let watchers = watchers(&config, &links, parts.seed)?;
-        let routes = first_routes(&watchers, known_shards).await?;
-        let Some(shards) = known_shards.or(routes.shards()) else { return Err(no_shards()) };
-        let spool = match config.spool.clone() {
-            Some(spool) => Some(work::run(move || Spool::open(&spool, id, shards)).await?),
-            None => None,
-        };
-        let (id, next_seq) = spool.as_ref().map_or((id, 0), |opened| (opened.producer, opened.next_seq));
-        let (routes_sender, routes) = watch::channel(routes);
-        let parts =
-            DeliveryParts { producer: id, links, routes: routes.clone(), region: None, seed: parts.seed };
-        let copies = start_copies(&config, &parts, shards).await?;
-        let copy_counters = copies.counters();
-        // All tasks end with the producer: delivery when its command channel closes, a watcher when the routes have no receiver.
-        let DeliveryHandle { commands, notices, load, signals, recovery } =
-            DeliveryTask::spawn(&config, parts, spool, copies);
-        for watcher in watchers {
-            tokio::spawn(watcher.run(shards, routes_sender.clone()));
-        }
-        let totals = Totals {
-            recovered: recovery.events,
-            spooled: recovery.events,
-            spooled_blocks: recovery.blocks,
-            ..Totals::default()
-        };
-        Ok(Self {
-            config,
-            id,
-            shards,
-            numbers: SequenceNumbers::from(next_seq, shards),
-            next_batch: recovery.blocks,
-            reserve_at: 0,
-            commands,
-            notices,
-            load,
-            signals,
-            routes,
-            copies: copy_counters,
-            recovery,
-            totals,
-            latency_us: latency_histogram(),
-            failure: None,
+        Self::start(config, id, parts).await
+    }
+
+    /// Boxed, because each caller's crate would compile the watchers again.
+    fn start(
+        config: ProducerConfig,
+        id: ProducerId,
+        parts: ProducerParts,
+    ) -> BoxFuture<'static, Result<Self, ClientError>> {
+        Box::pin(async move {
+            let known_shards = config.spool.as_ref().map(Spool::shards_of).transpose()?.flatten();
+            let links = Arc::new(LinkPool::new(parts.connect));
+            let watchers = watchers(&config, &links, parts.seed)?;
+            let routes = first_routes(&watchers, known_shards).await?;
+            let Some(shards) = known_shards.or(routes.shards()) else { return Err(no_shards()) };
+            let spool = match config.spool.clone() {
+                Some(spool) => Some(work::run(move || Spool::open(&spool, id, shards)).await?),
+                None => None,
+            };
+            let (id, next_seq) = spool.as_ref().map_or((id, 0), |opened| (opened.producer, opened.next_seq));
+            let (routes_sender, routes) = watch::channel(routes);
+            let parts =
+                DeliveryParts { producer: id, links, routes: routes.clone(), region: None, seed: parts.seed };
+            let copies = start_copies(&config, &parts, shards).await?;
+            let copy_counters = copies.counters();
+            // All tasks end with the producer: delivery when its command channel closes, a watcher when the routes have no receiver.
+            let DeliveryHandle { commands, notices, load, signals, recovery } =
+                DeliveryTask::spawn(&config, parts, spool, copies);
+            for watcher in watchers {
+                tokio::spawn(watcher.run(shards, routes_sender.clone()));
+            }
+            let totals = Totals {
+                recovered: recovery.events,
+                spooled: recovery.events,
+                spooled_blocks: recovery.blocks,
+                ..Totals::default()
+            };
+            Ok(Self {
+                config,
+                id,
+                shards,
+                numbers: SequenceNumbers::from(next_seq, shards),
+                next_batch: recovery.blocks,
+                reserve_at: 0,
+                commands,
+                notices,
+                load,
+                signals,
+                routes,
+                copies: copy_counters,
+                recovery,
+                totals,
+                latency_us: latency_histogram(),
+                failure: None,
+            })
         })
     }
 

@@ -50,22 +50,28 @@ impl CoordinatorApi {
     ///
     /// # Errors
     /// See [`AnswerError`].
-    pub async fn answer(&self, query: &v1::Query, caller: &Caller) -> Result<v1::Answer, AnswerError> {
-        Ok(self.0.queries.answer(query, caller, None).await?.value)
+    pub fn answer<'a>(
+        &'a self,
+        query: &'a v1::Query,
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
+        Box::pin(async move { Ok(self.0.queries.answer(query, caller, None).await?.value) })
     }
 
     /// Answers a query that is repeated, for any site. Returns `None` if the answer is the same as the last one.
     ///
     /// # Errors
     /// See [`AnswerError`].
-    pub async fn refresh(
-        &self,
-        query: &v1::Query,
-        cache: &mut RefreshCache,
-    ) -> Result<Option<v1::Answer>, AnswerError> {
-        let queries = &self.0.queries;
-        let job = queries.job(&Reader::new(queries.parse(query)?.site.name(), &Caller::Member));
-        Ok(queries.refresh(&job, query, cache).await?.map(|answer| answer.value))
+    pub fn refresh<'a>(
+        &'a self,
+        query: &'a v1::Query,
+        cache: &'a mut RefreshCache,
+    ) -> BoxFuture<'a, Result<Option<v1::Answer>, AnswerError>> {
+        Box::pin(async move {
+            let queries = &self.0.queries;
+            let job = queries.job(&Reader::new(queries.parse(query)?.site.name(), &Caller::Member));
+            Ok(queries.refresh(&job, query, cache).await?.map(|answer| answer.value))
+        })
     }
 
     /// Reserves memory for a caller who has the permission for `site`. Dropping the result releases it.
@@ -111,15 +117,17 @@ impl CoordinatorApi {
     }
 
     /// Returns the number of duplicates of a site; `None` if a shard has no complete receipts. Checks no rights.
-    pub async fn count_duplicates(
-        &self,
-        site: &str,
+    pub fn count_duplicates<'a>(
+        &'a self,
+        site: &'a str,
         buckets: (BucketStart, BucketStart),
         timeout: Duration,
-    ) -> Option<u64> {
-        let job = self.0.queries.job(&Reader::new(&site_name(site), &Caller::Member));
-        let sums = self.0.queries.receipts(&job, site, buckets, Deadline::after(timeout)).await.ok()?;
-        sums.missing.is_empty().then(|| sums.receipts.iter().map(|receipt| receipt.duplicate).sum())
+    ) -> BoxFuture<'a, Option<u64>> {
+        Box::pin(async move {
+            let job = self.0.queries.job(&Reader::new(&site_name(site), &Caller::Member));
+            let sums = self.0.queries.receipts(&job, site, buckets, Deadline::after(timeout)).await.ok()?;
+            sums.missing.is_empty().then(|| sums.receipts.iter().map(|receipt| receipt.duplicate).sum())
+        })
     }
 
     /// Returns false if another node does this job now. A coordinator in a process of its own is always on duty.

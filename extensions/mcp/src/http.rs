@@ -70,7 +70,7 @@ pub fn serve_http(
             ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("no such route: use {PATH}"))
         });
     let limits = Limits { streams: MAX_STREAMS, ..Limits::of(MAX_CONNECTIONS) };
-    listener::serve(parts.listener, router, limits, parts.tls, Box::new(|| None), shutdown)
+    listener::serve(parts.listener, router.into(), limits, parts.tls, Box::new(|| None), shutdown)
 }
 
 fn endpoint_config(parts: &HttpParts) -> StreamableHttpServerConfig {

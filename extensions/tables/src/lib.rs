@@ -24,6 +24,7 @@ mod log;
 pub use file::{ColumnType, DeltaColumn, columns_of_raw};
 
 use file::{DeltaFile, columns_of_events, columns_of_receipts, columns_of_rows};
+use futures::future::BoxFuture;
 use log::{DeltaChange, DeltaEntry, DeltaLog, DeltaState, put};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -226,24 +227,26 @@ impl Tables {
     ///
     /// # Errors
     /// See [`DeltaError`]. A day that cannot be read stays as it was, and its error is returned after the other days and tables are done.
-    pub async fn update(
-        &self,
-        files: &HistoryAccess,
-    ) -> Result<BTreeMap<DeltaTable, DeltaReport>, DeltaError> {
-        let mut reports: BTreeMap<DeltaTable, DeltaReport> = BTreeMap::new();
-        loop {
-            let mut update = DeltaUpdate { files, written: BTreeMap::new(), has_days_left: false };
-            let mut failed = None;
-            for &table in &self.0 {
-                match update.run(table).await {
-                    Ok(report) => reports.entry(table).or_default().extend(report),
-                    Err(error) => _ = failed.get_or_insert(error),
+    pub fn update<'a>(
+        &'a self,
+        files: &'a HistoryAccess,
+    ) -> BoxFuture<'a, Result<BTreeMap<DeltaTable, DeltaReport>, DeltaError>> {
+        Box::pin(async move {
+            let mut reports: BTreeMap<DeltaTable, DeltaReport> = BTreeMap::new();
+            loop {
+                let mut update = DeltaUpdate { files, written: BTreeMap::new(), has_days_left: false };
+                let mut failed = None;
+                for &table in &self.0 {
+                    match update.run(table).await {
+                        Ok(report) => reports.entry(table).or_default().extend(report),
+                        Err(error) => _ = failed.get_or_insert(error),
+                    }
+                }
+                if !update.has_days_left {
+                    return failed.map_or(Ok(reports), Err);
                 }
             }
-            if !update.has_days_left {
-                return failed.map_or(Ok(reports), Err);
-            }
-        }
+        })
     }
 }
 

@@ -90,24 +90,26 @@ impl Sender {
 
     /// Sends all events that are due from `started` on. Returns when all outcomes are known, at most `retry_for` after the last event was
     /// due.
-    pub(super) async fn run(mut self, started: Instant, stop: CancellationToken) {
-        let recorder = Arc::clone(&self.recorder);
-        let (pending, received) = mpsc::unbounded_channel();
-        let recording =
-            tokio::spawn(record_outcomes(received, Arc::clone(&recorder), self.again.take(), started));
-        let started_at = self.clock.now().minus(started.elapsed());
-        let mut batcher = Batcher::new(&recorder, self.number, started, started_at, &stop);
-        while let Some(batch) = batcher.next().await {
-            let Some(sent) = self.send(batch, batcher.deadline()).await else { break };
-            _ = pending.send(sent);
-        }
-        drop(pending);
-        if let Transport::Blocks(producer) = self.transport {
-            let totals = producer.close(recorder.options.retry_for).await;
-            recorder.records().retries += totals.retries;
-        }
-        // The recording ends when every outcome is known. The clients guarantee an outcome within `retry_for`, and must live until then.
-        _ = recording.await;
+    pub(super) fn run(mut self, started: Instant, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let recorder = Arc::clone(&self.recorder);
+            let (pending, received) = mpsc::unbounded_channel();
+            let recording =
+                tokio::spawn(record_outcomes(received, Arc::clone(&recorder), self.again.take(), started));
+            let started_at = self.clock.now().minus(started.elapsed());
+            let mut batcher = Batcher::new(&recorder, self.number, started, started_at, &stop);
+            while let Some(batch) = batcher.next().await {
+                let Some(sent) = self.send(batch, batcher.deadline()).await else { break };
+                _ = pending.send(sent);
+            }
+            drop(pending);
+            if let Transport::Blocks(producer) = self.transport {
+                let totals = producer.close(recorder.options.retry_for).await;
+                recorder.records().retries += totals.retries;
+            }
+            // The recording ends when every outcome is known. The clients guarantee an outcome within `retry_for`, and must live until then.
+            _ = recording.await;
+        })
     }
 
     /// Sends a batch as soon as there is capacity. Returns `None` if there is none until the deadline.

@@ -71,7 +71,7 @@ pub(crate) async fn serve(
     match port {
         Port::Listener(listener) => {
             let opened = Box::new(move || Some(telemetry.connection(ServerKind::node)));
-            listener::serve(listener, routes, limits, tls, opened, stop).await;
+            listener::serve(listener, routes.into(), limits, tls, opened, stop).await;
         }
         // `open_port` leaves no port in this state.
         Port::Address(_) => {}

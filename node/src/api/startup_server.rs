@@ -37,7 +37,7 @@ impl StartupServer {
         let listener = TcpListener::from_std(handle)?;
         let stop = CancellationToken::new();
         let serving =
-            listener::serve(listener, routes(watched), limits, tls, Box::new(|| None), stop.clone());
+            listener::serve(listener, routes(watched).into(), limits, tls, Box::new(|| None), stop.clone());
         Ok(Self { phase, serving: Some((tokio::spawn(serving), stop.drop_guard())) })
     }
 

@@ -11,6 +11,7 @@ use hyper_util::rt::TokioIo;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -132,11 +133,21 @@ impl Dialer {
     /// # Errors
     /// If the server does not answer, or its certificate is not trusted.
     pub async fn open(&self, endpoint: Endpoint) -> Result<Link, LinkError> {
-        let channel = match self.tls.clone() {
-            None => endpoint.connect().await,
-            Some(tls) => endpoint.connect_with_connector(connector(tls)).await,
-        };
-        channel.map(|channel| self.showing(channel)).map_err(LinkError::new)
+        Ok(self.showing(self.channel(endpoint).await?))
+    }
+
+    /// Boxed, because each caller's crate would compile the HTTP/2 client again.
+    fn channel(
+        &self,
+        endpoint: Endpoint,
+    ) -> Pin<Box<dyn Future<Output = Result<Channel, LinkError>> + Send + '_>> {
+        Box::pin(async move {
+            let channel = match self.tls.clone() {
+                None => endpoint.connect().await,
+                Some(tls) => endpoint.connect_with_connector(connector(tls)).await,
+            };
+            channel.map_err(LinkError::new)
+        })
     }
 
     /// Adds the credential to all requests of a connection.

@@ -100,14 +100,14 @@ const fn reserve(connections: NonZeroUsize) -> usize {
 /// dropped when the connection closes.
 pub fn serve(
     listener: TcpListener,
-    handlers: impl Into<Handlers>,
+    handlers: Handlers,
     limits: Limits,
     tls: Option<MemberTls>,
     opened: OnOpen,
     shutdown: CancellationToken,
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    // Each caller's crate would otherwise compile the whole HTTP server again.
-    Box::pin(accept(listener, handlers.into(), limits, tls, opened, shutdown))
+    // If this function were `async` or generic, each caller's crate would compile the whole HTTP server again.
+    Box::pin(accept(listener, handlers, limits, tls, opened, shutdown))
 }
 
 /// Counts a connection in the metrics.

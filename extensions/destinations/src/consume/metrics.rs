@@ -48,6 +48,6 @@ impl Consumer {
                 "ok",
             )
             .into_router(access, StatusCode::METHOD_NOT_ALLOWED);
-        listener::serve(port, router, Limits::of(MAX_CONNECTIONS), tls, Box::new(|| None), shutdown)
+        listener::serve(port, router.into(), Limits::of(MAX_CONNECTIONS), tls, Box::new(|| None), shutdown)
     }
 }

@@ -32,6 +32,7 @@ pub use location::{LocationError, OpenError, StoreLocation};
 use bytes::Bytes;
 use folder::Backend;
 use futures::TryStreamExt as _;
+use futures::future::BoxFuture;
 use link::Link;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions};
@@ -190,18 +191,25 @@ impl Store {
         Ok(if existing == bytes { CreateOutcome::Created } else { CreateOutcome::Taken(existing) })
     }
 
-    async fn write(&self, operation: Operation, path: &str, bytes: Bytes) -> Result<(), StoreError> {
-        let mode = if operation == Operation::Create { PutMode::Create } else { PutMode::Overwrite };
-        let size_bytes = bytes.len() as u64;
-        self.ensure_identity(operation, path).await?;
-        let store = self.opened(operation, path)?;
-        let write = async |path: Path| {
-            let options = PutOptions { mode, ..PutOptions::default() };
-            store.put_opts(&path, bytes.into(), options).await.map(|_| ())
-        };
-        self.call(operation, path, size_bytes, write).await?;
-        // If the file system was unmounted since the first check, the object is in the empty mount point.
-        self.ensure_identity(operation, path).await
+    fn write<'a>(
+        &'a self,
+        operation: Operation,
+        path: &'a str,
+        bytes: Bytes,
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let mode = if operation == Operation::Create { PutMode::Create } else { PutMode::Overwrite };
+            let size_bytes = bytes.len() as u64;
+            self.ensure_identity(operation, path).await?;
+            let store = self.opened(operation, path)?;
+            let write = async |path: Path| {
+                let options = PutOptions { mode, ..PutOptions::default() };
+                store.put_opts(&path, bytes.into(), options).await.map(|_| ())
+            };
+            self.call(operation, path, size_bytes, write).await?;
+            // If the file system was unmounted since the first check, the object is in the empty mount point.
+            self.ensure_identity(operation, path).await
+        })
     }
 
     /// Reads an object.
@@ -215,13 +223,15 @@ impl Store {
         }
     }
 
-    async fn fetch(&self, path: &str) -> Result<Bytes, StoreError> {
-        // The size is unknown before the store replies, so the reply and the body have separate time limits.
-        let store = self.opened(Operation::Get, path)?;
-        let request = async |path: Path| store.get(&path).await;
-        let result = self.call(Operation::Get, path, 0, request).await?;
-        let size_bytes = result.meta.size;
-        self.call(Operation::Get, path, size_bytes, async |_| result.bytes().await).await
+    fn fetch<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Bytes, StoreError>> {
+        Box::pin(async move {
+            // The size is unknown before the store replies, so the reply and the body have separate time limits.
+            let store = self.opened(Operation::Get, path)?;
+            let request = async |path: Path| store.get(&path).await;
+            let result = self.call(Operation::Get, path, 0, request).await?;
+            let size_bytes = result.meta.size;
+            self.call(Operation::Get, path, size_bytes, async |_| result.bytes().await).await
+        })
     }
 
     /// Replaces the error if this is not the expected store. In another store, an absent object means nothing.
@@ -233,30 +243,36 @@ impl Store {
     ///
     /// # Errors
     /// See [`StoreError`]; [`StoreError::Short`] if the object ends within a range.
-    pub async fn get_ranges(&self, path: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, StoreError> {
-        let asked: Vec<Range<u64>> = ranges.iter().filter(|range| !range.is_empty()).cloned().collect();
-        let bytes = asked.iter().map(|range| range.end - range.start).sum();
-        let store = self.opened(Operation::Get, path)?;
-        let request = async |path: Path| {
-            if asked.is_empty() { Ok(Vec::new()) } else { store.get_ranges(&path, &asked).await }
-        };
-        let parts = match self.call(Operation::Get, path, bytes, request).await {
-            Ok(parts) => parts,
-            Err(error) => {
-                let error = self.explain(error, path, &asked).await;
-                return Err(self.unless_other_store(error).await);
-            }
-        };
-        let mut parts = parts.into_iter();
-        let part = |range: &Range<u64>| {
-            let part = if range.is_empty() { Bytes::new() } else { parts.next().unwrap_or_default() };
-            if range.is_empty() || part.len() as u64 == range.end - range.start {
-                Ok(part)
-            } else {
-                Err(self.short(path, range, part.len() as u64))
-            }
-        };
-        ranges.iter().map(part).collect()
+    pub fn get_ranges<'a>(
+        &'a self,
+        path: &'a str,
+        ranges: &'a [Range<u64>],
+    ) -> BoxFuture<'a, Result<Vec<Bytes>, StoreError>> {
+        Box::pin(async move {
+            let asked: Vec<Range<u64>> = ranges.iter().filter(|range| !range.is_empty()).cloned().collect();
+            let bytes = asked.iter().map(|range| range.end - range.start).sum();
+            let store = self.opened(Operation::Get, path)?;
+            let request = async |path: Path| {
+                if asked.is_empty() { Ok(Vec::new()) } else { store.get_ranges(&path, &asked).await }
+            };
+            let parts = match self.call(Operation::Get, path, bytes, request).await {
+                Ok(parts) => parts,
+                Err(error) => {
+                    let error = self.explain(error, path, &asked).await;
+                    return Err(self.unless_other_store(error).await);
+                }
+            };
+            let mut parts = parts.into_iter();
+            let part = |range: &Range<u64>| {
+                let part = if range.is_empty() { Bytes::new() } else { parts.next().unwrap_or_default() };
+                if range.is_empty() || part.len() as u64 == range.end - range.start {
+                    Ok(part)
+                } else {
+                    Err(self.short(path, range, part.len() as u64))
+                }
+            };
+            ranges.iter().map(part).collect()
+        })
     }
 
     /// Detects a range past the end of an object. Stores report it in many ways, and a retry never helps.
@@ -282,26 +298,29 @@ impl Store {
     ///
     /// # Errors
     /// See [`StoreError`].
-    pub async fn list(&self, folder: &str) -> Result<Vec<ObjectInfo>, StoreError> {
-        let path = Path::parse(folder).map_err(|error| self.error(Operation::List, folder, error.into()))?;
-        let prefix = (!path.is_root()).then_some(&path);
-        let mut stream = self.opened(Operation::List, folder)?.list(prefix);
-        let mut objects = Vec::new();
-        // The time limit applies to each step, that is, to each page of a long list.
-        loop {
-            let next = tokio::time::timeout(self.timeout, stream.try_next()).await;
-            let next = next.map_err(|_| self.timed_out(Operation::List, folder, self.timeout))?;
-            match next.map_err(|error| self.error(Operation::List, folder, error))? {
-                Some(meta) => objects.push(ObjectInfo::from(meta)),
-                None => break,
+    pub fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<ObjectInfo>, StoreError>> {
+        Box::pin(async move {
+            let path =
+                Path::parse(folder).map_err(|error| self.error(Operation::List, folder, error.into()))?;
+            let prefix = (!path.is_root()).then_some(&path);
+            let mut stream = self.opened(Operation::List, folder)?.list(prefix);
+            let mut objects = Vec::new();
+            // The time limit applies to each step, that is, to each page of a long list.
+            loop {
+                let next = tokio::time::timeout(self.timeout, stream.try_next()).await;
+                let next = next.map_err(|_| self.timed_out(Operation::List, folder, self.timeout))?;
+                match next.map_err(|error| self.error(Operation::List, folder, error))? {
+                    Some(meta) => objects.push(ObjectInfo::from(meta)),
+                    None => break,
+                }
             }
-        }
-        // An empty mount point has an empty list.
-        self.ensure_identity(Operation::List, folder).await?;
-        // File systems list folders in any order.
-        objects.sort_unstable();
-        remove_folder_markers(&mut objects, path.as_ref());
-        Ok(objects)
+            // An empty mount point has an empty list.
+            self.ensure_identity(Operation::List, folder).await?;
+            // File systems list folders in any order.
+            objects.sort_unstable();
+            remove_folder_markers(&mut objects, path.as_ref());
+            Ok(objects)
+        })
     }
 
     /// Lists the top level: the objects outside of folders, and the names of the folders.
@@ -325,14 +344,16 @@ impl Store {
     ///
     /// # Errors
     /// See [`StoreError`].
-    pub async fn delete(&self, path: &str) -> Result<(), StoreError> {
-        self.ensure_identity(Operation::Delete, path).await?;
-        let store = self.opened(Operation::Delete, path)?;
-        let delete = async |path: Path| match store.delete(&path).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(()),
-            other => other,
-        };
-        self.call(Operation::Delete, path, 0, delete).await
+    pub fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            self.ensure_identity(Operation::Delete, path).await?;
+            let store = self.opened(Operation::Delete, path)?;
+            let delete = async |path: Path| match store.delete(&path).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(()),
+                other => other,
+            };
+            self.call(Operation::Delete, path, 0, delete).await
+        })
     }
 
     /// Reads the identity of the store. `None` if it has none: it is empty, not mounted, or older than identities.

@@ -54,7 +54,7 @@ async fn port() -> (SocketAddr, DropGuard) {
         .merge(limit_streams(call));
     let stop = CancellationToken::new();
     let limits = Limits::of(NonZeroUsize::new(CONNECTIONS).unwrap());
-    tokio::spawn(serve(listener, router, limits, None, Box::new(|| None), stop.clone()));
+    tokio::spawn(serve(listener, router.into(), limits, None, Box::new(|| None), stop.clone()));
     (address, stop.drop_guard())
 }
 
