@@ -11,11 +11,16 @@ use super::{AnswerError, OF_FEW_READERS, is_search};
 use std::collections::BTreeSet;
 use tidemark_model::data::cardinality::OTHER;
 use tidemark_model::data::schema::PREVIOUS_URL;
+use tidemark_model::query::{Field, Predicate};
 use tidemark_proto::v1;
+
+/// An event that passes a filter on one tag also counts in the rows of its other tags.
+const TAG: &str = "tag";
 
 /// Returns true for a field whose value can stand for one draft or order.
 pub(super) fn can_be_secret(field: &str) -> bool {
-    ["url", "title", PREVIOUS_URL].contains(&field) || OF_FEW_READERS.contains(&field)
+    ["url", "title", PREVIOUS_URL, TAG, "section", "referrer", "source", "visit_source"].contains(&field)
+        || OF_FEW_READERS.contains(&field)
 }
 
 impl<A, F> LinkQuery<'_, A>
@@ -51,9 +56,10 @@ where
         }
         // Days without events are read with all kinds.
         let may_read_sums = gaps_in_history(answer) > 0;
-        let is_truncated = answer.facts.as_ref().is_some_and(|facts| facts.truncated);
         // `viewed` handles a single name, and a whole list of rows, mostly without a further query.
-        let lists_all_names = self.wire.group_by.contains(&filter.dimension) && !is_truncated;
+        let lists_all_names = self.wire.group_by.contains(&filter.dimension)
+            && filter.dimension != TAG
+            && !is_truncated(answer);
         filter.r#in.len() != 1 && (may_read_sums || (self.has_other_events() && !lists_all_names))
     }
 
@@ -83,14 +89,21 @@ where
                 ..self.views_since(*lookback)
             };
             let views = (self.ask)(lookup).await?;
-            names.extend(self.viewed_names(&views, 0).into_iter().map(str::to_owned));
+            let mut viewed = self.viewed_names(&views, 0);
+            if wanted.dimension == TAG
+                && let Ok(predicate) = Predicate::parse(&wanted)
+            {
+                let predicate = predicate.for_field(&Field::Dimension(TAG.to_owned()));
+                viewed.retain(|tag| predicate.passes(tag));
+            }
+            names.extend(viewed.into_iter().map(str::to_owned));
             let can_stay = if is_search(filter) {
                 // So broad a search singles out no name, and its list would exceed the limits of a query.
                 names.len() > NAMES_PER_LOOKUP
             } else {
                 wanted.r#in.iter().all(|name| names.contains(name))
             };
-            if can_stay {
+            if can_stay || is_truncated(&views) {
                 return Ok(None);
             }
             missing = views.facts.unwrap_or_default().missing;
@@ -98,6 +111,10 @@ where
         gaps.extend(missing);
         Ok(Some(names))
     }
+}
+
+fn is_truncated(answer: &v1::Answer) -> bool {
+    answer.facts.as_ref().is_some_and(|facts| facts.truncated)
 }
 
 fn without_negation(filter: &v1::Filter) -> v1::Filter {

@@ -96,6 +96,9 @@ async fn a_right_guess_gets_the_answer_of_a_wrong_one() {
         ("filter=previous_url!=/secret-draft", json!([[2]])),
         ("filter=previous_url!=/story,/secret-draft", json!([[1]])),
         ("measures=visitors&filter=url=/story,/secret-404", json!([[1]])),
+        ("measures=visitors&filter=referrer=/story,/secret-404", json!([[1]])),
+        ("measures=visitors&filter=tag=/story,/secret-404", json!([[1]])),
+        ("measures=shares&filter=tag!^=/secret-s", json!([[1]])),
         ("measures=shares&filter=title!^=/secret-s", json!([[1]])),
         ("measures=engaged_ms&groupBy=url&limit=1&filter=url=/story,/secret-404", json!([["/story", 3]])),
     ] {
@@ -115,6 +118,21 @@ async fn a_right_guess_gets_the_answer_of_a_wrong_one() {
             status,
             "{query}"
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_filter_on_tags_does_not_select_the_tags_beside_them() {
+    let cluster = site_with_secrets(&Schema::default(), noon().now().minus(MINUTE)).await;
+    let view = json!([{
+        "site": "example.com", "url": "/ferry", "visitor": "bo", "time": noon().now().minus(MINUTE).to_string(),
+        "dimensions": { "tag": ["ferry", "/story"] },
+    }]);
+    assert_eq!(cluster.http.post("/v1/events", view.to_string()).await.1["accepted"], 1);
+    let (link, _) = share(&cluster, json!({})).await;
+    for filter in ["tag=ferry,/secret-404", "tag^=fer"] {
+        let parameters = format!("measures=views,visitors&filter={filter}");
+        assert_eq!(rows(&cluster, &link, &parameters).await, json!([[1, 1]]), "{filter}");
     }
 }
 
