@@ -237,10 +237,6 @@ fn warn_of_missing_defaults(schema: &Schema, lists: &SchemaLists) {
         );
         tracing::warn!(gave_way = %displaced.join(","), remedy, "the schema is full");
     }
-    if !schema.own_defaults().is_empty() {
-        let remedy = "to let edges fill one, write default.NAME in --dimensions, or remove it from --add-dimensions: docs/schema.md";
-        tracing::warn!(names = %schema.own_defaults().join(","), remedy, "your dimensions replace defaults of their names");
-    }
     let mut missing = schema.missing_defaults();
     missing.retain(|name| !displaced.contains(name));
     let missing = missing.join(",");

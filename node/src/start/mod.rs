@@ -134,7 +134,7 @@ impl Node {
     }
 
     async fn start_parts(
-        config: NodeConfig,
+        mut config: NodeConfig,
         mut parts: NodeParts,
         shutdown: CancellationToken,
     ) -> Result<Self, StartError> {
@@ -149,6 +149,7 @@ impl Node {
         startup.enter("waiting for the store");
         let stop = CancellationToken::new();
         storage.connect(&config, &parts, &stop).await?;
+        storage.decide_own_names(&mut config).await;
 
         let id = config.id.clone();
         let journal = storage.journal.clone();

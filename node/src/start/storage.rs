@@ -116,6 +116,20 @@ impl Storage {
         membership.begin();
         Ok(())
     }
+
+    /// Asks the store which default names are the user's, and logs them. Without an answer, the settings decide until the next start.
+    pub(super) async fn decide_own_names(&self, config: &mut NodeConfig) {
+        let deciding = tidemark_history::rules::decide_own_names(self.history.store(), &config.schema);
+        let decided = tokio::time::timeout(CONNECT_WITHIN, deciding).await;
+        if let Ok(Ok(schema)) = decided {
+            config.schema = schema;
+        }
+        let names = config.schema.own_defaults().join(",");
+        if !names.is_empty() {
+            let remedy = "to let edges fill one, write default.NAME in --dimensions, or remove it from --add-dimensions: docs/schema.md";
+            tracing::warn!(%names, remedy, "your dimensions replace defaults of their names");
+        }
+    }
 }
 
 async fn open_acceptance(config: &NodeConfig, was_used: bool, now: EventTime) -> Arc<Acceptance> {

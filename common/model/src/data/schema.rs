@@ -107,6 +107,8 @@ pub struct Schema {
     /// Names of the values that measures read, each once.
     values: Vec<String>,
     own_defaults: Vec<String>,
+    /// Those of `own_defaults` that only a whole list names. Its author may have meant the defaults.
+    presumed_own: Vec<String>,
 }
 
 /// Schemas are equal if their columns are. Files do not record who has chosen a name.
@@ -144,7 +146,7 @@ impl Schema {
         let values: BTreeSet<&str> =
             measures.iter().filter_map(|measure| measure.aggregate.value()).collect();
         let values = values.into_iter().map(str::to_owned).collect();
-        Self { dimensions, measures, values, own_defaults: Vec::new() }
+        Self { dimensions, measures, values, own_defaults: Vec::new(), presumed_own: Vec::new() }
     }
 
     /// Returns the dimensions, in order.

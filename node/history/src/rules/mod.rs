@@ -111,6 +111,9 @@ struct RulesMessage {
     /// Set if `dimensions` has only as many as 0.4.0 reads.
     #[prost(string, repeated, tag = "11")]
     all_dimensions: Vec<String>,
+    /// Not set by version 0.4.0, whose edges fill every default name.
+    #[prost(string, repeated, tag = "12")]
+    own_defaults: Vec<String>,
 }
 
 struct RulesRecord {
@@ -258,6 +261,7 @@ impl StoreRules {
             recorded_at_ms: Some(now.as_unix_ms()),
             rollback_end_ms: None,
             all_dimensions: Vec::new(),
+            own_defaults: self.schema.own_defaults().to_vec(),
         }
     }
 
@@ -266,7 +270,9 @@ impl StoreRules {
         let dimensions =
             if message.all_dimensions.is_empty() { message.dimensions } else { message.all_dimensions };
         Some(Self {
-            schema: Arc::new(Schema::new(dimensions, measures).ok()?),
+            schema: Arc::new(
+                Schema::new(dimensions, measures).ok()?.with_own_defaults(&message.own_defaults),
+            ),
             dimension_values: message.dimension_values.max(1),
             calendars: SiteCalendars::new(parse_by_site(message.timezones)?, []),
             old_events: parse_by_site(message.old_events)?,
@@ -276,6 +282,21 @@ impl StoreRules {
                 days: Duration::from_millis(message.keep_days_ms),
             },
         })
+    }
+}
+
+/// Returns the schema of settings, [following](Schema::following) the recorded one. Reads the store only if the settings leave a name open.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn decide_own_names(store: &Store, schema: &Arc<Schema>) -> Result<Arc<Schema>, StoreError> {
+    if !schema.has_presumed_names() {
+        return Ok(Arc::clone(schema));
+    }
+    match StoreRules::read_current(store).await {
+        Ok(Some(recorded)) => Ok(Arc::new(Schema::clone(schema).following(&recorded.schema))),
+        Ok(None) | Err(RulesError::Record(_)) => Ok(Arc::clone(schema)),
+        Err(RulesError::Store(error)) => Err(error),
     }
 }
 

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::History;
 use tidemark_history::rules::{
-    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, losses, losses_without_record,
-    renew_after_stop,
+    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, decide_own_names, losses,
+    losses_without_record, renew_after_stop,
 };
 use tidemark_history::store::StoreError;
 use tidemark_model::cluster::member::{NodeId, View};
@@ -59,6 +59,11 @@ impl RulesKeeper {
         // This comes before the record, which would hide that an earlier release has used the store last.
         let Some(rollback_end) = self.rollback.load_end().await else { return false };
         if self.record_at.is_none() {
+            // After a start without the store, a presumption must not replace the recorded decision.
+            let Ok(schema) = decide_own_names(self.history.store(), &self.own.schema).await else {
+                return false;
+            };
+            Arc::make_mut(&mut self.own).schema = schema;
             let Some(losses) = self.find_losses(&history).await else { return false };
             for loss in losses {
                 warn(&loss);

@@ -45,10 +45,10 @@ impl SchemaLists {
             .retain(|name| own_dimensions.contains(name) || own_measures.iter().all(|own| own.name != *name));
         measures.retain(|measure| own_measures.contains(measure) || !own_dimensions.contains(&measure.name));
 
-        for name in added_dimensions {
-            if !dimensions.contains(&name) {
+        for name in &added_dimensions {
+            if !dimensions.contains(name) {
                 make_room(&mut dimensions, &own_dimensions, MAX_DIMENSIONS);
-                dimensions.push(name);
+                dimensions.push(name.clone());
             }
         }
         // All replacements come first, so that none of them loses its place to make room.
@@ -63,7 +63,10 @@ impl SchemaLists {
                 measures.push(measure);
             }
         }
-        Ok(Schema::new(dimensions, measures)?.with_own_defaults(&own_names))
+        let mut schema = Schema::new(dimensions, measures)?.with_own_defaults(&own_names);
+        schema.presumed_own =
+            schema.own_defaults.iter().filter(|name| !added_dimensions.contains(name)).cloned().collect();
+        Ok(schema)
     }
 
     /// Returns the listed defaults that have given their room to added names, in the schema of these lists.
@@ -175,6 +178,20 @@ mod tests {
         assert!(
             SchemaLists { dimensions: vec!["default.plan".to_owned()], ..defaults() }.into_schema().is_err()
         );
+    }
+
+    #[test]
+    fn a_listed_name_that_was_a_default_stays_one_unless_it_is_added() {
+        let names = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        let earlier = Schema::new(names("tag city reader"), defaults().measures).unwrap();
+        let lists = SchemaLists {
+            dimensions: names("tag city reader loyalty"),
+            added_dimensions: names("city"),
+            ..defaults()
+        };
+        let schema = lists.into_schema().unwrap().following(&earlier.with_own_defaults(&names("reader")));
+        assert_eq!(schema.own_defaults(), ["city", "reader", "loyalty"]);
+        assert!(!schema.has_presumed_names());
     }
 
     #[test]

@@ -32,6 +32,22 @@ impl Schema {
         self
     }
 
+    /// Returns true if the settings leave open whether one of the [`own_defaults`](Self::own_defaults) is the user's.
+    pub fn has_presumed_names(&self) -> bool {
+        !self.presumed_own.is_empty()
+    }
+
+    /// Decides the names that the settings leave open: a default of the cluster's `earlier` schema stays one.
+    #[must_use]
+    pub fn following(mut self, earlier: &Self) -> Self {
+        for name in std::mem::take(&mut self.presumed_own) {
+            if earlier.dimension_index(&name).is_some() && !earlier.is_own_default(&name) {
+                self.own_defaults.retain(|own| *own != name);
+            }
+        }
+        self
+    }
+
     /// Returns the user's dimensions whose names have become defaults after 0.3.0. They have only the values that senders give.
     pub fn own_defaults(&self) -> &[String] {
         &self.own_defaults
