@@ -53,6 +53,8 @@ pub(crate) struct ProducerSignals {
     pub(crate) blocked_by: Arc<watch::Sender<Option<Arc<str>>>>,
     /// Sites over their quota that would fill the spool.
     pub(crate) sites_to_pause: Arc<watch::Sender<BTreeSet<Arc<str>>>>,
+    /// Size of the spool before the latest batch, in percent of its limit.
+    pub(crate) spool_percent: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
@@ -221,6 +223,8 @@ impl DeliveryTask {
     async fn handle_command(&mut self, command: Command) {
         match command {
             Command::Deliver { batch, blocks, outcome, ticket } => {
+                let percent = self.spool.as_ref().map_or(0, Spool::percent_of_limit);
+                self.signals.spool_percent.store(percent, Ordering::Relaxed);
                 self.tracker.begin(batch, blocks.len(), outcome, ticket);
                 self.add(batch, blocks);
             }

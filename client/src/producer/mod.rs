@@ -272,6 +272,11 @@ impl Producer {
         self.signals.sites_to_pause.subscribe()
     }
 
+    /// Returns the size of the spool before the latest batch, in percent of its limit.
+    pub fn spool_percent(&self) -> u64 {
+        self.signals.spool_percent.load(Ordering::Relaxed)
+    }
+
     /// Oldest time of an event that nodes accept, as one of them reported it with the current placement. It advances with time. `None` if no
     /// node has told it yet.
     pub fn accepted_since(&self) -> Option<EventTime> {

@@ -165,6 +165,11 @@ impl Spool {
         below_limit.into_iter().chain(on_disk).any(|room| room < usage.disk_bytes)
     }
 
+    pub(crate) fn percent_of_limit(&self) -> u64 {
+        let usage = self.store.journal.usage();
+        usage.limit_bytes.map_or(0, |limit| usage.disk_bytes * 100 / limit.max(1))
+    }
+
     /// Unlocks the folder. Blocks the thread.
     pub(crate) fn close(&self) {
         self.store.remove_lingering();

@@ -6,6 +6,7 @@
 //! Only the first request of a batch and large ones wake the task. It collects the others when the batch is due.
 
 use super::own_defaults::OwnDefaults;
+use super::spool_shares::SpoolShares;
 use super::{IncomingEvents, IntakeParts, IntakeRules, PeriodicWork, TakeError, waiter};
 use crate::config::EdgeConfig;
 use std::collections::{BTreeSet, VecDeque};
@@ -36,6 +37,7 @@ pub(super) struct EventBatcher {
     /// Reason for which the producer can neither deliver events nor write them to disk.
     blocked_by: watch::Receiver<Option<Arc<str>>>,
     sites_to_pause: watch::Receiver<BTreeSet<Arc<str>>>,
+    shares: SpoolShares,
     work: IntakeParts,
     age: Duration,
     /// Unsent requests, oldest first.
@@ -89,6 +91,7 @@ impl EventBatcher {
             age,
             requests: VecDeque::new(),
             retry_at: None,
+            shares: SpoolShares::default(),
             notifying: JoinSet::new(),
             forget,
             rules,
@@ -127,6 +130,9 @@ impl EventBatcher {
             }
             if self.due().is_some_and(|due| due <= Instant::now()) {
                 self.send();
+                if self.update_shares() {
+                    self.update_status();
+                }
             }
             while self.notifying.try_join_next().is_some() {}
         }
@@ -158,6 +164,9 @@ impl EventBatcher {
         let mut counts = Vec::with_capacity(size.requests);
         let mut events = Vec::with_capacity(size.events);
         for request in self.requests.range_mut(..size.requests) {
+            if let Some(event) = request.events.first() {
+                self.shares.add_post(&event.site, request.bytes);
+            }
             counts.push(request.events.len());
             events.append(&mut request.events);
         }
@@ -196,9 +205,24 @@ impl EventBatcher {
         if let Err(error) = self.producer.settle_ready().await {
             tracing::error!(%error, "some events of this edge do not count");
         }
+        self.update_shares();
         self.update_status();
         self.work.metrics.show_totals(self.producer.totals());
         self.work.metrics.show_copies(self.producer.copies());
+    }
+
+    /// Returns true if the published rules name another site without room.
+    fn update_shares(&mut self) -> bool {
+        let totals = self.producer.totals();
+        let percent = self.producer.spool_percent().max(totals.spooled_blocks * 100 / MAX_SPOOLED_BLOCKS);
+        // Blocks that nodes refuse end an outage, too.
+        self.shares.update(percent, totals.accepted + totals.refused);
+        let refused = self.shares.refused_site();
+        let has_changed = refused != self.rules.borrow().site_without_room.as_deref();
+        if has_changed && let Some(site) = refused {
+            tracing::warn!(site, "the spool is full for one site");
+        }
+        has_changed
     }
 
     /// Tells requests which events are accepted, and logs when the spool becomes full.
@@ -213,7 +237,7 @@ impl EventBatcher {
             None if was_full => tracing::info!("the edge accepts events again"),
             _ => {}
         }
-        self.work.metrics.spool_full.set(full.is_some());
+        self.work.metrics.spool_full.set(full.is_some() || self.shares.refused_site().is_some());
         let accepted_since = self.producer.accepted_since();
         if accepted_since != self.accepted_since {
             self.accepted_since = accepted_since;
@@ -230,6 +254,7 @@ impl EventBatcher {
             own_defaults: self.own_defaults.names().to_vec(),
             foreign: self.producer.foreign_sites(),
             unreachable: self.producer.unreachable_sites(),
+            site_without_room: self.shares.refused_site().map(str::to_owned),
             token_sites: self.producer.token_sites(),
             paused_sites: self.sites_to_pause.borrow_and_update().clone(),
         }));

@@ -10,6 +10,7 @@
 mod batcher;
 mod own_defaults;
 mod rules;
+mod spool_shares;
 mod waiter;
 
 pub(crate) use rules::IntakeRules;

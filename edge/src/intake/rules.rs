@@ -26,6 +26,8 @@ pub(crate) struct IntakeRules {
     pub(super) token_sites: Option<Arc<BTreeSet<String>>>,
     /// Sites over their quota at the nodes that would fill the spool.
     pub(super) paused_sites: BTreeSet<Arc<str>>,
+    /// Site that has used up its share of the spool in an outage.
+    pub(super) site_without_room: Option<String>,
 }
 
 impl Default for IntakeRules {
@@ -38,6 +40,7 @@ impl Default for IntakeRules {
             unreachable: SiteBindings::default(),
             token_sites: None,
             paused_sites: BTreeSet::new(),
+            site_without_room: None,
         }
     }
 }
@@ -50,6 +53,9 @@ impl IntakeRules {
         }
         if !self.paused_sites.is_empty() && self.paused_sites.contains(&*site_name(site)) {
             return Err(refusal::over_quota());
+        }
+        if self.site_without_room.as_deref().is_some_and(|refused| refused == site_name(site)) {
+            return Err(refusal::unavailable(TakeError::Full("the spool is full for this site".into())));
         }
         self.unreachable.region_of(site).map_or(Ok(()), |region| Err(refusal::other_region(region)))
     }
