@@ -228,6 +228,83 @@ async fn a_listed_default_that_a_release_has_filled_stays_a_default() {
 }
 
 #[tokio::test]
+async fn a_restored_backup_has_all_dimensions() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Single::start(&program(), &folder.path().join("data"), FREE, &[]).await;
+    let last = own_names(FREE).pop().unwrap();
+    node.post(&["a"]).await;
+    node.cold_answer(&last).await;
+    node.process.terminate().await;
+    for line in ["backup --data data --to backups", "restore --from backups --store restored/history"] {
+        let output =
+            Command::new(program()).args(line.split(' ')).current_dir(folder.path()).output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    let restored = folder.path().join("restored");
+    let node = Single::start(&program(), &restored, FREE, &[]).await;
+    for name in [last.as_str(), "loyalty"] {
+        assert_eq!(node.cold_answer(name).await["rows"], json!([["a", 1]]));
+    }
+    node.process.terminate().await;
+    run_on_store(&program(), &restored, &["verify"]).await;
+}
+
+#[tokio::test]
+async fn a_new_region_gets_all_dimensions() {
+    let folder = tempfile::tempdir().unwrap();
+    let last = own_names(FREE).pop().unwrap();
+    let regions = [("eu", address()), ("us", address())];
+    let all = format!("eu={},us={}", regions[0].1, regions[1].1);
+    let mut nodes = Vec::new();
+    for (region, grpc) in regions {
+        let settings = ["--region", region, "--region-nodes", &all];
+        let node = Single::start_at(grpc, &program(), &folder.path().join(region), FREE, &settings).await;
+        if nodes.is_empty() {
+            node.post(&["a"]).await;
+        }
+        until_files(&folder.path().join(region).join("history"), "replacements", 1).await;
+        nodes.push(node);
+    }
+    for node in nodes {
+        node.process.terminate().await;
+    }
+    // Without the setting, no other region can answer in its place.
+    let node = Single::start(&program(), &folder.path().join("us"), FREE, &[]).await;
+    for name in [last.as_str(), "loyalty"] {
+        assert_eq!(node.cold_answer(name).await["rows"], json!([["a", 1]]));
+    }
+    node.process.terminate().await;
+}
+
+#[tokio::test]
+async fn a_listed_default_that_a_release_has_filled_stays_a_default() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(old) = unpack_release("0.4.0", "a short list of dimensions", folder.path()) else { return };
+    let data = folder.path().join("data");
+    let record = data.join("history/rules/node-n");
+    // The last start finds only the record of this version.
+    for (program, listed, own) in [
+        (old, "country,tag", ""),
+        (program(), "country,tag,city", "city"),
+        (program(), "country,tag,city", "city"),
+    ] {
+        let before = std::fs::read(&record).ok();
+        let node = Single::start(&program, &data, 1, &["--dimensions", listed]).await;
+        let config = ProducerConfig::new(format!("http://{}", node.grpc));
+        let producer = Producer::connect(config, ProducerId::from_u128(1)).await.unwrap();
+        if !own.is_empty() {
+            assert_eq!(producer.schema().unwrap().own_defaults(), [own]);
+        }
+        until("the node records its rules", WAIT_TIMEOUT, || async {
+            (std::fs::read(&record).ok() == before).then(String::new)
+        })
+        .await;
+        drop(producer);
+        node.process.terminate().await;
+    }
+}
+
+#[tokio::test]
 async fn events_of_released_edges_count_in_all_dimensions() {
     let folder = tempfile::tempdir().unwrap();
     let node = Single::start(&program(), &folder.path().join("data"), FREE, &[]).await;
