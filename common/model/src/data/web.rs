@@ -5,6 +5,7 @@
 
 pub mod canonical;
 pub mod enrich;
+mod host;
 pub mod story;
 pub mod visitor;
 pub mod visits;

@@ -4,6 +4,7 @@
 //! Does not own: the host of a referrer (`referrer`), the channel (`channel`).
 
 use super::tables::{is_comment, lines};
+use crate::data::web::host::without_top_level_domain;
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
@@ -12,9 +13,6 @@ static BUILT_IN: LazyLock<SourceIndex> =
 
 /// Categories of sources. Each is a channel.
 const CATEGORIES: [&str; 8] = ["ai", "email", "link", "search", "shopping", "social", "spam", "video"];
-
-/// Second-level domains under which some countries register names: `co.uk`, `com.au`.
-const SECOND_LEVELS: [&str; 9] = ["ac", "co", "com", "edu", "gov", "ne", "net", "or", "org"];
 
 /// Subdomains that a name registered in many countries can have. `docs.google.com` is not a search engine.
 const FRONT_HOSTS: [&str; 4] = ["www.", "m.", "amp.", "smile."];
@@ -162,15 +160,6 @@ impl SourceIndex {
         let name = without_top_level_domain(host)?;
         let bare = FRONT_HOSTS.iter().find_map(|front| name.strip_prefix(front)).unwrap_or(name);
         self.by_name.get(bare).map(|&at| self.source(at))
-    }
-}
-
-/// Removes `.com`, `.de` or `.co.uk` from a host.
-fn without_top_level_domain(host: &str) -> Option<&str> {
-    let (name, _) = host.rsplit_once('.')?;
-    match name.rsplit_once('.') {
-        Some((before, second)) if SECOND_LEVELS.contains(&second) => Some(before),
-        _ => Some(name),
     }
 }
 

@@ -1,14 +1,13 @@
 //! The headline in the title of a page.
 
 use super::text::{folded, is_readable, readable};
+use crate::data::web::host::registered_label;
 use std::borrow::Cow;
 use std::ops::Range;
 
 /// Marks between a headline and the name of its site. They need spaces around them.
 const SPACED_MARKS: [char; 13] = ['-', '–', '—', '‒', '·', '•', '»', '«', '›', ':', '/', '~', '>'];
 const BARS: [char; 2] = ['|', '｜'];
-/// Labels under which some countries register names: `co.uk`.
-const SECOND_LEVELS: [&str; 7] = ["ac", "co", "com", "edu", "gov", "net", "org"];
 /// Limit for the marks of a title that are looked at, and for the names of a site.
 const MAX_CANDIDATES: usize = 16;
 /// A longer part of a title is not compared with a host.
@@ -66,8 +65,7 @@ impl<'a> SiteNames<'a> {
 
     /// Returns the keys of the host and of its registered label.
     pub(crate) fn host_keys(&self) -> impl Iterator<Item = String> {
-        let registered = self.host.rsplit('.').skip(1).find(|label| !SECOND_LEVELS.contains(label));
-        [self.host].into_iter().chain(registered).map(key).filter(|name| !name.is_empty())
+        [self.host].into_iter().chain(registered_label(self.host)).map(key).filter(|name| !name.is_empty())
     }
 
     /// Returns true for `Harbour News` on `harbour.example`.
