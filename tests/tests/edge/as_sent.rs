@@ -1,6 +1,6 @@
 //! Values of senders stay theirs.
 
-use super::{NOW, TestEdge};
+use super::rig::{NOW, TestEdge};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::sync::Arc;

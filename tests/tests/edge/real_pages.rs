@@ -1,6 +1,6 @@
 //! Pages that are not views, copies of a site, and readers behind a CDN.
 
-use super::{CHROME, PAGE, TestEdge, view};
+use super::rig::{CHROME, PAGE, TestEdge, view};
 use reqwest::{RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 use tidemark_edge::PlaceDetail;

@@ -1,6 +1,9 @@
 //! Senders and events that share an edge, and must not affect each other.
 
-use super::*;
+use super::rig::{NOW, TestEdge, view};
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
