@@ -24,7 +24,19 @@ const FOLDERS: [&str; 12] = [
 ];
 
 /// Limit for the files and folders directly in a `src`, without `lib.rs` and `main.rs`.
-const MAX_ENTRIES: usize = 13;
+const MAX_SOURCE_ENTRIES: usize = 13;
+
+/// Limit for the entries of every folder. Those with one name, like `shard.rs` and `shard/`, count once.
+const MAX_ENTRIES: usize = 20;
+
+/// Files that introduce their folder, and do not count.
+const HEADS: [&str; 4] = ["README.md", "lib.rs", "main.rs", "mod.rs"];
+
+/// Folders with an entry for each name that people type: commands, pages of `tidemark docs`, and fuzz targets. Groups would hide these names.
+const LISTS: [&str; 3] = ["cli/src/commands", "docs", "tests/.fuzz/targets"];
+
+/// Generated inputs of the fuzz targets.
+const SEEDS: &str = "tests/.fuzz/seeds/";
 
 /// Member of the workspace. Folders are relative to the repository.
 pub(crate) struct Package {
@@ -71,12 +83,12 @@ fn only_the_program_and_tests_depend_on_extensions() {
     assert_eq!(dependents.iter().map(|package| &package.folder).collect::<Vec<_>>(), [Path::new("cli")]);
 }
 
-fn root() -> &'static Path {
+pub(super) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
 }
 
 /// Returns the files that git tracks. A checkout has others too, like the data of a node that ran in it.
-fn tracked_files() -> Option<Vec<String>> {
+pub(super) fn tracked_files() -> Option<Vec<String>> {
     let output = Command::new("git").args(["ls-files", "-z"]).current_dir(root()).output();
     let listing = String::from_utf8(output.map(|output| output.stdout).unwrap_or_default()).unwrap();
     if listing.is_empty() {
@@ -119,7 +131,7 @@ fn crowded_sources(files: &[String]) -> Vec<String> {
             entries.entry(package).or_default().extend(path.split('/').next());
         }
     }
-    entries.retain(|_, names| names.len() > MAX_ENTRIES);
+    entries.retain(|_, names| names.len() > MAX_SOURCE_ENTRIES);
     entries.keys().map(|package| format!("{package}/src")).collect()
 }
 
@@ -132,11 +144,47 @@ fn no_src_has_more_than_about_a_dozen_entries() {
 
 #[test]
 fn one_entry_past_the_limit_is_found() {
-    let mut files: Vec<String> = (0..MAX_ENTRIES).map(|module| format!("a/src/{module}/mod.rs")).collect();
+    let mut files: Vec<String> =
+        (0..MAX_SOURCE_ENTRIES).map(|module| format!("a/src/{module}/mod.rs")).collect();
     files.extend(["a/src/lib.rs", "a/src/0/inner.rs"].map(str::to_owned));
     assert!(crowded_sources(&files).is_empty());
     files.push("a/src/more.rs".to_owned());
     assert_eq!(crowded_sources(&files), ["a/src"]);
+}
+
+/// Returns each folder that has too many entries. The top level has its own test.
+fn crowded_folders(files: &[String]) -> Vec<&str> {
+    let mut entries = BTreeMap::<&str, BTreeSet<&str>>::new();
+    for file in files.iter().filter(|file| !file.starts_with(SEEDS)) {
+        let mut path = file.as_str();
+        while let Some((folder, name)) = path.rsplit_once('/') {
+            if !HEADS.contains(&name) && !name.starts_with('.') {
+                entries.entry(folder).or_default().extend(name.split('.').next());
+            }
+            path = folder;
+        }
+    }
+    entries.retain(|_, names| names.len() > MAX_ENTRIES);
+    entries.into_keys().collect()
+}
+
+#[test]
+fn only_lists_have_more_than_twenty_entries() {
+    let Some(files) = tracked_files() else { return };
+    let mut crowded = crowded_folders(&files);
+    crowded.retain(|folder| !LISTS.contains(folder));
+    assert!(crowded.is_empty(), "gather related files of {crowded:?} in folders");
+}
+
+#[test]
+fn one_entry_past_the_limit_is_found_in_any_folder() {
+    for folder in [".ci", "a/tests", "a/src/b/c"] {
+        let mut files: Vec<String> = (0..MAX_ENTRIES).map(|name| format!("{folder}/{name}.rs")).collect();
+        files.extend(["mod.rs", ".gitignore", "0/inner.rs", "1.css"].map(|free| format!("{folder}/{free}")));
+        assert!(crowded_folders(&files).is_empty());
+        files.push(format!("{folder}/more/mod.rs"));
+        assert_eq!(crowded_folders(&files), [folder]);
+    }
 }
 
 #[test]
