@@ -57,12 +57,12 @@ tidemark_server::settings! {
         /// Networks from which trusted proxies connect, separated by commas [default: all]
         ///
         /// The headers of other connections tell neither an address nor a place. Set this if clients can reach the edge directly.
-        pub proxy_networks: Vec<IpNet> => Flag::new("NETWORK", address::network).list().example("10.0.0.0/8").under("Limits"),
+        pub proxy_networks: Vec<IpNet> => Flag::new("NETWORK", values::network).list().example("10.0.0.0/8").under("Limits"),
 
         /// Addresses and networks whose events do not count, separated by commas
         ///
         /// For the newsroom and its VPN. Their browsers get the usual reply.
-        pub ignore_addresses: Vec<IpNet> => Flag::new("NETWORK", address::network).list().example("203.0.113.0/24").under("Privacy"),
+        pub ignore_addresses: Vec<IpNet> => Flag::new("NETWORK", values::network).list().example("203.0.113.0/24").under("Privacy"),
 
         /// Finest place that events get: none, country, subdivision or city
         ///

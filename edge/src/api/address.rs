@@ -77,20 +77,13 @@ pub(crate) fn header(text: &str) -> Result<HeaderName, String> {
     text.trim().parse().map_err(|_| format!("{text:?} is not a header: give a name like CF-Connecting-IP"))
 }
 
-/// Parses a network or a single address in a setting.
-pub(crate) fn network(text: &str) -> Result<IpNet, String> {
-    let network = text.trim().parse().ok().or_else(|| parse(text).map(IpNet::from));
-    network.ok_or_else(|| {
-        format!("{text:?} is not a network: write 203.0.113.7, 203.0.113.0/24 or 2001:db8::/48")
-    })
-}
-
 /// Address of requests without a connection.
 pub(crate) const UNKNOWN_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tidemark_server::settings::values::network;
 
     fn headers(values: &[&'static str]) -> HeaderMap {
         let mut headers = HeaderMap::new();

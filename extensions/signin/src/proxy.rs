@@ -8,9 +8,9 @@ pub use axum::http::HeaderName;
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use ipnet::IpNet;
-use std::net::IpAddr;
 use std::str::FromStr;
 use tidemark_server::net::maybe_tls_stream::PeerInfo;
+use tidemark_server::settings::values;
 
 /// Settings of a proxy that signs people in.
 #[derive(Clone, Debug)]
@@ -33,8 +33,7 @@ impl FromStr for ProxyNetwork {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let address = text.parse::<IpAddr>().map(|address| IpNet::from(address.to_canonical()));
-        match address.or_else(|_| text.parse::<IpNet>()) {
+        match values::network(text) {
             Ok(network) if network.prefix_len() > 0 => Ok(Self(network)),
             Ok(_) => Err(format!("{text} lets everyone claim any name: give the address of the proxy")),
             Err(_) => Err(format!(
@@ -76,4 +75,26 @@ fn only_value<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> 
     let mut values = headers.get_all(name).iter();
     let value = std::str::from_utf8(values.next()?.as_bytes()).ok()?.trim();
     (values.next().is_none() && !value.is_empty()).then_some(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proxy_is_an_address_or_a_network_but_not_everyone() {
+        for (text, network) in [
+            ("10.0.0.5", "10.0.0.5/32"),
+            ("::ffff:10.0.0.5", "10.0.0.5/32"),
+            ("2001:db8::7:80", "2001:db8::7:80/128"),
+            ("10.0.1.7/24", "10.0.1.7/24"),
+            (" 2001:db8::/48", "2001:db8::/48"),
+            ("0.0.0.0/1", "0.0.0.0/1"),
+        ] {
+            assert_eq!(text.parse(), Ok(ProxyNetwork(network.parse().unwrap())), "{text}");
+        }
+        for text in ["", "proxy.example", "10.0.0.0/33", "::/0", " 0.0.0.0/0"] {
+            assert!(text.parse::<ProxyNetwork>().is_err(), "{text}");
+        }
+    }
 }

@@ -1,10 +1,12 @@
-//! Spelling of durations, sizes and addresses in settings.
+//! Spelling of durations, sizes, addresses and networks in settings.
 //!
 //! Owns: their parsers, whose errors show valid values, and their formats.
 //! Does not own: values that only one setting has (its table).
 
+use ipnet::IpNet;
 use std::net::SocketAddr;
 use std::time::Duration;
+use tidemark_model::data::visitor::parse_address;
 
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -106,6 +108,14 @@ pub fn host_port(text: &str) -> Result<String, String> {
 pub fn listen(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| {
         format!("{text:?} is not an address to listen on: give IP:PORT, like 127.0.0.1:7100 (0.0.0.0 is every interface)")
+    })
+}
+
+/// Parses a network or a single address.
+pub fn network(text: &str) -> Result<IpNet, String> {
+    let network = text.trim().parse().ok().or_else(|| parse_address(text).map(IpNet::from));
+    network.ok_or_else(|| {
+        format!("{text:?} is not a network: write 203.0.113.7, 203.0.113.0/24 or 2001:db8::/48")
     })
 }
 
