@@ -125,6 +125,9 @@ pub enum StartError {
     /// Correct the setting that the message names.
     #[error(transparent)]
     Extension(ExtensionError),
+    /// Choose a path that no route uses.
+    #[error(transparent)]
+    ProxyPath(#[from] ProxyPathError),
     /// Free the address or choose another one.
     #[error("cannot listen on {address}: {source}")]
     Bind {
@@ -261,10 +264,7 @@ impl Coordinator {
         for extension in &config.extensions {
             added = added.merge(extension.start(&api, &tasks).map_err(StartError::Extension)?);
         }
-        let mut router = api::http::router(app, added, grpc, &access);
-        if let Some(path) = &config.proxy_path {
-            router = path.add_to(router);
-        }
+        let router = api::http::router(app, added, grpc, &access, config.proxy_path.as_ref())?;
         let router = telemetry.http(ServerKind::coordinator, router);
         if matches!(port, BoundPort::Listening(_)) {
             tracing::info!(%address, dashboard = format!("{scheme}://{address}/"), "coordinator is listening");

@@ -212,6 +212,7 @@ impl ProcessContext {
         };
         Coordinator::start(config, parts, shutdown.clone()).await.map_err(|error| match error {
             StartError::Bind { address, source } => cannot_listen(address, &source, "--http"),
+            StartError::ProxyPath(error) => UsageError::new(format!("--proxy-path: {error}")).into(),
             error => error.into(),
         })
     }

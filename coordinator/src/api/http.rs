@@ -45,10 +45,23 @@ use tidemark_server::routes::Routes;
 const STOPPING: &str = "the coordinator is stopping: use another one";
 
 /// Returns a router for the HTTP routes, those that extensions have added, and those of gRPC, for one port.
-pub(crate) fn router(app: Arc<AppState>, added: Routes, grpc: Router, access: &Access) -> Router {
-    let routes =
-        routes::all(&app, added).into_router(access, wrong_method).merge(grpc).fallback(unknown_route);
-    link_gateway::add_to(routes, app)
+pub(crate) fn router(
+    app: Arc<AppState>,
+    added: Routes,
+    grpc: Router,
+    access: &Access,
+    proxy_path: Option<&ProxyPath>,
+) -> Result<Router, ProxyPathError> {
+    let routes = routes::all(&app, added);
+    if let Some(path) = proxy_path {
+        path.check_against(&routes)?;
+    }
+    let router = routes.into_router(access, wrong_method).merge(grpc).fallback(unknown_route);
+    let router = link_gateway::add_to(router, app);
+    Ok(match proxy_path {
+        Some(path) => path.add_to(router),
+        None => router,
+    })
 }
 
 async fn metrics(State(app): State<Arc<AppState>>) -> Response {

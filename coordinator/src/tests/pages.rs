@@ -110,6 +110,19 @@ async fn all_routes_exist_below_the_path_of_a_proxy_and_below_no_other() {
 }
 
 #[tokio::test]
+async fn the_path_of_a_proxy_does_not_hide_a_route() {
+    let free = CoordinatorConfig { proxy_path: Some("/v10".parse().unwrap()), ..config() };
+    let cluster = TestCluster::with(0, Vec::new(), free).await;
+    for path in ["/v1", "/v1/x", "/metrics/", "/assets", "/openapi.json"] {
+        let taken = CoordinatorConfig { proxy_path: Some(path.parse().unwrap()), ..config() };
+        let parts = parts(cluster.view.subscribe(), Port::Address(taken.http), Arc::new(Dialer::default()));
+        let error = Coordinator::start(taken, parts, Default::default()).await.unwrap_err();
+        assert!(matches!(error, StartError::ProxyPath(_)), "{path}: {error}");
+        assert!(error.to_string().contains("/stats"), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn metrics_are_openmetrics_text() {
     let cluster = TestCluster::of(1).await;
     cluster.query(&json!({"site": "s.de"})).await;

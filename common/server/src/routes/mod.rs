@@ -100,6 +100,11 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
 }
 
 impl Routes {
+    /// Returns the path of each route.
+    pub fn paths(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|entry| entry.route.path)
+    }
+
     /// Returns a router that checks the permission of each route. `wrong_method` answers the other methods of a path, for callers with the
     /// permission of its first route.
     pub fn into_router<T: 'static>(self, access: &Access, wrong_method: impl Handler<T, ()>) -> Router {

@@ -7,20 +7,7 @@
 
 use axum::Router;
 use std::str::FromStr;
-
-/// First parts of the coordinator's own paths.
-const OWN: [&str; 10] = [
-    "assets",
-    "healthz",
-    "metrics",
-    "openapi.json",
-    "readyz",
-    "session",
-    "sign-in",
-    "signed-in",
-    "start",
-    "v1",
-];
+use tidemark_server::routes::Routes;
 
 /// Path below which a proxy serves the coordinator without removing it, such as `/stats`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,9 +29,9 @@ impl FromStr for ProxyPath {
             !part.is_empty()
                 && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
         };
-        let first = path.split('/').nth(1).unwrap_or_default();
-        let is_own = OWN.contains(&first) || first.contains("tidemark.") || first.contains("grpc.");
-        if path.starts_with('/') && path[1..].split('/').all(is_part) && !is_own {
+        let first = first_part(path);
+        let is_grpc = first.contains("tidemark.") || first.contains("grpc.");
+        if path.starts_with('/') && path[1..].split('/').all(is_part) && !is_grpc {
             return Ok(Self(path.to_owned()));
         }
         Err(ProxyPathError(text.to_owned()))
@@ -52,10 +39,22 @@ impl FromStr for ProxyPath {
 }
 
 impl ProxyPath {
+    /// Refuses a path that begins like one of the routes. They are known only after the extensions have added theirs.
+    pub(super) fn check_against(&self, routes: &Routes) -> Result<(), ProxyPathError> {
+        if routes.paths().any(|path| first_part(path) == first_part(&self.0)) {
+            return Err(ProxyPathError(self.0.clone()));
+        }
+        Ok(())
+    }
+
     /// Adds the same routes below the path.
-    pub(crate) fn add_to(&self, routes: Router) -> Router {
+    pub(super) fn add_to(&self, routes: Router) -> Router {
         routes.clone().nest_service(&self.0, routes)
     }
+}
+
+fn first_part(path: &str) -> &str {
+    path.split('/').nth(1).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -63,15 +62,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_does_not_hide_those_of_the_coordinator() {
+    fn a_path_has_plain_parts_and_is_not_a_grpc_service() {
         for (text, path) in
             [("/stats", "/stats"), ("/stats/", "/stats"), ("/a/b-1", "/a/b-1"), ("/v10", "/v10")]
         {
             assert_eq!(text.parse(), Ok(ProxyPath(path.to_owned())));
         }
-        for text in
-            ["", "/", "stats", "//", "/a//b", "/{x}", "/v1", "/v1/x", "/metrics/", "/tidemark.v1.Analytics"]
-        {
+        for text in ["", "/", "stats", "//", "/a//b", "/{x}", "/tidemark.v1.Analytics"] {
             let error = text.parse::<ProxyPath>().unwrap_err();
             assert!(error.to_string().contains("/stats"), "{error}");
         }
