@@ -1,7 +1,7 @@
 //! An edge as a separate process, while its cluster is up, down, killed and restarted.
 //!
 //! Owns: checking that every event that the edge accepted counts once, and that the edge responds quickly.
-//! Does not own: browsers (`tracker.rs`), access rules (`edge_http.rs`).
+//! Does not own: browsers (`tracker.rs`), access rules (`tests/tests/edge`).
 
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};

@@ -151,8 +151,9 @@ fn page(link: Result<Arc<LinkGrant>, LinkRejection>) -> Response {
 
 /// Any page may embed a notice, because it has neither numbers nor scripts.
 fn notice(status: StatusCode, title: &'static str, text: &'static str) -> Response {
-    let page =
-        include_str!("link_notice.html").replace("<!-- title -->", title).replace("<!-- text -->", text);
+    let page = include_str!("pages/link_notice.html")
+        .replace("<!-- title -->", title)
+        .replace("<!-- text -->", text);
     (status, [(CONTENT_SECURITY_POLICY, "default-src 'none'; style-src 'unsafe-inline'")], Html(page))
         .into_response()
 }

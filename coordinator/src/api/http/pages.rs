@@ -14,7 +14,7 @@ use axum::response::{Html, IntoResponse, Response};
 use tidemark_dashboard::{Asset, MISSING_REASON, asset};
 use tidemark_server::routes::{Route, RouteList};
 
-const START_PAGE: &str = include_str!("start_page.html");
+const START_PAGE: &str = include_str!("pages/start.html");
 /// Placeholder in the start page, for a paragraph about the dashboard.
 const PLACEHOLDER: &str = "<!-- dashboard -->";
 /// Content security policy of the start page, which loads no resources.
