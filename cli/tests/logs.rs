@@ -302,3 +302,13 @@ fn an_import_does_not_fill_a_default_name_that_is_the_users_own() {
     let rows = node.ask("a.example", &["--by", "visit_entry", "--measure", "views,continued_views"]);
     assert_eq!(rows, json!([["", 3, 1]]));
 }
+
+#[test]
+fn a_replay_to_a_coordinator_asks_for_a_node() {
+    let node = Node::start(&[]);
+    let log = tempfile::NamedTempFile::new().unwrap();
+    fs::write(log.path(), combined(1, "", "")).unwrap();
+    let output =
+        run(&["replay", log.path().to_str().unwrap(), "--site", "a.example", "--to", &node.coordinator]);
+    assert!(stderr(&output).contains("is the port of a coordinator"), "{}", stderr(&output));
+}

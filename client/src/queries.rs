@@ -6,9 +6,9 @@
 use crate::error::{ClientError, root_cause};
 use std::time::Duration;
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
-use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_proto::v1::plans_client::PlansClient;
+use tidemark_proto::v1::{self, Cause};
 use tidemark_server::net::link::{Dialer, Link};
 use tonic::transport::Endpoint;
 
@@ -47,6 +47,18 @@ impl QueryClient {
     pub async fn query(&self, query: v1::Query) -> Result<v1::Answer, ClientError> {
         let reply = self.client.clone().query(query).await;
         reply.map(tonic::Response::into_inner).map_err(|status| ClientError::of(&self.address, &status))
+    }
+
+    /// Runs a query. Returns `None` if it needs too many groups or too much memory, so that the caller can ask for it in parts.
+    ///
+    /// # Errors
+    /// All others of [`query`](Self::query).
+    pub async fn query_if_it_fits(&self, query: v1::Query) -> Result<Option<v1::Answer>, ClientError> {
+        match self.client.clone().query(query).await {
+            Ok(reply) => Ok(Some(reply.into_inner())),
+            Err(status) if Cause::from_status(&status) == Cause::QueryTooLarge => Ok(None),
+            Err(status) => Err(ClientError::of(&self.address, &status)),
+        }
     }
 
     /// Runs a query. Returns its answer, and its plan with the cost of each step. Needs a token for all sites.

@@ -6,6 +6,7 @@
 //! Without the feature `grpc`, the crate contains only messages, and depends on no runtime or sockets.
 #![forbid(unsafe_code)]
 
+mod cause;
 #[cfg(feature = "grpc")]
 pub mod codec;
 pub mod encoded;

@@ -151,6 +151,7 @@ mod tests {
             shards: 21,
             share: 0.328,
             reason: "did not answer within 2s".into(),
+            cause: v1::Cause::TimedOut.into(),
         };
         let facts = v1::Facts {
             shards_asked: 64,

@@ -142,6 +142,7 @@ impl RefusedBatch<'_> {
             message: String::new(),
             content: Some(content),
             cut_from_bytes: if bytes > MAX_CONTENT_BYTES { bytes as u64 } else { 0 },
+            cause: v1::Cause::Unspecified.into(),
         }
     }
 }

@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::time::Duration;
+use tidemark_proto::v1::Cause;
 use tonic::Code;
 
 /// Error response: `{"code": "invalid_argument", "message": "the remedy", "field": "limit"}`. `field` is null if no field is at fault.
@@ -24,6 +25,9 @@ pub struct ApiError {
     pub message: String,
     /// Field or parameter that is at fault.
     pub field: Option<String>,
+    /// Detail of the code, for programs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Cause>,
     /// Path at which the same body can be posted again without counting twice. Only for a post that may be counted in part.
     #[serde(rename = "repeatAt", skip_serializing_if = "Option::is_none")]
     pub repeat_at: Option<String>,
@@ -40,6 +44,7 @@ impl ApiError {
             code: code.into(),
             message: message.to_string(),
             field: None,
+            cause: None,
             repeat_at: None,
             retry_after: None,
         }
@@ -93,7 +98,7 @@ impl IntoResponse for ApiError {
 #[cfg(feature = "access")]
 impl From<crate::access::Forbidden> for ApiError {
     fn from(forbidden: crate::access::Forbidden) -> Self {
-        Self::of(Code::PermissionDenied, forbidden, None)
+        Self { cause: Some(forbidden.to_cause()), ..Self::of(Code::PermissionDenied, forbidden, None) }
     }
 }
 

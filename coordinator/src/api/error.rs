@@ -1,10 +1,11 @@
 //! Errors of queries as callers see them.
 //!
-//! Owns: their gRPC codes.
-//! Does not own: their causes (`query`), statuses and JSON (`tidemark_server::http_error`).
+//! Owns: their gRPC codes, and their causes for programs.
+//! Does not own: their texts (`query`), statuses and JSON (`tidemark_server::http_error`).
 
 use crate::admission::MemoryError;
 use crate::query::AnswerError;
+use tidemark_proto::v1::Cause;
 use tidemark_server::http_error::ApiError;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -28,6 +29,13 @@ fn grpc_code(error: &AnswerError) -> Code {
     }
 }
 
+fn cause(error: &AnswerError) -> Option<Cause> {
+    match error {
+        AnswerError::Forbidden(forbidden) => Some(forbidden.to_cause()),
+        error => error.is_too_large().then_some(Cause::QueryTooLarge),
+    }
+}
+
 impl From<AnswerError> for Status {
     fn from(error: AnswerError) -> Self {
         let mut status = Self::new(grpc_code(&error), error.to_string());
@@ -35,7 +43,8 @@ impl From<AnswerError> for Status {
             let ms = MetadataValue::from(retry_after.as_millis() as u64);
             status.metadata_mut().insert(RETRY_METADATA, ms);
         }
-        status
+        // Without any cause, clients would search the message, which can quote the query.
+        cause(&error).unwrap_or(Cause::Other).attach_to(status)
     }
 }
 
@@ -43,7 +52,9 @@ impl From<AnswerError> for ApiError {
     fn from(error: AnswerError) -> Self {
         match error {
             AnswerError::Invalid(error) => Self::invalid_field(error.field, error.message),
-            error => Self::of(grpc_code(&error), &error, error.retry_after()),
+            error => {
+                Self { cause: cause(&error), ..Self::of(grpc_code(&error), &error, error.retry_after()) }
+            }
         }
     }
 }

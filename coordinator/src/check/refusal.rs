@@ -3,7 +3,7 @@
 //! Owns: finding the site and the page of a copy, and the findings about refusals.
 //! Does not own: the copies (`tidemark_refused`).
 //!
-//! The copy of a whole post has no site, and one reason for a wrong origin and an unknown site. Its body and its message tell the rest.
+//! The copy of a whole post has no site, and one reason for a wrong origin and an unknown site. Its body and its cause tell the rest.
 
 use super::Subject;
 use super::counting::is_within;
@@ -118,7 +118,7 @@ impl Refusal {
             !is_of_stranger && copy.site.is_empty() && copy.reason() == Reason::SiteNotAllowed;
         let cause = if !is_whole_post {
             Cause::Rejected(copy.reason().name())
-        } else if copy.message.contains("origin") {
+        } else if v1::Cause::from_wire(copy.cause, &copy.message) == v1::Cause::OriginNotAllowed {
             Cause::Origin(address.map(|url| url.origin().ascii_serialization()).unwrap_or_default())
         } else if names_site || named_site.is_empty() {
             Cause::UnknownSite

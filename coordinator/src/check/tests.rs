@@ -264,6 +264,17 @@ fn posts_that_an_edge_turned_away_are_found_by_their_content() {
 }
 
 #[test]
+fn the_cause_of_a_refused_post_decides_whatever_its_message() {
+    for (cause, message, finding) in
+        [(v1::Cause::OriginNotAllowed, "reworded", "origin!"), (v1::Cause::Other, ORIGIN, "unknown-site!")]
+    {
+        let mut copy = post("example.com", "https://example.com/a", message);
+        copy.set_cause(cause);
+        assert_eq!(names(&judge(Vec::new(), vec![copy])).concat(), finding);
+    }
+}
+
+#[test]
 fn a_later_view_of_the_page_clears_its_refusal() {
     let copies = vec![post("exampel.com", "https://example.com/a?utm_source=x", UNKNOWN_SITE)];
     assert_eq!(judge(vec![Sent::tracked("/a")], copies.clone()).verdict, Verdict::Ok);

@@ -10,8 +10,8 @@ use std::error::Error as _;
 use std::future::Future;
 use std::time::Duration;
 use tidemark_model::query::export::TIMED_OUT;
-use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_proto::SCHEMA_METADATA;
+use tidemark_proto::v1::Cause;
 use tidemark_server::net::link::{AddressError, cause_of};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Request, Status};
@@ -54,7 +54,10 @@ impl Deadline {
     }
 
     pub(crate) fn timeout_failure(self) -> NodeFailure {
-        NodeFailure::new(format!("{TIMED_OUT} within {:?}", self.allowed))
+        NodeFailure {
+            cause: Cause::TimedOut,
+            ..NodeFailure::new(format!("{TIMED_OUT} within {:?}", self.allowed))
+        }
     }
 }
 
@@ -62,6 +65,7 @@ impl Deadline {
 pub(crate) struct NodeFailure {
     /// Text for the facts of an answer. It follows the name of the node.
     pub(crate) reason: String,
+    pub(crate) cause: Cause,
     /// Set if the node answered with a refusal.
     pub(crate) refusal: Option<NodeRefusal>,
     /// True if the node's schema lacks a name of the query. A retry on this node is useless, one on another node may succeed.
@@ -73,13 +77,14 @@ pub(crate) struct NodeFailure {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeRefusal {
     pub(crate) code: Code,
+    cause: Cause,
     pub(crate) message: String,
 }
 
 impl NodeRefusal {
     /// Returns `true` if the query exceeds a limit on groups. Replies of other nodes cannot compensate for that.
     pub(crate) fn is_over_limit(&self) -> bool {
-        self.message.contains(ASK_FOR_LESS)
+        self.cause == Cause::QueryTooLarge
     }
 
     /// Returns `true` if the node would refuse the same query again.
@@ -92,7 +97,7 @@ impl NodeFailure {
     pub(crate) fn new(reason: impl Into<String>) -> Self {
         let mut reason = reason.into();
         reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));
-        Self { reason, refusal: None, lacks_schema: false, memory: None }
+        Self { reason, cause: Cause::Unavailable, refusal: None, lacks_schema: false, memory: None }
     }
 }
 
@@ -120,14 +125,17 @@ impl From<Status> for NodeFailure {
                 Self::new(format!("cannot be reached: {}", cause_of(&status)))
             }
             // tonic reports its own timeout as a cancellation.
-            Code::DeadlineExceeded | Code::Cancelled => Self::new(format!("{TIMED_OUT} in time")),
-            Code::FailedPrecondition if status.metadata().contains_key(SCHEMA_METADATA) => {
-                Self { lacks_schema: true, ..Self::new(message) }
+            Code::DeadlineExceeded | Code::Cancelled => {
+                Self { cause: Cause::TimedOut, ..Self::new(format!("{TIMED_OUT} in time")) }
             }
-            code @ (Code::InvalidArgument | Code::FailedPrecondition | Code::ResourceExhausted) => Self {
-                refusal: Some(NodeRefusal { code, message: message.to_owned() }),
-                ..Self::new(format!("refuses: {message}"))
-            },
+            Code::FailedPrecondition if status.metadata().contains_key(SCHEMA_METADATA) => {
+                Self { cause: Cause::Other, lacks_schema: true, ..Self::new(message) }
+            }
+            code @ (Code::InvalidArgument | Code::FailedPrecondition | Code::ResourceExhausted) => {
+                let cause = Cause::from_status(&status);
+                let refusal = Some(NodeRefusal { code, cause, message: message.to_owned() });
+                Self { cause, refusal, ..Self::new(format!("refuses: {message}")) }
+            }
             code => Self::new(format!("failed ({code:?}): {}", cause_of(&status))),
         }
     }

@@ -87,9 +87,15 @@ impl ReadRouting {
     }
 
     /// Returns an entry of the facts, for a number of shards that a node did not answer for.
-    pub(crate) fn missing_entry(&self, node: String, shards: usize, reason: String) -> v1::Missing {
+    pub(crate) fn missing_entry(
+        &self,
+        node: String,
+        shards: usize,
+        cause: v1::Cause,
+        reason: String,
+    ) -> v1::Missing {
         let share = shards as f64 / f64::from(self.shards.get());
-        v1::Missing { node, shards: shards as u32, share, reason }
+        v1::Missing { node, shards: shards as u32, share, reason, cause: cause.into() }
     }
 }
 

@@ -135,8 +135,7 @@ impl EventFeed {
             // A stream is not polled while its client does not read.
             let pause = std::mem::replace(&mut self.polled, Instant::now()).elapsed();
             if !self.is_first && pause > CATCH_UP {
-                let reason = "the stream was interrupted for more than a minute".to_owned();
-                reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
+                reply.missing.push(gap_in_stream("the stream was interrupted for more than a minute"));
             }
             self.keep_unsent(&mut reply);
             retry_while_busy(|| ready(self.sent_memory.grow_to(self.sent.len() * SENT_BYTES))).await?;
@@ -181,8 +180,8 @@ impl EventFeed {
                 })
         });
         if reply.events.len() < found {
-            let reason = "older events may have arrived while the stream was interrupted".to_owned();
-            reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
+            let reason = "older events may have arrived while the stream was interrupted";
+            reply.missing.push(gap_in_stream(reason));
         }
     }
 
@@ -235,8 +234,7 @@ impl EventFeed {
                         sleep(RETRY).await;
                     }
                     if !self.is_first && !reply.next.is_empty() {
-                        let reason = "too many events arrived while a node changed".to_owned();
-                        reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
+                        reply.missing.push(gap_in_stream("too many events arrived while a node changed"));
                     }
                     self.remove_skipped(&mut reply, checked.committed_since_ms);
                     if !reply.next.is_empty() {
@@ -332,4 +330,8 @@ impl EventFeed {
         }
         replies
     }
+}
+
+fn gap_in_stream(reason: &str) -> v1::Missing {
+    v1::Missing { reason: reason.to_owned(), cause: v1::Cause::Other.into(), ..v1::Missing::default() }
 }

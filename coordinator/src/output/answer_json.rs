@@ -178,11 +178,12 @@ pub(crate) struct MissingJson {
     shards: u32,
     share: f64,
     reason: String,
+    cause: v1::Cause,
 }
 
 impl From<v1::Missing> for MissingJson {
-    fn from(v1::Missing { node, shards, share, reason }: v1::Missing) -> Self {
-        Self { node, shards, share, reason }
+    fn from(v1::Missing { node, shards, share, reason, cause }: v1::Missing) -> Self {
+        Self { node, shards, share, cause: v1::Cause::from_wire(cause, &reason), reason }
     }
 }
 
@@ -247,6 +248,7 @@ mod tests {
                     shards: 1,
                     share: 0.015625,
                     reason: "gone".into(),
+                    cause: v1::Cause::Unavailable.into(),
                 }],
                 capped: vec!["country".into()],
                 running_from: "2015-05-17T10:05:00Z".into(),
@@ -267,7 +269,7 @@ mod tests {
             "facts": {
                 "complete": false, "shardsAsked": 64, "shardsAnswered": 63, "freshnessMs": null,
                 "fromMemory": 0, "fromHistory": 0, "late": 0, "rejected": 0, "errors": {"visitors": 0.0081},
-                "missing": [{"node": "n1 (h:1)", "shards": 1, "share": 0.015625, "reason": "gone"}],
+                "missing": [{"node": "n1 (h:1)", "shards": 1, "share": 0.015625, "reason": "gone", "cause": "unavailable"}],
                 "capped": ["country"], "runningFrom": "2015-05-17T10:05:00Z", "versusUntil": null,
                 "truncated": true, "limit": 1, "timezone": "UTC", "weekStart": "monday",
             },

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::event_id::EventId;
 use tidemark_model::query::event_search::{EventCursor, EventField, EventSearch, NewestEvents};
+use tidemark_model::query::partial::Gaps;
 use tidemark_model::query::{SiteSelection, StoredUrls, UrlLookup, parse_calendar, with_site_calendar};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -136,11 +137,11 @@ impl QueryService {
         let routing = self.peers.routing();
         let mut newest = NewestEvents::new(search.limit);
         let mut searched_from_ms = search.from.as_unix_ms();
-        let mut gaps = BTreeSet::new();
+        let mut gaps = Gaps::default();
         let mut failed = BTreeSet::new();
         for reply in replies {
             searched_from_ms = searched_from_ms.max(reply.searched_from_ms);
-            gaps.extend(reply.gaps);
+            gaps.note_wire(reply.gaps, &reply.gap_causes);
             failed.extend(reply.missing_nodes);
             for event in reply.events {
                 if let Some(place) = place_of(&event) {
@@ -149,7 +150,9 @@ impl QueryService {
             }
         }
         missing.extend(missing::node_entry(&routing, &failed, search.to, self.clock.now()));
-        missing.extend(gaps.into_iter().map(|reason| routing.missing_entry(String::new(), 0, reason)));
+        for (cause, text) in gaps.iter() {
+            missing.push(routing.missing_entry(String::new(), 0, cause, text.to_owned()));
+        }
         // Older events of one node could have newer ones of another node before them.
         newest.remove_before(searched_from_ms);
         let is_full = newest.is_full();

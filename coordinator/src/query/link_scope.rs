@@ -22,7 +22,7 @@ use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::export::TIMED_OUT;
 use tidemark_model::query::partial::TooManyRows;
 use tidemark_model::query::{DEFAULT_LIMIT, Field, Query, QueryError, split_ratio, split_statistic};
-use tidemark_proto::v1;
+use tidemark_proto::v1::{self, Cause};
 use tidemark_server::access::caller::LinkFilter;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Forbidden};
@@ -241,16 +241,20 @@ fn not_shared(field: &str, name: &str) -> QueryError {
     QueryError::new(field, format!("a shared link does not show {}: leave it out", quoted(name)))
 }
 
-/// Reasons can name nodes and files. Exports need to recognise a timeout, and the dashboard days without hours.
+/// Reasons can name nodes and files. The new ones have the words that clients up to 0.4.0 look for.
 fn redact_missing(missing: &v1::Missing) -> v1::Missing {
-    let reason = if missing.reason.starts_with(TIMED_OUT) {
-        format!("{TIMED_OUT} in time")
-    } else if missing.reason.contains("whole days") {
-        "only totals of whole days are kept".to_owned()
-    } else {
-        "a part of the data is not available".to_owned()
+    let (cause, reason) = match missing.cause() {
+        cause @ Cause::TimedOut => (cause, format!("{TIMED_OUT} in time")),
+        cause @ Cause::WholeDaysOnly => (cause, "only totals of whole days are kept".to_owned()),
+        _ => (Cause::Other, "a part of the data is not available".to_owned()),
     };
-    v1::Missing { node: String::new(), shards: missing.shards, share: missing.share, reason }
+    v1::Missing {
+        node: String::new(),
+        shards: missing.shards,
+        share: missing.share,
+        reason,
+        cause: cause.into(),
+    }
 }
 
 /// Removes the messages of nodes.
@@ -281,5 +285,15 @@ mod tests {
             assert!(shows_measure(name, &defaults) && !shows_measure(name, &schema), "{name}");
         }
         assert!(["views", "exit_rate", ACTIVE].iter().all(|name| shows_measure(name, &schema)));
+    }
+
+    #[test]
+    fn a_redacted_gap_follows_its_cause_and_not_its_text() {
+        for cause in [Cause::TimedOut, Cause::WholeDaysOnly, Cause::Other] {
+            let reason = "did not answer for whole days".to_owned();
+            let redacted =
+                redact_missing(&v1::Missing { reason, cause: cause.into(), ..v1::Missing::default() });
+            assert_eq!([redacted.cause(), Cause::from_released_text(&redacted.reason)], [cause; 2]);
+        }
     }
 }

@@ -12,7 +12,7 @@ use tidemark_model::data::event::DEFAULT_ACCEPT_LATE;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::PartialFacts;
-use tidemark_proto::v1;
+use tidemark_proto::v1::{self, Cause};
 
 /// Maximum age of data that is only in memory and journals. It equals the default age up to which late events are accepted.
 /// Older data is committed.
@@ -30,15 +30,20 @@ pub(super) fn add(answer: &mut v1::Answer, missing: Option<v1::Missing>) {
 /// Notes the gaps that no single node can see.
 pub(super) fn note_gaps(facts: &mut PartialFacts, collected: &CollectedPartials, query: &Query) {
     if !collected.agree_on_history() && facts.gaps.is_empty() {
-        facts.note_gap(
+        facts.note_gap_with(
+            Cause::Unavailable,
             "an old day is being merged into its month, and nodes disagree about it; ask again".to_owned(),
         );
     }
     if !collected.agree_on_folded_values() {
-        facts.note_gap("a day with too many values is being compacted; ask again".to_owned());
+        facts.note_gap_with(
+            Cause::Unavailable,
+            "a day with too many values is being compacted; ask again".to_owned(),
+        );
     }
     if collected.missing.contains_key(&0) && facts.history_digest != 0 {
-        facts.note_gap(
+        facts.note_gap_with(
+            Cause::Unavailable,
             "the first shard is missing, and with it any totals of whole sites for old days".to_owned(),
         );
     }
@@ -87,16 +92,18 @@ pub(super) fn shard_entries(
         *counts.entry(shard).or_default() += 1;
     }
     let entry = |(shard, count): (&MissingShard, usize)| {
-        let (node, reason) = match shard {
+        let (node, cause, reason) = match shard {
             MissingShard::NoReader if routing.view().nodes().next().is_none() => {
-                ("no node".to_owned(), NO_NODES.to_owned())
+                ("no node".to_owned(), Cause::Unavailable, NO_NODES.to_owned())
             }
-            MissingShard::NoReader => {
-                ("no node".to_owned(), format!("no node is ready to answer for {count} shards yet"))
-            }
-            MissingShard::Failed { peer, reason } => (peer.to_string(), reason.to_string()),
+            MissingShard::NoReader => (
+                "no node".to_owned(),
+                Cause::Unavailable,
+                format!("no node is ready to answer for {count} shards yet"),
+            ),
+            MissingShard::Failed { peer, reason, cause } => (peer.to_string(), *cause, reason.to_string()),
         };
-        routing.missing_entry(node, count, reason)
+        routing.missing_entry(node, count, cause, reason)
     };
     counts.into_iter().map(entry).collect()
 }
@@ -115,5 +122,5 @@ pub(super) fn node_entry(
     }
     let names: Vec<&str> = missing_nodes.iter().map(String::as_str).collect();
     let reason = "failed, or stopped without a handover: some events may be missing until they return";
-    Some(routing.missing_entry(names.join(", "), 0, reason.to_owned()))
+    Some(routing.missing_entry(names.join(", "), 0, Cause::Unavailable, reason.to_owned()))
 }

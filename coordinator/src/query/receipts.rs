@@ -66,8 +66,9 @@ impl QueryService {
         let mut missing = missing::shard_entries(&routing, &collected.missing);
         let mut sums: BTreeMap<(u32, String), v1::Receipt> = BTreeMap::new();
         for NodeReply { peer, content, .. } in collected.replies {
-            missing
-                .extend(content.gaps.into_iter().map(|gap| routing.missing_entry(peer.to_string(), 0, gap)));
+            for gap in content.gaps {
+                missing.push(routing.missing_entry(peer.to_string(), 0, v1::Cause::Other, gap));
+            }
             for receipt in content.receipts {
                 let key = (receipt.bucket_start_s, receipt.site.clone());
                 sums.entry(key).and_modify(|sum| add(sum, &receipt)).or_insert(receipt);

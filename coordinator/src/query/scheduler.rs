@@ -24,6 +24,7 @@ use crate::cluster::routing::{Peer, ReadRouting};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_proto::v1::Cause;
 use tokio::time::Instant;
 
 /// Minimum delay of a hedge. Waiting less is not worth a second request.
@@ -82,6 +83,7 @@ pub(super) enum MissingShard {
     Failed {
         peer: Arc<Peer>,
         reason: Arc<str>,
+        cause: Cause,
     },
 }
 
@@ -107,7 +109,7 @@ struct ShardState {
     incomplete: Vec<Arc<Peer>>,
     counted_by: Option<RequestId>,
     was_requested: bool,
-    last_failure: Option<(Arc<Peer>, Arc<str>)>,
+    last_failure: Option<MissingShard>,
     /// Readers that were busy with other queries, and have not failed in another way since.
     busy: BTreeMap<Arc<Peer>, NodeRefusal>,
 }
@@ -290,7 +292,7 @@ impl FanoutScheduler {
         assert!(answered.iter().all(|shard| requested.binary_search(shard).is_ok()), "replies are checked");
         self.has_other_outcome = true;
         let others = requested.iter().filter(|shard| answered.binary_search(shard).is_err());
-        self.mark_failed(id, others, "is not ready to answer for these shards yet");
+        self.mark_failed(id, others, Cause::Unavailable, "is not ready to answer for these shards yet");
     }
 
     /// Counts a reply if that increases the number of counted shards.
@@ -321,7 +323,7 @@ impl FanoutScheduler {
 
     pub(super) fn on_failure(&mut self, id: RequestId, failure: NodeFailure) {
         let requested = self.finish(id);
-        self.mark_failed(id, requested.iter(), &failure.reason);
+        self.mark_failed(id, requested.iter(), failure.cause, &failure.reason);
         if failure.lacks_schema || failure.refusal.as_ref().is_some_and(NodeRefusal::is_permanent) {
             self.exclude(id, &requested);
         }
@@ -338,14 +340,20 @@ impl FanoutScheduler {
         }
     }
 
-    fn mark_failed<'a>(&mut self, id: RequestId, shards: impl Iterator<Item = &'a u32>, reason: &str) {
+    fn mark_failed<'a>(
+        &mut self,
+        id: RequestId,
+        shards: impl Iterator<Item = &'a u32>,
+        cause: Cause,
+        reason: &str,
+    ) {
         let peer = &self.requests[id.0].peer;
-        let reason: Arc<str> = reason.into();
+        let failure = MissingShard::Failed { peer: Arc::clone(peer), reason: reason.into(), cause };
         for number in shards {
             if let Some(shard) = self.shards.get_mut(number) {
                 shard.failed.push(Arc::clone(peer));
                 shard.busy.remove(peer);
-                shard.last_failure = Some((Arc::clone(peer), Arc::clone(&reason)));
+                shard.last_failure = Some(failure.clone());
             }
         }
     }
@@ -410,15 +418,16 @@ impl FanoutScheduler {
 
     fn missing_reason(&self, shard: &ShardState, now: Instant, timeout_reason: &Arc<str>) -> MissingShard {
         let in_flight = shard.in_flight.first().map(|id| &self.requests[id.0]);
-        let (peer, reason) = match (in_flight, &shard.last_failure) {
+        match (in_flight, &shard.last_failure) {
             // A request sent at the very end had no time to be answered. The failure before it says more.
-            (Some(request), last) if last.is_none() || request.hedge_at <= now => {
-                (&request.peer, timeout_reason)
-            }
-            (_, Some((peer, reason))) => (peer, reason),
-            (_, None) => return MissingShard::NoReader,
-        };
-        MissingShard::Failed { peer: Arc::clone(peer), reason: Arc::clone(reason) }
+            (Some(request), last) if last.is_none() || request.hedge_at <= now => MissingShard::Failed {
+                peer: Arc::clone(&request.peer),
+                reason: Arc::clone(timeout_reason),
+                cause: Cause::TimedOut,
+            },
+            (_, Some(failure)) => failure.clone(),
+            (_, None) => MissingShard::NoReader,
+        }
     }
 
     /// Returns the time since a request was sent.

@@ -111,7 +111,10 @@ impl QueryService {
             }
             is_unknown |= (lacks_data || !similar.is_readable) && !lookup.is_done();
         }
-        Ok((stored, is_unknown.then(|| peers.routing().missing_entry(String::new(), 0, UNKNOWN.to_owned()))))
+        let missing = is_unknown.then(|| {
+            peers.routing().missing_entry(String::new(), 0, v1::Cause::Unavailable, UNKNOWN.to_owned())
+        });
+        Ok((stored, missing))
     }
 
     async fn look_up(

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::View;
 use tidemark_model::query::partial::TooManyRows;
-use tidemark_proto::v1;
+use tidemark_proto::v1::{self, Cause};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -84,6 +84,7 @@ async fn a_hanging_node_makes_the_answer_partial_at_the_deadline() {
         assert!((Duration::from_millis(600)..MAX_ANSWER_TIME).contains(&took), "{took:?}");
         assert!(!answer["rows"].as_array().unwrap().is_empty());
         assert_eq!(answer["facts"]["missing"][0]["reason"], "did not answer within 600ms");
+        assert_eq!(answer["facts"]["missing"][0]["cause"], "timed_out");
     }
 }
 
@@ -134,6 +135,7 @@ async fn a_node_that_cannot_read_history_makes_no_answer_partial_if_another_owne
     assert!(start.elapsed() < Duration::from_millis(20), "{:?}", start.elapsed());
     assert_eq!((&facts["complete"], &facts["shardsAnswered"]), (&json!(false), &json!(64)));
     assert_eq!(facts["missing"][0]["reason"], HISTORY_GAP);
+    assert_eq!(facts["missing"][0]["cause"], "unavailable");
 }
 
 #[tokio::test]
@@ -176,6 +178,31 @@ async fn one_node_with_too_many_groups_refuses_the_whole_query() {
     let reply = cluster.post("/v1/query", by_url().to_string()).await;
     assert_eq!((reply.status, &reply.json()["code"]), (400, &json!("invalid_argument")));
     assert!(reply.text().contains("narrow the range"), "{}", reply.text());
+}
+
+#[tokio::test]
+async fn the_cause_of_a_refusal_decides_whatever_its_message() {
+    let cluster = TestCluster::of(2).await;
+    let reworded = Cause::QueryTooLarge.attach_to(Status::invalid_argument("reworded"));
+    cluster.nodes[0].set_behavior(Behavior::Fails(reworded));
+    let reply = cluster.post("/v1/query", by_url().to_string()).await;
+    assert_eq!((reply.status, &reply.json()["cause"]), (400, &json!("query_too_large")));
+    let query = v1::Query { site: "s.de".into(), ..v1::Query::default() };
+    let status = cluster.analytics().await.query(query).await.unwrap_err();
+    assert_eq!(Cause::from_status(&status), Cause::QueryTooLarge);
+
+    let misleading = Cause::Other.attach_to(Status::invalid_argument(TooManyRows.to_string()));
+    cluster.nodes[0].set_behavior(Behavior::Fails(misleading));
+    assert_eq!(cluster.query(&by_url()).await["facts"]["missing"][0]["cause"], "other");
+}
+
+#[tokio::test]
+async fn a_call_for_nodes_is_refused_with_a_cause_and_the_released_words() {
+    let cluster = TestCluster::of(0).await;
+    let mut admin = v1::admin_client::AdminClient::new(cluster.channel().await);
+    let status = admin.placement(v1::PlacementRequest {}).await.unwrap_err();
+    assert_eq!(status.metadata().get("tidemark-cause").unwrap(), "unknown_call");
+    assert_eq!(Cause::from_released_text(status.message()), Cause::UnknownCall);
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@
 use axum::http::StatusCode;
 use std::time::Duration;
 use tidemark_model::cluster::region::RegionName;
+use tidemark_proto::v1::Cause;
 use tidemark_server::http_error::ApiError;
 
 /// Reason, with its name in JSON and metrics.
@@ -76,8 +77,8 @@ pub(crate) fn other_region(region: &RegionName) -> ApiError {
 }
 
 pub(crate) fn origin() -> ApiError {
-    RefusalReason::ORIGIN
-        .refuse("pages of this origin may not send events of this site: add SITE=ORIGIN to --sites")
+    let message = "pages of this origin may not send events of this site: add SITE=ORIGIN to --sites";
+    ApiError { cause: Some(Cause::OriginNotAllowed), ..RefusalReason::ORIGIN.refuse(message) }
 }
 
 pub(crate) fn over_rate(reason: RefusalReason, sender: &str, retry_after: Duration) -> ApiError {
@@ -115,4 +116,15 @@ pub(crate) fn of_body(error: impl Into<ApiError>) -> ApiError {
 /// Returns true if a retry of the same request can succeed.
 pub(crate) fn may_repeat(refusal: &ApiError) -> bool {
     refusal.retry_after.is_some() || refusal.status.is_server_error()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_coordinators_tell_a_wrong_origin_from_an_unknown_site() {
+        assert_eq!(origin().cause, Some(Cause::from_released_text(&origin().message)));
+        assert!(!unknown_site().message.contains("origin"));
+    }
 }

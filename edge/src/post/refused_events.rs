@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::EventTime;
-use tidemark_proto::v1::Reason;
+use tidemark_proto::v1::{Cause, Reason};
 use tidemark_refused::{CopyQueue, CopyTask, DEFAULT_SPACE_BYTES, RefusedBatch, RefusedBy, send_to_nodes};
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::link::{Connect, LinkPool};
@@ -84,7 +84,9 @@ impl RefusedEvents {
         } else {
             return;
         };
-        self.queue.add(self.next_batch(now).request(0, reason, "", body, refusal.message.clone()), now);
+        let mut copy = self.next_batch(now).request(0, reason, "", body, refusal.message.clone());
+        copy.set_cause(refusal.cause.unwrap_or(Cause::Other));
+        self.queue.add(copy, now);
     }
 
     fn next_batch(&self, now: EventTime) -> RefusedBatch<'static> {

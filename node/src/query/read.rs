@@ -192,9 +192,7 @@ impl Reading<'_> {
         let files = self.files(&views).await;
         let ScanResult { mut partial, distinct } = self.merge(self.sources(&mut views, &files)).await?;
 
-        for gap in &files.gaps {
-            partial.facts.note_gap(gap.clone());
-        }
+        partial.facts.note_gaps(&files.gaps);
         for (timezone, end_s) in &files.other_days {
             partial.facts.note_other_day(timezone, *end_s);
         }

@@ -71,7 +71,7 @@ impl QueryExecutor {
                 if let Ok(query) = Query::parse(&question, schema, EventTime::MAX) {
                     let keep = all_of(shards);
                     let selected = select_segments(&query, history, &BTreeSet::new(), &keep);
-                    gaps.extend(selected.gaps);
+                    gaps.extend(selected.gaps.texts());
                     let mut cold_reads = Vec::new();
                     for SelectedCold { segment, days } in selected.cold {
                         let buckets = days

@@ -3,6 +3,7 @@
 use crate::shard::ShardError;
 use tidemark_model::query::partial::{ASK_FOR_LESS, TooManyRows};
 use tidemark_model::query::scan::TooManyUrls;
+use tidemark_proto::v1::Cause;
 use tonic::{Code, Status};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,6 +55,7 @@ impl From<ShardError> for QueryRefused {
 
 impl From<QueryRefused> for Status {
     fn from(refused: QueryRefused) -> Self {
-        Self::new(refused.code(), refused.to_string())
+        let cause = if refused.is_over_limit() { Cause::QueryTooLarge } else { Cause::Other };
+        cause.attach_to(Self::new(refused.code(), refused.to_string()))
     }
 }

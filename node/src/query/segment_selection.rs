@@ -18,9 +18,10 @@ use tidemark_model::data::frame::Frame;
 use tidemark_model::data::hot_keys::pages_of;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
+use tidemark_model::query::partial::Gaps;
 use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Field, Predicate, Query, SiteSelection};
-use tidemark_proto::v1;
+use tidemark_proto::v1::{self, Cause};
 
 /// Most URLs that a request to a segment lists. The request of each day has 17 pages for each, and a longer list leaves out few rows.
 const MAX_LISTED_URLS: usize = 2_000;
@@ -59,7 +60,7 @@ pub(crate) struct SelectedSegments {
     pub(crate) segments: Vec<SelectedSegment>,
     pub(crate) cold: Vec<SelectedCold>,
     /// Descriptions of missing data.
-    pub(crate) gaps: BTreeSet<String>,
+    pub(crate) gaps: Gaps,
     /// Days with rows of another time zone, by the end of the day in seconds since the Unix epoch.
     pub(crate) other_days: BTreeSet<(String, u32)>,
 }
@@ -148,12 +149,12 @@ pub(crate) fn select_segments(
     let days: BTreeSet<DayStart> = in_ranges.chain(as_days.iter().copied()).collect();
     for day in days.iter().filter_map(|&day| history.day(day)) {
         for damage in history.damage_of(day.start()) {
-            selected.gaps.insert(damage.to_string());
+            selected.gaps.note(Cause::Other, damage.to_string());
         }
         let is_asked =
             |bucket: BucketStart| ranges.iter().any(|(from, to)| (*from..*to).contains(&bucket.time()));
         if day.expired_buckets().any(is_asked) {
-            selected.gaps.insert(format!("{} is no longer kept", day.start()));
+            selected.gaps.note(Cause::NotKept, format!("{} is no longer kept", day.start()));
         }
         let as_day = as_days.contains(&day.start());
         let cold = match day.form() {
@@ -210,7 +211,7 @@ impl SelectedSegments {
     fn note_days_of_sums(&mut self) {
         let days = self.segments.iter().filter(|file| !is_table(&file.segment)).map(|file| file.day);
         if let Some((first, last)) = days.clone().min().zip(days.max()) {
-            self.gaps.insert(format!(
+            self.gaps.note(Cause::NotKept, format!(
                 "days from {first} to {last} (UTC) have only the sums of an earlier release: ask for later days, or for names of the schema"
             ));
         }
@@ -221,7 +222,7 @@ impl SelectedSegments {
         let sums = self.segments.extract_if(.., |file| !is_table(&file.segment)).map(|file| file.day);
         let days: BTreeSet<DayStart> = self.cold.drain(..).flat_map(|file| file.days).chain(sums).collect();
         if let Some((first, last)) = days.first().zip(days.last()) {
-            self.gaps.insert(format!(
+            self.gaps.note(Cause::NotKept, format!(
                 "{first} to {last} (UTC) has no raw events left for steps of a minute: ask for later days, or with granularity 5m"
             ));
         }
@@ -259,7 +260,8 @@ impl SelectedSegments {
             }
             DayForm::DayRows { .. } => {
                 if replaced.next().is_some() {
-                    self.gaps.insert(format!("{start} is kept in days only: {}", remedy(query, start)));
+                    let (cause, remedy) = remedy(query, start);
+                    self.gaps.note(cause, format!("{start} is kept in days only: {remedy}"));
                 }
                 return;
             }
@@ -310,16 +312,19 @@ impl SelectedSegments {
     }
 }
 
-/// Returns a hint how to phrase the query so that daily rows can answer for `day`.
-fn remedy(query: &Query, day: DayStart) -> &'static str {
+/// Returns the cause for which daily rows cannot answer for `day`, and a query for which they can.
+fn remedy(query: &Query, day: DayStart) -> (Cause, &'static str) {
     let is_cut = query.versus_until().is_some()
         && query
             .versus_range()
             .is_some_and(|(from, to)| from <= day.time() && day.time() < to && to < day.end());
     if is_cut {
-        "the day that is compared with it has not ended, so only a part of it counts; ask until a midnight before now"
+        (
+            Cause::NotKept,
+            "the day that is compared with it has not ended, so only a part of it counts; ask until a midnight before now",
+        )
     } else {
-        "ask with granularity 1d, for whole days"
+        (Cause::WholeDaysOnly, "ask with granularity 1d, for whole days")
     }
 }
 
@@ -418,7 +423,7 @@ mod tests {
         Query::parse(&wire, &Schema::default(), now).unwrap()
     }
 
-    fn found(query: &Query, history: &History) -> (Vec<String>, BTreeSet<String>) {
+    fn found(query: &Query, history: &History) -> (Vec<String>, Vec<String>) {
         let days = whole_days(query, history);
         let selected = select_segments(query, history, &days, &ShardFilter::default());
         let name = |source: &SelectedSegment| {
@@ -426,7 +431,7 @@ mod tests {
             (source.segment.path[..20].to_owned(), range)
         };
         let names = selected.segments.iter().map(name).map(|(path, range)| format!("{path} {range}"));
-        (names.collect(), selected.gaps)
+        (names.collect(), selected.gaps.texts())
     }
 
     #[test]
@@ -474,7 +479,7 @@ mod tests {
         let query = Query::parse(&wire, &Schema::default(), now).unwrap();
         let days = whole_days(&query, &history);
         let selected = select_segments(&query, &history, &days, &ShardFilter::default());
-        assert!(selected.gaps.is_empty());
+        assert_eq!(selected.gaps, Gaps::default());
         let counted = |site: &str| -> Vec<String> {
             let rows = selected.segments.iter().flat_map(|source| {
                 let rows = history.day(source.day).unwrap().division();
@@ -499,7 +504,14 @@ mod tests {
     fn if_five_minute_rows_are_gone_the_gap_tells_why_they_are_needed() {
         let (names, gaps) = found(&query("17T10:07:30"), &history(false));
         assert_eq!(names.len(), 2);
-        let gap = gaps.into_iter().collect::<Vec<_>>().join("\n");
+        let gap = gaps.join("\n");
         assert!(gap.starts_with("2015-05-10 is kept in days only") && gap.contains("has not ended"), "{gap}");
+    }
+
+    #[test]
+    fn a_day_without_hours_has_the_words_that_released_coordinators_look_for() {
+        let day = DayStart::of(BucketStart::from_unix_seconds(0).unwrap());
+        let (cause, text) = remedy(&query("17T10:07:30"), day);
+        assert_eq!([cause, Cause::from_released_text(text)], [Cause::WholeDaysOnly; 2]);
     }
 }

@@ -17,7 +17,6 @@ use crate::committed::history::NodeHistory;
 use crate::shard::ShardResources;
 use futures::StreamExt as _;
 use sources::{CommittedSegment, EventSource, EventSources};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::export::Destination;
@@ -29,7 +28,8 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::event_search::{EventSearch, NewestEvents};
-use tidemark_proto::v1;
+use tidemark_model::query::partial::Gaps;
+use tidemark_proto::v1::{self, Cause};
 use tokio::time::Instant;
 
 /// Concurrent searches of a site. Others wait. Each holds up to [`PARALLEL`] segments in memory, of some hundred megabytes at most.
@@ -45,7 +45,7 @@ pub(crate) struct LocalEvents {
     /// Start of the part that was searched.
     pub(crate) searched_from: EventTime,
     /// Parts that could not be read.
-    pub(crate) gaps: BTreeSet<String>,
+    pub(crate) gaps: Gaps,
     /// True if another owner of the shards may be able to read some of the gaps.
     pub(crate) ask_another_owner: bool,
 }
@@ -121,7 +121,10 @@ impl EventFinder {
                 continue;
             }
             if is_outdated {
-                result.gaps.insert("commits changed repeatedly during the search; ask again".to_owned());
+                result.gaps.note(
+                    Cause::Unavailable,
+                    "commits changed repeatedly during the search; ask again".to_owned(),
+                );
                 result.ask_another_owner = true;
             }
             self.add_destinations(&mut result.events).await;
@@ -163,14 +166,15 @@ impl EventFinder {
             }
             if source_events.is_cut {
                 let bucket = source_events.bucket.time();
-                gaps.insert(format!(
-                    "not all events of the bucket {bucket} were searched in time: narrow the search"
-                ));
+                gaps.note(
+                    Cause::TimedOut,
+                    format!("not all events of the bucket {bucket} were searched in time: narrow the search"),
+                );
             }
             last = Some(source_events.bucket);
             is_outdated |= source_events.is_outdated;
             ask_another_owner |= source_events.gap.is_some();
-            gaps.extend(source_events.gap);
+            gaps.note_all(Cause::Unavailable, source_events.gap);
             newest.merge(source_events.newest);
         }
         newest.remove_before(searched_from.as_unix_ms());

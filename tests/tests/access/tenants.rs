@@ -206,7 +206,11 @@ async fn tokens_groups_posts_and_queries_have_one_spelling_rule() {
             for route in ["query", "events", "events/refused", "check", "notes", "alerts"] {
                 let path = format!("{route}?site={site}");
                 assert_eq!(tenants.get(owner, &path).await["code"], Value::Null, "{path}");
-                assert_eq!(tenants.get(stranger, &path).await["code"], "permission_denied", "{path}");
+                let denial = tenants.get(stranger, &path).await;
+                assert!(
+                    denial["code"] == "permission_denied" && denial["cause"] == "needs_site",
+                    "{path}: {denial}"
+                );
             }
             let request = v1::ReceiptsRequest { site: site.to_owned(), ..v1::ReceiptsRequest::default() };
             assert!(AdminClient::new(tenants.link(owner).await).receipts(request).await.is_ok(), "{site}");

@@ -125,6 +125,7 @@ async fn every_event_is_found_once_in_the_journal_in_commits_and_in_compacted_da
     };
     assert_eq!(older["next"], Value::Null);
     assert!(older["missing"].to_string().contains("no longer kept (--keep-raw)"), "{older}");
+    assert_eq!(older["missing"][0]["cause"], "not_kept", "{older}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

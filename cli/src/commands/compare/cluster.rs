@@ -8,7 +8,6 @@ use std::time::Duration;
 use tidemark_client::{ClientError, Dialer, QueryClient};
 use tidemark_compare::clusters::{ComparedCluster, NoEvents};
 use tidemark_compare::{AnswerError, Coordinator};
-use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_proto::v1;
 use tonic::Code;
 
@@ -36,11 +35,8 @@ impl Coordinator for Cluster {
     async fn answer(&self, query: v1::Query) -> Result<v1::Answer, AnswerError<anyhow::Error>> {
         let mut attempts = 1;
         loop {
-            return match self.client.query(query.clone()).await {
-                Ok(answer) => Ok(answer),
-                Err(ClientError::InvalidQuery(message)) if message.contains(ASK_FOR_LESS) => {
-                    Err(AnswerError::TooLarge)
-                }
+            return match self.client.query_if_it_fits(query.clone()).await {
+                Ok(answer) => answer.ok_or(AnswerError::TooLarge),
                 Err(ClientError::Busy(_)) if attempts < MAX_ATTEMPTS => {
                     attempts += 1;
                     tokio::time::sleep(BUSY_RETRY).await;

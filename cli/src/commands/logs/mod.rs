@@ -9,7 +9,6 @@ pub(crate) mod replay;
 mod report;
 pub(crate) mod state;
 
-use crate::connection::DEFAULT_NODE;
 use console::truncate_str;
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use std::fmt::Write;
@@ -127,11 +126,6 @@ fn remedy_for_old(oldest: EventTime, now: EventTime) -> String {
 
 fn name_remedy(error: anyhow::Error, to: &str) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
-        Some(ClientError::Unreachable { message, .. }) if message.contains("no such method") => {
-            anyhow::anyhow!(
-                "{to} is the port of a coordinator: give the address of a node with --node, like {DEFAULT_NODE}"
-            )
-        }
         Some(ClientError::Unreachable { message, .. }) => anyhow::anyhow!(
             "no node answers at {to} ({message}): start one with `tidemark demo` or `tidemark node`, \
              or give its address with --node"

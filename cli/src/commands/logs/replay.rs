@@ -5,6 +5,7 @@
 
 use super::options::LogOptions;
 use super::{LogProgress, host_hint, name_remedy, old_hint, proxy_hint, report, state, unreadable_file};
+use crate::connection::DEFAULT_NODE;
 use crate::output;
 use crate::process::random;
 use anyhow::Context as _;
@@ -12,13 +13,19 @@ use clap::Args;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tempfile::NamedTempFile;
+use tidemark_client::{ClientError, Dialer, open};
 use tidemark_logs::log::ParseOptions;
 use tidemark_logs::replay::{ReplayOptions, ReplayReport, Speed, replay_lines, shift_lines_to_end_now};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::data::visitor::salt_of_key;
 use tidemark_node::clock::SystemClock;
-use tidemark_proto::v1::Reason;
+use tidemark_proto::v1::admin_client::AdminClient;
+use tidemark_proto::v1::{self, Cause, Reason};
+
+/// Timeout of the call that tells a coordinator from a node that is down.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Options of `tidemark replay`.
 #[derive(Clone, Debug, Args)]
@@ -132,9 +139,32 @@ async fn replay_file(command: &ReplayCommand, file: &Path, shift_ms: i64) -> any
     let lines = ParseOptions { salt: options.salt, ..logs.parse_options()? };
     let replayed = replay_lines(&options, lines, &SystemClock, |progress| bar.show(progress)).await;
     bar.end();
-    replayed
-        .map_err(|error| name_remedy(error, &logs.node.address))
-        .with_context(|| format!("cannot replay {}", file.display()))
+    match replayed {
+        Ok(report) => Ok(report),
+        Err(error) => {
+            Err(diagnose(error, &options).await.context(format!("cannot replay {}", file.display())))
+        }
+    }
+}
+
+/// Adds the remedy. To a producer, a coordinator is just another address at which no node answers.
+async fn diagnose(error: anyhow::Error, options: &ReplayOptions) -> anyhow::Error {
+    let to = &options.to;
+    let is_unreachable = matches!(error.downcast_ref::<ClientError>(), Some(ClientError::Unreachable { .. }));
+    if is_unreachable
+        && tokio::time::timeout(PROBE_TIMEOUT, is_coordinator(to, &options.dial)).await == Ok(true)
+    {
+        return anyhow::anyhow!(
+            "{to} is the port of a coordinator: give the address of a node with --node, like {DEFAULT_NODE}"
+        );
+    }
+    name_remedy(error, to)
+}
+
+async fn is_coordinator(address: &str, dial: &Dialer) -> bool {
+    let Ok(link) = open(address, dial).await else { return false };
+    let reply = AdminClient::new(link).placement(v1::PlacementRequest {}).await;
+    reply.is_err_and(|status| Cause::from_status(&status) == Cause::UnknownCall)
 }
 
 /// Returns a hint that names the setting for events that were rejected because of their age.

@@ -18,7 +18,6 @@ use tidemark_coordinator::{answer_to_csv, answer_to_json, explanation_to_json, r
 use tidemark_model::data::time::{Clock as _, EventTime, Granularity};
 use tidemark_model::query::MINUTE_STEPS;
 use tidemark_model::query::export::{PageOutcome, Pages};
-use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_model::query::split_measures;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
@@ -217,10 +216,9 @@ async fn print_all(options: &QueryOptions) -> anyhow::Result<()> {
     let mut is_complete = true;
     let mut attempts = 0;
     while let Some(query) = pages.next_query() {
-        let answer = match client.query(query).await {
-            Ok(answer) => answer,
-            // A query with too many groups has no answer at all.
-            Err(ClientError::InvalidQuery(message)) if message.contains(ASK_FOR_LESS) => {
+        let answer = match client.query_if_it_fits(query).await {
+            Ok(Some(answer)) => answer,
+            Ok(None) => {
                 pages.split()?;
                 continue;
             }
@@ -304,7 +302,7 @@ pub(crate) fn name_remedy(error: ClientError, at: &str) -> anyhow::Error {
 }
 
 fn is_unknown_call(error: &ClientError) -> bool {
-    matches!(error, ClientError::Other { code, .. } if format!("{code:?}") == "Unimplemented")
+    matches!(error, ClientError::Other { code: tonic::Code::Unimplemented, .. })
 }
 
 /// Names the flag instead of the field: `measures[1]: ...` becomes `--measure: ...`.

@@ -113,6 +113,7 @@ fn answer_row(partial: &Partial, query: &Query, row: usize, width: usize) -> v1:
 
 fn facts(partial: &Partial, query: &Query, now: EventTime) -> v1::Facts {
     let facts = &partial.facts;
+    let gaps = facts.gaps_with_causes();
     let text = |time: Option<EventTime>| time.map(|time| query.calendar.format(time)).unwrap_or_default();
     let age = |newest: i64| u64::try_from(now.as_unix_ms().saturating_sub(newest)).unwrap_or(0);
     v1::Facts {
@@ -125,7 +126,7 @@ fn facts(partial: &Partial, query: &Query, now: EventTime) -> v1::Facts {
         errors: errors(partial, query),
         capped: facts.capped.iter().cloned().collect(),
         ignored: facts.missed_names.iter().filter(|name| !query.reads(name)).cloned().collect(),
-        missing: facts.gaps.iter().map(|gap| missing_history(gap)).collect(),
+        missing: gaps.iter().map(|(cause, text)| missing_history(cause, text)).collect(),
         running_from: text(query.running_from()),
         versus_until: text(query.versus_until()),
         timezone: query.calendar.timezone.to_string(),
@@ -143,8 +144,13 @@ fn facts(partial: &Partial, query: &Query, now: EventTime) -> v1::Facts {
 }
 
 /// Reports a gap in history, for which no shard is responsible.
-fn missing_history(gap: &str) -> v1::Missing {
-    v1::Missing { node: "history".to_owned(), reason: gap.to_owned(), ..v1::Missing::default() }
+fn missing_history(cause: v1::Cause, text: &str) -> v1::Missing {
+    v1::Missing {
+        node: "history".to_owned(),
+        reason: text.to_owned(),
+        cause: cause.into(),
+        ..v1::Missing::default()
+    }
 }
 
 /// Error of each sketch that the query reads; 0 if no row is estimated.

@@ -12,7 +12,7 @@
 
 use super::{MAX_LIMIT, MAX_PART_LIMIT, MAX_PARTS, ValuePart};
 use std::time::Duration;
-use tidemark_proto::v1;
+use tidemark_proto::v1::{self, Cause};
 
 /// Rows per time step of the first page. Nodes return one more, so that a truncated page is detected.
 const FIRST_PAGE_ROWS: u32 = MAX_LIMIT as u32 - 1;
@@ -20,7 +20,7 @@ const FIRST_PAGE_ROWS: u32 = MAX_LIMIT as u32 - 1;
 const PAGE_ROWS: u32 = MAX_PART_LIMIT as u32 - 1;
 /// Pages that replace a page with too many rows.
 const SPLIT: u32 = 4;
-/// Beginning of the reason for missing data if a node exceeds the time limit of a query.
+/// Beginning of the reason for missing data if a node exceeds the time limit of a query. Releases up to 0.4.0 look for it.
 pub const TIMED_OUT: &str = "did not answer";
 /// Largest number of parts. Then the page has a single value, and another group is split.
 const MAX_VALUE_PARTS: u32 = 1 << 24;
@@ -109,8 +109,8 @@ impl Pages {
     pub fn judge(&mut self, answer: &v1::Answer) -> Result<PageOutcome, PageTooLarge> {
         let default = v1::Facts::default();
         let facts = answer.facts.as_ref().unwrap_or(&default);
-        let is_slow = facts.missing.iter().any(|missing| missing.reason.starts_with(TIMED_OUT));
-        if facts.missing.iter().any(|missing| self.accept_limit(&missing.reason)) {
+        let is_slow = has_gap(facts, Cause::TimedOut);
+        if has_gap(facts, Cause::PageTooLong) && self.shorten_pages() {
             return Ok(PageOutcome::Repeat(Duration::ZERO));
         }
         if !facts.complete && is_slow && self.is_first() && !self.groups.is_empty() {
@@ -146,12 +146,12 @@ impl Pages {
 
     /// Reacts to a member of an earlier version, which refuses the limit of a page. Returns `false` if the refusal has another cause.
     pub fn accept_limit(&mut self, refusal: &str) -> bool {
-        let is_limit = refusal.contains(&format!(" is not between 1 and {MAX_LIMIT}"));
-        let is_limit = is_limit && self.page_rows > FIRST_PAGE_ROWS;
-        if is_limit {
-            self.page_rows = FIRST_PAGE_ROWS;
-        }
-        is_limit
+        Cause::from_released_text(refusal) == Cause::PageTooLong && self.shorten_pages()
+    }
+
+    /// Returns `false` if the pages are short already.
+    fn shorten_pages(&mut self) -> bool {
+        std::mem::replace(&mut self.page_rows, FIRST_PAGE_ROWS) > FIRST_PAGE_ROWS
     }
 
     /// Returns whether the next page is the query itself.
@@ -189,6 +189,10 @@ impl Pages {
             smaller
         }));
     }
+}
+
+fn has_gap(facts: &v1::Facts, cause: Cause) -> bool {
+    facts.missing.iter().any(|missing| Cause::from_wire(missing.cause, &missing.reason) == cause)
 }
 
 fn has_several_values(answer: &v1::Answer, group: &str) -> bool {
@@ -304,5 +308,17 @@ mod tests {
         assert!(pages.accept_limit("limit: 99999 is not between 1 and 10000"));
         assert_eq!(pages.next_query().unwrap().limit, FIRST_PAGE_ROWS);
         assert!(!pages.accept_limit("limit: 9999 is not between 1 and 10000"));
+    }
+
+    #[test]
+    fn the_cause_of_a_gap_decides_whatever_its_text() {
+        for (cause, reason, outcome) in [
+            (Cause::TimedOut, "was slow", PageOutcome::Split),
+            (Cause::Unavailable, TIMED_OUT, PageOutcome::Partial(TIMED_OUT.into())),
+        ] {
+            let mut answer = missing(reason);
+            answer.facts.as_mut().unwrap().missing[0].set_cause(cause);
+            assert_eq!(pages().judge(&answer), Ok(outcome));
+        }
     }
 }

@@ -6,9 +6,11 @@
 //! Invariant: merging is commutative and associative. The same parts give the same answer in any order.
 
 mod facts;
+mod gaps;
 mod memory;
 
 pub use facts::{MAX_GAPS, PartialFacts};
+pub use gaps::Gaps;
 
 use crate::data::allowance::{Allowance, MemoryMeter, Stopped};
 use crate::data::blocks::hot_keys::pages_of;
@@ -28,8 +30,7 @@ use tidemark_proto::v1;
 /// Most rows of a partial. A query that needs more is refused.
 pub const MAX_PARTIAL_ROWS: usize = 1_000_000;
 
-/// Remedy for a query that exceeds a limit on groups. Coordinators search for these words in errors of nodes, so they must not
-/// change.
+/// Remedy for a query that exceeds a limit on groups. Releases up to 0.4.0 search errors for these words, so they must not change.
 pub const ASK_FOR_LESS: &str = "narrow the range, filter, or group by less";
 
 /// The query needs more rows than a node may hold for it. Narrow the range, filter, or group by less.
@@ -442,6 +443,7 @@ impl Partial {
             values: group.values.iter().map(str::to_owned).collect(),
             ids: id_column(&group.ids),
         });
+        let gaps = self.facts.gaps_with_causes();
         v1::Partial {
             time: id_column(&self.time),
             row_count: self.len() as u32,
@@ -451,7 +453,8 @@ impl Partial {
                 newest_event_ms: self.facts.newest_event_ms,
                 rollups_from_memory: self.facts.rollups_from_memory,
                 rollups_from_history: self.facts.rollups_from_history,
-                gaps: self.facts.gaps.iter().cloned().collect(),
+                gaps: gaps.texts(),
+                gap_causes: gaps.wire_causes(),
                 late: self.facts.late,
                 rejected: self.facts.rejected,
                 capped: self.facts.capped.iter().cloned().collect(),
@@ -504,7 +507,7 @@ impl Partial {
             newest_event_ms: facts.newest_event_ms,
             rollups_from_memory: facts.rollups_from_memory,
             rollups_from_history: facts.rollups_from_history,
-            gaps: facts.gaps.into_iter().take(MAX_GAPS).collect(),
+            gaps: BTreeSet::new(),
             late: facts.late,
             rejected: facts.rejected,
             capped: facts.capped.into_iter().collect(),
@@ -516,6 +519,9 @@ impl Partial {
             history_digest: facts.history_digest,
             spellings: facts.spellings,
         };
+        let mut gaps = Gaps::default();
+        gaps.note_wire(facts.gaps, &facts.gap_causes);
+        partial.facts.note_gaps(&gaps);
         Some(partial)
     }
 }

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::canonical;
 use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1::Cause;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -106,9 +107,23 @@ pub enum Forbidden {
     AllSites,
 }
 
+impl Forbidden {
+    /// Returns the missing permission in the form for programs.
+    pub const fn to_cause(self) -> Cause {
+        match self {
+            Self::Scope(Scope::Ingest) => Cause::NeedsScopeIngest,
+            Self::Scope(Scope::Query) => Cause::NeedsScopeQuery,
+            Self::Scope(Scope::Events) => Cause::NeedsScopeEvents,
+            Self::Scope(Scope::Admin) => Cause::NeedsScopeAdmin,
+            Self::Site => Cause::NeedsSite,
+            Self::AllSites => Cause::NeedsAllSites,
+        }
+    }
+}
+
 impl From<Forbidden> for Status {
     fn from(forbidden: Forbidden) -> Self {
-        Self::permission_denied(forbidden.to_string())
+        forbidden.to_cause().attach_to(Self::permission_denied(forbidden.to_string()))
     }
 }
 
@@ -272,5 +287,19 @@ mod tests {
             assert_eq!(unauthenticated.may_for_all_sites(scope), Err(Forbidden::Scope(scope)));
         }
         assert!(!unauthenticated.may_send(b"a.example"));
+    }
+
+    #[test]
+    fn a_denial_has_its_cause_and_the_words_that_released_dashboards_look_for() {
+        for forbidden in [
+            Forbidden::Site,
+            Forbidden::AllSites,
+            Forbidden::Scope(Scope::Query),
+            Forbidden::Scope(Scope::Events),
+        ] {
+            let status = Status::from(forbidden);
+            let released = Cause::from_released_text(status.message());
+            assert_eq!(status.metadata().get("tidemark-cause").unwrap(), released.name());
+        }
     }
 }

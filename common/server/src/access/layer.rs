@@ -8,6 +8,7 @@ use crate::access::keyring::{Keyring, TokenRejection};
 use crate::access::metrics::AccessMetrics;
 use crate::access::sessions::{SessionRejection, Sessions};
 use crate::access::{Requirement, revocable_body};
+use crate::http_error::ApiError;
 use crate::net::link::MEMBER_SECRET;
 use crate::net::maybe_tls_stream::PeerInfo;
 use axum::Router;
@@ -248,20 +249,19 @@ impl Denial {
     }
 
     fn answer(&self, headers: &HeaderMap) -> Response {
-        let (code, status, name) = match self {
-            Self::Unknown(_) | Self::SessionEnded => {
-                (Code::Unauthenticated, StatusCode::UNAUTHORIZED, "unauthenticated")
-            }
-            Self::Forbidden(_) | Self::OtherOrigin | Self::NoGroup | Self::NoMember => {
-                (Code::PermissionDenied, StatusCode::FORBIDDEN, "permission_denied")
-            }
+        let code = match self {
+            Self::Unknown(_) | Self::SessionEnded => Code::Unauthenticated,
+            Self::Forbidden(_) | Self::OtherOrigin | Self::NoGroup | Self::NoMember => Code::PermissionDenied,
         };
-        if let Some(response) = grpc_refusal(headers, code, &self.message()) {
+        let (status, error) = match self {
+            Self::Forbidden(forbidden) => (Status::from(*forbidden), ApiError::from(*forbidden)),
+            _ => (Status::new(code, self.message()), ApiError::of(code, self.message(), None)),
+        };
+        if let Some(response) = grpc_refusal(headers, status) {
             return response;
         }
-        let body = format!("{{\"code\":\"{name}\",\"message\":\"{}\",\"field\":null}}", self.message());
-        let mut response = (status, [(CONTENT_TYPE, "application/json")], body).into_response();
-        if status == StatusCode::UNAUTHORIZED {
+        let mut response = error.into_response();
+        if response.status() == StatusCode::UNAUTHORIZED {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         response
@@ -269,10 +269,10 @@ impl Denial {
 }
 
 /// Returns an error in the protocol of a gRPC or gRPC-Web request; `None` for other requests.
-pub fn grpc_refusal(headers: &HeaderMap, code: Code, message: &str) -> Option<Response> {
+pub fn grpc_refusal(headers: &HeaderMap, status: Status) -> Option<Response> {
     let asked =
         headers.get(CONTENT_TYPE).filter(|value| value.as_bytes().starts_with(b"application/grpc"))?;
-    let mut response = Status::new(code, message).into_http::<Body>();
+    let mut response = status.into_http::<Body>();
     response.headers_mut().insert(CONTENT_TYPE, asked.clone());
     Some(response)
 }

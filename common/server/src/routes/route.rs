@@ -13,6 +13,7 @@ const ERROR: Shape = Shape::Object(
         Field::required("code", Shape::Text).about("Name for programs, like `invalid_argument`."),
         Field::required("message", Shape::Text).about("Error and remedy, for people."),
         Field::required("field", Shape::TEXT_OR_NULL).about("Field or parameter that is at fault."),
+        Field::optional("cause", Shape::CAUSE).about("Detail of the code, for programs."),
         Field::optional("repeatAt", Shape::Text).about("Path at which the same post counts once."),
     ],
 );

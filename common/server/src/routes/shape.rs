@@ -3,6 +3,8 @@
 //! Most replies are written without a Rust type of the same form, so no derive macro could describe them. `tests/tests/clients/openapi` compares the
 //! shapes with the real replies.
 
+use tidemark_proto::v1::Cause;
+
 /// Type of a JSON value or of a parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
@@ -37,6 +39,8 @@ impl Shape {
     pub const TEXT_OR_NULL: Self = Self::Either(&[Self::Text, Self::Null]);
     /// Object whose fields the manual describes.
     pub const ANY_OBJECT: Self = Self::Map(&Self::Any);
+    /// Name of a [`Cause`] other than `unspecified`. Generated clients must accept those of later versions, too.
+    pub const CAUSE: Self = Self::Either(&[Self::Choice(Cause::NAMES.split_at(1).1), Self::Text]);
 }
 
 /// Field of an object, parameter or header.

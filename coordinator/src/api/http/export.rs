@@ -198,5 +198,5 @@ where
 }
 
 fn too_large(error: PageTooLarge) -> ApiError {
-    ApiError::invalid(error)
+    ApiError { cause: Some(v1::Cause::QueryTooLarge), ..ApiError::invalid(error) }
 }

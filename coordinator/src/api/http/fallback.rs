@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use tidemark_proto::v1::Cause;
 use tidemark_server::http_error::ApiError;
 use tonic::{Code, Status};
 
@@ -16,7 +17,8 @@ pub(super) async fn wrong_method(method: Method, uri: Uri) -> ApiError {
 pub(super) async fn unknown_route(headers: HeaderMap, uri: Uri) -> Response {
     let is_grpc = |value: &HeaderValue| value.as_bytes().starts_with(b"application/grpc");
     if headers.get(CONTENT_TYPE).is_some_and(is_grpc) {
-        return Status::unimplemented(format!("no such method: {}", uri.path())).into_http::<Body>();
+        let status = Status::unimplemented(format!("no such method: {}", uri.path()));
+        return Cause::UnknownCall.attach_to(status).into_http::<Body>();
     }
     let message = format!("no such route: {}; see GET /start for the routes", uri.path());
     ApiError::of(Code::NotFound, message, None).into_response()

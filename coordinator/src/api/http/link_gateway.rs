@@ -25,7 +25,7 @@ use tidemark_server::access::Caller;
 use tidemark_server::access::caller::LinkGrant;
 use tidemark_server::access::layer::grpc_refusal;
 use tidemark_server::http_error::ApiError;
-use tonic::Code;
+use tonic::{Code, Status};
 use tower::ServiceExt as _;
 
 /// Below `/v1`, because the path of a proxy may begin with any other name.
@@ -118,7 +118,7 @@ impl Gateway {
 
 fn refuse(request: &Request, code: Code, message: &str) -> Response {
     let retry_after = matches!(code, Code::Unavailable | Code::ResourceExhausted).then_some(RETRY);
-    grpc_refusal(request.headers(), code, message)
+    grpc_refusal(request.headers(), Status::new(code, message))
         .unwrap_or_else(|| ApiError::of(code, message, retry_after).into_response())
 }
 

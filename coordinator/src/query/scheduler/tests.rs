@@ -141,7 +141,10 @@ fn a_reader_whose_schema_lacks_a_measure_is_not_asked_again_and_without_others_t
     assert!(scheduler.is_settled() && scheduler.refusal().is_none());
     let reason = "the schema of node n2 has no measure likes yet".into();
     let missing = missing(&scheduler, now + 50 * MS);
-    assert_eq!(missing[&0], MissingShard::Failed { peer: Arc::clone(&routing.readers(0)[1]), reason });
+    assert_eq!(
+        missing[&0],
+        MissingShard::Failed { peer: Arc::clone(&routing.readers(0)[1]), reason, cause: Cause::Other }
+    );
 }
 
 #[test]
@@ -321,17 +324,18 @@ fn a_missing_shard_has_the_reason_of_the_last_failure() {
     let second = &routing.readers(0)[1];
     let (mut scheduler, now) = scheduler(&routing);
     let request = scheduler.next_requests(now).remove(0);
-    let failed = |peer: &Arc<Peer>, reason: &str| MissingShard::Failed {
+    let failed = |peer: &Arc<Peer>, reason: &str, cause| MissingShard::Failed {
         peer: Arc::clone(peer),
         reason: reason.into(),
+        cause,
     };
-    assert_eq!(missing(&scheduler, now)[&0], failed(first, "silent"));
+    assert_eq!(missing(&scheduler, now)[&0], failed(first, "silent", Cause::TimedOut));
     scheduler.on_failure(request.id, node_failure());
     let next = scheduler.next_requests(now).remove(0);
-    assert_eq!(missing(&scheduler, now)[&0], failed(first, "gone"));
-    assert_eq!(missing(&scheduler, now + 100 * MS)[&0], failed(second, "silent"));
+    assert_eq!(missing(&scheduler, now)[&0], failed(first, "gone", Cause::Unavailable));
+    assert_eq!(missing(&scheduler, now + 100 * MS)[&0], failed(second, "silent", Cause::TimedOut));
     scheduler.on_reply(next.id, &[]);
-    let MissingShard::Failed { peer, reason } = missing(&scheduler, now).remove(&0).unwrap() else {
+    let MissingShard::Failed { peer, reason, .. } = missing(&scheduler, now).remove(&0).unwrap() else {
         panic!()
     };
     assert_eq!(&peer, second);

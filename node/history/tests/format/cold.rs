@@ -321,6 +321,8 @@ async fn a_site_with_totals_only_says_what_it_cannot_answer() {
         rows.is_empty() && facts.missing[0].reason.contains("site0.com keeps only totals of 2090-0"),
         "{facts:?}"
     );
+    let gap = &facts.missing[0];
+    assert_eq!([gap.cause(), v1::Cause::from_released_text(&gap.reason)], [v1::Cause::WholeDaysOnly; 2]);
     let exported = cold.world.day_rows(&crate::world::schema(&[], &["views=count(view)"])).await;
     let views = |line: &String| line.split('"').nth(1).unwrap().parse::<usize>().unwrap();
     assert_eq!(

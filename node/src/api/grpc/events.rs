@@ -12,7 +12,7 @@ use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::query::StoredUrls;
 use tidemark_model::query::event_search::EventSearch;
-use tidemark_proto::v1;
+use tidemark_proto::v1::{self, Cause};
 use tidemark_server::work;
 use tonic::Status;
 
@@ -50,13 +50,14 @@ impl Inner {
         let job = self.queries.budgets.start(search.site.only());
         let mut local = self.events.find(&job, &shards, search, request.committed_since_ms, allowed).await?;
         local.ask_another_owner |= !gaps.is_empty();
-        local.gaps.extend(gaps);
-        local.gaps.extend(self.resources.unreadable.gap(&shards, &range, &self.history.committed()));
+        let unreadable = self.resources.unreadable.gap(&shards, &range, &self.history.committed());
+        local.gaps.note_all(Cause::Unavailable, gaps.into_iter().chain(unreadable));
         Ok(v1::LocalEventsReply {
             events: local.events,
             searched_from_ms: local.searched_from.as_unix_ms(),
             answered: shards.iter().map(|shard| shard.get()).collect(),
-            gaps: local.gaps.into_iter().collect(),
+            gaps: local.gaps.texts(),
+            gap_causes: local.gaps.wire_causes(),
             ask_another_owner: local.ask_another_owner,
             ..v1::LocalEventsReply::default()
         })

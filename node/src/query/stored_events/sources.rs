@@ -6,7 +6,7 @@
 use super::{PARALLEL, SearchJob};
 use crate::committed::history::{HistoryError, NodeHistory};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use tidemark_history::catalog::DayHistory;
 use tidemark_history::export::{StoredFlush, day_flushes};
 use tidemark_history::format::table::FlushId;
@@ -15,7 +15,8 @@ use tidemark_model::data::canonical;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::SiteSelection;
 use tidemark_model::query::event_search::EventSearch;
-use tidemark_proto::v1;
+use tidemark_model::query::partial::Gaps;
+use tidemark_proto::v1::{self, Cause};
 
 /// Part of a bucket's events.
 pub(super) enum EventSource {
@@ -41,7 +42,7 @@ pub(super) struct EventSources {
     /// By bucket, the newest first, and the journal before the segments.
     pub(super) sources: Vec<EventSource>,
     /// Parts of the archive that cannot be searched.
-    pub(super) gaps: BTreeSet<String>,
+    pub(super) gaps: Gaps,
     /// False if no commits are known yet.
     pub(super) has_history: bool,
     /// End of the events that are no longer kept, if the range has newer ones.
@@ -61,16 +62,19 @@ impl EventSources {
         for entries in uncommitted.values_mut() {
             entries.sort_unstable_by_key(Entry::place);
         }
-        let mut gaps = BTreeSet::new();
+        let mut gaps = Gaps::default();
         let mut segments = Vec::new();
         let mut expired_until = None;
         // Read after the journal.
         let committed = history.committed();
         match committed.history() {
-            None => _ = gaps.insert(HistoryError::NotLoaded.to_string()),
+            None => gaps.note(Cause::Unavailable, HistoryError::NotLoaded.to_string()),
             Some(history) => {
                 for day in history.all_days().filter(|day| is_needed(day, search)) {
-                    gaps.extend(history.damage_of(day.start()).iter().map(ToString::to_string));
+                    gaps.note_all(
+                        Cause::Other,
+                        history.damage_of(day.start()).iter().map(ToString::to_string),
+                    );
                     segments.extend(segments_of(day, search, job.committed_since_ms));
                     if replaced_at_ms(day) >= job.committed_since_ms {
                         expired_until = expired_until.max(last_expired(day, search));
@@ -83,7 +87,7 @@ impl EventSources {
             search.before.map_or(search.to, |before| EventTime::from_unix_ms(before.time_ms).min(search.to));
         // Newer events come first. Who has seen them, and asks for older ones, learns that there are none.
         if let Some(expired) = expired_until.take_if(|expired| end <= *expired) {
-            gaps.insert(format!("raw events before {expired} are no longer kept (--keep-raw)"));
+            gaps.note(Cause::NotKept, format!("raw events before {expired} are no longer kept (--keep-raw)"));
         }
         let journal = uncommitted.into_iter().flat_map(|(bucket, entries)| {
             let parts = entries.chunks(entries.len().div_ceil(PARALLEL).max(1));

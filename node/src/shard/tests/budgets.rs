@@ -69,6 +69,7 @@ async fn sketches_beyond_the_budget_are_refused_with_the_remedy() {
         let refused = count_rows(cluster.url(0), request(PAIRS, "visitors", live)).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
         assert!(refused.message().contains("21 MiB") && refused.message().contains(ASK_FOR_LESS));
+        assert_eq!(refused.metadata().get("tidemark-cause").unwrap(), "query_too_large");
         wait_for_query_bytes(&cluster, |bytes| bytes == 0).await;
         assert_eq!(count_rows(cluster.url(0), request(PAIRS, "views", live)).await.unwrap(), 2_500);
     }

@@ -3,12 +3,17 @@
 //! Owns: merging them, and the limits of their lists.
 //! Does not own: their encoding (`super`), the facts of an answer (`answer`).
 
+use super::Gaps;
 use crate::data::frames::frame::MAX_MISSED_NAMES;
 use crate::data::web::canonical::site_name;
 use std::collections::{BTreeMap, BTreeSet};
+use tidemark_proto::v1::Cause;
 
 /// Most gaps of history that an answer lists. Further ones only make it partial.
 pub const MAX_GAPS: usize = 16;
+
+/// Separates a gap's text from the name of its cause. Released programs can list all fields of [`PartialFacts`], so causes get no field.
+const CAUSE_MARK: &str = "; cause=";
 
 /// Facts about the events and frames of a partial.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,7 +24,7 @@ pub struct PartialFacts {
     pub rollups_from_memory: u64,
     /// Frames read from segments: one bucket or day of one segment each.
     pub rollups_from_history: u64,
-    /// Parts of history that could not be read, at most [`MAX_GAPS`].
+    /// Parts of history that could not be read, at most [`MAX_GAPS`]. Read them with [`gaps_with_causes`](Self::gaps_with_causes).
     pub gaps: BTreeSet<String>,
     /// True if another owner of the shards may be able to read some of the gaps.
     pub ask_another_owner: bool,
@@ -80,9 +85,33 @@ impl PartialFacts {
         }
     }
 
+    /// Adds a gap with its cause.
+    pub fn note_gap_with(&mut self, cause: Cause, text: String) {
+        self.note_gap(if cause == Cause::Other { text } else { text + CAUSE_MARK + cause.name() });
+    }
+
+    /// Adds gaps with their causes.
+    pub fn note_gaps(&mut self, gaps: &Gaps) {
+        for (cause, text) in gaps.iter() {
+            self.note_gap_with(cause, text.to_owned());
+        }
+    }
+
+    /// Returns the gaps. Those that were added without a cause have [`Cause::Other`].
+    pub fn gaps_with_causes(&self) -> Gaps {
+        let mut gaps = Gaps::default();
+        for gap in &self.gaps {
+            let marked =
+                gap.rsplit_once(CAUSE_MARK).and_then(|(text, name)| Some((Cause::from_name(name)?, text)));
+            let (cause, text) = marked.unwrap_or((Cause::Other, gap.as_str()));
+            gaps.note(cause, text.to_owned());
+        }
+        gaps
+    }
+
     /// Adds a part that this node cannot read. Another owner may be able to: its store answers, or its memory has the part.
     pub fn note_unreadable(&mut self, gap: String) {
-        self.note_gap(gap);
+        self.note_gap_with(Cause::Unavailable, gap);
         self.ask_another_owner = true;
     }
 

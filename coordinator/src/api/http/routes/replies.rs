@@ -52,7 +52,8 @@ const MISSING: Shape = Object(
         Field::required("node", Text),
         Field::required("shards", Integer),
         Field::required("share", Number),
-        Field::required("reason", Text),
+        Field::required("reason", Text).about("For people. The text can change."),
+        Field::required("cause", Shape::CAUSE).about("For programs."),
     ],
 );
 

@@ -28,6 +28,7 @@ use tidemark_model::data::rows::builder::{FrameBuilder, TextList as _};
 use tidemark_model::data::schema::{Aggregate, Measure, Schema, is_ad_hoc};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::partial::PartialFacts;
+use tidemark_proto::v1::Cause;
 
 /// Rows of a cold table.
 #[derive(Debug, Default)]
@@ -119,7 +120,7 @@ impl ColdPlan {
         if let (Some(first), Some(last), false) =
             (request.spans.first(), request.spans.last(), names.is_empty())
         {
-            facts.note_gap(format!(
+            facts.note_gap_with(Cause::NotKept, format!(
                 "{} to {} (UTC) has no raw events left for {}: ask for later days; only what the schema had then is kept longer",
                 DayStart::of(first.first),
                 DayStart::of(last.last),
@@ -171,7 +172,7 @@ impl SiteScan<'_> {
                 (Source::KeyTotals(_), ..) if self.section_plan.sums.is_some() => {}
                 (Source::KeyTotals(field), Some(place), _) => self.add_key_totals(slice, place, field)?,
                 (Source::Events, _, Some(place)) => self.add_events(slice, place)?,
-                _ => facts.note_gap(format!(
+                _ => facts.note_gap_with(Cause::WholeDaysOnly, format!(
                     "{} keeps only totals of {}: ask for whole days, by URL or by one dimension, and for percentiles of the whole site only, all by their names in the schema",
                     self.site,
                     DayStart::of(slice.head.first).to_string().get(..7).unwrap_or_default(),
@@ -262,7 +263,7 @@ impl SiteScan<'_> {
             && self.plan.reads(source)
             && self.adds_visitors_of_lists(slice, field)?
         {
-            facts.note_gap(format!(
+            facts.note_gap_with(Cause::NotKept, format!(
                 "{} keeps only totals of some days, so visitors by {} can be too high: ask without visitors",
                 self.site,
                 dimensions[field - DIMENSIONS]

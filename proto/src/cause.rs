@@ -1,0 +1,139 @@
+//! Causes of gaps and errors, by which programs decide.
+//!
+//! Owns: their names, their place in a gRPC status, and the only reader of the texts of members up to 0.4.0.
+//! Does not own: today's texts.
+
+use crate::v1::Cause;
+use serde::{Serialize, Serializer};
+#[cfg(feature = "grpc")]
+use tonic::{Status, metadata::MetadataValue};
+
+#[cfg(feature = "grpc")]
+const METADATA: &str = "tidemark-cause";
+
+/// Words by which releases up to 0.4.0 tell a cause. They also search today's texts for these, so tests of the writers check that the words stay.
+const RELEASED_WORDS: [(&str, Cause); 9] = [
+    ("narrow the range, filter, or group by less", Cause::QueryTooLarge),
+    (" is not between 1 and 10000", Cause::PageTooLong),
+    ("whole days", Cause::WholeDaysOnly),
+    ("not valid for this site", Cause::NeedsSite),
+    ("not valid for all sites", Cause::NeedsAllSites),
+    ("lacks the scope query", Cause::NeedsScopeQuery),
+    ("lacks the scope events", Cause::NeedsScopeEvents),
+    ("pages of this origin", Cause::OriginNotAllowed),
+    ("no such method", Cause::UnknownCall),
+];
+
+impl Cause {
+    /// Names outside the wire format, by number.
+    pub const NAMES: &'static [&'static str] = &[
+        "unspecified",
+        "other",
+        "timed_out",
+        "unavailable",
+        "not_kept",
+        "whole_days_only",
+        "query_too_large",
+        "page_too_long",
+        "needs_site",
+        "needs_all_sites",
+        "needs_scope_ingest",
+        "needs_scope_query",
+        "needs_scope_events",
+        "needs_scope_admin",
+        "origin_not_allowed",
+        "unknown_call",
+    ];
+
+    /// Name outside the wire format: `timed_out`.
+    pub const fn name(self) -> &'static str {
+        Self::NAMES[self as usize]
+    }
+
+    /// Returns the cause with this [name](Self::name).
+    pub fn from_name(name: &str) -> Option<Self> {
+        let number = Self::NAMES.iter().position(|known| *known == name)?;
+        Self::try_from(number as i32).ok()
+    }
+
+    /// Decodes the field `cause` of a message. The text beside it counts only if the sender has set no cause.
+    pub fn from_wire(number: i32, text: &str) -> Self {
+        match Self::try_from(number) {
+            Ok(Self::Unspecified) => Self::from_released_text(text),
+            Ok(cause) => cause,
+            Err(_) => Self::Other,
+        }
+    }
+
+    /// Reads the cause from a text of a member up to 0.4.0.
+    pub fn from_released_text(text: &str) -> Self {
+        // Later in a text, these words are about a store or a region.
+        if text.starts_with("did not answer") {
+            return Self::TimedOut;
+        }
+        RELEASED_WORDS.iter().find(|(words, _)| text.contains(words)).map_or(Self::Other, |&(_, cause)| cause)
+    }
+}
+
+#[cfg(feature = "grpc")]
+impl Cause {
+    /// Returns the cause of an error. The message counts only if the sender has attached no cause.
+    pub fn from_status(status: &Status) -> Self {
+        match status.metadata().get(METADATA) {
+            Some(name) => name.to_str().ok().and_then(Self::from_name).unwrap_or(Self::Other),
+            None => Self::from_released_text(status.message()),
+        }
+    }
+
+    /// Adds this cause to the metadata of an error.
+    pub fn attach_to(self, mut status: Status) -> Status {
+        status.metadata_mut().insert(METADATA, MetadataValue::from_static(self.name()));
+        status
+    }
+}
+
+impl Serialize for Cause {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_cause_has_the_name_of_its_value() {
+        for cause in (0..100).filter_map(|number: i32| Cause::try_from(number).ok()) {
+            assert_eq!(format!("CAUSE_{}", cause.name().to_uppercase()), cause.as_str_name());
+            assert_eq!(Cause::from_name(cause.name()), Some(cause));
+        }
+    }
+
+    #[test]
+    fn a_text_counts_only_without_a_cause() {
+        for (text, released) in [
+            ("did not answer within 2s", Cause::TimedOut),
+            ("the store did not answer", Cause::Other),
+            (
+                "2015-05-10 is kept in days only: ask with granularity 1d, for whole days",
+                Cause::WholeDaysOnly,
+            ),
+            ("refuses: limit: 99999 is not between 1 and 10000", Cause::PageTooLong),
+        ] {
+            assert_eq!(Cause::from_wire(0, text), released);
+            assert_eq!(Cause::from_wire(Cause::NotKept.into(), text), Cause::NotKept);
+            assert_eq!(Cause::from_wire(Cause::NAMES.len() as i32, text), Cause::Other);
+        }
+    }
+
+    #[cfg(feature = "grpc")]
+    #[test]
+    fn the_message_of_a_status_counts_only_without_a_cause() {
+        let mut status = Status::unimplemented("no such method: /tidemark.v1.Admin/Placement");
+        assert_eq!(Cause::from_status(&status), Cause::UnknownCall);
+        assert_eq!(Cause::from_status(&Cause::NeedsSite.attach_to(status.clone())), Cause::NeedsSite);
+        status.metadata_mut().insert(METADATA, MetadataValue::from_static("of_a_later_version"));
+        assert_eq!(Cause::from_status(&status), Cause::Other);
+    }
+}
