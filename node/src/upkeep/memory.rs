@@ -128,12 +128,12 @@ impl MemoryMonitor {
         let resident_bytes = self.resident_bytes.and_then(|resident_bytes| resident_bytes());
         let process_budget_bytes = self.budget_bytes.max(MIN_PROCESS_BUDGET_BYTES);
         if let Some(resident_bytes) = resident_bytes {
-            // The last sixteenth of 5/4 is for posts, and for growth between two measurements.
-            let limit_bytes = (process_budget_bytes / 16).saturating_mul(19);
+            // The last eighth of 5/4 is for posts, and for growth between two measurements.
+            let limit_bytes = (process_budget_bytes / 8).saturating_mul(9);
             self.query_budgets.limit_growth(limit_bytes.saturating_sub(resident_bytes));
         }
         // Queries must not make the node refuse events. But they may reserve more than they use, so events stop at the same limit.
-        let query_bytes = self.recent_query_bytes().min(process_budget_bytes / 4);
+        let query_bytes = self.recent_query_bytes().min(process_budget_bytes / 16 * 3);
         let resident_bytes = resident_bytes.map(|bytes| bytes.saturating_sub(query_bytes));
         let cache_bytes = self.history.reader.usage().memory_bytes;
         let others_bytes = 2 * self.admission.in_flight_bytes() as u64 + cache_bytes;
