@@ -14,7 +14,7 @@ interface Icon {
 }
 type IconSet = "marks" | "symbols";
 
-const ICONS = new DataFile<Record<IconSet, Icon[]>>(new URL("../gen/icons.json", import.meta.url));
+const ICONS = new DataFile<Record<IconSet, Icon[]>>(new URL("../../gen/icons.json", import.meta.url));
 const WITH_MARKS = ["source", "visit_source", "referrer", "browser", "os"];
 const WITH_SYMBOLS = ["device", "channel"];
 /** Distance from a capital letter to its regional indicator. Fonts draw two indicators as a flag. */
