@@ -12,8 +12,9 @@ import type { LiveState, Queries, Query } from "./stream";
 import { withSession } from "./token";
 
 export type { Answer, Cell } from "./change";
+export type { Connection } from "./keep-open";
 export { refusalOf } from "./refusal";
-export type { Connection, LiveState, Query, Queries } from "./stream";
+export type { LiveState, Query, Queries } from "./stream";
 
 /** Address of the coordinator that served the page, with a slash at the end. A proxy can serve both below any path. */
 export const SERVER = new URL(".", location.href).href;

@@ -4,11 +4,11 @@ import { ConnectError } from "@connectrpc/connect";
 import { useEffect, useState } from "preact/hooks";
 import { client, refusalOf } from "../live";
 import { cellsOf } from "../live/change";
+import { Backoff, DONE, poll } from "../live/poll";
 import { type Ask, IncompleteError, withRetries } from "./asking";
 
 const FIRST_RETRY_MS = 1_000;
 const LONGEST_RETRY_MS = 30_000;
-const HIDDEN_MS = 1_000;
 const LOADING = {};
 
 export interface Polled<T> {
@@ -22,43 +22,33 @@ export interface Polled<T> {
 export function usePolled<T>(load: (ask: Ask, now: number) => Promise<T>, key: string, pauseMs: number): Polled<T> {
   const [state, setState] = useState<Polled<T> & { key: string }>({ key });
   useEffect(() => {
-    let timer: ReturnType<typeof setTimeout>;
-    let retryMs = FIRST_RETRY_MS;
-    const stop = new AbortController();
-    const ask = withRetries(async (query) => {
-      const { columns, rows, facts } = await client.query(query, { signal: stop.signal });
-      return { columns, rows: rows.map(cellsOf), facts };
-    });
-    const poll = async () => {
-      let pause = document.hidden ? HIDDEN_MS : pauseMs;
+    const backoff = new Backoff(FIRST_RETRY_MS, LONGEST_RETRY_MS);
+    async function renew(stopped: AbortSignal) {
       try {
-        if (!document.hidden) {
-          const value = await load(ask, Date.now() / 1_000);
-          if (stop.signal.aborted) return;
-          setState((before) =>
-            before.key === key && before.value === value && before.problem === undefined ? before : { key, value },
-          );
-        }
-        retryMs = FIRST_RETRY_MS;
+        const value = await load(askUntil(stopped), Date.now() / 1_000);
+        if (stopped.aborted) return DONE;
+        setState((before) =>
+          before.key === key && before.value === value && before.problem === undefined ? before : { key, value },
+        );
+        backoff.reset();
+        return pauseMs;
       } catch (error) {
-        if (stop.signal.aborted) return;
-        setState((before) => ({
-          key,
-          value: before.key === key ? before.value : undefined,
-          problem: problemOf(error),
-        }));
-        pause = isTemporary(error) ? retryMs : Math.max(pauseMs, LONGEST_RETRY_MS);
-        retryMs = Math.min(2 * retryMs, LONGEST_RETRY_MS);
+        if (stopped.aborted) return DONE;
+        const problem = problemOf(error);
+        setState((before) => ({ key, value: before.key === key ? before.value : undefined, problem }));
+        return isTemporary(error) ? backoff.next() : Math.max(pauseMs, LONGEST_RETRY_MS);
       }
-      if (!stop.signal.aborted) timer = setTimeout(poll, pause);
-    };
-    void poll();
-    return () => {
-      stop.abort();
-      clearTimeout(timer);
-    };
+    }
+    return poll(renew, { onlyVisible: true });
   }, [key, pauseMs]);
   return state.key === key ? state : LOADING;
+}
+
+function askUntil(stopped: AbortSignal): Ask {
+  return withRetries(async (query) => {
+    const { columns, rows, facts } = await client.query(query, { signal: stopped });
+    return { columns, rows: rows.map(cellsOf), facts };
+  });
 }
 
 function isTemporary(error: unknown): boolean {

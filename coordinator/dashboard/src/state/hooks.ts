@@ -4,6 +4,7 @@ import { useCallback, useEffect, useState } from "preact/hooks";
 import { own } from "../data/own";
 import type { Facts } from "../gen/tidemark/v1/query_pb";
 import { client, refusalOf } from "../live";
+import { DONE, poll } from "../live/poll";
 import { type Address, formatAddress, parseAddress } from "./address";
 import { type Today, todayOf } from "./ranges";
 import { type Schema, mainMeasure } from "./schema";
@@ -135,22 +136,15 @@ export function useMedia(query: string): boolean {
 export function useSchema(): Schema | undefined {
   const [schema, setSchema] = useState<Schema>();
   useEffect(() => {
-    let timer: ReturnType<typeof setTimeout>;
-    const stop = new AbortController();
-    const ask = async () => {
+    return poll(async (signal) => {
       try {
-        const { dimensions, measures } = await client.describe({}, { signal: stop.signal });
+        const { dimensions, measures } = await client.describe({}, { signal });
         setSchema({ dimensions, measures: new Map(measures.map(({ name, kind }) => [name, kind])) });
+        return DONE;
       } catch (error) {
-        if (!stop.signal.aborted)
-          timer = setTimeout(ask, refusalOf(error) === undefined ? EMPTY_POLL_MS : SITES_POLL_MS);
+        return refusalOf(error) === undefined ? EMPTY_POLL_MS : SITES_POLL_MS;
       }
-    };
-    void ask();
-    return () => {
-      stop.abort();
-      clearTimeout(timer);
-    };
+    });
   }, []);
   return schema;
 }
@@ -171,33 +165,24 @@ interface SiteFacts extends Pick<Facts, "timezone" | "weekStart"> {
 /** Sets the time zone of a site. Returns undefined until it is known. */
 export function useSiteZone(site: string, schema: Schema | undefined): SiteFacts | undefined {
   const [zones, setZones] = useState<Record<string, SiteFacts>>({});
-  const [turn, setTurn] = useState(0);
   const measure = schema && mainMeasure(schema);
   const zone = own(zones, site);
   const isKnown = zone !== undefined;
   useEffect(() => {
     if (site === "" || measure === undefined || isKnown) return undefined;
-    let timer: ReturnType<typeof setTimeout>;
-    const stop = new AbortController();
-    client.query({ site, measures: [measure], from: "-5m", limit: 1 }, { signal: stop.signal }).then(
-      ({ facts }) =>
-        setZones((zones) => ({
-          ...zones,
-          [site]: { timezone: facts?.timezone ?? "", weekStart: facts?.weekStart ?? "" },
-        })),
-      (error: unknown) => {
-        if (stop.signal.aborted) return;
+    const remember = (zone: SiteFacts) => setZones((zones) => ({ ...zones, [site]: zone }));
+    return poll(async (signal) => {
+      try {
+        const { facts } = await client.query({ site, measures: [measure], from: "-5m", limit: 1 }, { signal });
+        remember({ timezone: facts?.timezone ?? "", weekStart: facts?.weekStart ?? "" });
+      } catch (error) {
         const refusal = refusalOf(error);
-        if (refusal !== undefined)
-          setZones((zones) => ({ ...zones, [site]: { timezone: "", weekStart: "", refusal } }));
-        else timer = setTimeout(() => setTurn((turn) => turn + 1), ZONE_RETRY_MS);
-      },
-    );
-    return () => {
-      stop.abort();
-      clearTimeout(timer);
-    };
-  }, [site, measure, isKnown, turn]);
+        if (refusal === undefined) return ZONE_RETRY_MS;
+        remember({ timezone: "", weekStart: "", refusal });
+      }
+      return DONE;
+    });
+  }, [site, measure, isKnown]);
   if (zone) setSiteZone(zone.timezone || "UTC", zone.weekStart);
   return zone;
 }
@@ -226,34 +211,24 @@ export function useSites(wanted: string): Sites {
   const [refusal, setRefusal] = useState<string>();
   const [turn, setTurn] = useState(0);
   useEffect(() => {
-    let timer: ReturnType<typeof setTimeout>;
-    const stop = new AbortController();
-    const ask = async () => {
-      let pause = EMPTY_POLL_MS;
+    return poll(async (signal) => {
       try {
-        const reply = await client.sites({}, { signal: stop.signal });
+        const reply = await client.sites({}, { signal });
         setUnreachable(false);
         setRefusal(undefined);
         setComplete(reply.complete);
         // An incomplete reply may lack existing sites, so it is merged with the last list.
         setSites((before) => (reply.complete ? reply.sites : together(before, reply.sites)));
         const isThere = wanted === "" || wanted === "*" || reply.sites.includes(wanted);
-        if (reply.sites.length > 0 && isThere) pause = SITES_POLL_MS;
+        return reply.sites.length > 0 && isThere ? SITES_POLL_MS : EMPTY_POLL_MS;
       } catch (error) {
-        // The request is repeated after the pause.
-        if (stop.signal.aborted) return;
+        if (signal.aborted) return DONE;
         const reason = refusalOf(error);
         setRefusal(reason);
         setUnreachable(reason === undefined);
-        if (reason !== undefined) pause = SITES_POLL_MS;
+        return reason === undefined ? EMPTY_POLL_MS : SITES_POLL_MS;
       }
-      if (!stop.signal.aborted) timer = setTimeout(ask, pause);
-    };
-    void ask();
-    return () => {
-      stop.abort();
-      clearTimeout(timer);
-    };
+    });
   }, [turn, wanted]);
   const refresh = useCallback(() => setTurn((turn) => turn + 1), []);
   return { sites, isComplete, isUnreachable, refusal, refresh };

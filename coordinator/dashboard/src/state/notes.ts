@@ -4,6 +4,7 @@
 // Does not own: the list and the form (parts/charts/notes.tsx).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
+import { type Stop, poll } from "../live/poll";
 import { requestList } from "../live/site-list";
 
 export interface Note {
@@ -28,7 +29,7 @@ const POLL_MS = 10_000;
 export function useNotes(site: string): Notes {
   const [loaded, setLoaded] = useState<{ site: string; notes: readonly Note[] }>();
   const client = useMemo(() => new NotesClient(site, (notes) => setLoaded({ site, notes })), [site]);
-  useEffect(() => client.follow(), [client]);
+  useEffect(() => (site === "" ? undefined : client.follow()), [client]);
   return { notes: loaded?.site === site ? loaded.notes : [], add: client.add, remove: client.remove };
 }
 
@@ -38,7 +39,6 @@ class NotesClient {
   #queue: Promise<unknown> = Promise.resolve();
   /** Notes of this browser that were offered to the cluster. A refused one stays in the browser. */
   readonly #offered = new Set<string>();
-  #isPolling = false;
   #isFollowed = false;
   readonly #site: string;
   readonly #onChange: (notes: readonly Note[]) => void;
@@ -48,17 +48,13 @@ class NotesClient {
     this.#onChange = onChange;
   }
 
-  /** Polls while the page is visible. Returns a function that ends it. */
-  follow(): () => void {
-    const poll = () => void this.#poll();
-    const timer = setInterval(poll, POLL_MS);
-    document.addEventListener("visibilitychange", poll);
+  /** Polls while the page is visible. */
+  follow(): Stop {
+    const stop = poll(() => this.#renew(), { onlyVisible: true });
     this.#isFollowed = true;
-    poll();
     return () => {
       this.#isFollowed = false;
-      clearInterval(timer);
-      document.removeEventListener("visibilitychange", poll);
+      stop();
     };
   }
 
@@ -73,9 +69,7 @@ class NotesClient {
     this.#publish();
   };
 
-  async #poll(): Promise<void> {
-    if (document.hidden || this.#isPolling || this.#site === "") return;
-    this.#isPolling = true;
+  async #renew(): Promise<number> {
     try {
       await this.#request("GET", {});
       for (const note of stored(this.#site)) {
@@ -87,8 +81,8 @@ class NotesClient {
     } catch {
       // The last list stays, and the next poll tries again.
     }
-    this.#isPolling = false;
     this.#publish();
+    return POLL_MS;
   }
 
   #request(method: string, parameters: Record<string, string>, body?: object): Promise<void> {

@@ -4,6 +4,7 @@
 // Does not own: the cookie, which scripts cannot read; the page for signing in (frame/sign-in.tsx).
 
 import { useEffect, useState } from "preact/hooks";
+import { DONE, type Stop, poll } from "../live/poll";
 import { IS_SHARED_PAGE, authorization, onUnauthenticated } from "../live/token";
 import type { Filters } from "./address";
 
@@ -45,8 +46,7 @@ const tabs = IS_SHARED_PAGE ? undefined : new BroadcastChannel("tidemark.session
 const listeners = new Set<(session: Session) => void>();
 const providerProblem = takeProviderProblem();
 let current: Session | undefined;
-let lastCheck = 0;
-let nextCheck: ReturnType<typeof setTimeout> | undefined;
+let stopChecks: Stop | undefined;
 let hasRefusedCall = false;
 
 /** Returns the session, or undefined until the coordinator has replied. */
@@ -62,13 +62,13 @@ export function useSession(): Session | undefined {
 
 /** Starts to follow the session. Call it once. */
 export function followSession(): void {
-  if (tabs) tabs.onmessage = () => void check();
+  if (tabs) tabs.onmessage = check;
   onUnauthenticated(() => {
     // All calls of a page are refused at once.
-    if (!hasRefusedCall) void check();
+    if (!hasRefusedCall) check();
     hasRefusedCall = true;
   });
-  void check();
+  check();
 }
 
 /** Removes the problem that the way back from the provider has added to the address, and returns it. */
@@ -96,15 +96,17 @@ async function fetchSession(): Promise<Session | undefined> {
   }
 }
 
-async function check(): Promise<void> {
-  const number = ++lastCheck;
-  const session = await fetchSession();
-  if (number !== lastCheck) return;
-  clearTimeout(nextCheck);
-  const isUnconfirmed = session?.state === "signed_out" && session.problem === "unconfirmed_session";
-  nextCheck = setTimeout(check, session && !isUnconfirmed ? RENEW_MS : RETRY_MS);
-  if (session?.state === "signed_out") showSignedOut(session);
-  else if (session) showSignedIn(session);
+/** Checks the session now, and regularly from then on. The reply to an earlier check no longer counts. */
+function check(): void {
+  stopChecks?.();
+  stopChecks = poll(async (stopped) => {
+    const session = await fetchSession();
+    if (stopped.aborted) return DONE;
+    if (session?.state === "signed_out") showSignedOut(session);
+    else if (session) showSignedIn(session);
+    const isUnconfirmed = session?.state === "signed_out" && session.problem === "unconfirmed_session";
+    return session && !isUnconfirmed ? RENEW_MS : RETRY_MS;
+  });
 }
 
 function showSignedOut(session: SignedOut): void {
@@ -166,6 +168,6 @@ export async function signOut(): Promise<boolean> {
   const response = await fetch("session", { method: "DELETE", headers: authorization() }).catch(() => undefined);
   if (!response?.ok) return false;
   tabs?.postMessage(null);
-  await check();
+  check();
   return true;
 }

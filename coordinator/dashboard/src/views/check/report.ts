@@ -3,13 +3,11 @@
 // Owns: the request, and the form of a report.
 // Does not own: the judgement (the coordinator).
 
+import { Code, ConnectError } from "@connectrpc/connect";
 import { useEffect, useState } from "preact/hooks";
+import { keepOpen } from "../../live/keep-open";
 import { denialOf } from "../../live/refusal";
 import { authorization } from "../../live/token";
-
-/** A coordinator sends a report every few seconds. */
-const SILENCE_TIMEOUT_MS = 30_000;
-const RETRY_MS = 3_000;
 
 export interface Finding {
   severity: "problem" | "notice";
@@ -73,46 +71,29 @@ interface CheckState {
 export function useReport({ site, url, since }: CheckRequest): CheckState {
   const [state, setState] = useState<CheckState>({});
   useEffect(() => {
-    const stopped = new AbortController();
     setState({});
-    void follow({ site, url, since }, (state) => !stopped.signal.aborted && setState(state), stopped.signal);
-    return () => stopped.abort();
+    return keepOpen({
+      open: (signal) => reports({ site, url, since }, signal),
+      onMessage: (report) => setState({ report }),
+      onLost: ({ refusal = "No connection to the server" }) => setState({ error: `${refusal}. Trying again …` }),
+      onRefused: (error) => setState({ error }),
+    });
   }, [site, url, since]);
   return state;
 }
 
-async function follow(request: CheckRequest, update: (state: CheckState) => void, stopped: AbortSignal): Promise<void> {
-  while (!stopped.aborted) {
-    const silence = new AbortController();
-    let timer = setTimeout(() => silence.abort(), SILENCE_TIMEOUT_MS);
-    addEventListener("pagehide", () => silence.abort(), { signal: silence.signal });
-    let reason = "No connection to the server";
-    try {
-      const signal = AbortSignal.any([stopped, silence.signal]);
-      const response = await fetch(`v1/check/follow?${new URLSearchParams(request)}`, {
-        headers: authorization(),
-        signal,
-      });
-      if (!response.ok) {
-        const { field, message } = (await response.json()) as { field: string | null; message: string };
-        reason = field === null ? denialOf(message) : `${field}: ${message}`;
-        if (response.status < 500 && response.status !== 429) return update({ error: reason });
-      } else if (response.body) {
-        for await (const message of messagesOf(response.body)) {
-          clearTimeout(timer);
-          timer = setTimeout(() => silence.abort(), SILENCE_TIMEOUT_MS);
-          if ("verdict" in message) update({ report: message });
-          else reason = message.message;
-        }
-      }
-    } catch {
-      // The connection broke, or a proxy answered in its own way.
-    } finally {
-      clearTimeout(timer);
-      silence.abort();
-    }
-    update({ error: `${reason}. Trying again …` });
-    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+/** Requests the reports over HTTP. Throws a refusal as a stream of gRPC does. */
+async function* reports(request: CheckRequest, signal: AbortSignal): AsyncIterable<Report> {
+  const response = await fetch(`v1/check/follow?${new URLSearchParams(request)}`, { headers: authorization(), signal });
+  if (!response.ok || !response.body) {
+    const { field, message } = (await response.json()) as { field: string | null; message: string };
+    const reason = field === null ? denialOf(message) : `${field}: ${message}`;
+    const isTemporary = response.status >= 500 || response.status === 429;
+    throw new ConnectError(reason, isTemporary ? Code.ResourceExhausted : Code.InvalidArgument);
+  }
+  for await (const message of messagesOf(response.body)) {
+    if (!("verdict" in message)) throw new ConnectError(message.message, Code.ResourceExhausted);
+    yield message;
   }
 }
 

@@ -1,12 +1,13 @@
 // Flow view: the stages of the data, the nodes and the shards.
 //
 // Owns: the selected stage and node, and the history of reports.
-// Does not own: the connection (watch.ts), the conditions and explanations (sent by the coordinator).
+// Does not own: the connection (live/keep-open.ts), the conditions and explanations (sent by the coordinator).
 
 import type { Client } from "@connectrpc/connect";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Analytics, Flow } from "../../gen/tidemark/v1/services_pb";
 import type { Connection } from "../../live";
+import { keepOpen } from "../../live/keep-open";
 import { Refusal } from "../../parts/problems";
 import { conditionOf, worst } from "./condition";
 import { Findings } from "./findings";
@@ -17,7 +18,8 @@ import { RateHistory } from "./rates";
 import { Ring } from "./ring";
 import { SlotOrder } from "./ring-layout";
 import { StageDetails, StageList } from "./stages";
-import { watchFlow } from "./watch";
+
+const EVERY_MS = 1_000;
 
 interface Props {
   client: Pick<Client<typeof Analytics>, "watchFlow">;
@@ -28,17 +30,19 @@ export function FlowView({ client, onConnection }: Props) {
   const [flow, setFlow] = useState<Flow>();
   const [refusal, setRefusal] = useState<string>();
   useEffect(() => {
-    const stop = new AbortController();
-    const onFlow = (flow: Flow) => {
-      setFlow(flow);
-      onConnection({ state: "connected" });
-    };
-    const onRefused = (reason: string) => {
-      setRefusal(reason);
-      onConnection({ state: "refused" });
-    };
-    void watchFlow(client, { onFlow, onLost: () => onConnection({ state: "lost" }), onRefused }, stop.signal);
-    return () => stop.abort();
+    return keepOpen({
+      open: (signal) => client.watchFlow({ everyMs: EVERY_MS }, { signal }),
+      onMessage: (flow) => {
+        setFlow(flow);
+        onConnection({ state: "connected" });
+      },
+      onLost: onConnection,
+      onRefused: (reason) => {
+        setRefusal(reason);
+        onConnection({ state: "refused" });
+      },
+      silenceMs: 5 * EVERY_MS,
+    });
   }, [client, onConnection]);
   if (refusal !== undefined) return <Refusal reason={refusal} />;
   return (

@@ -1,6 +1,7 @@
 // Asks an edge if it would accept the views of a site. The request counts nothing.
 
 import { useEffect, useState } from "preact/hooks";
+import { DONE, poll } from "../../live/poll";
 import { EXAMPLE_SITE } from "./lines";
 
 const TYPING_MS = 250;
@@ -16,20 +17,14 @@ export function useEdgeCheck(edge: string | undefined, site: string): EdgeCheck 
   const canAsk = edge !== undefined && new URL(edge).origin === location.origin;
   useEffect(() => {
     if (!canAsk) return undefined;
-    let isStopped = false;
-    let timer = setTimeout(
-      async function ask() {
+    return poll(
+      async (stopped) => {
         const check = await checkEdge(edge, site);
-        if (isStopped) return;
-        setLast({ edge, check });
-        if (check.state !== "ready") timer = setTimeout(ask, RETRY_MS);
+        if (!stopped.aborted) setLast({ edge, check });
+        return check.state === "ready" ? DONE : RETRY_MS;
       },
-      last ? TYPING_MS : 0,
+      { delayMs: last ? TYPING_MS : 0 },
     );
-    return () => {
-      isStopped = true;
-      clearTimeout(timer);
-    };
   }, [edge, site]);
   if (!canAsk) return { state: "elsewhere" };
   return last?.edge === edge ? last.check : { state: "asking" };
