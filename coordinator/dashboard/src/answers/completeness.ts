@@ -2,6 +2,7 @@
 //
 // Owns: the only decision whether data is missing, and its words. Does not own: how it looks (facts.tsx).
 
+import { Cause } from "../gen/tidemark/v1/query_pb";
 import type { Answer } from "../live";
 import { counted, share } from "../text/format";
 
@@ -16,6 +17,8 @@ export interface Completeness {
   text: string;
   /** Each missing part with its reason. */
   reasons: string[];
+  /** Cause of the first missing part. */
+  cause?: Cause | undefined;
   /**
    * True if some parts of the cluster did not answer. They are back by themselves, unlike data that is damaged or no
    * longer kept.
@@ -35,6 +38,7 @@ export function completenessOf(answers: Record<string, Answer | undefined>): Com
     isComplete: false,
     text: missingInWords(Math.max(...partial.map(missingShare)), partial.length === facts.length),
     reasons: more > 0 ? [...reasons.slice(0, MAX_REASONS), counted(more, "more reasons")] : reasons,
+    cause: missing[0]?.cause,
     isTemporary: missing.some(({ shards }) => shards > 0),
   };
 }
@@ -65,5 +69,5 @@ function missingShare(facts: Facts): number {
 /** Returns true if an answer lacks only the hours of days that are stored as a whole. */
 export function lacksHours(answer: Answer | undefined): boolean {
   const missing = answer?.facts?.missing ?? [];
-  return missing.length > 0 && missing.every(({ reason }) => reason.includes("whole days"));
+  return missing.length > 0 && missing.every(({ cause }) => cause === Cause.WHOLE_DAYS_ONLY);
 }

@@ -2,6 +2,7 @@
 
 import { ConnectError } from "@connectrpc/connect";
 import { useEffect, useState } from "preact/hooks";
+import { Cause } from "../gen/tidemark/v1/query_pb";
 import { client, refusalOf } from "../live";
 import { cellsOf } from "../live/change";
 import { Backoff, DONE, poll } from "../live/poll";
@@ -59,8 +60,7 @@ function isTemporary(error: unknown): boolean {
 
 function problemOf(error: unknown): string {
   if (error instanceof IncompleteError && !error.completeness.isTemporary) {
-    const [reason] = error.completeness.reasons;
-    if (reason?.includes("whole days")) return "The hours of these days are no longer stored";
+    if (error.completeness.cause === Cause.WHOLE_DAYS_ONLY) return "The hours of these days are no longer stored";
   }
   if (error instanceof ConnectError) return refusalOf(error) ?? "The server does not answer at the moment";
   return error instanceof Error ? error.message : String(error);

@@ -47,6 +47,6 @@ export async function exchangeLinks(
     return "Tidemark does not answer at the moment. Try again in a minute.";
   if (response.ok) return reply;
   if (response.status === 401) return "You are not signed in.";
-  if (response.status === 403) return denialOf(reply.message);
+  if (response.status === 403) return denialOf(reply);
   return `That did not work: ${reply.field === null || reply.field === "origins" ? "" : `the ${reply.field} `}${reply.message}.`;
 }

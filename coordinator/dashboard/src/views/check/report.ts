@@ -86,8 +86,8 @@ export function useReport({ site, url, since }: CheckRequest): CheckState {
 async function* reports(request: CheckRequest, signal: AbortSignal): AsyncIterable<Report> {
   const response = await fetch(`v1/check/follow?${new URLSearchParams(request)}`, { headers: authorization(), signal });
   if (!response.ok || !response.body) {
-    const { field, message } = (await response.json()) as { field: string | null; message: string };
-    const reason = field === null ? denialOf(message) : `${field}: ${message}`;
+    const error = (await response.json()) as { field: string | null; message: string; cause?: string };
+    const reason = error.field === null ? denialOf(error) : `${error.field}: ${error.message}`;
     const isTemporary = response.status >= 500 || response.status === 429;
     throw new ConnectError(reason, isTemporary ? Code.ResourceExhausted : Code.InvalidArgument);
   }
