@@ -55,6 +55,40 @@ async fn a_full_spool_answers_with_retry_after_and_retried_events_count_once() {
     rig.rows(100 * sent, &["views"], &[]).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_site_leaves_a_part_of_the_spool_to_others_in_an_outage() {
+    let mut rig = TestEdge::start_with(|config| {
+        config.sites = Sites::parse(["shop.example", "other.example=*"]).unwrap();
+        config.spool_limit_bytes = 512 << 10;
+        config.address_rate = 1_000_000;
+    })
+    .await;
+    rig.cluster.as_mut().unwrap().lose_node(0).await;
+    let other = json!({"site": "other.example", "events": [{"url": "/"}]});
+    assert_eq!(TestEdge::status(rig.beacon(&other)).await, StatusCode::NO_CONTENT);
+    let mut accepted = 0;
+    let refusal = loop {
+        let events =
+            Vec::from_iter((0..5).map(|n| json!({"url": format!("/{accepted}-{n}-{}", "v".repeat(1_000))})));
+        let reply = rig.beacon(&json!({"site": "shop.example", "events": events})).send().await.unwrap();
+        if reply.status() != StatusCode::NO_CONTENT {
+            break code(reply).await;
+        }
+        accepted += 5;
+    };
+    assert_eq!(refusal, (503, "unavailable".to_owned()));
+    assert_eq!(TestEdge::status(rig.beacon(&other)).await, StatusCode::NO_CONTENT);
+    assert_eq!(rig.metric("tidemark_edge_spool_full").await, 1);
+
+    rig.cluster.as_mut().unwrap().start_node(0).await;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while TestEdge::status(rig.beacon(&view("/again"))).await != StatusCode::NO_CONTENT {
+        assert!(Instant::now() < deadline, "the site stays refused");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    rig.rows(accepted + 3, &["views"], &[]).await;
+}
+
 /// Posts beyond a quota until the edge refuses. Returns the number of accepted events, and the refusal.
 async fn exceed_quota(sites: &[&str]) -> (TestEdge, u64, (u16, String)) {
     let clock = TestClock::at(NOW);
