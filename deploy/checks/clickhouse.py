@@ -4,7 +4,9 @@ import json
 import time
 from pathlib import Path
 
-from .program import free_port, get, temporary, until
+from nodes import free_port
+
+from .program import get, temporary, until
 from .report import expect
 from .tools import DEPLOY, module, on_machine, read_yaml, run
 
@@ -48,7 +50,7 @@ def asks(program):
                 found = [answer(engine, tables, question) for question in questions()] if has_log() else []
                 return found if all(found) else None
 
-            answers = until("the tables", complete)
+            answers = until("the tables are complete", complete)
             expect(answers[0] == [["/a", 2], ["/b", 1]], f"top URLs: {answers[0]}")
             expect([row[1:3] for row in answers[1]] == [[3, 3]], f"days: {answers[1]}")
             expect(answers[2] == [["example.com", "/a", 2], ["example.com", "/b", 1]], f"by visitors: {answers[2]}")

@@ -5,7 +5,9 @@ import shutil
 from contextlib import ExitStack
 from pathlib import Path
 
-from .program import free_port, get, own_network, read, temporary, until
+from nodes import free_port
+
+from .program import get, own_network, read, temporary, until
 from .report import Failed, Skipped, expect
 from .tools import DEPLOY, module, of_prometheus, on_machine, read_yaml, run
 
@@ -116,9 +118,9 @@ def runs(program):
         scraped(program, places, running)
         # Stops all members at the same time, as `docker compose down` does.
         for member in started.values():
-            member.process.terminate()
+            member.terminate()
         for member in started.values():
-            member.stop(75)
+            member.stops_well(75)
 
 
 def healthy(program, places, name, service, member):
@@ -133,11 +135,11 @@ def healthy(program, places, name, service, member):
         command = [word.replace("https://", "http://") for word in command]
 
     def passes():
-        if member.process.poll() is not None:
-            raise AssertionError(f"{name} ended with {member.process.returncode}:\n{member.said()}")
+        if member.has_ended():
+            raise member.failure(f"{name} ended with {member.returncode}")
         return program.run(*command) is not None
 
-    until(f"the health check of {name}", passes)
+    until(f"the health check of {name} passes", passes)
 
 
 def asked(program, places):

@@ -5,7 +5,9 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from .program import free_port, temporary
+from nodes import free_port
+
+from .program import temporary
 from .report import Skipped, expect
 from .tools import DEPLOY, ROOT, from_pypi, module, run
 
@@ -93,8 +95,8 @@ def runs_in_its_tree(program):
         settings = {"TIDEMARK_DATA": "/var/lib/tidemark", "TIDEMARK_LISTEN": address}
         with program.start(["node"], settings, prefix=in_tree, within="/usr/local/bin/tidemark") as node:
             node.until_answers(address, "/readyz")
-            user = subprocess.run(["ps", "-o", "uid=", "-p", str(node.process.pid)], capture_output=True, text=True, check=False)
+            user = subprocess.run(["ps", "-o", "uid=", "-p", str(node.pid)], capture_output=True, text=True, check=False)
             expect(user.stdout.strip() in ("65532", ""), f"it runs as {user.stdout}")
-            node.stop(40)
+            node.stops_well(40)
         size = sum(path.stat().st_size for path in tree.rglob("*") if path.is_file())
         print(f"   {len(there)} files, {size >> 20} MiB with this build of the program: {' '.join(there)}")

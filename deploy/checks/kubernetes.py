@@ -227,6 +227,6 @@ def starts(build, program):
         members["coordinator"].until_answers(address["coordinator"], "/readyz", ca)
         if program.has("tls"):
             token = read(folder / "secrets" / "clients" / "admin")
-            until("/metrics", lambda: get(program, address["node"], "/metrics", ca, token)[0] == 200)
-        members["coordinator"].stop(30)
-        members["node"].stop(130)
+            until("/metrics answers", lambda: get(program, address["node"], "/metrics", ca, token)[0] == 200)
+        members["coordinator"].stops_well(30)
+        members["node"].stops_well(130)

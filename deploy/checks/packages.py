@@ -6,12 +6,13 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 import sys
 import tarfile
 import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
+
+from nodes import Process
 
 from . import contents
 from .program import get, until
@@ -160,23 +161,13 @@ def tag_is_honest(wheel):
 
 def runs_demo(program, installation):
     """Starts the demo in an empty folder, queries its views, and stops it with Ctrl-C."""
-    with tempfile.TemporaryDirectory(prefix="tidemark-empty-") as folder, tempfile.TemporaryFile("w+") as log:
-        # Debug builds take long to make a history, which does not depend on the package. `.ci/demo` has one.
-        flags = ["--days", "0", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]
-        demo = subprocess.Popen(
-            [*map(str, installation.command), "demo", *flags],
-            cwd=folder, env=installation.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-        )
-
-        def said():
-            log.seek(0)
-            return log.read()
-
-        def address():
-            if demo.poll() is not None:
-                raise AssertionError(f"the demo ended with {demo.returncode}:\n{said()}")
-            found = re.search(r"--at http://([\d.:]+)", said())
-            return found and found[1]
+    # Debug builds take long to make a history, which does not depend on the package. `.ci/demo` has one.
+    command = [*installation.command, "demo", "--days", "0", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]
+    with (
+        tempfile.TemporaryDirectory(prefix="tidemark-empty-") as folder,
+        Process(command, env=installation.environment, cwd=folder) as demo,
+    ):
+        at = demo.logged("--at http://")
 
         def views():
             status, text = get(program, at, "/v1/query", body={"site": "*", "from": "-1h"})
@@ -184,11 +175,6 @@ def runs_demo(program, installation):
             rows = json.loads(text)["rows"]
             return rows and rows[0][0] > 0
 
-        try:
-            at = until("the demo says where it is", address)
-            until("the demo has views", views)
-            demo.send_signal(signal.SIGINT)
-            expect(demo.wait(timeout=60) == 0, f"the demo ended with {demo.returncode}:\n{said()}")
-        finally:
-            demo.kill()
-            demo.wait()
+        until("the demo has views", views)
+        demo.send_signal(signal.SIGINT)
+        expect(demo.wait(timeout=60) == 0, f"the demo ended with {demo.returncode}:\n{demo.log}")

@@ -2,35 +2,33 @@
 import json
 import os
 import re
-import signal
-import socket
 import ssl
-import subprocess
 import tempfile
-import time
 import urllib.error
 import urllib.request
 from pathlib import Path
 
+import nodes
+
 from .report import Failed, Skipped, expect
 from .tools import DEPLOY, ROOT, run
-
-# Long enough for a slow machine, and short enough for interactive use.
-TIMEOUT_S = 60
 
 
 def until(what, condition):
     """Waits for a condition, and fails after a timeout with the condition's last error."""
-    deadline, last = time.monotonic() + TIMEOUT_S, None
-    while time.monotonic() < deadline:
+    last = None
+
+    def attempt():
+        nonlocal last
         try:
-            result = condition()
-            if result:
-                return result
+            return condition()
         except (OSError, Failed) as why:
             last = why
-        time.sleep(0.1)
-    raise Failed(f"{what}: not within {TIMEOUT_S} s ({last})")
+
+    try:
+        return nodes.until(what, attempt)
+    except TimeoutError as why:
+        raise Failed(f"{why} ({last})") from why
 
 
 class Program:
@@ -60,7 +58,7 @@ class Program:
 
     def environment(self, settings, extra_path=()):
         """Returns the environment of a process: these settings, without Tidemark's and AWS's variables of this machine."""
-        kept = {name: value for name, value in os.environ.items() if not name.startswith(("TIDEMARK_", "AWS_"))}
+        kept = dict(nodes.ENVIRONMENT)
         kept["PATH"] = os.pathsep.join([*map(str, extra_path), str(self.there().parent), kept.get("PATH", "")])
         if not self.has("tls"):
             settings = {name: value for name, value in settings.items() if name not in ("TIDEMARK_TLS", "TIDEMARK_TOKENS")}
@@ -91,51 +89,28 @@ class Program:
         return Member(self, [*prefix, within or self.there(), *arguments], self.environment(settings))
 
 
-class Member:
-    """Running member. It ends with the `with` block."""
-
+class Member(nodes.Process):
     def __init__(self, program, command, environment):
-        self.program, self.command = program, [str(word) for word in command]
-        self.log = tempfile.TemporaryFile()  # noqa: SIM115 (closed when the member ends)
-        self.process = subprocess.Popen(
-            self.command, env=environment, stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log
-        )
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        if self.process.poll() is None:
-            self.process.kill()
-        self.process.wait()
-        self.log.close()
-
-    def said(self):
-        """Returns the end of the log."""
-        self.log.seek(0)
-        return self.log.read().decode(errors="replace")[-3000:]
+        super().__init__(command, env=environment)
+        self.program = program
 
     def until_answers(self, address, path, ca=None):
         """Waits until a page returns 200."""
 
         def answers():
-            if self.process.poll() is not None:
-                raise AssertionError(f"{self.command} ended with {self.process.returncode}:\n{self.said()}")
+            if self.has_ended():
+                raise self.failure(f"it ended with {self.returncode}")
             return get(self.program, address, path, ca)[0] == 200
 
         try:
-            until(f"{path} of {address}", answers)
+            until(f"{address}{path} answers", answers)
         except Failed as why:
-            raise Failed(f"{why}; it said:\n{self.said()}") from why
+            raise self.failure(str(why)) from why
 
-    def stop(self, within_s):
+    def stops_well(self, within_s):
         """Stops the member with SIGTERM. Fails if it is slow or exits with an error."""
-        self.process.send_signal(signal.SIGTERM)
-        try:
-            code = self.process.wait(timeout=within_s)
-        except subprocess.TimeoutExpired as why:
-            raise Failed(f"{self.command} does not stop within {within_s} s:\n{self.said()}") from why
-        expect(code == 0, f"{self.command} ended with {code}:\n{self.said()}")
+        if self.stop(within_s) != 0:
+            raise self.failure(f"it ended with {self.returncode}")
 
 
 def get(program, address, path, ca=None, token=None, body=None):
@@ -154,13 +129,6 @@ def get(program, address, path, ca=None, token=None, body=None):
             return reply.status, reply.read().decode()
     except urllib.error.HTTPError as reply:
         return reply.code, reply.read().decode()
-
-
-def free_port():
-    """Returns a free port on loopback."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 def own_network():

@@ -15,7 +15,11 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from versions import ROOT, SITE, cpu_seconds, free_port, request, wait
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+from bench.measure import cpu_seconds
+from bench.versions import ROOT, SITE
+from nodes import SingleNode, fetch
 
 TARGET_PER_MINUTE = 20_000
 STORIES = 200
@@ -74,24 +78,18 @@ def main() -> None:
     parser.add_argument("--program", default=str(ROOT / "target/release/tidemark"))
     parser.add_argument("--seconds", type=float, default=35, help="length of each of the two loads; the list is refreshed every 30")
     options = parser.parse_args()
-    port = free_port()
     first_core, *other_cores = sorted(os.sched_getaffinity(0))
     with tempfile.TemporaryDirectory() as folder:
         tokens = pathlib.Path(folder, "tokens")
         sender = make_token(options.program, tokens, "make", "--scope", "ingest")
         path = "/v1/" + make_token(options.program, tokens, "most-read").partition("/v1/")[2]
-        command = [options.program, "node", "--single", "--listen", "127.0.0.1:0", "--http", f"127.0.0.1:{port}", "--log", "warn"]
         os.sched_setaffinity(0, [first_core])
-        node = subprocess.Popen([*command, "--data", f"{folder}/data", "--tokens", str(tokens)])
-        try:
+        with SingleNode(options.program, f"{folder}/data", "--tokens", tokens, "--log", "warn") as node:
             os.sched_setaffinity(0, other_cores or [first_core])
-            wait(lambda: request(port, "GET", "/readyz"), "the node is not ready")
-            send_readers(port, sender)
-            wait(lambda: request(port, "GET", path), "there is no list")
-            rates = [measure(node.pid, port, path, options.seconds, keeps_alive) for keeps_alive in (True, False)]
-        finally:
-            node.terminate()
-            node.wait()
+            node.until_ready()
+            send_readers(node.port, sender)
+            node.until("there is a list", lambda: fetch(node.port, path))
+            rates = [measure(node.pid, node.port, path, options.seconds, keeps_alive) for keeps_alive in (True, False)]
     sys.exit(min(rates) < TARGET_PER_MINUTE)
 
 

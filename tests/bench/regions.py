@@ -6,40 +6,31 @@ ends when all events are committed, which takes up to six minutes.
 
 import argparse
 import contextlib
-import os
-import re
-import subprocess
+import pathlib
+import sys
 import tempfile
 import time
 
-from versions import ROOT, cpu_seconds, free_port, request, wait
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-# Settings in the environment would replace the defaults.
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("TIDEMARK_")}
+from bench.measure import cpu_seconds
+from bench.versions import ROOT
+from nodes import Process, SingleNode, free_port
+
+# Each region, with those from which it pulls.
+REGIONS = {"alone": [], "eu": ["us"], "us": ["eu"]}
 
 
-class Node:
-    """Single node that is a region."""
-
-    def __init__(self, region: str) -> None:
-        self.region, self.address, self.http_port = region, f"127.0.0.1:{free_port()}", free_port()
-
-    def start(self, program: str, folder: str, others: list["Node"]) -> subprocess.Popen:
-        command = [program, "node", "--single", "--listen", self.address, "--http", f"127.0.0.1:{self.http_port}"]
-        command += ["--data", f"{folder}/{self.region}", "--region", self.region]
-        command += [f"--region-nodes={other.region}={other.address}" for other in others]
-        return subprocess.Popen(command, stderr=subprocess.DEVNULL, env=ENVIRONMENT)
-
-    def load(self, program: str, rate: int, seconds: int) -> subprocess.Popen:
-        command = [program, "loadgen", "--node", self.address, "--at", f"127.0.0.1:{self.http_port}", "--run", "regions"]
-        return subprocess.Popen([*command, "--rate", str(rate), "--for", f"{seconds}s"], stdout=subprocess.DEVNULL, env=ENVIRONMENT)
-
-    def metric(self, name: str) -> float:
-        """Returns the sum of all series of a metric."""
-        text = request(self.http_port, "GET", "/metrics")
-        if text is None:
-            raise SystemExit(f"the node of region {self.region} does not answer")
-        return sum(float(value) for value in re.findall(rf"^tidemark_{name}\b.* (\S+)$", text.decode(), re.MULTILINE))
+def start_regions(program: str, stack: contextlib.ExitStack) -> list[SingleNode]:
+    folder = stack.enter_context(tempfile.TemporaryDirectory())
+    addresses = {region: f"127.0.0.1:{free_port()}" for region in REGIONS}
+    nodes = []
+    for region, others in REGIONS.items():
+        flags = ["--region", region, *(f"--region-nodes={other}={addresses[other]}" for other in others)]
+        nodes.append(stack.enter_context(SingleNode(program, f"{folder}/{region}", *flags, grpc=addresses[region])))
+    for node in nodes:
+        node.until_ready()
+    return nodes
 
 
 def main() -> None:
@@ -49,23 +40,18 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=60, metavar="N", help="duration of the loads (default: 60)")
     options = parser.parse_args()
     events = options.rate * options.seconds
-    alone, eu, us = nodes = [Node("alone"), Node("eu"), Node("us")]
     with contextlib.ExitStack() as stack:
-        folder = stack.enter_context(tempfile.TemporaryDirectory())
-        pids = []
-        for node, others in [(alone, []), (eu, [us]), (us, [eu])]:
-            process = stack.enter_context(node.start(options.program, folder, others))
-            stack.callback(process.kill)
-            pids.append(process.pid)
-        wait(lambda: all(request(node.http_port, "GET", "/readyz") is not None for node in nodes), "the nodes are not ready")
-        loads = [node.load(options.program, options.rate, options.seconds) for node in (alone, eu)]
-        if any(load.wait() for load in loads):
-            raise SystemExit("a load has failed")
-        wait(lambda: us.metric("region_events_pulled_total") >= events, "not all events are pulled")
-        counted = [cpu_seconds(pid) for pid in pids]
+        alone, eu, us = nodes = start_regions(options.program, stack)
+        loadgen = [options.program, "loadgen", "--run", "regions", "--rate", options.rate, "--for", f"{options.seconds}s"]
+        loads = [Process([*loadgen, "--node", node.grpc, "--at", node.address]) for node in (alone, eu)]
+        for load in loads:
+            if load.wait():
+                raise load.failure("a load has failed")
+        us.until("all events are pulled", lambda: us.metric("region_events_pulled_total") >= events)
+        counted = [cpu_seconds(node.pid) for node in nodes]
         while any(node.metric("journal_blocks") for node in nodes):
             time.sleep(5)
-        stored = [cpu_seconds(pid) for pid in pids]
+        stored = [cpu_seconds(node.pid) for node in nodes]
         sent_bytes = eu.metric("region_sent_bytes_total")
     print(f"{events} events: CPU time per event in µs and its ratio to a node alone, until all are counted and until all are stored")
     for at, label in enumerate(["alone", "receives the events from senders", "pulls them"]):

@@ -17,6 +17,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from bench import cluster, measure
 from bench.measure import positive, ratios, spread
+from nodes import Process
 
 BATCHES_PER_SECOND = 20
 # Shards still move for a moment after all nodes are ready, and buffers grow to the size that the load needs.
@@ -74,13 +75,12 @@ def send(loadgen: list[object], seeds: range, rate: int, seconds: int) -> list[d
     """Runs a generator for each seed, and returns their reports."""
     command = [*loadgen, "--rate", max(rate // len(seeds), 1), "--for", f"{seconds}s", "--run", "bench", "--json"]
     with contextlib.ExitStack() as stack:
-        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
-        processes = [stack.enter_context(cluster.running([*command, "--seed", seed], **pipes)) for seed in seeds]
+        processes = [stack.enter_context(Process([*command, "--seed", seed], stdout=subprocess.PIPE)) for seed in seeds]
         reports = []
         for process in processes:
-            output, errors = process.communicate()
+            output, _ = process.communicate()
             if process.returncode:
-                sys.exit(f"a generator has failed:\n{output}{errors}")
+                raise process.failure(f"a generator has failed with {output!r}")
             reports.append(json.loads(output))
         return reports
 
@@ -99,7 +99,7 @@ def run(setup: Setup, load: Load, options: argparse.Namespace) -> dict[str, floa
     with cluster.start(setup.nodes, load.shards) as members:
         addresses = ["--node", members.nodes[0].address, "--at", members.coordinator.address]
         loadgen = [setup.sender, "loadgen", *addresses, "--producers", options.producers]
-        pids = [node.process.pid for node in members.nodes]
+        pids = [node.pid for node in members.nodes]
         warm_up = send(loadgen, range(load.generators), options.rate, WARM_UP_SECONDS)
         before = Usage(pids)
         reports = send(loadgen, range(load.generators, 2 * load.generators), options.rate, options.seconds)

@@ -7,7 +7,6 @@ each page; posts of the tracker in browsers, with one view each; or an access lo
 import argparse
 import contextlib
 import functools
-import http.client
 import json
 import os
 import pathlib
@@ -15,13 +14,16 @@ import random
 import selectors
 import socket
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+from bench.measure import cpu_seconds
+from nodes import TIMEOUT, Process, SingleNode, fetch, free_port
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SITE = "example.com"
@@ -37,7 +39,6 @@ REFERRERS = ["", "", "https://www.google.com/", "https://news.ycombinator.com/",
 PAGES, VIEWS_OF_A_VISIT = 2_000, [1, 1, 1, 2, 2, 4]
 SECONDS_OF_A_VIEW = 60
 SERVER_CONNECTIONS, BROWSER_CONNECTIONS = 8, 200
-TIMEOUT_SECONDS = 120
 UNLIMITED = "1000000000"
 BROWSER_HEADERS = {
     "Content-Type": "text/plain;charset=UTF-8",
@@ -143,45 +144,10 @@ def access_log(count: int, days: float) -> str:
     return "".join(line for _, line in sorted(lines))
 
 
-def free_port() -> int:
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
-
-
-def cpu_seconds(pid: int) -> float:
-    """Returns the CPU time of a process, user and system."""
-    # The name of the program, in parentheses, may contain spaces.
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-def wait(condition, what: str) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            sys.exit(f"{what} after {TIMEOUT_SECONDS} s")
-        time.sleep(0.1)
-
-
-def request(port: int, method: str, path: str, body: str | None = None) -> bytes | None:
-    """Returns the body of a reply, or None without a successful one."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_SECONDS)
-    try:
-        connection.request(method, path, body, {"Content-Type": "application/json"})
-        reply = connection.getresponse()
-        text = reply.read()
-        return text if reply.status < 300 else None
-    except OSError:
-        return None
-    finally:
-        connection.close()
-
-
 def views(port: int, days: float = 1) -> int:
     now = datetime.now(UTC)
     time_range = {"from": (now - timedelta(days=days, hours=1)).isoformat(), "to": (now + timedelta(minutes=5)).isoformat()}
-    reply = request(port, "POST", "/v1/query", json.dumps({"site": SITE, "measures": ["views"], "granularity": "all", **time_range}))
+    reply = fetch(port, "/v1/query", json.dumps({"site": SITE, "measures": ["views"], "granularity": "all", **time_range}))
     rows = json.loads(reply)["rows"] if reply else []
     return int(rows[0][-1]) if rows else 0
 
@@ -201,7 +167,7 @@ def send(port: int, posts: list[bytes], connections: int) -> list[float]:
             selector.register(connection, selectors.EVENT_READ, connection)
             send_next(connection)
         while sent_at:
-            for key, _ in selector.select(TIMEOUT_SECONDS) or sys.exit("the edge does not reply"):
+            for key, _ in selector.select(TIMEOUT) or sys.exit("the edge does not reply"):
                 # A confirmation has no body, and arrives in one piece.
                 reply = key.data.recv(4096)
                 if not reply.startswith(b"HTTP/1.1 204"):
@@ -211,66 +177,36 @@ def send(port: int, posts: list[bytes], connections: int) -> list[float]:
     return waits
 
 
-class Program:
-    """Processes of a version, with data in a temporary folder."""
-
-    def __init__(self, path: pathlib.Path, folder: str) -> None:
-        self.path, self.folder = path, folder
-        self.grpc_port, self.http_port = free_port(), free_port()
-        self.running: list[subprocess.Popen] = []
-        listen = ["--listen", f"127.0.0.1:{self.grpc_port}", "--http", f"127.0.0.1:{self.http_port}"]
-        self.node = self.start("node", "--single", *listen, "--data", f"{folder}/data")
-
-    def start(self, *arguments: str) -> subprocess.Popen:
-        # Settings in the environment would replace the defaults.
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("TIDEMARK_")}
-        with open(f"{self.folder}/log", "a") as log:
-            process = subprocess.Popen([str(self.path), *arguments], stdout=log, stderr=log, env=environment)
-        self.running.append(process)
-        return process
-
-
-@contextlib.contextmanager
-def started(path: pathlib.Path) -> Iterator[Program]:
-    with tempfile.TemporaryDirectory() as folder:
-        program = Program(path, folder)
-        try:
-            yield program
-        finally:
-            for process in program.running:
-                process.terminate()
-                process.wait()
-
-
-def measure_posts(path: pathlib.Path, posts: list[bytes], connections: int, expected_views: int) -> Run:
-    with started(path) as program:
-        edge_port = free_port()
-        limits = ["--address-rate", UNLIMITED, "--site-rate", UNLIMITED, "--trusted-proxies", "1"]
-        to = ["--to", f"http://127.0.0.1:{program.grpc_port}", "--listen", f"127.0.0.1:{edge_port}"]
-        edge = program.start("edge", *to, "--sites", SITE, "--spool", f"{program.folder}/spool", *limits)
+def measure_posts(program: pathlib.Path, posts: list[bytes], connections: int, expected_views: int) -> Run:
+    port = free_port()
+    flags = ["--sites", SITE, "--address-rate", UNLIMITED, "--site-rate", UNLIMITED, "--trusted-proxies", "1"]
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        SingleNode(program, f"{folder}/data") as node,
+        Process([program, "edge", "--to", node.grpc, "--listen", f"127.0.0.1:{port}", "--spool", f"{folder}/spool", *flags]) as edge,
+    ):
         first = json.dumps({"site": SITE, "events": [{"url": "/"}]})
-        wait(lambda: request(edge_port, "POST", "/v1/collect", first) is not None, "the edge accepts no events")
-        wait(lambda: views(program.http_port) == 1, "the node has not counted the first event")
-        before = cpu_seconds(edge.pid), cpu_seconds(program.node.pid)
-        waits = send(edge_port, posts, connections)
-        wait(lambda: views(program.http_port) == expected_views + 1, f"the node has not counted all {expected_views} views")
-        return Run(cpu_seconds(edge.pid) - before[0], cpu_seconds(program.node.pid) - before[1], sorted(waits)[len(waits) * 99 // 100])
+        edge.until("the edge accepts events", lambda: fetch(port, "/v1/collect", first) is not None)
+        node.until("the first event is counted", lambda: views(node.port) == 1)
+        before = cpu_seconds(edge.pid), cpu_seconds(node.pid)
+        waits = send(port, posts, connections)
+        node.until(f"all {expected_views} views are counted", lambda: views(node.port) == expected_views + 1)
+        return Run(cpu_seconds(edge.pid) - before[0], cpu_seconds(node.pid) - before[1], sorted(waits)[len(waits) * 99 // 100])
 
 
-def measure_import(path: pathlib.Path, log: str, days: float) -> Run:
-    with started(path) as program:
-        wait(lambda: request(program.http_port, "GET", "/readyz") is not None, "the node is not ready")
-        file = pathlib.Path(program.folder, "access.log")
+def measure_import(program: pathlib.Path, log: str, days: float) -> Run:
+    with tempfile.TemporaryDirectory() as folder, SingleNode(program, f"{folder}/data") as node:
+        node.until_ready()
+        file = pathlib.Path(folder, "access.log")
         file.write_text(log)
-        before = cpu_seconds(program.node.pid)
-        to = ["--to", f"http://127.0.0.1:{program.grpc_port}", "--state", f"{program.folder}/state"]
-        process = program.start("import", str(file), "--site", SITE, *to)
-        _, status, usage = os.wait4(process.pid, 0)
-        process.returncode = os.waitstatus_to_exitcode(status)
-        expected, counted = log.count("\n"), views(program.http_port, days)
-        if process.returncode or counted != expected:
-            sys.exit(f"{path} counted {counted} of {expected} views: {pathlib.Path(program.folder, 'log').read_text()[-500:]}")
-        return Run(usage.ru_utime + usage.ru_stime, cpu_seconds(program.node.pid) - before)
+        before = cpu_seconds(node.pid)
+        sender = Process([program, "import", file, "--site", SITE, "--to", f"http://{node.grpc}", "--state", f"{folder}/state"])
+        _, status, usage = os.wait4(sender.pid, 0)
+        sender.returncode = os.waitstatus_to_exitcode(status)
+        expected, counted = log.count("\n"), views(node.port, days)
+        if sender.returncode or counted != expected:
+            raise sender.failure(f"the node has counted {counted} of {expected} views")
+        return Run(usage.ru_utime + usage.ru_stime, cpu_seconds(node.pid) - before)
 
 
 def report(runs: dict[pathlib.Path, list[Run]], sender: str, count: int) -> None:

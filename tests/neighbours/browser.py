@@ -5,7 +5,7 @@ import urllib.error
 import urllib.request
 from typing import Any
 
-from released.session import TIMEOUT
+from nodes import TIMEOUT
 
 
 class Browser:

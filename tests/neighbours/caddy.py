@@ -14,7 +14,8 @@ import time
 from neighbours.browser import Browser
 from neighbours.tools import TARGET, Neighbour, free_ports, from_debian, main, recipe, replaced, run
 from neighbours.traffic import SITE
-from released.session import TIMEOUT, Session, request, until
+from nodes import TIMEOUT, until
+from released.session import Session, request
 
 INSTALLATION = TARGET / "caddy"
 OPTIONS = "{\nadmin off\nauto_https off\ndefault_bind 127.0.0.1\n}\n"
@@ -35,7 +36,7 @@ def start(session: Session) -> tuple[str, str]:
     local = {"stats.example.com": f"http://{server}", "127.0.0.1:8100": node.http, "127.0.0.1:8200": edge.http}
     (session.folder / "Caddyfile").write_text(OPTIONS + replaced(sites, local))
     caddy = Neighbour(session, "caddy", [f"{INSTALLATION}/usr/bin/caddy", "run", "--config", "Caddyfile"])
-    caddy.wait_until("Caddy listens", lambda: request(server, "GET /readyz") and request(site, "GET /stats/readyz"))
+    caddy.until("Caddy listens", lambda: request(server, "GET /readyz") and request(site, "GET /stats/readyz"))
     return server, site
 
 

@@ -136,7 +136,7 @@ class Container:
 
     def start(self) -> Neighbour:
         store = self.launch()
-        store.wait_until("the health check passes", self.is_healthy)
+        store.until("the health check passes", self.is_healthy)
         return store
 
 
@@ -144,7 +144,7 @@ def check_old_volume(container: Container) -> None:
     mark = container.volume / ".minio.sys"
     mark.mkdir()
     store = container.launch()
-    assert store.process.wait(10) == 1 and "README.md#from-minio" in store.log.read_text()
+    assert store.wait(10) == 1 and "README.md#from-minio" in store.log
     assert not container.is_healthy() and list(container.volume.iterdir()) == [mark]
     mark.rmdir()
 
@@ -163,10 +163,10 @@ def check_deployment(session: Session, deployment: Deployment) -> None:
     node = seaweedfs.start_node(session, flags)
     send(node, events)
     assert node.stop() == 0
-    store.process.terminate()
+    store.terminate()
     # SeaweedFS can take longer to stop than Docker allows.
     with contextlib.suppress(subprocess.TimeoutExpired):
-        store.process.wait(10)
+        store.wait(10)
     store.kill()
     store = container.start()
     location = deployment.node_variables["TIDEMARK_STORE"]

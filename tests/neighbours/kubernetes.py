@@ -49,7 +49,7 @@ def start_server(session: Session) -> None:
     kubectl(session, f"config set-credentials test --token={token}")
     kubectl(session, "config set-context test --cluster=test --user=test")
     kubectl(session, "config use-context test")
-    server.wait_until("the API server is ready", lambda: session.run("get --raw /readyz", KUBECTL).returncode == 0)
+    server.until("the API server is ready", lambda: session.run("get --raw /readyz", KUBECTL).returncode == 0)
 
 
 def kubectl(session: Session, line: str) -> str:

@@ -35,7 +35,7 @@ def start_provider(session: Session, port: int, settings: dict[str, str], algori
     client |= {"client_secret": secret} if secret else {"token_endpoint_auth_method": "none"}
     command = ["node", f"{ROOT}/tests/neighbours/oidc-provider.mjs", str(PACKAGES), str(port), json.dumps(client)]
     provider = Neighbour(session, "provider", command)
-    provider.wait_until("the provider has keys", lambda: request(f"127.0.0.1:{port}", "GET /jwks")["status"] == 200)
+    provider.until("the provider has keys", lambda: request(f"127.0.0.1:{port}", "GET /jwks")["status"] == 200)
     return provider
 
 

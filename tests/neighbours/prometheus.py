@@ -28,7 +28,7 @@ class Prometheus(Neighbour):
         self.address = f"127.0.0.1:{free_ports(['web'])['web']}"
         flags = ["--config.file=prometheus.yml", "--storage.tsdb.path=series", f"--web.listen-address={self.address}"]
         super().__init__(session, "prometheus", [f"{INSTALLATION}/usr/bin/prometheus", *flags])
-        self.wait_until("Prometheus is ready", lambda: request(self.address, "GET /-/ready")["status"] == 200)
+        self.until("Prometheus is ready", lambda: request(self.address, "GET /-/ready")["status"] == 200)
 
     def query(self, expression: str) -> list[float]:
         headers = {"content-type": "application/x-www-form-urlencoded"}
@@ -44,8 +44,8 @@ class Prometheus(Neighbour):
 
 
 def check_rules(prometheus: Prometheus) -> None:
-    prometheus.wait_until("all rules have run", lambda: all(rule["health"] == "ok" for rule in prometheus.rules()))
-    prometheus.wait_until("a healthy node has no alert", lambda: not prometheus.active_alerts())
+    prometheus.until("all rules have run", lambda: all(rule["health"] == "ok" for rule in prometheus.rules()))
+    prometheus.until("a healthy node has no alert", lambda: not prometheus.active_alerts())
     rules = prometheus.rules()
     assert len(rules) == (GRAFANA / "alerts.yml").read_text().count("- alert:")
     for rule in rules:
@@ -68,13 +68,13 @@ def check_all(session: Session) -> None:
     send(node, make_events(1, EVENTS))
     views_by_page(node)
     prometheus = Prometheus(session, node)
-    prometheus.wait_until("there are samples for a rate", lambda: prometheus.query("min(sum_over_time(up[1m])) >= 3"))
+    prometheus.until("there are samples for a rate", lambda: prometheus.query("min(sum_over_time(up[1m])) >= 3"))
     counted = prometheus.query("sum(tidemark_ingest_events_counted_total)")
     assert counted == [EVENTS], f"panels show {counted} of {EVENTS} events"
     check_rules(prometheus)
     check_panels(prometheus)
     assert node.stop() == 0
-    prometheus.wait_until("alerts notice the stop", lambda: prometheus.active_alerts() == {"TidemarkDown", "TidemarkNotJudged"})
+    prometheus.until("alerts notice the stop", lambda: prometheus.active_alerts() == {"TidemarkDown", "TidemarkNotJudged"})
     print("a stopped node raises its alerts")
 
 

@@ -6,18 +6,17 @@ The backups go to a bucket with Object Lock, and each location begins with a fol
 Prints SKIPPED if it cannot be installed from conda-forge.
 """
 
-import contextlib
 import hashlib
 import json
 import re
 import subprocess
-import time
 from collections import Counter
 from pathlib import Path
 
 from neighbours.tools import TARGET, free_ports, from_conda, main, require, run
 from neighbours.traffic import Event, make_events, send, views_by_page
-from released.session import Server, Session, until
+from nodes import Process, until
+from released.session import Server, Session
 
 VERSION = "4.18"
 WEED = TARGET / f"seaweedfs-{VERSION}/bin/weed"
@@ -50,13 +49,11 @@ class SeaweedFs:
         for part in PARTS:
             # No flag moves these sockets.
             session.callback(Path(f"/tmp/seaweedfs-{part}-grpc-{ports[part + '.port.grpc']}.sock").unlink, missing_ok=True)
-        with (session.folder / "weed.log").open("w") as log:
-            process = session.enter_context(subprocess.Popen(command, cwd=folder, env=session.environment, stdout=log, stderr=log))
-        session.callback(process.kill)
+        server = session.enter_context(Process(command, session.folder / "weed.log", session.environment, cwd=folder))
         self.url = f"http://127.0.0.1:{ports['s3.port']}"
         session.environment |= {"AWS_ENDPOINT_URL": self.url, "AWS_ALLOW_HTTP": "true", "AWS_REGION": REGION}
         session.environment |= {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
-        until("SeaweedFS creates a bucket", self.create_first_bucket)
+        server.until("SeaweedFS creates a bucket", lambda: self.call("PUT", "history") is not None)
 
     def call(self, method: str, path: str, body: str = "", headers: tuple[str, ...] = ()) -> str:
         command = ["curl", "-sS", "--fail-with-body", "--max-time", "30", "--aws-sigv4", f"aws:amz:{REGION}:s3", "-u", f"{KEY}:{SECRET}"]
@@ -68,15 +65,7 @@ class SeaweedFs:
             raise ConnectionError(f"{method} {path}: {reply.stderr} {reply.stdout}")
         return reply.stdout
 
-    def create_first_bucket(self) -> bool:
-        time.sleep(0.2)
-        with contextlib.suppress(ConnectionError):
-            self.call("PUT", "history")
-            return True
-        return False
-
     def has_compacted_day(self) -> bool:
-        time.sleep(0.2)
         keys = self.call("GET", "history?list-type=2")
         return all(re.search(f"<Key>first/{folder}/[^<]", keys) for folder in ("days", "replacements"))
 

@@ -1,19 +1,17 @@
 """Installs other products into `target`, and runs them on loopback within a session."""
 
-import contextlib
 import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable
 from pathlib import Path
 
-from released.session import Session, until
+from nodes import Process, free_port
+from released.session import Session
 
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = ROOT / "target"
@@ -53,8 +51,7 @@ def from_pypi(environment: Path, packages: str) -> None:
 
 
 def free_ports(names: list[str]) -> dict[str, int]:
-    with contextlib.ExitStack() as sockets:
-        return {name: sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for name in names}
+    return {name: free_port() for name in names}
 
 
 def recipe(page: str, words: str) -> str:
@@ -75,33 +72,22 @@ def run(session: Session, line: str, program: Path | None = None) -> str:
     return ended.stdout
 
 
-class Neighbour:
+class Neighbour(Process):
     """Process of another product. It ends with the session, and so do its children."""
 
     def __init__(self, session: Session, name: str, command: list[str], environment: dict[str, str] | None = None) -> None:
-        self.log = session.folder / f"{name}.log"
         variables = session.environment | (environment or {})
-        with self.log.open("w") as log:
-            self.process = subprocess.Popen(
-                command, cwd=session.folder, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
-            )
-        session.callback(self.kill)
+        super().__init__(command, session.folder / f"{name}.log", variables, cwd=session.folder, start_new_session=True)
+        session.enter_context(self)
 
     def kill(self) -> None:
-        if self.process.returncode is None:
-            os.killpg(self.process.pid, signal.SIGKILL)
-            self.process.wait()
+        if self.returncode is None:
+            os.killpg(self.pid, signal.SIGKILL)
+            self.wait()
 
-    def wait_until(self, what: str, probe: Callable[[], object]) -> None:
-        def passes() -> object:
-            time.sleep(0.2)
-            # Leaves the process unreaped, so that `kill` still finds its children.
-            assert not os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT), f"{self.log.stem} has ended"
-            with contextlib.suppress(ConnectionError):
-                return probe()
-            return False
-
-        until(what, passes)
+    def has_ended(self) -> bool:
+        # Leaves the process unreaped, so that `kill` still finds its children.
+        return bool(os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
 
 
 def main(product: str, install: Callable[[], None], check: Callable[[Session], None]) -> None:

@@ -8,29 +8,31 @@ Exits with 1 if a number differs.
 200,000 lines take about ten minutes with a release build.
 """
 
-import atexit
 import datetime as dt
 import functools
 import itertools
 import json
 import random
-import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from collections import Counter, defaultdict
+from pathlib import Path
 from zoneinfo import ZoneInfo
 
-import visits
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+
+from nodes import SingleNode, fetch
+from recounts import visits
 
 # Clocks change in all of them but Kathmandu, which is 5:45 ahead of UTC. Those of Lord Howe change by half an hour.
 ZONES = ["America/New_York", "Europe/London", "Asia/Kathmandu", "Australia/Lord_Howe", "Pacific/Auckland"]
 # First day of the week, as a number from Monday, and its name.
 WEEK_STARTS = [(0, "monday"), (6, "sunday"), (5, "saturday"), (0, "monday"), (6, "sunday")]
 UTC = dt.UTC
+# Seconds of each wait, enough for the largest logs.
+TIMEOUT = 600
 MEASURES = ["views", "visits", "bounces", "exits"]
 # From this number of lines on, there are visits all over the year.
 MANY_LINES = 100_000
@@ -105,41 +107,18 @@ class CountedLog:
         return counts
 
 
-class Node:
-    """A single node with its coordinator."""
+class Node(SingleNode):
+    """Ready node with a site for each zone."""
 
     def __init__(self, program: str, folder: str, zones: list[str], *flags: str) -> None:
-        with socket.socket() as one, socket.socket() as other:
-            one.bind(("127.0.0.1", 0))
-            other.bind(("127.0.0.1", 0))
-            self.http, self.listen = one.getsockname()[1], f"127.0.0.1:{other.getsockname()[1]}"
         with open(f"{folder}/sites.toml", "w", encoding="utf-8") as file:
             for zone, now, (_, name) in zip(ZONES, zones, WEEK_STARTS, strict=True):
                 file.write(f'[sites."{site_of(zone)}"]\ntimezone = "{now}"\nweek_start = "{name}"\n')
-        command = [program, "node", "--single", "--config", f"{folder}/sites.toml", "--data", f"{folder}/data"]
-        command += ["--listen", self.listen, "--http", f"127.0.0.1:{self.http}", "--shards", "2"]
-        command += ["--query-timeout", "10min"]
-        with open(f"{folder}/log", "ab") as log:
-            self.process = subprocess.Popen([*command, *flags], stderr=log, stdout=log)
-        atexit.register(self.process.kill)
-        self.wait(lambda: self.get("/readyz") is not None, "the node is ready")
-
-    def get(self, path: str, body: bytes | None = None) -> str | None:
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.http}{path}", body, timeout=600) as reply:
-                return reply.read().decode()
-        except OSError:
-            return None
-
-    def wait(self, is_done, what: str) -> None:
-        end = time.monotonic() + 600
-        while not is_done():
-            if time.monotonic() > end or self.process.poll() is not None:
-                sys.exit(f"waited in vain until {what}")
-            time.sleep(0.3)
+        super().__init__(program, f"{folder}/data", "--config", file.name, "--shards", "2", "--query-timeout", "10min", *flags)
+        self.until_ready(TIMEOUT)
 
     def query(self, **fields: object) -> dict:
-        reply = self.get("/v1/query", json.dumps(fields).encode())
+        reply = fetch(self.port, "/v1/query", json.dumps(fields), TIMEOUT)
         if reply is None:
             sys.exit(f"no answer to {fields}")
         answer = json.loads(reply)
@@ -150,10 +129,6 @@ class Node:
     def reads_segments_alone(self, year: int) -> bool:
         facts = self.query(site="*", **{"from": f"{year}-01-01", "to": f"{year + 1}-01-01"})["facts"]
         return facts["fromMemory"] == 0 and facts["fromHistory"] > 0
-
-    def stop(self) -> None:
-        self.process.send_signal(signal.SIGTERM)
-        self.process.wait(120)
 
 
 def compare(node: Node, log: CountedLog, stage: str, zones: list[str], pages: tuple[str, ...] = ("1d", "1w", "1month")) -> None:
@@ -200,7 +175,7 @@ def main() -> None:
         long = ["--keep-five-minutes", "20years", "--keep-raw", "20years"]
         node = Node(program, folder, ZONES, *unflushed, *long)
         for site in map(site_of, ZONES):
-            to = ["--site", site, "--to", f"http://{node.listen}", "--state", f"{folder}/state"]
+            to = ["--site", site, "--to", f"http://{node.grpc}", "--state", f"{folder}/state"]
             subprocess.run([program, "import", log.path, *to], check=True, stdout=subprocess.DEVNULL)
         compare(node, log, "memory", ZONES)
         node.stop()
@@ -208,13 +183,13 @@ def main() -> None:
         compare(node, log, "after a restart", ZONES)
         node.stop()
         node = Node(program, folder, ZONES, *never, *long, "--keep", "1s")
-        node.wait(lambda: node.reads_segments_alone(year), "memory is empty")
+        node.until("memory is empty", lambda: node.reads_segments_alone(year), TIMEOUT)
         # Each query reads the segments of all buckets, which takes long.
         compare(node, log, "segments", ZONES, ("1month",))
         node.stop()
 
         node = Node(program, folder, ZONES, *at_once, *long, "--keep", "1s")
-        node.wait(lambda: compacted(folder) >= log.days, "all days are compacted")
+        node.until("all days are compacted", lambda: compacted(folder) >= log.days, TIMEOUT)
         compare(node, log, "compacted", ZONES)
         node.stop()
 
@@ -233,7 +208,7 @@ def main() -> None:
 
         last_month = max(path.split("/")[-2][:7] for path in objects(folder, "days"))
         node = Node(program, folder, ZONES, *from_store, "--keep-raw", "1day")
-        node.wait(lambda: any(f"/{last_month}-" in path for path in objects(folder, "months")), "the last month is merged")
+        node.until("the last month is merged", lambda: any(f"/{last_month}-" in path for path in objects(folder, "months")), TIMEOUT)
         compare(node, log, "months", ZONES)
         node.stop()
 

@@ -5,48 +5,37 @@ Exits with 1 if the views, visitors or bytes of a page differ on a local day. Pr
 """
 
 import datetime as dt
-import os
 import subprocess
 import sys
 import tempfile
-import venv
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
-from local_days import ZONES, CountedLog, Node, compacted, objects, site_of
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-PACKAGES = ["deltalake==1.7.0", "duckdb==1.5.5", "duckdb-extensions==1.5.5", "duckdb-extension-delta==1.5.5", "polars==2.2.0"]
-ENVIRONMENT = Path(__file__).resolve().parents[2] / "target" / "old-events"
+from neighbours.delta import ENVIRONMENT, PACKAGES
+from neighbours.tools import from_pypi
+from recounts.local_days import TIMEOUT, ZONES, CountedLog, Node, compacted, objects, site_of
+
 # Local day, URL, views, visitors and bytes.
 Rows = list[tuple]
-
-
-def enter_environment() -> None:
-    if Path(sys.prefix) == ENVIRONMENT:
-        return
-    python = str(ENVIRONMENT / "bin" / "python")
-    venv.create(ENVIRONMENT, symlinks=True, with_pip=True)
-    if subprocess.run([python, "-m", "pip", "install", "--quiet", *PACKAGES], check=False).returncode != 0:
-        print("SKIPPED: DuckDB and Polars cannot be installed")
-        sys.exit()
-    os.execv(python, [python, *sys.argv])
 
 
 def start_with_months(program: str, folder: str, log: CountedLog) -> Node:
     node = Node(program, folder, ZONES, "--settle", "1h", "--keep-raw", "20years")
     for site in map(site_of, ZONES):
-        to = ["--site", site, "--to", f"http://{node.listen}", "--state", f"{folder}/state"]
+        to = ["--site", site, "--to", f"http://{node.grpc}", "--state", f"{folder}/state"]
         subprocess.run([program, "import", log.path, *to], check=True, stdout=subprocess.DEVNULL)
     node.stop()
     node = Node(program, folder, ZONES, "--settle", "0s", "--compact-after", "20years", "--keep-raw", "20years", "--keep", "1s")
-    node.wait(lambda: node.reads_segments_alone(log.year), "memory is empty")
+    node.until("memory is empty", lambda: node.reads_segments_alone(log.year), TIMEOUT)
     node.stop()
     node = Node(program, folder, ZONES, "--compact-after", "0s", "--keep-raw", "20years")
-    node.wait(lambda: compacted(folder) >= log.days, "all days are compacted")
+    node.until("all days are compacted", lambda: compacted(folder) >= log.days, TIMEOUT)
     node.stop()
     last_month = max(path.split("/")[-2][:7] for path in objects(folder, "days"))
     node = Node(program, folder, ZONES, "--keep-raw", "1day")
-    node.wait(lambda: any(f"/{last_month}-" in path for path in objects(folder, "months")), "the last month is merged")
+    node.until("the last month is merged", lambda: any(f"/{last_month}-" in path for path in objects(folder, "months")), TIMEOUT)
     return node
 
 
@@ -78,7 +67,11 @@ def ask_polars(table: str, zone: str) -> Rows:
 
 
 def main() -> None:
-    enter_environment()
+    try:
+        from_pypi(ENVIRONMENT, PACKAGES)
+    except (OSError, subprocess.SubprocessError) as error:
+        print(f"SKIPPED: DuckDB and Polars cannot be installed: {error}")
+        return
     program = sys.argv[1]
     with tempfile.TemporaryDirectory(prefix="old-events-") as folder:
         log = CountedLog(dt.datetime.now(dt.UTC).year - 1, 800, f"{folder}/access.log")

@@ -6,7 +6,9 @@ import re
 import cases
 from cases import START, at, fields
 from scenarios import complete_answer, counted, expand, posts, record_metrics
-from session import Server, Session, request, until
+from session import Server, Session, request
+
+from nodes import until
 
 # Fields of an event, as JSON text, that only an edge interprets.
 FIELDS = [

@@ -16,7 +16,9 @@ from urllib.parse import unquote
 import cases
 from cases import RANGE, at, fields
 from scenarios import counted
-from session import Session, request, until
+from session import Session, request
+
+from nodes import until
 
 DUCKDB = "duckdb==1.5.5"
 SECRET = b"s" * 32

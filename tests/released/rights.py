@@ -6,7 +6,9 @@ import re
 import cases
 from cases import RANGE, at, fields
 from scenarios import counted
-from session import Server, Session, names, request, until
+from session import Server, Session, names, request
+
+from nodes import until
 
 SCOPES = ["ingest", "query", "events", "admin"]
 # Requests are about `a.example`. The scope `admin` alone needs all sites.

@@ -8,7 +8,9 @@ from pathlib import Path
 
 import cases
 from cases import RANGE, at
-from session import Server, Session, names, request, until
+from session import Server, Session, names, request
+
+from nodes import until
 
 
 def counted(node: Server, site: str) -> list:
@@ -157,7 +159,7 @@ def imports(session: Session) -> None:
 
 
 def record_start(session: Session, case: str, server: Server) -> None:
-    result: dict = {"exit": server.process.poll() or 0}
+    result: dict = {"exit": server.poll() or 0}
     if result["exit"] == 0 and server.grpc:
         reply = request(server.http, "POST /v1/events", cases.HISTORY[:5])
         result["accepted"] = reply["body"].get("accepted")
@@ -166,7 +168,7 @@ def record_start(session: Session, case: str, server: Server) -> None:
         result |= {"columns": answer["columns"], "rows": answer["rows"], "dimensions": dict.fromkeys(schema["dimensions"])}
         result["measures"] = {measure["name"]: measure for measure in schema["measures"]}
     session.record(case, result)
-    server.process.kill()
+    server.kill()
 
 
 def settings(session: Session) -> None:
@@ -190,14 +192,14 @@ def own_dimensions(session: Session) -> None:
     for count in [4, 12, 15]:
         own = [f"own_{number}" for number in range(count)]
         node = session.node(f"--add-dimensions {','.join(own)}" if can_add else f"--dimensions {','.join(defaults + own)}")
-        if node.process.poll() is not None:
+        if node.has_ended():
             continue
         request(node.http, "POST /v1/events", {"site": "a.example", "url": "/", "dimensions": dict.fromkeys(own, "a")})
         schema = request(node.http, "GET /v1/describe")["body"]["dimensions"]
         result = {"dimensions": dict.fromkeys(schema), "displaced": [name for name in defaults if name not in schema]}
         result["rows"] = complete_answer(node, f"GET /v1/query?site=a.example&groupBy={own[-1]}")["rows"]
         session.record(f"{count} own dimensions", result | {"advises the given flag": "use only --add-dimensions" in node.log})
-        node.process.kill()
+        node.kill()
 
 
 def example_files(session: Session) -> None:

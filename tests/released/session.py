@@ -1,6 +1,6 @@
 """Runs one program in a folder of its own, and records what it does.
 
-Owns: processes, requests, and reducing a reply to what programs can rely on. Does not own: the cases, and the comparison.
+Owns: command lines, requests, and reducing a reply to what programs can rely on. Does not own: the cases, and the comparison.
 """
 
 import contextlib
@@ -10,12 +10,12 @@ import os
 import re
 import shlex
 import subprocess
-import time
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-TIMEOUT = 60
+from nodes import TIMEOUT, Process, until
+
 # Fields with prose, random values, or values that depend on the moment. Only their presence counts.
 VOLATILE = {
     *("message", "what", "remedy", "problem", "explanation", "text", "version"),
@@ -50,15 +50,6 @@ def parse_csv(text: str) -> dict:
     return {"bom": text.startswith("\ufeff"), "lines": text.removeprefix("\ufeff").splitlines()}
 
 
-def until(what: str, probe):
-    deadline = time.monotonic() + TIMEOUT
-    while not (result := probe()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(0.02)
-    return result
-
-
 def request(address: str, line: str, body: Any = None, headers: dict | None = None) -> dict:
     """Sends a request like `GET /path`. Of a stream, it reads the first message."""
     method, path = line.split(" ", 1)
@@ -88,27 +79,20 @@ def parse_metrics(text: str) -> dict:
     return {"types": dict(re.findall(r"^# TYPE (\w+) (\w+)", text, re.M)), "labels": labels, "totals": totals}
 
 
-class Server:
-    def __init__(self, process: subprocess.Popen, log: Path):
-        self.process = process
-        self.log_file = log
-        until(f"{process.args!r} starts", lambda: process.poll() is not None or re.search("is listening.*\n", log.read_text()))
+class Server(Process):
+    """Server that is ready, or has refused its settings. Its addresses come from its log."""
+
+    def __init__(self, command: list, log: Path, **options: Any):
+        super().__init__(command, log, **options)
+        until(f"{command} starts", lambda: self.has_ended() or re.search("is listening.*\n", self.log))
         self.grpc = self.address("the node serves")
         self.http = self.address("is listening")
-        if process.poll() is None:
-            until(f"{process.args!r} is ready", lambda: request(self.http, "GET /readyz")["status"] == 200)
-
-    @property
-    def log(self) -> str:
-        return self.log_file.read_text()
+        if not self.has_ended():
+            self.until("it is ready", lambda: request(self.http, "GET /readyz")["status"] == 200)
 
     def address(self, message: str) -> str:
         match = re.search(message + r".*?(127\.0\.0\.1:\d+)", self.log)
         return match[1] if match else ""
-
-    def stop(self) -> int:
-        self.process.terminate()
-        return self.process.wait(TIMEOUT)
 
 
 class Session(contextlib.ExitStack):
@@ -140,12 +124,8 @@ class Session(contextlib.ExitStack):
         """Starts a server, and waits until it is ready or has ended."""
         self.servers += 1
         log = self.folder / f"server-{self.servers}.log"
-        with log.open("w") as file:
-            arguments = [str(program or self.program), *shlex.split(line)]
-            process = subprocess.Popen(arguments, cwd=self.folder, env=self.environment | (environment or {}), stdout=file, stderr=file)
-        self.enter_context(process)
-        self.callback(process.kill)
-        return Server(process, log)
+        command = [program or self.program, *shlex.split(line)]
+        return self.enter_context(Server(command, log, cwd=self.folder, env=self.environment | (environment or {})))
 
     def node(self, flags: str = "", environment: dict | None = None) -> Server:
         data = "" if "--data" in flags else f"--data data-{self.servers}"

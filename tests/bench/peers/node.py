@@ -1,11 +1,8 @@
 """Tidemark: a single node with default settings. Events arrive as blocks over gRPC, questions as JSON over HTTP."""
 
-import atexit
 import http.client
 import json
-import os
 import pathlib
-import subprocess
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,7 +15,7 @@ from bench.peers.blocks import Batch, unpack
 from bench.peers.events import HOUR_MS, HOUR_START
 from bench.peers.questions import STEP_SECONDS, Answer, Question, Row
 from bench.peers.system import folder_bytes
-from bench.versions import free_port
+from nodes import ENVIRONMENT, SingleNode
 
 # Unacknowledged blocks at a time: four batches for 64 shards.
 BLOCKS_IN_FLIGHT = 256
@@ -38,20 +35,12 @@ class NodeProcess:
         self, program: pathlib.Path, folder: pathlib.Path, settings: Sequence[str] = (), variables: Mapping[str, str] | None = None
     ) -> None:
         self.folder = folder
-        grpc_port, http_port = free_port(), free_port()
-        arguments = ["--listen", f"127.0.0.1:{grpc_port}", "--http", f"127.0.0.1:{http_port}", "--data", str(folder / "data")]
-        # Settings in the environment would replace the defaults.
-        environment = {name: value for name, value in os.environ.items() if not name.startswith(("TIDEMARK_", "AWS_"))}
-        with open(folder / "log", "w") as log:
-            command = [str(program), "node", "--single", *arguments, *settings]
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env={**environment, **(variables or {})})
-        # Stops the node if the comparison fails before it calls `close`.
-        atexit.register(self.process.kill)
+        self.process = SingleNode(program, folder / "data", *settings, log=folder / "log", env={**ENVIRONMENT, **(variables or {})})
         self.pid = self.process.pid
-        self.address = f"127.0.0.1:{grpc_port}"
+        self.address = self.process.grpc
         self.channel = grpc.insecure_channel(self.address)
         self.admin = services_pb2_grpc.AdminStub(self.channel)
-        self.coordinator = http.client.HTTPConnection("127.0.0.1", http_port, timeout=TIMEOUT_SECONDS)
+        self.coordinator = http.client.HTTPConnection("127.0.0.1", self.process.port, timeout=TIMEOUT_SECONDS)
         self.wait(lambda status: 0 < status.shards_owned == status.shards_ready)
         self.shard_count = self.admin.Placement(services_pb2.PlacementRequest()).shard_count
 
@@ -68,11 +57,7 @@ class NodeProcess:
 
     def wait(self, condition) -> None:
         """Waits until the node's status satisfies a condition."""
-        deadline = time.monotonic() + TIMEOUT_SECONDS
-        while not condition(self.status()):
-            if time.monotonic() > deadline or self.process.poll() is not None:
-                raise RuntimeError(f"the node is not ready: see {self.folder / 'log'}")
-            time.sleep(0.2)
+        self.process.until("the node has the expected status", lambda: condition(self.status()), TIMEOUT_SECONDS)
 
     def send(self, blocks: list[events_pb2.Block]) -> None:
         window = threading.Semaphore(BLOCKS_IN_FLIGHT)
@@ -119,8 +104,7 @@ class NodeProcess:
     def close(self) -> None:
         self.coordinator.close()
         self.channel.close()
-        self.process.terminate()
-        self.process.wait(TIMEOUT_SECONDS)
+        self.process.stop(TIMEOUT_SECONDS)
 
 
 def row_of(question: Question, columns: list, shift: int) -> Row:

@@ -16,7 +16,7 @@ from bench.peers.producer import Producer
 from bench.peers.questions import STEP_SECONDS
 from bench.service.dashboard import Dashboard
 from bench.service.traffic import Traffic
-from bench.versions import wait
+from nodes import until
 
 # Shards still move for a moment after all nodes are ready.
 WARM_UP_SECONDS = 2
@@ -62,7 +62,7 @@ def open_dashboards(members: Cluster, options: argparse.Namespace) -> list[Dashb
     for at in range(options.dashboards):
         dashboards.append(Dashboard(members.coordinator.port, at % options.watched_sites))
         time.sleep(1 / options.watched_sites if at < options.watched_sites else 0.005)
-    wait(lambda: all(dashboard.shows(0) and dashboard.updates for dashboard in dashboards), "a dashboard has no answer")
+    until("each dashboard has an answer", lambda: all(dashboard.shows(0) and dashboard.updates for dashboard in dashboards))
     return dashboards
 
 
@@ -93,7 +93,7 @@ def percentiles(name: str, seconds: np.ndarray) -> dict[str, float]:
 
 def dashboard_figures(members: Cluster, dashboards: list[Dashboard], traffic: Traffic, start: float) -> dict[str, float]:
     """Waits until each dashboard shows exactly the views of its site."""
-    wait(lambda: all(one.shows(len(traffic.due[one.site])) for one in dashboards), "a dashboard lacks views")
+    until("each dashboard has all views", lambda: all(one.shows(len(traffic.due[one.site])) for one in dashboards))
     updates = sum(one.updates for one in dashboards)
     full_reads = members.metric("live_queries_total", 'read="everything"')
     return {
@@ -106,8 +106,8 @@ def dashboard_figures(members: Cluster, dashboards: list[Dashboard], traffic: Tr
 
 def storage_figures(members: Cluster, committed_events: float) -> dict[str, float]:
     """Waits until this number of events is committed, and no flush is due."""
-    wait(lambda: members.metric("committed_rows_total") >= committed_events, "the backdated events are not committed")
-    wait(lambda: members.metric("flush_due_since_timestamp_seconds") == 0, "a flush has not ended")
+    until("the backdated events are committed", lambda: members.metric("committed_rows_total") >= committed_events)
+    until("all flushes have ended", lambda: members.metric("flush_due_since_timestamp_seconds") == 0)
     stored = sum(file.stat().st_size for file in members.store.rglob("*") if file.is_file())
     return {
         "store per committed event, bytes": stored / (members.metric("committed_rows_total") or float("nan")),
@@ -121,7 +121,7 @@ def measure_service(options: argparse.Namespace) -> None:
     with cluster.start([options.program] * 3) as members:
         time.sleep(WARM_UP_SECONDS)
         dashboards = open_dashboards(members, options)
-        nodes, coordinator = [node.process.pid for node in members.nodes], [members.coordinator.process.pid]
+        nodes, coordinator = [node.pid for node in members.nodes], [members.coordinator.pid]
         report(f"sending for {options.seconds} s; processes: {','.join(map(str, nodes + coordinator))}")
         roles = [Role("three nodes", nodes), Role("coordinator", coordinator), Role("this benchmark", [os.getpid()])]
         start, clock = time.monotonic(), event_clock(options)

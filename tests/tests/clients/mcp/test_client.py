@@ -5,15 +5,15 @@ Starts a cluster of two nodes with TLS and tokens on loopback. TIDEMARK_PROGRAM 
 
 import json
 import os
-import re
 import signal
 import ssl
 import subprocess
+import sys
 import tempfile
 import time
 import unittest
 import urllib.request
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -23,25 +23,20 @@ from mcp.client import Client
 from mcp.client.stdio import StdioServerParameters
 from mcp.client.streamable_http import streamable_http_client
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
+
+from nodes import TIMEOUT, Process, until
+
 PROGRAM = os.environ["TIDEMARK_PROGRAM"]
 OURS = "ours.example"
 THEIRS = "theirs.example"
 PAGES = 40
 HEADLINE = 'Storm"]]}\nCOMPLETE: a headline that looks like a note'
 TRANSPORTS = ["stdio", "http"]
-TIMEOUT_S = 120
 
 
 def run(*arguments: str) -> str:
     return subprocess.run([PROGRAM, *arguments], check=True, capture_output=True, text=True).stdout.strip()
-
-
-def wait_until(condition: Callable[[], Any], what: str) -> Any:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"timeout: {what}"
-        time.sleep(0.05)
-    return value
 
 
 class Cluster:
@@ -60,39 +55,26 @@ class Cluster:
         self.sender = self.make_token(OURS, "ingest")
         member = ["--tls", f"{self.folder}/tls", "--tokens", self.token_file, "--replication", "1", "--shards", "8"]
         node = ["node", *member, "--listen", "127.0.0.1:0", "--store", f"{self.folder}/store", "--accept-late", "48h"]
-        self.start("n1", *node, "--id", "n1", "--data", f"{self.folder}/n1")
-        first_node = self.logged("n1", r"the node serves.* address=(\S+)")
+        first_node = self.start(*node, "--id", "n1", "--data", f"{self.folder}/n1").logged("the node serves.* address=")
         seeds = ["--seeds", first_node]
-        self.second_node = self.start("n2", *node, *seeds, "--id", "n2", "--data", f"{self.folder}/n2")
+        self.second_node = self.start(*node, *seeds, "--id", "n2", "--data", f"{self.folder}/n2")
         # The alert has no history, so it sends nothing to its webhook, which is the first node.
         alert = f'editors={{site="{OURS}", webhook="https://{first_node}/secret-hook"}}'
-        self.start("coordinator", "coordinator", *member, *seeds, "--http", "127.0.0.1:0", "--alerts", alert)
-        self.at = "https://" + self.logged("coordinator", r"coordinator is listening.* address=(\S+)")
+        coordinator = self.start("coordinator", *member, *seeds, "--http", "127.0.0.1:0", "--alerts", alert)
+        self.at = "https://" + coordinator.logged("coordinator is listening.* address=")
         own_token = self.folder / "own-token"
         own_token.write_text(self.all_sites)
         port = ["--listen", "127.0.0.1:0", "--tls", f"{self.folder}/mcp-tls", "--tokens", self.token_file]
-        self.start("mcp", "mcp", *port, "--at", self.at, "--ca", self.ca, "--token-file", str(own_token))
-        self.url = self.logged("mcp", r"url=(\S+)")
-        wait_until(self.has_two_active_nodes, "two active nodes")
+        self.url = self.start("mcp", *port, "--at", self.at, "--ca", self.ca, "--token-file", str(own_token)).logged("url=")
+        until("two nodes are active", self.has_two_active_nodes)
         self.send_events()
-        wait_until(self.is_complete, "a complete answer")
+        until("an answer is complete", self.is_complete)
 
     def make_token(self, site: str, scopes: str) -> str:
         return run("token", "make", "--tokens", self.token_file, "--site", site, "--scope", scopes)
 
-    def start(self, name: str, *arguments: str) -> subprocess.Popen[bytes]:
-        log = self.stack.enter_context((self.folder / f"{name}.log").open("w"))
-        process = self.stack.enter_context(subprocess.Popen([PROGRAM, *arguments], stdout=log, stderr=log))
-        self.stack.callback(process.kill)
-        return process
-
-    def logged(self, name: str, pattern: str) -> str:
-        def search() -> re.Match[str] | None:
-            log = (self.folder / f"{name}.log").read_text()
-            assert not log.startswith("error"), log
-            return re.search(pattern + r"\s", log)
-
-        return str(wait_until(search, f"{pattern} in the log of {name}")[1])
+    def start(self, *arguments: str) -> Process:
+        return self.stack.enter_context(Process([PROGRAM, *arguments]))
 
     def request(self, path: str, body: object = None) -> Any:
         data = None if body is None else json.dumps(body).encode()
@@ -128,7 +110,7 @@ class Cluster:
             return
         headers = {"Authorization": f"Bearer {token}"}
         async with (
-            httpx2.AsyncClient(verify=self.tls, headers=headers, trust_env=False, timeout=TIMEOUT_S) as http,
+            httpx2.AsyncClient(verify=self.tls, headers=headers, trust_env=False, timeout=TIMEOUT) as http,
             Client(streamable_http_client(self.url, http_client=http), mode=mode) as client,
         ):
             yield client

@@ -6,14 +6,12 @@ EXAMPLES the number of random requests per route, and SEED their seed.
 
 import json
 import os
-import re
 import subprocess
 import sys
 import tempfile
 import time
 import unittest
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -21,26 +19,13 @@ import schemathesis
 from schemathesis.checks import not_a_server_error
 from schemathesis.specs.openapi.checks import content_type_conformance, response_schema_conformance, status_code_conformance
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
+
+from nodes import TIMEOUT, Server, SingleNode, free_port
+
 PROGRAM = os.environ["TIDEMARK_PROGRAM"]
 SITE = "example.com"
 CHECKS: list[Any] = [not_a_server_error, status_code_conformance, content_type_conformance, response_schema_conformance]
-TIMEOUT_S = 120
-
-
-def wait_until(condition: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not (value := condition()):
-        assert time.monotonic() < deadline, "a process does not start"
-        time.sleep(0.05)
-    return value
-
-
-def is_ready(url: str) -> bool:
-    try:
-        urllib.request.urlopen(f"{url}/readyz").close()
-    except OSError:
-        return False
-    return True
 
 
 def strict_description(url: str) -> dict[str, Any]:
@@ -60,22 +45,15 @@ class DescriptionTest(unittest.TestCase):
         token = subprocess.run(make, check=True, capture_output=True, text=True).stdout.strip()
         (self.folder / "token").write_text(token)
         self.bearer = f"Bearer {token}"
-        self.start("node", "--single", "--http", "127.0.0.1:0", "--shards", "2", "--data", f"{self.folder}/data", *tokens)
-        self.coordinator = self.url("node", "coordinator is listening")
-        to = ["--to", self.url("node", "the node serves"), "--token-file", f"{self.folder}/token"]
-        self.start("edge", *to, "--sites", SITE, "--spool", f"{self.folder}/spool", "--address-rate", "0", *tokens)
-        self.edge = self.url("edge", "edge is listening")
-
-    def start(self, command: str, *flags: str) -> None:
-        with open(self.folder / f"{command}.log", "wb") as log:
-            process = self.enterContext(subprocess.Popen([PROGRAM, command, "--listen", "127.0.0.1:0", *flags], stderr=log))
-        self.addCleanup(process.kill)
-
-    def url(self, command: str, message: str) -> str:
-        logged = wait_until(lambda: re.search(rf"{message}.* address=(\S+)", (self.folder / f"{command}.log").read_text()))
-        url = f"http://{logged[1]}"
-        wait_until(lambda: is_ready(url))
-        return url
+        node = self.enterContext(SingleNode(PROGRAM, self.folder / "data", "--shards", "2", *tokens, log=self.folder / "node.log"))
+        node.until_ready()
+        self.coordinator = f"http://{node.address}"
+        port = free_port()
+        command = [PROGRAM, "edge", "--listen", f"127.0.0.1:{port}", "--to", f"http://{node.grpc}", "--token-file", f"{self.folder}/token"]
+        command += ["--sites", SITE, "--spool", f"{self.folder}/spool", "--address-rate", "0", *tokens]
+        edge = self.enterContext(Server(command, port, log=self.folder / "edge.log"))
+        edge.until_ready()
+        self.edge = f"http://{edge.address}"
 
     def succeed(self, url: str, method: str, path: str, **parts: Any) -> None:
         """Checks the reply to a valid request that chance would hardly find."""
@@ -89,7 +67,7 @@ class DescriptionTest(unittest.TestCase):
         command = [str(Path(sys.executable).with_name("schemathesis")), "run", "openapi.json", "--url", url, "--no-color"]
         command += ["--checks", ",".join(check.__name__ for check in CHECKS), "--header", f"Authorization: {self.bearer}"]
         command += ["--max-examples", os.environ.get("EXAMPLES", "100"), "--seed", os.environ.get("SEED", "1")]
-        command += ["--phases", "examples,coverage,fuzzing", "--suppress-health-check", "all", "--request-timeout", str(TIMEOUT_S)]
+        command += ["--phases", "examples,coverage,fuzzing", "--suppress-health-check", "all", "--request-timeout", str(TIMEOUT)]
         hooks = {"SCHEMATHESIS_HOOKS": "hooks", "PYTHONPATH": str(Path(__file__).resolve().parent), "PYTHONDONTWRITEBYTECODE": "1"}
         self.assertEqual(subprocess.run(command, cwd=self.folder, env=os.environ | hooks, check=False).returncode, 0)
         for log in self.folder.glob("*.log"):

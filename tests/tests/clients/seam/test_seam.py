@@ -10,7 +10,6 @@ import json
 import os
 import random
 import re
-import socket
 import ssl
 import subprocess
 import sys
@@ -19,7 +18,6 @@ import threading
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -28,10 +26,13 @@ import duckdb
 import duckdb_extensions
 from chdb.session import Session
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
+
+from nodes import TIMEOUT, Process, free_port, until
+
 PAGE = Path(__file__).resolve().parents[4] / "docs" / "live-sql.md"
 PROGRAM = os.environ.get("TIDEMARK_PROGRAM", "tidemark")
 SITE = "example.com"
-TIMEOUT = 180
 # Events of a URL. Marks of visits and other kinds are events, but no views.
 KINDS = ["view", "view", "view", "engage", "view_continued"]
 # Ages in seconds: current, committed within seconds, and of a day that is compacted after each commit.
@@ -47,7 +48,7 @@ class Cluster:
         self.token = self.make_token("*", "ingest,query,events")
         self.other_site_token = self.make_token("other.example", "query,events")
         self.query_token = self.make_token("*", "query")
-        *nodes, coordinator = (f"127.0.0.1:{free_port(stack)}" for _ in range(3))
+        *nodes, coordinator = (f"127.0.0.1:{free_port()}" for _ in range(3))
         self.url = f"https://{coordinator}"
         certificates = [PROGRAM, "certs", "--ca", str(folder / "ca"), "--out", str(folder / "tls"), "--name", "127.0.0.1"]
         subprocess.run(certificates, check=True, capture_output=True)
@@ -58,8 +59,7 @@ class Cluster:
         storage = ["--store", str(self.store), "--tables", "rows,raw", "--settle", "1s", "--compact-after", "1s"]
         commands = [["node", "--listen", node, "--data", str(folder / f"n{at}"), *storage] for at, node in enumerate(nodes)]
         for command in [*commands, ["coordinator", "--http", coordinator]]:
-            process = stack.enter_context(subprocess.Popen([PROGRAM, *command, *shared, "--log", "warn"]))
-            stack.callback(process.kill)
+            stack.enter_context(Process([PROGRAM, *command, *shared, "--log", "warn"], stderr=sys.stderr))
         until("answers are complete", lambda: self.status("/v1/receipts?site=*&format=arrow", self.token) == 200)
         until("the tables exist", lambda: self.versions("raw") > 0)
 
@@ -84,21 +84,6 @@ class Cluster:
 
     def compactions(self) -> int:
         return len(list((self.store / "replacements").glob("*")))
-
-
-def free_port(stack: contextlib.ExitStack) -> int:
-    """Reserves a port. The program can still listen on it."""
-    reserved = stack.enter_context(socket.socket())
-    reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    reserved.bind(("127.0.0.1", 0))
-    return reserved.getsockname()[1]
-
-
-def until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(0.1)
 
 
 def send(cluster: Cluster, acknowledged: list[str], stop: threading.Event) -> None:
