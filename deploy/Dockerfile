@@ -39,7 +39,7 @@ ENV CARGO_INCREMENTAL=0 \
     RUSTFLAGS="--remap-path-prefix=/src=. --remap-path-prefix=/usr/local/cargo=cargo"
 RUN cargo build --locked --profile dist -p tidemark \
     && cat target/dist/build/tidemark-dashboard-*/output > /tmp/dashboard \
-    && ! grep "built without its dashboard" /tmp/dashboard
+    && ! grep "without its dashboard" /tmp/dashboard
 # Adds the manual, man pages, completions, licence notices and the bill of materials.
 COPY . .
 RUN deploy/package --program target/dist/tidemark --install /prefix-of-image

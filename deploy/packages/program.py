@@ -57,7 +57,7 @@ def build():
         raise CannotPackage("the program does not build")
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
     outputs = sorted(target.glob("dist/build/tidemark-dashboard-*/output"), key=lambda path: path.stat().st_mtime)
-    if not outputs or "built without its dashboard" in outputs[-1].read_text():
+    if not outputs or "without its dashboard" in outputs[-1].read_text():
         raise CannotPackage("the program has no dashboard: install Node.js (20 or later) with npm, and build again")
     return target / "dist/tidemark"
 
