@@ -116,7 +116,11 @@ impl KnownLog {
                 available.push(Self::open(path, &folder.join(format!("{name}.answers.json")), format));
             } else {
                 // Written to the terminal directly, because the test runner hides the output of passing tests.
-                let _ = writeln!(std::io::stderr().lock(), "SKIPPED: {name} is not in {}", folder.display());
+                let _ = writeln!(
+                    std::io::stderr().lock(),
+                    "SKIPPED: no {}; set TIDEMARK_TEST_DATA",
+                    path.display()
+                );
             }
         }
         available
