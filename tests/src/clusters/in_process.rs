@@ -225,6 +225,11 @@ impl Cluster {
         }
     }
 
+    /// Returns the number of nodes, running or not.
+    pub fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
+
     /// Returns the view of a node.
     pub fn view(&self, node: usize) -> watch::Receiver<Arc<View>> {
         self.nodes[node].as_ref().expect("the node runs").node.view()

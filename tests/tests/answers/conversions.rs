@@ -1,8 +1,7 @@
 //! Conversions of made-up visits through real edges, compared with a plain count of the same visits, in memory and from the store.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use crate::forms::history::{clock, relax_timeouts, restart};
-use crate::forms::months::{days_before, until_files};
+use crate::forms::support::{clock, days_before, relax_timeouts, restart, until_files};
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};

@@ -1,8 +1,7 @@
 //! A site has one name, and its events are found under all spellings that earlier releases have stored.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
-use crate::forms::history::{clock, relax_timeouts, restart};
-use crate::forms::months::{days_before, until_files};
+use crate::forms::support::{clock, days_before, relax_timeouts, restart, until_files};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tidemark_client::{Producer, ProducerConfig, QueryClient};

@@ -169,7 +169,7 @@ async fn a_follower_gets_late_events_that_are_committed_at_once_or_follow_a_rest
     let mut seen = replies.next().await.unwrap().unwrap().events;
     for round in 1..=4 {
         if round == 4 {
-            crate::forms::history::restart(&mut cluster, 1, |_| {}).await;
+            crate::forms::support::restart(&mut cluster, 1, |_| {}).await;
         }
         let late = json!({"site": SITE, "url": "/late", "time": clock.now().minus(20 * MINUTE).to_string()});
         assert_eq!(cluster.http.post("/v1/events", json!([late]).to_string()).await.1["accepted"], 1);

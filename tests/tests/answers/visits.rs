@@ -2,7 +2,7 @@
 //! `local_days.py` compares them in several time zones.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
-use crate::forms::history::{clock, on_history, relax_timeouts, restart};
+use crate::forms::support::{clock, on_history, relax_timeouts, restart};
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

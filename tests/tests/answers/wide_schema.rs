@@ -1,7 +1,7 @@
 //! Schemas with more than the 32 dimensions that released programs read.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
-use crate::forms::months::{days_before, until_files};
+use crate::forms::support::{days_before, until_files};
 use serde_json::{Map, Value, json};
 use std::path::Path;
 use tidemark_client::{Producer, ProducerConfig};

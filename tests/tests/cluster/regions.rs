@@ -1,9 +1,9 @@
 //! Two clusters in one process that are regions of each other.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
-use crate::forms::history::{relax_timeouts, restart};
-use crate::forms::months::{
-    DAILY, DAYS, RETURNING, ask_all, assert_same_answers, days_before, post_days, questions, until_files,
+use crate::forms::months::{DAILY, DAYS, RETURNING, post_days, questions};
+use crate::forms::support::{
+    ask_all, assert_same_answers, days_before, relax_timeouts, restart, until_files,
 };
 use crate::ingest::decided_once::blocks_with;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Measures and fields that a query defines: the same numbers from every form of the events, or a gap that says what is lacking.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use super::history::{clock, relax_timeouts, restart};
-use super::months::{assert_same_answers, days_before, until_files};
+use super::runner::{Case, Form};
+use super::support::{assert_same_answers, clock, days_before, relax_timeouts, restart, until_files};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,12 +42,12 @@ async fn post_sales(http: &Http, time: EventTime) {
 }
 
 /// Questions about one day, and their rows.
-struct Cases {
+struct Questions {
     questions: Vec<Value>,
     rows: Vec<Value>,
 }
 
-impl Cases {
+impl Questions {
     fn new(day: EventTime, cases: impl IntoIterator<Item = (Value, Value)>) -> Self {
         let (mut questions, rows): (Vec<Value>, _) = cases.into_iter().unzip();
         for question in &mut questions {
@@ -129,6 +129,19 @@ impl Cases {
     async fn check(&self, http: &Http) {
         assert_same_answers(http, &self.questions, &self.rows).await;
     }
+
+    /// Asserts that each answer names the day as one without raw events.
+    async fn check_gaps(&self, http: &Http, day: EventTime) {
+        for question in &self.questions {
+            let answer = http.query(question.clone()).await;
+            let reason = answer["facts"]["missing"][0]["reason"].as_str().unwrap_or_default();
+            assert_eq!(answer["facts"]["complete"], false, "{answer}");
+            assert!(
+                reason.starts_with(&day.to_string()[..10]) && reason.contains("no raw events"),
+                "{answer}"
+            );
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -141,35 +154,18 @@ async fn every_form_of_a_day_gives_the_same_numbers_or_a_gap() {
         node.keep = 50 * DAY;
     })
     .await;
-    let history = cluster.folder.path().join("history");
-    let lasting = Cases::lasting(day);
-    let raw = Cases::raw(day);
+    let lasting = Questions::lasting(day);
+    let raw = Questions::raw(day);
     post_sales(&cluster.http, day).await;
-    for form in ["shards", "closed tables", "commits", "compacted"] {
-        match form {
-            "closed tables" => cluster.until_committed().await,
-            "commits" => restart(&mut cluster, 2, |_| {}).await,
-            "compacted" => {
-                restart(&mut cluster, 2, |node| node.compact_after = Duration::ZERO).await;
-                until_files(&history, "replacements", 1).await;
-                restart(&mut cluster, 2, |_| {}).await;
-            }
-            _ => {}
-        }
+    let check = async |cluster: &Cluster, form: Form| {
         lasting.check(&cluster.http).await;
-        raw.check(&cluster.http).await;
-    }
-
-    restart(&mut cluster, 2, |node| node.retention.raw = DAY).await;
-    until_files(&history, "replacements", 3).await;
-    restart(&mut cluster, 2, |_| {}).await;
-    lasting.check(&cluster.http).await;
-    for question in raw.questions {
-        let answer = cluster.http.query(question).await;
-        let reason = answer["facts"]["missing"][0]["reason"].as_str().unwrap_or_default();
-        assert_eq!(answer["facts"]["complete"], false, "{answer}");
-        assert!(reason.starts_with(&day.to_string()[..10]) && reason.contains("no raw events"), "{answer}");
-    }
+        if form == Form::Months {
+            raw.check_gaps(&cluster.http, day).await;
+        } else {
+            raw.check(&cluster.http).await;
+        }
+    };
+    Case::ONE_DAY.run(&mut cluster, check).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -196,8 +192,8 @@ async fn new_names_of_the_schema_reach_back_without_a_rebuild() {
         (json!({"measures": ["signups"]}), json!([[2]])),
         (json!({"measures": ["revenue"], "groupBy": ["plan"], "limit": 1}), json!([["pro", 2_000]])),
     ];
-    Cases::new(day, cases).check(&cluster.http).await;
-    Cases::raw(day).check(&cluster.http).await;
+    Questions::new(day, cases).check(&cluster.http).await;
+    Questions::raw(day).check(&cluster.http).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

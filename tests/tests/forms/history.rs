@@ -1,58 +1,20 @@
 //! The same answers from memory, the journal, segments and compacted days, and after a rebuild.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
+use super::runner::{Case, Form};
+use super::support::{clock, on_history, relax_timeouts, restart};
 use serde_json::{Value, json};
-use std::process::Output;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidemark_coordinator::CoordinatorConfig;
-use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::StoreLocation;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::time::EventTime;
-use tidemark_node::NodeConfig;
-use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_proto::v1;
+use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::clusters::processes::run;
-use tidemark_tests::traffic::logs::{ACCEPT_LATE, KnownLog, assert_answers, stored_events};
+use tidemark_tests::traffic::logs::{KnownLog, assert_answers, stored_events};
 
-/// Earlier than the modification times of all objects in the store, so that none looks older than a day and is deleted as garbage.
-const NOW_MS: i64 = 1_773_100_860_000;
 /// Differs from the log's own site, whose pages would not count as referrers.
 const SITE: &str = "log.example";
-
-pub(crate) fn clock() -> Arc<TestClock> {
-    TestClock::at(EventTime::from_unix_ms(NOW_MS))
-}
-
-/// Adjusts settings for logs that are years old and for a busy machine. Days are compacted only on request.
-pub(crate) fn relax_timeouts(config: &mut NodeConfig, coordinator: &mut CoordinatorConfig) {
-    // Background verification runs as well, so restarts happen on a machine with two busy cores.
-    config.verify_every = Some(Duration::from_millis(50));
-    config.query_timeout = Duration::from_secs(30);
-    coordinator.query_timeout = Duration::from_secs(30);
-    config.times.accept_late = ACCEPT_LATE;
-    config.retention = Retention { five_minutes: ACCEPT_LATE, raw: ACCEPT_LATE, days: ACCEPT_LATE };
-    config.settle = Duration::from_millis(100);
-    config.compact_after = ACCEPT_LATE;
-}
-
-pub(crate) async fn restart(cluster: &mut Cluster, nodes: usize, change: impl Fn(&mut NodeConfig)) {
-    for node in 0..nodes {
-        cluster.stop_node(node).await;
-        cluster.start_node_with(node, &change).await;
-    }
-    cluster.until_history_is_read().await;
-}
-
-/// Runs a command on a cluster's history, over all time.
-pub(crate) async fn on_history(cluster: &Cluster, shards: u32, command: &[&str]) -> Output {
-    let store = cluster.folder.path().join("history");
-    let shards = shards.to_string();
-    let range = ["--from", "2010-01-01T00:00:00Z", "--to", "2026-01-01T00:00:00Z"];
-    let store = ["--store", store.to_str().unwrap(), "--shards", &shards];
-    let arguments: Vec<&str> = command.iter().copied().chain(range).chain(store).collect();
-    run(&arguments).await
-}
 
 /// Recounts the raw events, and asserts that there is no difference.
 async fn verify(cluster: &Cluster, shards: u32, log: &KnownLog) -> Value {
@@ -76,53 +38,48 @@ async fn receipt(cluster: &Cluster) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
+/// Asserts that a second replay into this node is recognized, and changes no answer. Returns the facts of the total.
+async fn replay_again(cluster: &Cluster, node: usize, log: &KnownLog) -> v1::Facts {
+    let hits = log.number("totals.hits");
+    let again = log.replay(SITE, &cluster.url(node), 1, clock().as_ref()).await;
+    assert_eq!((again.totals.duplicate, again.totals.accepted), (hits, hits));
+    assert_answers(log, SITE, &format!("http://{}", cluster.http_address)).await
+}
+
+/// Asserts that receipts have each event once, and after a second replay once more as a duplicate.
+async fn assert_receipts(cluster: &Cluster, log: &KnownLog) {
+    let events = stored_events(log, SITE, &format!("http://{}", cluster.http_address)).await;
+    let total = receipt(cluster).await["total"].clone();
+    assert_eq!((&total["received"], &total["counted"]), (&json!(events), &json!(events)), "{total}");
+    let facts = replay_again(cluster, cluster.node_count() - 1, log).await;
+    assert_eq!(facts.from_memory, 0, "{facts:?}");
+    let expected = json!({"received": 2 * events, "counted": events, "duplicate": events, "late": events, "rejected": {}});
+    assert_eq!(receipt(cluster).await["total"], expected);
+}
+
 async fn through_all_stages(nodes: usize, shards: u32, log: &KnownLog) {
     let clock = clock();
     let mut cluster = Cluster::start(nodes, shards, clock.clone(), relax_timeouts).await;
     let at = format!("http://{}", cluster.http_address);
     let report = log.replay(SITE, &cluster.url(0), 1, clock.as_ref()).await;
     assert_eq!(report.totals.accepted, log.number("totals.hits"));
-    let facts = assert_answers(log, SITE, &at).await;
-    assert!(facts.from_memory > 0, "{facts:?}");
-
-    // From the journal, or from segments that were already flushed.
-    restart(&mut cluster, nodes, |_| {}).await;
-    assert_answers(log, SITE, &at).await;
-
-    // From segments alone.
-    restart(&mut cluster, nodes, |node| node.keep = Duration::ZERO).await;
-    cluster.until_committed().await;
-    cluster.until("memory is empty", |cluster| cluster.metric("tidemark_buckets_in_memory") == 0).await;
-    let facts = assert_answers(log, SITE, &at).await;
-    assert!(facts.from_memory == 0 && facts.from_history > 0, "{facts:?}");
-    verify(&cluster, shards, log).await;
-    let events = stored_events(log, SITE, &at).await;
-    let total = receipt(&cluster).await["total"].clone();
-    assert_eq!((&total["received"], &total["counted"]), (&json!(events), &json!(events)), "{total}");
-    // Committed blocks are recognized as duplicates.
-    let again = log.replay(SITE, &cluster.url(nodes - 1), 1, clock.as_ref()).await;
-    assert_eq!(
-        (again.totals.duplicate, again.totals.accepted),
-        (report.totals.accepted, report.totals.accepted)
-    );
-    let facts = assert_answers(log, SITE, &at).await;
-    assert_eq!(facts.from_memory, 0, "{facts:?}");
-    let total = receipt(&cluster).await["total"].clone();
-    let expected = json!({"received": 2 * events, "counted": events, "duplicate": events, "late": events, "rejected": {}});
-    assert_eq!(total, expected);
-
-    // From compacted days.
-    let days = log.answers["utc_days"].as_object().unwrap().len() as u64;
-    restart(&mut cluster, nodes, |node| node.compact_after = Duration::ZERO).await;
-    cluster
-        .until("days are compacted", |cluster| cluster.metric("tidemark_replaced_days_total") >= days)
-        .await;
-    let facts = assert_answers(log, SITE, &at).await;
-    assert!(facts.from_memory == 0 && facts.from_history > 0, "{facts:?}");
-    verify(&cluster, shards, log).await;
-    let again = log.replay(SITE, &cluster.url(0), 1, clock.as_ref()).await;
-    assert_eq!(again.totals.duplicate, report.totals.accepted);
-    assert_answers(log, SITE, &at).await;
+    let check = async |cluster: &Cluster, form: Form| {
+        let facts = assert_answers(log, SITE, &at).await;
+        if matches!(form, Form::Commits | Form::NewDays) {
+            assert!(facts.from_memory == 0 && facts.from_history > 0, "{facts:?}");
+            verify(cluster, shards, log).await;
+        }
+        match form {
+            Form::Shards => assert!(facts.from_memory > 0, "{facts:?}"),
+            Form::Commits => assert_receipts(cluster, log).await,
+            Form::NewDays => _ = replay_again(cluster, 0, log).await,
+            _ => {}
+        }
+    };
+    let days = log.answers["utc_days"].as_object().unwrap().len();
+    let case =
+        Case { forms: &[Form::Shards, Form::Recovered, Form::Commits, Form::NewDays], days, months: 0 };
+    case.run(&mut cluster, check).await;
 
     // From rows that are rebuilt from raw events.
     let rebuilt = on_history(&cluster, shards, &["rebuild", "--site", SITE]).await;

@@ -1,8 +1,8 @@
 //! Lists of authors and tags, and steps of a minute: the same numbers from every form of the events, and live.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use super::history::{clock, relax_timeouts, restart};
-use super::months::{assert_same_answers, days_before, until_files};
+use super::runner::{Case, Form};
+use super::support::{assert_same_answers, clock, days_before, relax_timeouts, restart, until_files};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tidemark_client::Subscription;
@@ -122,33 +122,22 @@ async fn every_form_of_a_day_has_the_same_lists_and_raw_events_have_minutes() {
         node.keep = 50 * DAY;
     })
     .await;
-    let history = cluster.folder.path().join("history");
     let plain = json!({"site": SITE, "url": "/", "time": day.plus(DAY / 2).as_unix_ms()});
     assert_eq!(
         cluster.http.post("/v1/events", json!(vec![plain; PLAIN_VIEWS]).to_string()).await.1["accepted"],
         PLAIN_VIEWS
     );
     post_stories(&cluster.http, day).await;
-    for form in ["shards", "closed tables", "commits", "compacted"] {
-        match form {
-            "closed tables" => cluster.until_committed().await,
-            "commits" => restart(&mut cluster, 2, |_| {}).await,
-            "compacted" => {
-                restart(&mut cluster, 2, |node| node.compact_after = Duration::ZERO).await;
-                until_files(&history, "replacements", 1).await;
-                restart(&mut cluster, 2, |_| {}).await;
-            }
-            _ => {}
-        }
+    let check = async |cluster: &Cluster, form: Form| {
         check_lists(&cluster.http, day).await;
-        check_minutes(&cluster.http, day).await;
-    }
-
-    restart(&mut cluster, 2, |node| node.retention.raw = DAY).await;
-    until_files(&history, "replacements", 3).await;
-    restart(&mut cluster, 2, |_| {}).await;
-    check_lists(&cluster.http, day).await;
-    assert_gap(&cluster.http, during(day, DAY, json!({"granularity": "1m"})), "steps of a minute").await;
+        if form == Form::Months {
+            assert_gap(&cluster.http, during(day, DAY, json!({"granularity": "1m"})), "steps of a minute")
+                .await;
+        } else {
+            check_minutes(&cluster.http, day).await;
+        }
+    };
+    Case::ONE_DAY.run(&mut cluster, check).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,9 @@
 //! The same answers from every form in which events are stored.
 
 mod ad_hoc;
-pub(crate) mod history;
+mod history;
 mod lists_and_minutes;
 pub(crate) mod months;
 mod old_days;
+mod runner;
+pub(crate) mod support;

@@ -1,22 +1,20 @@
 //! A cluster answers random questions the same from memory, from cold days and from months, also about data of the released version.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
-use super::history::{clock, relax_timeouts, restart};
+use super::runner::{Case, Form, compact};
+use super::support::{ask_all, assert_same_answers, clock, days_before, relax_timeouts, until_files};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
-use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::churn::members::until;
 use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::clusters::processes::{Process, free_port, program};
 use tidemark_tests::clusters::released::unpack_release;
 use tidemark_tests::http::{Http, until_ready};
-use tidemark_tests::traffic::history_support::{DAY, files};
+use tidemark_tests::traffic::history_support::DAY;
 
 /// Its days are those of New York, and so is the salt of its visitors.
 pub(crate) const DAILY: &str = "daily.example";
@@ -28,11 +26,6 @@ pub(crate) const DAYS: u32 = 6;
 
 fn pick<T: Clone>(random: &mut SplitMix64, choices: &[T]) -> T {
     choices[random.next() as usize % choices.len()].clone()
-}
-
-/// Returns midnight in UTC, this many days before `now`.
-pub(crate) fn days_before(now: EventTime, days: u32) -> EventTime {
-    EventTime::from_unix_ms(now.as_unix_ms() / 86_400_000 * 86_400_000).minus(days * DAY)
 }
 
 /// Posts events of some days. The second day has `large` more events of one site, half of them for one URL.
@@ -90,40 +83,6 @@ pub(crate) fn questions(first: EventTime) -> Vec<Value> {
     (0..60).map(question).collect()
 }
 
-/// Returns the rows of complete answers, and the tables that have answered.
-pub(crate) async fn ask_all(http: &Http, questions: &[Value]) -> (Vec<Value>, BTreeSet<String>) {
-    let mut rows = Vec::new();
-    let mut tables = BTreeSet::new();
-    for question in questions {
-        let answer = http.query(question.clone()).await;
-        assert_eq!(answer["facts"]["complete"], true, "{question}: {answer}");
-        let names = answer["facts"]["fromTables"].as_array().into_iter().flatten();
-        tables.extend(names.map(|name| name.as_str().unwrap().to_owned()));
-        rows.push(answer["rows"].clone());
-    }
-    (rows, tables)
-}
-
-pub(crate) async fn assert_same_answers(
-    http: &Http,
-    questions: &[Value],
-    expected: &[Value],
-) -> BTreeSet<String> {
-    let (rows, tables) = ask_all(http, questions).await;
-    for ((question, rows), expected) in questions.iter().zip(&rows).zip(expected) {
-        assert_eq!(rows, expected, "{question}");
-    }
-    tables
-}
-
-/// Waits until a store has this many files in a folder.
-pub(crate) async fn until_files(history: &Path, folder: &str, count: usize) {
-    let has_too_few = || {
-        files(history).iter().filter(|path| path.starts_with(folder) && !path.contains('#')).count() < count
-    };
-    until(folder, WAIT_TIMEOUT, || async { has_too_few().then(String::new) }).await;
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_url_that_is_small_on_each_day_can_be_the_first_of_all_days() {
     let clock = clock();
@@ -140,10 +99,7 @@ async fn a_url_that_is_small_on_each_day_can_be_the_first_of_all_days() {
             events.len()
         );
     }
-    cluster.until_committed().await;
-    restart(&mut cluster, 1, |node| node.compact_after = Duration::ZERO).await;
-    until_files(&cluster.folder.path().join("history"), "replacements", 2).await;
-    restart(&mut cluster, 1, |_| {}).await;
+    compact(&mut cluster, 2).await;
 
     let top = |measure: &str| json!({"site": DAILY, "from": first.to_string(), "to": first.plus(2 * DAY).to_string(), "groupBy": ["url"], "measures": [measure], "limit": 1});
     // The plan shows the fallback, and that only the first query reads files.
@@ -183,19 +139,14 @@ async fn three_nodes_answer_the_same_from_memory_days_and_months() {
     let questions = questions(first);
     let (expected, _) = ask_all(&cluster.http, &questions).await;
     assert!(expected.iter().filter(|rows| rows[0].is_array()).count() > 50);
-    cluster.until_committed().await;
-
-    let history = cluster.folder.path().join("history");
-    restart(&mut cluster, 3, |node| node.compact_after = Duration::ZERO).await;
-    until_files(&history, "replacements", DAYS as usize).await;
-    // Some nodes do not know all replacements yet.
-    assert_same_answers(&cluster.http, &questions, &expected).await;
-
-    restart(&mut cluster, 3, |node| node.retention.raw = DAY).await;
-    until_files(&history, "replacements", DAYS as usize + 3).await;
-    restart(&mut cluster, 3, |_| {}).await;
-    let tables = assert_same_answers(&cluster.http, &questions, &expected).await;
-    assert_eq!(Vec::from_iter(tables), ["events", "totals", "totals by country", "totals by url"]);
+    let check = async |cluster: &Cluster, form: Form| {
+        let tables = assert_same_answers(&cluster.http, &questions, &expected).await;
+        if form == Form::Months {
+            assert_eq!(Vec::from_iter(tables), ["events", "totals", "totals by country", "totals by url"]);
+        }
+    };
+    let case = Case { forms: &[Form::NewDays, Form::Months], days: DAYS as usize, months: 2 };
+    case.run(&mut cluster, check).await;
 }
 
 async fn start(program: &Path, data: &Path, settings: &[&str]) -> (Process, Http) {

@@ -1,8 +1,9 @@
 //! Old days stay right after compaction, while late events arrive and settings change.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
-use super::history::{clock, relax_timeouts, restart};
-use super::months::{DAILY, ask_all, days_before, until_files};
+use super::months::DAILY;
+use super::runner::compact;
+use super::support::{ask_all, clock, days_before, relax_timeouts, restart, until_files};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::time::{Duration, UNIX_EPOCH};
@@ -198,10 +199,7 @@ async fn a_filter_on_a_compacted_day_keeps_all_views_of_a_hot_url() {
         let (_, reply) = cluster.http.post("/v1/events", json!(events).to_string()).await;
         assert_eq!(reply["accepted"], events.len());
     }
-    cluster.until_committed().await;
-    restart(&mut cluster, 3, |node| node.compact_after = Duration::ZERO).await;
-    until_files(&cluster.folder.path().join("history"), "replacements", 1).await;
-    restart(&mut cluster, 3, |_| {}).await;
+    compact(&mut cluster, 1).await;
 
     for country in 0..COUNTRIES {
         // Sums rank the first list, and complete rows the second one.

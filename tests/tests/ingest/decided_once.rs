@@ -1,7 +1,7 @@
 //! An acknowledged event counts once, whatever happens to settings, clocks and the store afterwards.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
-use crate::forms::months::until_files;
+use crate::forms::support::until_files;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 use super::decided_once::blocks_with;
-use crate::forms::months::until_files;
+use crate::forms::support::until_files;
 use prost::Message as _;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

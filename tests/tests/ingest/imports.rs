@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 use super::decided_once::blocks_with;
-use crate::forms::history::{clock, relax_timeouts, restart};
+use crate::forms::support::{clock, relax_timeouts, restart};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! Properties reach the archive, and `tidemark forget` deletes the events of one visitor from it.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
-use crate::forms::history::{clock, relax_timeouts};
+use crate::forms::support::{clock, relax_timeouts};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tidemark_history::catalog::{Catalog, CatalogSettings};

@@ -1,8 +1,7 @@
 //! A link shows nothing of drafts, errors and orders.
 
 use super::{QUERY, WATCH, listed, next_event, open, share};
-use crate::forms::history::{relax_timeouts, restart};
-use crate::forms::months::{days_before, until_files};
+use crate::forms::support::{days_before, relax_timeouts, restart, until_files};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tidemark_history::format::cold::OldEvents;
