@@ -87,8 +87,13 @@ pub fn client(address: &str) -> reqwest::Client {
     if secured::is_secured(address) {
         return SECURED.http();
     }
+    plain_client().build().unwrap()
+}
+
+/// Returns the builder of a client without TLS. A default client would parse all certificates of the system.
+pub fn plain_client() -> reqwest::ClientBuilder {
     install_provider();
-    reqwest::Client::builder().no_proxy().build().unwrap()
+    reqwest::Client::builder().no_proxy().tls_certs_only([])
 }
 
 /// Returns the rows of an answer.

@@ -113,11 +113,10 @@ fn a_missing_page_in_code_is_found() {
 
 #[test]
 fn documents_mention_only_existing_commands_and_flags() {
-    let program = flags::Program::ask();
     let mut wrong = Vec::new();
     for file in documents() {
         let page = Page::of(&fs::read_to_string(&file).unwrap());
-        wrong.extend(program.wrong(&page).iter().map(|finding| at(&file, finding)));
+        wrong.extend(flags::PROGRAM.wrong(&page).iter().map(|finding| at(&file, finding)));
     }
     assert!(wrong.is_empty(), "unknown commands or flags:\n{}", wrong.join("\n"));
 }
@@ -126,7 +125,7 @@ fn documents_mention_only_existing_commands_and_flags() {
 fn an_unknown_command_or_flag_is_found() {
     let text = "`tidemark query --since 1h` `--replication` `tidemark quarry` `--replicas 2`\n\n\
                 ```sh\ntarget/release/tidemark verify --from -2d \\\n    --untill now  # --yes\n```\n";
-    let wrong = flags::Program::ask().wrong(&Page::of(text));
+    let wrong = flags::PROGRAM.wrong(&Page::of(text));
     let found: Vec<&str> = wrong.iter().map(|(_, what)| what.as_str()).collect();
     assert_eq!(
         found,

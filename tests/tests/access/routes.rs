@@ -136,7 +136,7 @@ fn request(server: &str, method: Method, path: &str, token: Option<&str>) -> Req
     // Making a client is slow. Connections must not outlive the runtime of their test.
     static CLIENT: LazyLock<reqwest::Client> = LazyLock::new(|| {
         tidemark_tests::tls::install_provider();
-        reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).build().unwrap()
+        tidemark_tests::http::plain_client().pool_max_idle_per_host(0).build().unwrap()
     });
     let request = CLIENT.request(method, format!("http://{server}{path}"));
     match token {

@@ -6,17 +6,21 @@
 use super::markdown::Page;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
+use std::sync::LazyLock;
 use tidemark_tests::clusters::processes::program;
 
 /// Flags of cargo and of developer tools, which documents mention without their command.
 const OTHERS: [&str; 4] = ["--bench", "--build-arg", "--test", "--jobs"];
+
+/// Commands of the built program. Reading them takes a process for each, so tests share them.
+pub(crate) static PROGRAM: LazyLock<Program> = LazyLock::new(Program::ask);
 
 /// Flags of each command, by its words: `token make`.
 pub(crate) struct Program(BTreeMap<String, BTreeSet<String>>);
 
 impl Program {
     /// Reads the commands and flags from the program's help.
-    pub(crate) fn ask() -> Self {
+    fn ask() -> Self {
         let mut commands = BTreeMap::new();
         let mut next = vec![Vec::new()];
         while let Some(words) = next.pop() {

@@ -128,7 +128,7 @@ pub(super) struct Client<'a> {
 
 impl<'a> Client<'a> {
     pub(super) fn new(folder: &'a Path) -> Self {
-        Self { folder, plain: tidemark_tests::http::client("127.0.0.1:1"), secure: None }
+        Self { folder, plain: tidemark_tests::http::plain_client().build().unwrap(), secure: None }
     }
 
     /// Returns the body of a successful reply.

@@ -85,7 +85,7 @@ impl TestEdge {
             registry: Arc::new(Mutex::new(registry)),
         };
         let edge = Edge::start(config, parts, stop.clone()).await.unwrap();
-        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let client = tidemark_tests::http::plain_client().build().unwrap();
         Self { cluster, clock, edge, client, _folder: folder, _stop: stop.drop_guard() }
     }
 

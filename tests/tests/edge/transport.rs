@@ -93,7 +93,7 @@ async fn compressed_posts_count_at_every_route_and_are_forwarded_as_they_came() 
 
 /// Starts a proxy that serves the edge below `/stats/`, and adds the client's address to `X-Forwarded-For`. Clients say where they are.
 async fn proxy_of(edge: String) -> String {
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let client = tidemark_tests::http::plain_client().build().unwrap();
     let pass = async move |request: Request| {
         let (mut head, body) = request.into_parts();
         let path = head.uri.path_and_query().unwrap().as_str().strip_prefix("/stats").unwrap().to_owned();

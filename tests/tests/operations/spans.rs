@@ -101,7 +101,7 @@ fn descendants<'a>(of: &'a [ReceivedSpan], parent: &str, path: &[(i32, &str)]) -
 }
 
 async fn ask(address: &str, path: &str, traceparent: &str, body: String) {
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let client = tidemark_tests::http::plain_client().build().unwrap();
     let request =
         client.post(format!("http://{address}{path}")).header("traceparent", traceparent).body(body);
     let reply = request.send().await.unwrap();

@@ -70,7 +70,7 @@ impl TestWorld {
 
 /// Posts events one at a time, each with a URL of its own, until the edge is gone. Returns the accepted events and the latency of each.
 async fn post(edge: String, next: Arc<AtomicU64>, stop: Arc<AtomicU64>) -> (Vec<u64>, Vec<Duration>) {
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let client = tidemark_tests::http::plain_client().build().unwrap();
     let mut taken = Vec::new();
     let mut times = Vec::new();
     loop {

@@ -104,7 +104,7 @@ fn ascending<'a>(texts: impl Iterator<Item = &'a String>) -> Vec<String> {
 }
 
 fn position(texts: &[String], text: &str) -> u32 {
-    texts.iter().position(|known| known == text).unwrap() as u32
+    texts.binary_search_by(|known| known.as_str().cmp(text)).unwrap() as u32
 }
 
 fn push(column: &mut MeasureColumn, at: usize, numbers: &Numbers) {

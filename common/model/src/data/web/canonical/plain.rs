@@ -35,6 +35,7 @@ mod tests {
     use super::*;
     use crate::data::web::canonical::{KeepParams, MAX_URL_BYTES, parsed_url, url};
     use proptest::prelude::*;
+    use proptest::string::string_regex;
     use tidemark_proto::v1::Reason;
 
     #[test]
@@ -50,9 +51,9 @@ mod tests {
 
         #[test]
         fn the_parser_agrees(
-            start in r"https?://(www\.)?",
-            site in r"([a-c]|[d-f]|[.-]|\.|1|0x|xn--|[Aü@:]){0,5}",
-            path in r"(/[a-cA1._~-]{0,3}){0,3}([?#%;\\ ]a)?",
+            start in string_regex(r"https?://(www\.)?").unwrap(),
+            site in string_regex(r"([a-c]|[d-f]|[.-]|\.|1|0x|xn--|[Aü@:]){0,5}").unwrap(),
+            path in string_regex(r"(/[a-cA1._~-]{0,3}){0,3}([?#%;\\ ]a)?").unwrap(),
         ) {
             let address = format!("{start}{site}{path}");
             let keep = KeepParams::default();

@@ -159,6 +159,8 @@ mod tests {
         let grammar =
             constant_pattern(r"(?-u)^[A-Za-z][A-Za-z0-9+.-]*://(?:[^/?#@]*@)?(\[[0-9A-Fa-f:.]+\]|[^/?#:]+)");
         let addresses = r"(http|[aZ1+_]{0,2})(://|://|:/)([a1gü.\n]|[@:]|[\[\]]|\[[:1f]{0,2}\]|[/?#]){0,7}";
+        // A bare pattern would be compiled for each case.
+        let addresses = proptest::string::string_regex(addresses).unwrap();
         proptest!(ProptestConfig::with_cases(10_000), |(address in addresses)| {
             let expected = grammar.captures(address.as_bytes()).and_then(|captures| captures.get(1));
             prop_assert_eq!(find_host(address.as_bytes()), expected.map(|host| host.as_bytes()));
