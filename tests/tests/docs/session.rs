@@ -35,7 +35,7 @@ esac
 const PORTS: [u16; 7] = [7100, 7101, 7102, 7103, 8100, 8101, 8200];
 /// Replacements that reduce the load of a test.
 const SMALLER: [(&str, &str); 2] = [
-    ("--rate 20000 --for 30s", "--rate 500 --for 3s"),
+    ("--rate 1000 --for 10s", "--rate 500 --for 3s"),
     ("--release -- demo", "--release -- demo --days 2 --rate 0.1"),
 ];
 /// Commands that a reader leaves running, and their output when they serve.

@@ -3,6 +3,7 @@
 //! The tests run whole nodes over a store whose faults depend on a seed. The seeds are printed, and `TIDEMARK_SEED` sets one.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
+use futures::future::join_all;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_history::store::Operation;
@@ -83,9 +84,12 @@ async fn survives_faults(seed: u64, nodes: usize, shards: u32, keep: Duration) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_store_fails_all_the_time_loses_nothing_and_counts_nothing_twice() {
-    for seed in seeds("a node and a failing store") {
-        survives_faults(seed, 1, 8, Duration::ZERO).await;
-    }
+    join_all(
+        seeds("a node and a failing store")
+            .into_iter()
+            .map(|seed| survives_faults(seed, 1, 8, Duration::ZERO)),
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,6 +3,7 @@
 //! Blocks are assigned at random. The seeds are printed, and `TIDEMARK_SEED` sets one.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
+use futures::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -182,23 +183,18 @@ async fn two_write(seed: u64, fails: bool, compacts: bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_covers_the_union_of_what_two_writers_have_once() {
-    for seed in seeds("two writers") {
-        two_write(seed, false, false).await;
-    }
+    join_all(seeds("two writers").into_iter().map(|seed| two_write(seed, false, false))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_covers_the_union_once_although_commits_conflict_and_replies_are_lost() {
-    for seed in seeds("two writers and a failing store") {
-        two_write(seed, true, false).await;
-    }
+    join_all(seeds("two writers and a failing store").into_iter().map(|seed| two_write(seed, true, false)))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_covers_the_union_once_although_both_compact_what_both_still_write() {
-    for seed in seeds("two writers that compact") {
-        two_write(seed, true, true).await;
-    }
+    join_all(seeds("two writers that compact").into_iter().map(|seed| two_write(seed, true, true))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

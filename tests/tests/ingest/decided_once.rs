@@ -95,7 +95,12 @@ async fn send(cluster: &Cluster, node: usize, blocks: &[v1::Block]) -> Result<(u
 async fn events_that_one_node_accepts_count_at_owners_with_a_lower_limit() {
     let clock = noon();
     let days = |node: &NodeConfig| if node.id.as_str() == "n0" { 30 } else { 3 };
-    let cluster = start(2, &clock, |node| node.times.accept_late = days(node) * DAY).await;
+    let cluster = start(2, &clock, |node| {
+        node.times.accept_late = days(node) * DAY;
+        // A second owner looks for the commits of old days only after this time.
+        node.backup_flush = Duration::from_secs(2);
+    })
+    .await;
     assert_eq!(send(&cluster, 0, &blocks(1, clock.now().minus(10 * DAY), clock.now())).await, Ok((50, 0)));
     assert_eq!(views(&cluster).await, 50);
     commit(&cluster, &clock).await;
