@@ -27,13 +27,13 @@ fn say(what: &str) {
 #[test]
 fn every_acknowledged_event_counts_once_after_all_faults() {
     let first = number("TIDEMARK_SIM_FIRST", 1);
-    add_up(Schedule::of, first..first + number("TIDEMARK_SIM_SEEDS", 20));
+    add_up(Schedule::of, first..first + number("TIDEMARK_SIM_SEEDS", 6));
 }
 
 #[test]
 fn one_full_slow_stalled_dead_or_lost_disk_costs_no_acknowledged_event() {
-    // Two seeds for each kind of bad disk, and two that found defects; `simulate --bad-disk` runs more.
-    for seeds in [1..12, 170..171] {
+    // A seed for each kind of bad disk, and two that found defects; `simulate --bad-disk` runs more.
+    for seeds in [1..6, 11..12, 170..171] {
         add_up(Schedule::with_bad_disk, seeds);
     }
 }
@@ -41,13 +41,21 @@ fn one_full_slow_stalled_dead_or_lost_disk_costs_no_acknowledged_event() {
 #[test]
 fn a_complete_answer_has_every_event_while_nodes_return_without_the_others() {
     // `simulate --absences` runs more.
-    add_up(Schedule::with_absences, 1..13);
+    add_up(Schedule::with_absences, 1..5);
 }
 
 #[test]
 fn every_acknowledged_event_counts_once_in_each_of_two_regions() {
     // `simulate --regions` runs more.
-    add_up(Schedule::with_regions, 1..5);
+    add_up(Schedule::with_regions, 1..3);
+}
+
+#[test]
+#[ignore = "takes minutes: `tests/long` runs it"]
+fn further_seeds_of_bad_disks_absences_and_regions_find_nothing() {
+    add_up(Schedule::with_bad_disk, 6..11);
+    add_up(Schedule::with_absences, 5..13);
+    add_up(Schedule::with_regions, 3..5);
 }
 
 /// Simulates the schedules of these seeds, and checks that none fails.

@@ -95,6 +95,7 @@ async fn the_sample_log_gives_its_answers_in_every_stage_of_storage() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes minutes: `tests/long` runs it"]
 async fn the_sample_log_gives_its_answers_in_every_stage_of_storage_on_three_nodes() {
     through_all_stages(3, 64, &KnownLog::sample()).await;
 }

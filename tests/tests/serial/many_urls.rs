@@ -47,6 +47,7 @@ fn row((url, numbers): &(String, Numbers)) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes minutes: `tests/long` runs it"]
 async fn top_lists_over_more_urls_than_groups_fit_into_an_answer_are_exact_after_a_restart() {
     let _turn = crate::TURN.write().await;
     let hour = ManyUrls { from: EventTime::from_unix_ms(NOON_MS - 3_600_000), urls: URLS };
