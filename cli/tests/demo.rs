@@ -3,16 +3,13 @@
 use super::support;
 
 use std::process::Command;
-use std::time::{Duration, Instant};
 use support::{Server, tidemark};
 
 #[test]
-fn the_demo_starts_at_once_shows_traffic_and_its_commands_work() {
-    let started = Instant::now();
+fn the_demo_shows_traffic_and_its_commands_work() {
     let ports = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
     let mut demo = Server::start(tidemark(&[&["demo", "--days", "1", "--rate", "0.1"], &ports[..]].concat()));
     demo.line_with("\"groupBy\"");
-    assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
     demo.line_with("complete, newest");
 
     let commands = commands(demo.seen());

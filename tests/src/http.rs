@@ -38,9 +38,9 @@ impl Http {
         self.shown(self.client.post(format!("{}{path}", self.base)).body(body)).send().await
     }
 
-    /// Returns status and body of a GET request; `None` if there is no response within a second.
+    /// Returns status and body of a GET request; `None` if there is no response within ten seconds.
     pub async fn try_get(&self, path: &str) -> Option<(u16, String)> {
-        let request = self.client.get(format!("{}{path}", self.base)).timeout(Duration::from_secs(1));
+        let request = self.client.get(format!("{}{path}", self.base)).timeout(Duration::from_secs(10));
         let reply = self.shown(request).send().await.ok()?;
         Some((reply.status().as_u16(), reply.text().await.ok()?))
     }

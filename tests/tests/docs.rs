@@ -26,6 +26,8 @@ use std::process::{Command, Stdio};
 
 /// Attempts of a session. A new one is needed if another program has taken one of its ports.
 const ATTEMPTS: usize = 5;
+/// Time limit of queries in the commands of a page. The default suits a release build that has the machine for itself.
+const QUERY_TIMEOUT: &str = "15s";
 /// Folders with generated files, and with Markdown of other projects.
 const NOT_OURS: [&str; 5] = ["target", "node_modules", "venv", "generated", "dist"];
 

@@ -1,7 +1,6 @@
 //! Members that start, join, leave and change, in one region or two.
 
 mod one_process;
-mod readiness;
 mod real_processes;
 mod regions;
 mod replication;

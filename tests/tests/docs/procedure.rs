@@ -61,6 +61,7 @@ impl<'a> Shell<'a> {
             .current_dir(folder)
             .env_clear()
             .env("PATH", path)
+            .env("TIDEMARK_QUERY_TIMEOUT", super::QUERY_TIMEOUT)
             .envs(settings.iter().copied());
         command
             .stdin(Stdio::piped())

@@ -148,6 +148,7 @@ impl Session {
             .env("TIDEMARK_SETTLE", "0s")
             .env("TIDEMARK_STATE", self.folder.path().join("state"))
             .env("TIDEMARK_DRAIN_TIMEOUT", "2s")
+            .env("TIDEMARK_QUERY_TIMEOUT", super::QUERY_TIMEOUT)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

@@ -136,9 +136,18 @@ async fn clocks_apart_late_and_rejected_events_and_a_journal_that_is_not_trimmed
     );
 
     faulty.set(Faults { away: true, ..Faults::default() });
-    // Some seconds have passed. The test clock stands still, so after a few more seconds it is wrong again.
-    clock.set(SystemClock.now());
-    let found = until_found(&to, &at, "store-away", "n0").await;
+    // The test clock stands still, so it is right only while it is set again and again.
+    let keep_right = async {
+        loop {
+            clock.set(SystemClock.now());
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let found: BTreeSet<(String, String)> = tokio::select! {
+        biased;
+        never = keep_right => never,
+        found = until_found(&to, &at, "store-away", "n0") => found,
+    };
     assert!(!found.iter().any(|(check, _)| check == "clocks-apart"), "{found:?}");
     // The bucket is due from the flusher's next poll on, so the clock advances until two minutes have passed since.
     let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;

@@ -3,12 +3,14 @@
 
 mod churn;
 mod dashboard;
+mod demo;
 mod edge;
 mod many_urls;
 mod memory;
 mod neighbours;
 mod networks;
 mod quotas;
+mod readiness;
 mod slow;
 mod subscriptions;
 

@@ -1,5 +1,6 @@
 //! `/readyz` of nodes and coordinators in all phases.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
+//!
+//! Some phases last only until a paused node counts as failed, so a busy machine would miss them.
 
 use std::time::Duration;
 use tidemark_model::data::time::{Clock as _, EventTime};
@@ -78,6 +79,7 @@ async fn send(url: &str, batches: Vec<v1::EventBatch>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_starting_node_is_not_ready_until_it_has_replayed_its_journal() {
+    let _turn = crate::TURN.write().await;
     let clock = TestClock::at(EventTime::from_unix_ms(1_700_000_200_000));
     let mut cluster = Cluster::start(1, 4, clock.clone(), |_, _| {}).await;
     let now_ms = clock.now().as_unix_ms();
@@ -113,6 +115,7 @@ async fn a_starting_node_is_not_ready_until_it_has_replayed_its_journal() {
 
 #[tokio::test]
 async fn a_node_is_not_ready_while_it_joins_and_leaves() {
+    let _turn = crate::TURN.write().await;
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();
     let node = |me: usize, addresses: &[String]| -> Vec<String> {
@@ -168,6 +171,7 @@ async fn a_node_is_not_ready_while_it_joins_and_leaves() {
 
 #[tokio::test]
 async fn a_coordinator_is_ready_while_all_shards_have_nodes_and_until_it_stops() {
+    let _turn = crate::TURN.write().await;
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().to_str().unwrap().to_owned();
     let coordinator = |addresses: &[String]| {
