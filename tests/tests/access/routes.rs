@@ -134,10 +134,8 @@ impl Tenants {
 
 fn request(server: &str, method: Method, path: &str, token: Option<&str>) -> RequestBuilder {
     // Making a client is slow. Connections must not outlive the runtime of their test.
-    static CLIENT: LazyLock<reqwest::Client> = LazyLock::new(|| {
-        tidemark_tests::tls::install_provider();
-        tidemark_tests::http::plain_client().pool_max_idle_per_host(0).build().unwrap()
-    });
+    static CLIENT: LazyLock<reqwest::Client> =
+        LazyLock::new(|| tidemark_tests::http::plain_client().pool_max_idle_per_host(0).build().unwrap());
     let request = CLIENT.request(method, format!("http://{server}{path}"));
     match token {
         Some(token) => request.bearer_auth(token),

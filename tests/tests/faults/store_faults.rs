@@ -84,12 +84,8 @@ async fn survives_faults(seed: u64, nodes: usize, shards: u32, keep: Duration) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_store_fails_all_the_time_loses_nothing_and_counts_nothing_twice() {
-    join_all(
-        seeds("a node and a failing store")
-            .into_iter()
-            .map(|seed| survives_faults(seed, 1, 8, Duration::ZERO)),
-    )
-    .await;
+    let seeds = seeds("a node and a failing store");
+    join_all(seeds.into_iter().map(|seed| survives_faults(seed, 1, 8, Duration::ZERO))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -183,18 +183,20 @@ async fn two_write(seed: u64, fails: bool, compacts: bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_covers_the_union_of_what_two_writers_have_once() {
-    join_all(seeds("two writers").into_iter().map(|seed| two_write(seed, false, false))).await;
+    let seeds = seeds("two writers");
+    join_all(seeds.into_iter().map(|seed| two_write(seed, false, false))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_covers_the_union_once_although_commits_conflict_and_replies_are_lost() {
-    join_all(seeds("two writers and a failing store").into_iter().map(|seed| two_write(seed, true, false)))
-        .await;
+    let seeds = seeds("two writers and a failing store");
+    join_all(seeds.into_iter().map(|seed| two_write(seed, true, false))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_covers_the_union_once_although_both_compact_what_both_still_write() {
-    join_all(seeds("two writers that compact").into_iter().map(|seed| two_write(seed, true, true))).await;
+    let seeds = seeds("two writers that compact");
+    join_all(seeds.into_iter().map(|seed| two_write(seed, true, true))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
