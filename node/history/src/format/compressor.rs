@@ -3,7 +3,7 @@
 use std::io;
 use zstd::zstd_safe::CParameter;
 
-/// Level 3 takes a third longer and saves 0.3 percent.
+/// Level 3 takes a third longer and saves 0.3 percent. Higher ones are not built: see `.cargo/config.toml`.
 pub(super) const LEVEL: i32 = 1;
 
 /// Kind of bytes to compress.
