@@ -133,7 +133,7 @@ pub(super) async fn check(
     let mut verdict = Verdict { sure: total.sure, unsure: total.unsure, ..Verdict::default() };
     let site = |(&number, sent)| {
         let verdict = Verdict::default();
-        SiteCheck { client, generator, number, sent, deadline, within, verdict }.check().boxed()
+        SiteCheck { client, generator, number, sent, deadline, within, verdict }.check()
     };
     let sites: Vec<BoxFuture<'_, _>> = sent.sites.iter().map(site).collect();
     let mut checked = futures::stream::iter(sites).buffer_unordered(ASKED);
@@ -153,12 +153,15 @@ struct SiteCheck<'a> {
     verdict: Verdict,
 }
 
-impl SiteCheck<'_> {
-    async fn check(mut self) -> Result<Verdict, CheckError> {
-        self.check_buckets().await?;
-        self.check_dimensions().await?;
-        self.check_urls().await?;
-        Ok(self.verdict)
+impl<'a> SiteCheck<'a> {
+    fn check(mut self) -> BoxFuture<'a, Result<Verdict, CheckError>> {
+        async move {
+            self.check_buckets().await?;
+            self.check_dimensions().await?;
+            self.check_urls().await?;
+            Ok(self.verdict)
+        }
+        .boxed()
     }
 
     async fn check_buckets(&mut self) -> Result<(), CheckError> {

@@ -8,6 +8,7 @@ use super::run::RunError;
 use super::stats::QUERY_KINDS;
 use super::ticks::{PreciseTimer, Ticks};
 use crate::traffic::random::{Random, stream};
+use futures::future::BoxFuture;
 use rand::RngExt as _;
 use std::io;
 use std::sync::Arc;
@@ -74,15 +75,22 @@ impl QueryLoad {
     }
 
     /// Sends a query at each tick. Returns when all queries have finished.
-    pub(super) async fn run(self, recorder: Arc<Recorder>, started: Instant, stop: CancellationToken) {
-        let Self { runtime, client, timer } = self;
-        let options = &recorder.options;
-        let step = Duration::from_secs_f64(1.0 / options.queries_per_second);
-        let ticks = Ticks::every(step, options.schedule.duration, started, timer);
-        let result = runtime.run(send_queries(client, recorder, ticks, started, stop)).await;
-        if let Err(error) = result.and_then(|result| result) {
-            tracing::error!(%error, "queries ended early");
-        }
+    pub(super) fn run(
+        self,
+        recorder: Arc<Recorder>,
+        started: Instant,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Self { runtime, client, timer } = self;
+            let options = &recorder.options;
+            let step = Duration::from_secs_f64(1.0 / options.queries_per_second);
+            let ticks = Ticks::every(step, options.schedule.duration, started, timer);
+            let result = runtime.run(send_queries(client, recorder, ticks, started, stop)).await;
+            if let Err(error) = result.and_then(|result| result) {
+                tracing::error!(%error, "queries ended early");
+            }
+        })
     }
 }
 
