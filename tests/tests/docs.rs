@@ -126,7 +126,7 @@ fn documents_mention_only_existing_commands_and_flags() {
 #[test]
 fn an_unknown_command_or_flag_is_found() {
     let text = "`tidemark query --since 1h` `--replication` `tidemark quarry` `--replicas 2`\n\n\
-                ```sh\ntarget/release/tidemark verify --from -2d \\\n    --untill now  # --yes\n```\n";
+                ```sh\ntarget/quick/tidemark verify --from -2d \\\n    --untill now  # --yes\n```\n";
     let wrong = flags::PROGRAM.wrong(&Page::of(text));
     let found: Vec<&str> = wrong.iter().map(|(_, what)| what.as_str()).collect();
     assert_eq!(
@@ -270,13 +270,13 @@ async fn a_command_that_fails_is_found() {
         return print_notice(&format!("SKIPPED: commands that fail: {why}"));
     }
     let failing = [
-        ("target/release/tidemark query --nonsense", "--nonsense"),
-        ("target/release/tidemark node --single --shards 3", "ended by itself"),
+        ("target/quick/tidemark query --nonsense", "--nonsense"),
+        ("target/quick/tidemark node --single --shards 3", "ended by itself"),
         (
-            "target/release/tidemark node --single\ncurl -s 127.0.0.1:8100/v1/query -d '{\"site\":1}'",
+            "target/quick/tidemark node --single\ncurl -s 127.0.0.1:8100/v1/query -d '{\"site\":1}'",
             "invalid_argument",
         ),
-        ("cargo run --release -- dema", "dema"),
+        ("cargo run --profile quick -- dema", "dema"),
         ("cargo install tidemark", "cargo install"),
     ];
     for (commands, said) in failing {

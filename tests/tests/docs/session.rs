@@ -26,8 +26,8 @@ use tokio::time::Instant;
 const PRELUDE: &str = include_str!("session.sh");
 const CARGO: &str = "#!/bin/sh
 case $* in
-  'build --release') ;;
-  'run --release -- '*) shift 3; exec target/release/tidemark \"$@\" ;;
+  'build --profile quick') ;;
+  'run --profile quick -- '*) shift 4; exec target/quick/tidemark \"$@\" ;;
   *) echo \"this test does not support cargo $*\" >&2; exit 1 ;;
 esac
 ";
@@ -36,7 +36,7 @@ const PORTS: [u16; 7] = [7100, 7101, 7102, 7103, 8100, 8101, 8200];
 /// Replacements that reduce the load of a test.
 const SMALLER: [(&str, &str); 2] = [
     ("--rate 1000 --for 10s", "--rate 500 --for 3s"),
-    ("--release -- demo", "--release -- demo --days 2 --rate 0.1"),
+    ("--profile quick -- demo", "--profile quick -- demo --days 2 --rate 0.1"),
 ];
 /// Commands that a reader leaves running, and their output when they serve.
 const SERVERS: [(&str, &str); 5] = [
@@ -46,8 +46,8 @@ const SERVERS: [(&str, &str); 5] = [
     (" coordinator", "coordinator is listening"),
     (" edge", "the edge is listening"),
 ];
-const PROGRAM: &str = "target/release/tidemark";
-const RUN: &str = "cargo run --release --";
+const PROGRAM: &str = "target/quick/tidemark";
+const RUN: &str = "cargo run --profile quick --";
 
 /// Returns the sample log with the dates of yesterday and the day before.
 fn log_of_yesterday(repository: &Path) -> String {
@@ -76,7 +76,7 @@ impl Session {
     pub(crate) fn begin(repository: &Path) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let at = |path: &str| folder.path().join(path);
-        for path in ["target/release", "bin", "logs"] {
+        for path in ["target/quick", "bin", "logs"] {
             fs::create_dir_all(at(path)).unwrap();
         }
         symlink(program(), at(PROGRAM)).unwrap();
