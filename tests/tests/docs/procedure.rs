@@ -75,7 +75,8 @@ impl<'a> Shell<'a> {
     /// Returns the output of the commands until the shell waits.
     pub(super) async fn until_waiting(&mut self) -> String {
         let mut printed = String::new();
-        while let Ok(Ok(Some(line))) = timeout(WAIT_TIMEOUT, self.lines.next_line()).await {
+        // `compare` prints nothing until it has read two years by every dimension.
+        while let Ok(Ok(Some(line))) = timeout(3 * WAIT_TIMEOUT, self.lines.next_line()).await {
             if line == WAITING {
                 return printed;
             }
