@@ -1,31 +1,35 @@
-// Settings of the browser tests. They use the system's Chromium, and run one after another, because some measure time.
+// Settings of the tests. `run` starts them.
 
 import { defineConfig } from "@playwright/test";
+import { launchOptions } from "./support/browser";
 
-export const CHROMIUM_FLAGS = [
-  "--no-sandbox",
-  "--disable-gpu",
-  "--disable-quic",
-  "--no-first-run",
-  "--disable-background-networking",
-  "--disable-component-update",
-  "--disable-sync",
-];
+/** Tag of tests with a limit for a duration. They need the machine alone. */
+const TIMED = /@timed/;
 
 export default defineConfig({
-  testDir: ".",
   testMatch: "*.spec.ts",
   workers: 1,
-  timeout: 60_000,
+  // Some tests open every view, on a busy machine. Each of their steps has a limit of its own.
+  timeout: 180_000,
   expect: { timeout: 15_000 },
   forbidOnly: true,
   reporter: [["list"]],
-  outputDir: process.env["TIDEMARK_E2E_RESULTS"] ?? "test-results",
   use: {
-    browserName: "chromium",
-    headless: true,
     viewport: { width: 1440, height: 900 },
-    launchOptions: { executablePath: process.env["CHROMIUM"] ?? "/usr/bin/chromium", args: CHROMIUM_FLAGS },
+    launchOptions: launchOptions(),
+    actionTimeout: 60_000,
     screenshot: "only-on-failure",
   },
+  projects: [
+    {
+      name: "browser",
+      testIgnore: "e2e/unit/*",
+      grepInvert: TIMED,
+      // Without a GPU, each frame of a transition costs CPU time.
+      use: { contextOptions: { reducedMotion: "reduce" } },
+    },
+    { name: "unit", testDir: "unit" },
+    // A run empties its folder, and this one follows the others.
+    { name: "timed", grep: TIMED, outputDir: "test-results/timed" },
+  ],
 });

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 mod churn;
-mod dashboard;
 mod demo;
 mod edge;
 mod many_urls;

@@ -1,40 +1,10 @@
-// Bookmarks of all releases show what they showed. The tables have what each release wrote into addresses: add rows,
-// and change none.
+// Bookmarks of earlier releases in a browser. unit/bookmarks.spec.ts has all their parameters.
 
 import { expect, test } from "@playwright/test";
-import { formatAddress, parseAddress } from "../../src/state/address";
-import { type Schema, offeredMeasuresOf } from "../../src/state/schema";
-import { panelsOf } from "../../src/queries/panels";
 import { SITE, TestCluster } from "../support/cluster";
 import { useAssets } from "../support/dashboard";
 
-const SOURCES = "source channel campaign referrer referrer_url visit_source visit_campaign";
-/** Own dimensions of a user. 0.4.0 made all but the first a default. */
-const OWN = "plan tag subdivision reader visit_entry visit_story currency loyalty";
-const EARLY = {
-  sources: SOURCES,
-  places: "country region city language",
-  devices: "device browser os",
-  others: "visitor_type request status",
-};
-const TABS = {
-  "0.1.0": { ...EARLY, content: `section author title published_at previous_url link_place ${OWN}` },
-  "0.3.0": { ...EARLY, content: `section author title ${OWN}` },
-  "0.4.0": {
-    sources: SOURCES,
-    content: "section author tag plan title",
-    places: "country subdivision region city language",
-    devices: "device browser os request status",
-    others: "reader visitor_type",
-  },
-};
-const TABS_OF_BOTS = { bots: "browser", kinds: "request status", places: "country subdivision region city language" };
-const VIEWS = "now url flow sites board events compare days links authors check dead traffic goals places";
-const RANGES = "30m 1h 6h 24h today yesterday week 7d month 30d 1y 2y 2026-03-01..2026-03-07";
-
 let cluster: TestCluster;
-let schema: Schema;
-
 test.beforeAll(async () => {
   cluster = await TestCluster.single(
     "--add-dimensions",
@@ -42,14 +12,6 @@ test.beforeAll(async () => {
     "--add-measures",
     "revenue_cents=sum(revenue_cents, purchase)",
   );
-  const described = (await (await fetch(cluster.url("/v1/describe"))).json()) as {
-    dimensions: string[];
-    measures: { name: string; kind: string }[];
-  };
-  schema = {
-    dimensions: described.dimensions,
-    measures: new Map(described.measures.map(({ name, kind }) => [name, kind])),
-  };
   const dimensions = {
     section: "News",
     author: "Ann",
@@ -65,63 +27,6 @@ test.beforeAll(async () => {
   ]);
 });
 test.afterAll(() => cluster.end());
-
-function panelsAt(bookmark: string) {
-  const address = parseAddress(bookmark);
-  expect(["traffic", "url"], bookmark).toContain(address.view);
-  return panelsOf(schema, { ...address, measure: "views", isPage: address.view === "url" });
-}
-
-for (const [release, tabs] of Object.entries(TABS)) {
-  test(`each tab of ${release} opens its list`, () => {
-    for (const [view, panels] of [
-      ["", tabs],
-      ["view=url&url=/a", tabs],
-      ["audience=bots", TABS_OF_BOTS],
-    ] as const) {
-      for (const [panel, dimensions] of Object.entries(panels)) {
-        const shown = dimensions
-          .split(" ")
-          .map(
-            (dimension) =>
-              panelsAt(`${view}&panel.${panel}=${dimension}`).find(({ name }) => name === panel)?.dimension,
-          );
-        expect(shown.join(" "), `${view} ${panel}`).toBe(dimensions);
-      }
-    }
-  });
-}
-
-test("an own name that became a default is still offered", () => {
-  for (const view of ["traffic", "url"])
-    expect(panelsAt(`view=${view}`).flatMap(({ dimensions }) => dimensions)).toEqual(
-      expect.arrayContaining(OWN.split(" ")),
-    );
-  expect(offeredMeasuresOf(schema)).toContain("revenue_cents");
-  expect(panelsAt("panel.content=unknown")).toEqual(panelsAt("view=traffic"));
-});
-
-test("each parameter keeps its meaning", () => {
-  const bookmarks: [string, Record<string, unknown>][] = [
-    [
-      "site=*&where.country=DE&where.country=AT&every=5000",
-      { site: "*", where: { country: ["DE", "AT"] }, every: 5000 },
-    ],
-    ["measure=load_ms.p95", { view: "traffic", measure: "load_ms.p95" }],
-    ["all=1&search=storm", { view: "traffic", all: true, search: "storm" }],
-    ["view=url&url=/a%3Fb%3D1", { url: "/a?b=1" }],
-    ["view=links&of=/sport", { linksOf: "/sport" }],
-    ["view=days&day=2026-03-10&versus=2026-03-03", { day: "2026-03-10", versus: "2026-03-03" }],
-    ["view=goals&panel.goal=7&panel.desk=section", { panels: { goal: "7", desk: "section" } }],
-  ];
-  for (const view of VIEWS.split(" ")) bookmarks.push([`view=${view}`, { view }]);
-  for (const range of RANGES.split(" ")) bookmarks.push([`range=${range}`, { view: "traffic", range }]);
-  for (const [bookmark, meaning] of bookmarks) {
-    const address = parseAddress(bookmark);
-    expect(address, bookmark).toMatchObject(meaning);
-    expect(parseAddress(formatAddress(address)), bookmark).toEqual(address);
-  }
-});
 
 test("a browser shows the lists and orders of bookmarks", async ({ page }) => {
   await useAssets(page);

@@ -29,7 +29,7 @@ test("numbers move while events are sent, without a reload", async ({ page }) =>
   await dashboard.expectMarked();
 });
 
-test.describe("acknowledged events show soon", () => {
+test.describe("acknowledged events show soon", { tag: "@timed" }, () => {
   // Other load on the machine affects the times, so retries are allowed.
   test.describe.configure({ retries: 2 });
 

@@ -1,7 +1,6 @@
 // Odd texts in the address, the browser and events neither blank a view nor widen it.
 
 import { expect, test } from "@playwright/test";
-import { formatMoney } from "../../src/views/goals/money";
 import { SITE, type TestCluster } from "../support/cluster";
 import { Dashboard, useAssets } from "../support/dashboard";
 import { startNewsroom } from "../support/newsroom";
@@ -74,13 +73,3 @@ for (const view of ["goals", "url"] as const) {
     }
   });
 }
-
-test("an amount stays short with many currencies and digits", () => {
-  const money = new Map([
-    ["GBP", 1],
-    ["EUR", 1e11],
-    ["USD", 1e11 - 1],
-  ]);
-  expect(formatMoney(money)).toBe("£0.01 + €1B + $999,999,999.99");
-  expect(formatMoney(money.set("JPY", 2))).toBe("€1B + $999,999,999.99 + ¥2 + 1 more");
-});

@@ -47,7 +47,9 @@ test.describe("with two owners for each shard", () => {
     await dashboard.expectMarked();
   });
 
-  test("the Flow view shows the failure and recovery of a node within ten seconds", async ({ page }) => {
+  test("the Flow view shows the failure and recovery of a node within ten seconds", { tag: "@timed" }, async ({
+    page,
+  }) => {
     const within = { timeout: 10_000 };
     const dashboard = await Dashboard.open(page, cluster, "", "flow");
     const node = page.locator('.flow-node[data-node="n2"]');

@@ -45,7 +45,7 @@ test.describe("with some events", () => {
   });
   test.afterAll(() => cluster.end());
 
-  test("the page uses no other host, and paints soon", async ({ page }) => {
+  test("the page uses no other host, and paints soon", { tag: "@timed" }, async ({ page }) => {
     const hosts = new Set<string>();
     page.on("request", (request) => hosts.add(new URL(request.url()).host));
     for (const view of VIEWS) {
@@ -123,7 +123,7 @@ test.describe("with some events", () => {
   }
 });
 
-test(`with ${MANY_URLS} URLs the page responds within ${RESPONSIVE_MS} ms`, async ({ page }) => {
+test(`with ${MANY_URLS} URLs the page responds within ${RESPONSIVE_MS} ms`, { tag: "@timed" }, async ({ page }) => {
   const cluster = await TestCluster.single();
   try {
     for (let from = 0; from < MANY_URLS; from += 1_000) {

@@ -334,7 +334,9 @@ test("a company account leads back to the link, and its groups decide about site
   await expect(page.getByText("Signed in as ann <b>Example</b>")).toBeVisible();
 });
 
-test("the provider renews an open page by itself, until the person leaves the group", async ({ page }) => {
+test("the provider renews an open page by itself, until the person leaves the group", { tag: "@timed" }, async ({
+  page,
+}) => {
   const [provider, settings] = await withProvider(`oidc_lifetime = "3s"`);
   await provider.start();
   await start(settings);

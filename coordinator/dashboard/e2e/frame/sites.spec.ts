@@ -12,8 +12,7 @@ test.beforeAll(async () => {
 test.afterAll(() => cluster.end());
 
 test("a site without events shows how to send the first one, and goes live", async ({ page }) => {
-  const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url("/?view=traffic&site=other.example"));
+  const dashboard = await Dashboard.openSite(page, cluster, "other.example");
   await expect(dashboard.curl()).toContainText('"site":"other.example"');
   await expect(page.getByRole("heading", { level: 1 })).toContainText("other.example");
   await dashboard.mark();
@@ -29,8 +28,7 @@ test("an address without a site gets the name of the site that it shows", async 
 });
 
 test("a mistyped site leads to the similar one", async ({ page }) => {
-  const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url("/?view=traffic&site=exampel.com"));
+  const dashboard = await Dashboard.openSite(page, cluster, "exampel.com");
   await page.getByTestId("similar").getByRole("link", { name: SITE }).click();
   await expect(dashboard.viewsOf("/a")).toHaveText("1");
 });
@@ -59,3 +57,19 @@ test("a refusal of the coordinator is shown with its reason, and retried", async
   await expect(dashboard.viewsOf("/a")).toHaveText("1");
   await expect(dashboard.away()).toBeHidden();
 });
+
+for (const [view, stream, notice] of [
+  ["events", /Analytics\/FollowEvents/, "No connection to the server."],
+  ["flow", /Analytics\/WatchFlow/, "No connection to the server."],
+  ["check", /check\/follow/, "No connection to the server. Trying again"],
+] as const) {
+  test(`the view ${view} says that its stream is lost, and opens it again`, async ({ page }) => {
+    let isAway = true;
+    await page.route(stream, (route) => (isAway ? route.abort() : route.continue()));
+    const dashboard = await Dashboard.open(page, cluster, "", view);
+    await expect(page.getByText(notice)).toBeVisible();
+    isAway = false;
+    await dashboard.settled();
+    await expect(page.getByText(notice)).toBeHidden();
+  });
+}

@@ -56,10 +56,7 @@ export class Process {
   /** Starts the program and waits until it logs `ready`. */
   static async start(args: string[], ready: string): Promise<Process> {
     const program = process.env["TIDEMARK_PROGRAM"];
-    if (!program)
-      throw new Error(
-        "TIDEMARK_PROGRAM is not set: run `cargo test -p tidemark-tests --test serial dashboard -- --ignored`",
-      );
+    if (!program) throw new Error("TIDEMARK_PROGRAM is not set: start the tests with e2e/run");
     const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
     const logged: string[] = [];
     const started = new Process(child, logged);
@@ -214,14 +211,25 @@ export class TestCluster {
   }
 }
 
+/**
+ * Each worker has ports of its own, below those that the system hands out. So no other test takes a port before its
+ * member has started, or during a restart.
+ */
+const PORTS = 100;
+const FIRST_PORT = 21_900 + PORTS * Number(process.env["TEST_PARALLEL_INDEX"] ?? 0);
+let triedPorts = 0;
+
 /** Returns an unused address. */
 export function freeAddress(): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const server = createServer().on("error", reject);
-    server.listen(0, "127.0.0.1", () => {
-      const address = server.address();
-      const port = typeof address === "object" && address ? address.port : 0;
-      server.close(() => resolve(`127.0.0.1:${port}`));
-    });
+  return until("a port is free", async () => {
+    const port = FIRST_PORT + (triedPorts++ % PORTS);
+    return (await isFree(port)) && `127.0.0.1:${port}`;
+  });
+}
+
+function isFree(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const server = createServer().on("error", () => resolve(false));
+    server.listen(port, "127.0.0.1", () => server.close(() => resolve(true)));
   });
 }

@@ -80,6 +80,13 @@ export class Dashboard {
     return new Dashboard(page, view);
   }
 
+  /** Opens the Traffic view of another site. */
+  static async openSite(page: Page, cluster: TestCluster, site: string): Promise<Dashboard> {
+    await useAssets(page);
+    await page.goto(cluster.url(`/?view=traffic&site=${site}`));
+    return new Dashboard(page, "traffic");
+  }
+
   /** Waits until the view shows numbers. */
   async settled(): Promise<void> {
     const shown = {

@@ -6,6 +6,8 @@ import { execFileSync } from "node:child_process";
 import { type IncomingMessage, type ServerResponse, request } from "node:http";
 import { type Server, createServer } from "node:https";
 import type { AddressInfo } from "node:net";
+import { type Browser, chromium } from "@playwright/test";
+import { launchOptions } from "./browser";
 import { SITE } from "./cluster";
 
 export const HOME = `https://${SITE}/`;
@@ -14,6 +16,8 @@ export const FOREIGN = "https://foreign.example/";
 const STORIES = 12;
 const LAZY_STORIES = 4;
 
+/** A headless browser would count as a bot. */
+const AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
 const POLICY = "default-src 'none'; script-src 'nonce-n'; style-src 'nonce-n'; connect-src 'self'";
 /** No script may load another one. */
 const STRICTEST = `${POLICY}; require-trusted-types-for 'script'`;
@@ -67,14 +71,16 @@ export class NewsSite {
     return site;
   }
 
-  /** Returns the flags that lead Chromium to this server, for every host. */
-  browserFlags(): string[] {
+  /** Starts a browser that reaches this server under every host name. */
+  launchBrowser(): Promise<Browser> {
     const { port } = this.server.address() as AddressInfo;
-    return [
+    const options = launchOptions(
       `--host-resolver-rules=MAP * 127.0.0.1:${port}, EXCLUDE 127.0.0.1`,
       "--ignore-certificate-errors",
       "--no-proxy-server",
-    ];
+      `--user-agent=${AGENT}`,
+    );
+    return chromium.launch(options);
   }
 
   end(): void {

@@ -1,6 +1,7 @@
 // A small newspaper whose numbers are known by hand. Its time zone is chosen so that it is about noon.
 
 import { type Event, SITE, TestCluster } from "./cluster";
+import { AT_NOON } from "./noon";
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -114,13 +115,10 @@ function events(now: number): Event[] {
 
 /** Starts a cluster with the newspaper's events, and the goal "Subscriptions". */
 export async function startNewsroom(): Promise<TestCluster> {
-  const behind = new Date().getUTCHours() - 12;
-  const zone = `Etc/GMT${behind < 0 ? "" : "+"}${behind}`;
   const cluster = await TestCluster.single(
     "--accept-late",
     "50d",
-    "--site-timezone",
-    `*=${zone}`,
+    ...AT_NOON,
     "--add-measures",
     "purchases=count(subscribe)",
   );

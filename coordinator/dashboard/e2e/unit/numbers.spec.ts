@@ -158,3 +158,13 @@ test("this week is compared until the same time on the clocks, in weeks since th
   totals.delete("2026-10-04T22:00 2026-10-07T08:05");
   expect(await loadUsualPeriod(ask, subject, NOW)).toBeNull();
 });
+
+test("an amount stays short with many currencies and digits", () => {
+  const money = new Map([
+    ["GBP", 1],
+    ["EUR", 1e11],
+    ["USD", 1e11 - 1],
+  ]);
+  expect(formatMoney(money)).toBe("£0.01 + €1B + $999,999,999.99");
+  expect(formatMoney(money.set("JPY", 2))).toBe("€1B + $999,999,999.99 + ¥2 + 1 more");
+});

@@ -326,3 +326,10 @@ test("an author's stories count once each, and rows without a number sort last",
     names("author", "ascending"),
   ]).toEqual(["Cy,Bo,Al", "Bo,Cy,Al", "Al,Bo,Cy"]);
 });
+
+test("authors have no numbers of stories while those are pending", () => {
+  const totals = { columns: ["author", "views"], rows: [["Ann", 221]], facts: undefined };
+  expect(rowsOf({ totals }, "author", "views", 0, 1)).toMatchObject([
+    { author: "Ann", views: 221, stories: null, new_stories: null },
+  ]);
+});

@@ -1,12 +1,9 @@
 // The Check view, with a real edge and the tracker in a browser.
 
-import { type Browser, chromium, expect, test } from "@playwright/test";
+import { type Browser, expect, test } from "@playwright/test";
 import { SITE, TestCluster } from "../support/cluster";
 import { useAssets } from "../support/dashboard";
 import { HOME, NewsSite } from "../support/news-site";
-import { CHROMIUM_FLAGS } from "../playwright.config";
-
-const AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
 
 let cluster: TestCluster;
 let edge: string;
@@ -16,8 +13,7 @@ test.beforeAll(async () => {
   cluster = await TestCluster.single("--shards", "8");
   edge = await cluster.startEdge();
   site = await NewsSite.start(edge, cluster.url("/"));
-  const args = [...CHROMIUM_FLAGS, ...site.browserFlags(), `--user-agent=${AGENT}`];
-  reader = await chromium.launch({ executablePath: process.env["CHROMIUM"] ?? "/usr/bin/chromium", args });
+  reader = await site.launchBrowser();
 });
 test.afterAll(async () => {
   await reader?.close();

@@ -3,12 +3,13 @@
 import { expect, test } from "@playwright/test";
 import { Dashboard } from "../support/dashboard";
 import { TestCluster } from "../support/cluster";
+import { AT_NOON, localDate } from "../support/noon";
 
-const TODAY = new Date().toISOString().slice(0, 10);
+const TODAY = localDate();
 
 let cluster: TestCluster;
 test.beforeAll(async () => {
-  cluster = await TestCluster.single();
+  cluster = await TestCluster.single(...AT_NOON);
   const time = new Date().toISOString();
   await cluster.send([
     { url: "/news", visitor: "ann", time },

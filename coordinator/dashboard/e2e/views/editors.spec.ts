@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import { type Page, expect, test } from "@playwright/test";
 import { type Event, TestCluster } from "../support/cluster";
 import { Dashboard, choose, saveCsv, useAssets } from "../support/dashboard";
+import { AT_NOON, localDate } from "../support/noon";
 
 const PAGE = "/politics/storm-vote";
 /** More pages than the table shows. */
@@ -11,7 +12,7 @@ const MANY = 20;
 
 let cluster: TestCluster;
 test.beforeAll(async () => {
-  cluster = await TestCluster.single();
+  cluster = await TestCluster.single(...AT_NOON);
   const of = (channel: string, source: string, section: string): Event["dimensions"] => ({
     channel,
     source,
@@ -44,6 +45,20 @@ test.afterAll(() => cluster.end());
 
 /** Chooses a dimension of a panel. */
 const tab = (page: Page, dimension: string) => page.locator(`[data-testid=panel-tab][data-dimension="${dimension}"]`);
+
+// This test comes first, because its readers are active for five minutes only.
+test("the board shows what is read now, and Escape leaves it", async ({ page }) => {
+  const dashboard = await Dashboard.open(page, cluster, "&where.source=Google", "board");
+  const board = page.getByTestId("board");
+  await expect(board.getByTestId("board-filters")).toContainText("OnlySource Google");
+  await expect(board.getByTestId("active")).toHaveText("5");
+  await dashboard.chip("Google").click();
+  await expect(board).toContainText(PAGE);
+  await expect(board.getByTestId("active")).toHaveText("8");
+  await expect(board).not.toContainText("/robots");
+  await page.keyboard.press("Escape");
+  await expect(page.getByTestId("now-view")).toBeVisible();
+});
 
 test("sources, sections and time spent are there, and the site's own pages are apart", async ({ page }) => {
   const dashboard = await Dashboard.open(page, cluster);
@@ -120,9 +135,7 @@ test("a table can be saved, and its file names the site, the day and the filter"
   await expect(dashboard.entry("politics")).toBeVisible();
   const saving = saveCsv(page, "Sections");
   const file = await saving;
-  expect(file.suggestedFilename()).toBe(
-    `example.com-Sections-${new Date().toISOString().slice(0, 10)}-politics-storm-vote.csv`,
-  );
+  expect(file.suggestedFilename()).toBe(`example.com-Sections-${localDate()}-politics-storm-vote.csv`);
   expect(readFileSync(await file.path(), "utf8")).toBe("\ufeffSection,Views\r\npolitics,5\r\n");
 });
 
@@ -204,8 +217,7 @@ test("pages are listed by their readers of this moment, and by growth", async ({
       time: Date.now() - minutesAgo * 60_000,
     }));
   await cluster.send([...read("/fading", 12, 45), ...read("/fading", 2, 0), ...read("/growing", 9, 0)]);
-  const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
+  const dashboard = await Dashboard.openSite(page, cluster, site);
   const urls = () => dashboard.rows().evaluateAll((rows) => rows.map((row) => row.getAttribute("data-url")));
   await expect.poll(urls).toEqual(["/fading", "/growing"]);
   await page.getByRole("button", { name: "Right now" }).click();
@@ -232,8 +244,7 @@ test("pages are listed by the time that a reader spends on them", async ({ page 
       })),
     ).flat();
   await cluster.send([...read("/headline", 40, 5), ...read("/essay", 12, 95), ...read("/forgotten", 2, 600)]);
-  const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
+  const dashboard = await Dashboard.openSite(page, cluster, site);
   const urls = () => dashboard.rows().evaluateAll((rows) => rows.map((row) => row.getAttribute("data-url")));
   await expect.poll(urls).toEqual(["/headline", "/essay", "/forgotten"]);
   await page.getByRole("button", { name: "Longest read" }).click();
@@ -258,8 +269,7 @@ test("a campaign is two clicks away", async ({ page }) => {
     ...["a", "b"].map((visitor) => ({ site, url: "/letter", visitor, dimensions })),
     { site, url: "/other", visitor: "c" },
   ]);
-  const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
+  const dashboard = await Dashboard.openSite(page, cluster, site);
   await expect(dashboard.total()).toHaveText("3");
   await tab(page, "campaign").click();
   await dashboard.entry("morning-letter").click();
@@ -275,8 +285,7 @@ test("a click on the chart shows that hour, and buttons lead to the hours beside
     ...["a", "b", "c"].map((visitor) => ({ site, url: "/peak", visitor, time: peak })),
     { site, url: "/later", visitor: "a", time: peak + hour },
   ]);
-  const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
+  const dashboard = await Dashboard.openSite(page, cluster, site);
   await expect(dashboard.total()).toHaveText("4");
   const plot = page.getByTestId("chart").locator(".u-over");
   // The plot has no width until its data has arrived.
@@ -305,8 +314,7 @@ test("a chart of a day has steps of an hour, and one of six hours has steps of f
   const read = (count: number, time: number): Event[] =>
     Array.from({ length: count }, (_, n) => ({ site, url: "/fair", visitor: `${time}${n}`, time }));
   await cluster.send([2, 12, 22, 32].flatMap((after) => read(1, past + after * minute)));
-  await Dashboard.open(page, cluster);
-  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
+  await Dashboard.openSite(page, cluster, site);
   const plot = page.getByTestId("chart").getByRole("img");
   await expect(plot).toHaveAccessibleName(/highest 4,/);
   await choose(page.getByTestId("more-ranges"), "Last 6 hours");
@@ -314,28 +322,23 @@ test("a chart of a day has steps of an hour, and one of six hours has steps of f
 });
 
 test("two days stand side by side", async ({ page }) => {
-  test.skip(
-    Date.now() % 86_400_000 < 360_000,
-    "the first step of yesterday counts only in part until that of today has ended",
-  );
   const site = "days.example";
-  const date = (daysAgo: number) => new Date(Date.now() - daysAgo * 86_400_000).toISOString().slice(0, 10);
   const read = (count: number, daysAgo: number): Event[] =>
     Array.from({ length: count }, (_, n) => ({
       site,
       url: "/quiz",
       visitor: `${n}`,
-      time: `${date(daysAgo)}T00:00:00Z`,
+      time: Date.now() - (24 * daysAgo + 2) * 3_600_000,
     }));
   await cluster.send([...read(4, 1), ...read(3, 0)]);
   await useAssets(page);
   await page.goto(cluster.url(`/?view=traffic&site=${site}`));
   await page.getByRole("link", { name: "Compare" }).click();
-  await page.getByLabel("Beside").fill(date(1));
-  await expect(page).toHaveURL(new RegExp(`view=days&versus=${date(1)}`));
+  await page.getByLabel("Beside").fill(localDate(1));
+  await expect(page).toHaveURL(new RegExp(`view=days&versus=${localDate(1)}`));
   const cells = page.getByRole("region", { name: "Top pages" }).locator("tbody td");
   await expect(cells).toHaveText(["3", "4", "▼ down 25%"]);
-  await page.getByLabel("Beside").fill(date(0));
+  await page.getByLabel("Beside").fill(localDate(0));
   await expect(page.getByTestId("days-view")).toContainText("Choose two different days");
 });
 
@@ -378,27 +381,15 @@ test("colleagues see a note without a reload, also one that only a browser had",
 });
 
 test("all sites are side by side, and lead to their numbers", async ({ page }) => {
+  await cluster.send([{ site: "quiet.example", url: "/", visitor: "a" }]);
   await Dashboard.open(page, cluster, "", "sites");
-  const card = page.locator('[data-site="other.example"]');
+  const card = page.locator('[data-site="quiet.example"]');
   await expect(card).toContainText("1 visitor right now");
   await expect(card.locator(".site-total > span").first()).toHaveText("1 view");
   await card.click();
   await expect(page.getByTestId("total-views")).toHaveText("1");
   expect((await page.getByRole("banner").boundingBox())?.height, "the header has one line").toBeLessThan(60);
   expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(1440);
-});
-
-test("the board shows what is read now, and Escape leaves it", async ({ page }) => {
-  const dashboard = await Dashboard.open(page, cluster, "&where.source=Google", "board");
-  const board = page.getByTestId("board");
-  await expect(board.getByTestId("board-filters")).toContainText("OnlySource Google");
-  await expect(board.getByTestId("active")).toHaveText("5");
-  await dashboard.chip("Google").click();
-  await expect(board).toContainText(PAGE);
-  await expect(board.getByTestId("active")).toHaveText("8");
-  await expect(board).not.toContainText("/robots");
-  await page.keyboard.press("Escape");
-  await expect(page.getByTestId("now-view")).toBeVisible();
 });
 
 test("a schema without views shows its own numbers, and titles of pages", async ({ page }) => {

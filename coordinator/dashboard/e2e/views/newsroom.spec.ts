@@ -7,8 +7,6 @@ import { SITE, type TestCluster } from "../support/cluster";
 import { saveCsv, useAssets } from "../support/dashboard";
 import { startNewsroom } from "../support/newsroom";
 
-test.use({ contextOptions: { reducedMotion: "reduce" } });
-
 let cluster: TestCluster;
 test.beforeAll(async () => {
   cluster = await startNewsroom();

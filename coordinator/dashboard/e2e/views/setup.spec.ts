@@ -8,7 +8,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { type Page, devices, expect, test } from "@playwright/test";
-import { parseEdge, parseSite, trackerLine } from "../../src/views/setup/lines";
 import { expectAccessible } from "../support/axe-scan";
 import { Process, until } from "../support/cluster";
 import { useAssets } from "../support/dashboard";
@@ -166,12 +165,4 @@ test("without an edge the page asks for one, and its curl line sends a token", a
   });
   await run("sh", ["-c", curl], { env: { ...process.env, TIDEMARK_TOKEN: token } });
   await expect(page.getByText("/hello", { exact: true }).first()).toBeVisible();
-});
-
-test("typed addresses are completed or refused, and a site stays inside its attribute", () => {
-  for (const text of ["a.example/r", " https://a.example/r/ ", "https://a.example/r/s.js?x"])
-    expect(parseEdge(text)).toBe("https://a.example/r/");
-  for (const text of ["", "a b", "ftp://a.example", "https://"]) expect(parseEdge(text)).toBeUndefined();
-  expect(parseSite("https://WWW.Example.com/news")).toBe("example.com");
-  expect(trackerLine("/", 'a"b', "/")).toContain('data-site="a&#34;b"');
 });

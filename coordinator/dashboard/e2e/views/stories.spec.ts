@@ -2,7 +2,6 @@
 
 import { readFileSync } from "node:fs";
 import { type Page, expect, test } from "@playwright/test";
-import { rowsOf } from "../../src/views/authors/rows";
 import { type Event, SITE, TestCluster } from "../support/cluster";
 import { choose, saveCsv, useAssets } from "../support/dashboard";
 
@@ -191,11 +190,4 @@ test("pages with the same title are listed by their addresses", async ({ page })
 test("exit pages of many days have their headlines", async ({ page }) => {
   await open(page, "range=30d&panel.visits=exit");
   await expect(page.getByTestId("visit-page").first()).toContainText("Headline of /sport/10");
-});
-
-test("authors have no numbers of stories while those are pending", () => {
-  const totals = { columns: ["author", "views"], rows: [["Ann", 221]], facts: undefined };
-  expect(rowsOf({ totals }, "author", "views", 0, 1)).toMatchObject([
-    { author: "Ann", views: 221, stories: null, new_stories: null },
-  ]);
 });

@@ -9,7 +9,7 @@ import { startNewsroom } from "../support/newsroom";
 
 const FIRST_PAINT_BYTES = 125_000;
 
-test.use({ viewport: { width: 1280, height: 720 }, contextOptions: { reducedMotion: "reduce" } });
+test.use({ viewport: { width: 1280, height: 720 } });
 
 let cluster: TestCluster;
 test.beforeAll(async () => {
