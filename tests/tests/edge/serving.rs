@@ -1,6 +1,7 @@
 //! The metrics and the script that an edge serves.
 
-use super::rig::TestEdge;
+use super::rig::{TestEdge, code};
+use reqwest::StatusCode;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_metric_of_an_edge_and_every_reason_of_a_refusal_is_in_its_document_and_there_from_the_start() {

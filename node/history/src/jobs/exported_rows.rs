@@ -11,7 +11,6 @@ use super::{JobContext, JobError};
 use crate::catalog::{DayForm, DayHistory};
 use crate::day::DayStart;
 use crate::format::table::is_table;
-use crate::store::Store;
 use crate::store::paths::{DaySegment, ObjectPath};
 use futures::future::BoxFuture;
 use tidemark_model::cluster::member::NodeId;
