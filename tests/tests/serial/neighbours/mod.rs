@@ -46,7 +46,8 @@ async fn compare(quiet: &SharedCluster, shared: &SharedCluster, seed: u64) {
         let round = Round::draw(&mut random, now);
         let expected = alone.play(&round).await;
         neighbour.prepare(nuisance, &round).await;
-        let (replies, connections) = tokio::join!(beside.play(&round), neighbour.disturb(nuisance));
+        // B is first: while this task makes its large posts, the timeouts of A must not run.
+        let (connections, replies) = tokio::join!(neighbour.disturb(nuisance), beside.play(&round));
         for (reply, expected) in replies.iter().zip(&expected) {
             assert_eq!(reply, expected, "seed {seed}, {nuisance:?}");
         }
