@@ -1,7 +1,7 @@
 // Settings of the tests. `run` starts them.
 
 import { defineConfig } from "@playwright/test";
-import { launchOptions } from "./support/browser";
+import { lightBrowser } from "./support/browser";
 
 /** Tag of tests with a limit for a duration. They need the machine alone. */
 const TIMED = /@timed/;
@@ -16,7 +16,7 @@ export default defineConfig({
   reporter: [["list"]],
   use: {
     viewport: { width: 1440, height: 900 },
-    launchOptions: launchOptions(),
+    launchOptions: lightBrowser(),
     actionTimeout: 60_000,
     screenshot: "only-on-failure",
   },

@@ -50,7 +50,7 @@ test("a guest sees one author, also in a frame of the named website, until the l
   const folder = mkdtempSync(join(tmpdir(), "tidemark-link-"));
   const tokens = ["--tokens", join(folder, "tokens")];
   const make = ["token", "make", ...tokens, "--site", SITE, "--scope", "ingest,query"];
-  const token = execFileSync(process.env["TIDEMARK_PROGRAM"] ?? "", make, { encoding: "utf8" }).trim();
+  const token = execFileSync(process.env["TIDEMARK_PROGRAM"] ?? "", make, { encoding: "utf8", stdio: "pipe" }).trim();
   const cluster = await TestCluster.single(...tokens, "--proxy-path", "/stats");
   let embedCode = "";
   const website = createServer((_, response) => response.setHeader("content-type", "text/html").end(embedCode));

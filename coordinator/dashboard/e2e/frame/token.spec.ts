@@ -19,6 +19,7 @@ let home = "";
 function make(site: string, scope: string): string {
   return execFileSync(program, ["token", "make", "--tokens", tokens, "--site", site, "--scope", scope], {
     encoding: "utf8",
+    stdio: "pipe",
   }).trim();
 }
 

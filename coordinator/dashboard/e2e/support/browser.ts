@@ -1,7 +1,10 @@
 // The system's Chromium.
 
+import { existsSync } from "node:fs";
 import type { LaunchOptions } from "@playwright/test";
 
+const CHROMIUM = process.env["CHROMIUM"] ?? "/usr/bin/chromium";
+const SHELL = `${CHROMIUM}-headless-shell`;
 const FLAGS = [
   "--no-sandbox",
   "--disable-gpu",
@@ -12,6 +15,12 @@ const FLAGS = [
   "--disable-sync",
 ];
 
-export function launchOptions(...flags: string[]): LaunchOptions {
-  return { executablePath: process.env["CHROMIUM"] || "/usr/bin/chromium", args: [...FLAGS, ...flags] };
+/** Returns the headless shell if it is installed. It has the same engine, and needs less CPU time for a new page. */
+export function lightBrowser(): LaunchOptions {
+  return { executablePath: existsSync(SHELL) ? SHELL : CHROMIUM, args: FLAGS };
+}
+
+/** Returns the browser for pages with the tracker. An edge knows the shell by its client hints, and counts a bot. */
+export function fullBrowser(...flags: string[]): LaunchOptions {
+  return { executablePath: CHROMIUM, args: [...FLAGS, ...flags] };
 }

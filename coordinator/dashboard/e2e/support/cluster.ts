@@ -217,12 +217,13 @@ export class TestCluster {
  */
 const PORTS = 100;
 const FIRST_PORT = 21_900 + PORTS * Number(process.env["TEST_PARALLEL_INDEX"] ?? 0);
-let triedPorts = 0;
+/** Two runs on one machine start at different ports. */
+let nextPort = process.pid;
 
 /** Returns an unused address. */
 export function freeAddress(): Promise<string> {
   return until("a port is free", async () => {
-    const port = FIRST_PORT + (triedPorts++ % PORTS);
+    const port = FIRST_PORT + (nextPort++ % PORTS);
     return (await isFree(port)) && `127.0.0.1:${port}`;
   });
 }

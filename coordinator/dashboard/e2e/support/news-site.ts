@@ -7,7 +7,7 @@ import { type IncomingMessage, type ServerResponse, request } from "node:http";
 import { type Server, createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { type Browser, chromium } from "@playwright/test";
-import { launchOptions } from "./browser";
+import { fullBrowser } from "./browser";
 import { SITE } from "./cluster";
 
 export const HOME = `https://${SITE}/`;
@@ -74,7 +74,7 @@ export class NewsSite {
   /** Starts a browser that reaches this server under every host name. */
   launchBrowser(): Promise<Browser> {
     const { port } = this.server.address() as AddressInfo;
-    const options = launchOptions(
+    const options = fullBrowser(
       `--host-resolver-rules=MAP * 127.0.0.1:${port}, EXCLUDE 127.0.0.1`,
       "--ignore-certificate-errors",
       "--no-proxy-server",

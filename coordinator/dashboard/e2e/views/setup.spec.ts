@@ -9,11 +9,12 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { type Page, devices, expect, test } from "@playwright/test";
 import { expectAccessible } from "../support/axe-scan";
+import { fullBrowser } from "../support/browser";
 import { Process, until } from "../support/cluster";
 import { useAssets } from "../support/dashboard";
 
 // A headless browser would count as a bot.
-test.use({ userAgent: devices["Desktop Chrome"].userAgent });
+test.use({ launchOptions: fullBrowser(), userAgent: devices["Desktop Chrome"].userAgent });
 
 /** Browsers resolve this name to loopback. */
 const NEWS = "news.localhost";
