@@ -158,7 +158,9 @@ async fn a_run_outlasts_retention_a_new_leader_and_a_quota() {
 async fn a_topic_with_zstd_counts_or_the_error_names_its_setting() {
     let broker = Broker::start(&[]).await;
     broker.is_zstd.store(true, Ordering::Relaxed);
-    produce_compressed(&broker, 0, numbers(0..3), Compression::Zstd).await;
+    for value in ["0", "1", "2"] {
+        broker.append(0, &RawBatch { attributes: RawBatch::ZSTD, value, ..RawBatch::default() }.encode());
+    }
     assert_eq!(consume(&broker, &tempfile::tempdir().unwrap()).await.unwrap().report().accepted, 3);
     broker.max_fetch_version.store(9, Ordering::Relaxed);
     let error = consume(&broker, &tempfile::tempdir().unwrap()).await.unwrap_err();

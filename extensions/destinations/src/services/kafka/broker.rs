@@ -41,6 +41,9 @@ pub(crate) struct RawBatch<'a> {
 }
 
 impl RawBatch<'_> {
+    /// Attributes of a batch that is compressed with Zstandard.
+    pub(crate) const ZSTD: i16 = 4;
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         assert!(self.value.len() < 58, "each length has one byte");
         let length = self.value.len() as u8;
@@ -52,9 +55,13 @@ impl RawBatch<'_> {
         }
         checked.put_bytes(0, 6);
         checked.put_i32(1);
-        checked.put_slice(&[2 * (length + 6), 0, 0, 0, 1, 2 * length]);
-        checked.put_slice(self.value.as_bytes());
-        checked.put_u8(0);
+        let mut record = vec![2 * (length + 6), 0, 0, 0, 1, 2 * length];
+        record.put_slice(self.value.as_bytes());
+        record.put_u8(0);
+        if self.attributes == Self::ZSTD {
+            record = zstd::encode_all(record.as_slice(), 3).unwrap();
+        }
+        checked.put_slice(&record);
         let mut batch = Vec::new();
         batch.put_i64(self.offset);
         batch.put_i32(checked.len() as i32 + 9);
