@@ -1,7 +1,7 @@
 // Page object for the dashboard.
 //
 // TIDEMARK_E2E_ASSETS, the output folder of `vite build`, replaces the embedded files of the program. Playwright does
-// not intercept the target of a redirect, so tests with a company account fail with it.
+// not intercept the target of a redirect, so tests that follow one fail with it.
 
 import { join } from "node:path";
 import { type Download, type Locator, type Page, expect } from "@playwright/test";
