@@ -102,11 +102,11 @@ pub fn rows_of(answer: &Value) -> Vec<Vec<Value>> {
     rows.iter().map(|row| row.as_array().expect("a row is an array").clone()).collect()
 }
 
-/// Waits until the members at these addresses are ready.
+/// Waits until the members at these addresses have opened their ports, and are ready.
 pub async fn until_ready(addresses: &[String]) {
     let deadline = tokio::time::Instant::now() + crate::WAIT_TIMEOUT;
     for address in addresses {
-        while Http::new(address).get("/readyz").await.0 != 200 {
+        while !matches!(Http::new(address).try_get("/readyz").await, Some((200, _))) {
             assert!(tokio::time::Instant::now() < deadline, "{address} is not ready");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
