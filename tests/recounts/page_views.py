@@ -14,6 +14,7 @@ import pathlib
 import re
 import sys
 from collections import Counter
+from functools import cache
 from urllib.parse import parse_qsl, urlsplit
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -71,6 +72,7 @@ NAMED_PROGRAM = re.compile("|".join(words(text[1:]) for text in TEXTS if text[0]
 SPAM = {host for category, _, hosts in table("sources.tsv") if category == "spam" for host in hosts.split(" ")}
 
 
+@cache
 def is_bot(agent):
     if NAMED.search(agent):
         return True
@@ -111,7 +113,7 @@ def normal(path):
 
 
 def main(log, site):
-    views, visitors, judged = 0, set(), {}
+    views, visitors = 0, set()
     pages: Counter[str] = Counter()
     clicks: Counter[str] = Counter()
     homepage = re.compile(rf"https?://(www\.)?{re.escape(site)}/?([?#].*)?", re.I)
@@ -124,10 +126,7 @@ def main(log, site):
             method, _, rest = match["request"].partition(" ")
             path, _, query = re.sub(r" HTTP/\S+$", "", rest).partition("?")
             referrer, agent = match["referrer"] or "-", NOT_LOGGED if match["agent"] is None else match["agent"]
-            key = (agent, referrer)
-            if key not in judged:
-                judged[key] = is_bot(agent) or is_spam(referrer)
-            if not judged[key] and is_view(method, path, query, int(match["status"]), referrer, agent):
+            if is_view(method, path, query, int(match["status"]), referrer, agent):
                 views += 1
                 visitors.add((match["client"], agent))
                 pages[normal(path)] += 1
