@@ -153,7 +153,7 @@ fn count(block: &v1::Block, id: BlockId, shards: ShardCount) {
 fn ask(shard: &Shard) {
     let buckets: Vec<_> = shard.buckets().cloned().collect();
     let context = ScanContext { cutoffs: CardinalityCutoffs::default(), share: 100, shares_totals: false };
-    let scanned = scan([&buckets[..]].into_iter(), &QUERY, &context);
+    let scanned = scan([&buckets[..]], &QUERY, &context);
     let Ok(partial) = scanned.partial.checked() else { return };
     let wire = partial.to_wire();
     let decoded = Partial::from_wire(wire.clone(), &QUERY).expect("what was written can be read");
