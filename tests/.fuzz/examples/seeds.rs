@@ -430,7 +430,8 @@ fn gossip() -> io::Result<()> {
     let mut seed = Vec::new();
     for round in 0..12 {
         let step = Duration::from_millis(100);
-        (a.pass(step), b.pass(step));
+        a.pass(step);
+        b.pass(step);
         Frame { tag: 2, body: &100_u16.to_le_bytes() }.encode(&mut seed);
         if round == 6 {
             a.become_state(false);
