@@ -47,6 +47,7 @@ fn cached(cluster: &Cluster) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes minutes: `tests/long` runs it"]
 async fn three_nodes_over_s3_give_the_answers_of_the_log_in_every_stage_of_storage() {
     let server = s3();
     let location: StoreLocation = "s3://tide/three/nodes".parse().unwrap();
