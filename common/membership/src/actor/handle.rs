@@ -173,18 +173,14 @@ impl Membership {
     /// change, and `false` without gossip or while the member leaves.
     pub async fn set_read_only(&self) -> bool {
         let ViewSource::Gossip { commands, .. } = &self.source else { return false };
-        let (done, reply) = oneshot::channel();
-        commands.send(Command::SetReadOnly { done }).await.is_ok() && reply.await.unwrap_or(false)
+        ask(commands, |done| Command::SetReadOnly { done }).await.unwrap_or(false)
     }
 
     async fn change(&self, state: MemberState, incarnation: Option<Incarnation>) -> bool {
         match &self.source {
             ViewSource::Fixed(view) => self.change_fixed(view, state, incarnation),
             ViewSource::Gossip { commands, .. } => {
-                let (done, reply) = oneshot::channel();
-                // Sending fails if membership has ended. There is no view to change then.
-                commands.send(Command::SetState { state, incarnation, done }).await.is_ok()
-                    && reply.await.unwrap_or(false)
+                ask(commands, |done| Command::SetState { state, incarnation, done }).await.unwrap_or(false)
             }
         }
     }
@@ -217,8 +213,7 @@ impl Membership {
         match &self.source {
             ViewSource::Fixed(_) => id != self.id,
             ViewSource::Gossip { commands, .. } => {
-                let (done, reply) = oneshot::channel();
-                commands.send(Command::Forget { id, done }).await.is_ok() && reply.await.unwrap_or(false)
+                ask(commands, |done| Command::Forget { id, done }).await.unwrap_or(false)
             }
         }
     }
@@ -226,13 +221,7 @@ impl Membership {
     /// Leaves the cluster for good. Returns once some members were told, or after a second. The member sends nothing afterwards.
     pub async fn leave(&self) {
         if let ViewSource::Gossip { commands, .. } = &self.source {
-            let (done, reply) = oneshot::channel();
-            let left = async {
-                if commands.send(Command::Leave { done }).await.is_ok() {
-                    // The reply fails if membership has ended.
-                    let _ = reply.await;
-                }
-            };
+            let left = ask(commands, |done| Command::Leave { done });
             // After a timeout, the remaining members learn of it from others.
             let _ = tokio::time::timeout(LEAVE_TIMEOUT, left).await;
         }
@@ -249,6 +238,21 @@ impl Membership {
             }
         }
         std::future::pending().await
+    }
+}
+
+/// Sends a command to the actor, and returns its reply. Returns `None` if membership has ended.
+async fn ask<T>(
+    commands: &mpsc::Sender<Command>,
+    command: impl FnOnce(oneshot::Sender<T>) -> Command,
+) -> Option<T> {
+    let (done, mut reply) = oneshot::channel();
+    commands.send(command(done)).await.ok()?;
+    tokio::select! {
+        biased;
+        reply = &mut reply => reply.ok(),
+        // A command that is queued while the actor ends stays in the channel, so its reply is neither sent nor dropped.
+        () = commands.closed() => reply.try_recv().ok(),
     }
 }
 
@@ -280,4 +284,19 @@ fn next_state(config: &MembershipConfig, parts: &MembershipParts) -> Result<Star
     let state = PersistedState { incarnation, nodes: stored.nodes.clone() };
     state.write(folder, &mut stored).or_else(unless_full)?;
     Ok(StartState { state, stored })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_command_that_outlives_the_actor_ends_without_a_reply() {
+        let (commands, mut queue) = mpsc::channel(1);
+        let asking =
+            tokio::time::timeout(LEAVE_TIMEOUT, ask(&commands, |done| Command::SetReadOnly { done }));
+        let (reply, unanswered) = tokio::join!(asking, async move { queue.recv().await });
+        assert!(unanswered.is_some());
+        assert_eq!(reply, Ok(None));
+    }
 }
