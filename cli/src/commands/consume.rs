@@ -107,7 +107,8 @@ pub(crate) async fn run(options: &ConsumeOptions) -> anyhow::Result<()> {
 }
 
 fn to_text(report: &ConsumeReport) -> String {
-    let ConsumeReport { messages, accepted, duplicate, rejected, refused, first_refused, deleted } = report;
+    let ConsumeReport { messages, accepted, duplicate, rejected, refused, first_refused, deleted, ahead } =
+        report;
     let mut text = format!(
         "{} messages: {} events accepted, of which {} had counted before\n",
         thousands(*messages),
@@ -130,6 +131,12 @@ fn to_text(report: &ConsumeReport) -> String {
             thousands(*deleted)
         );
     }
+    if *ahead > 0 {
+        text += &format!(
+            "{} messages have a timestamp in the future, and may count twice if the position is lost; correct the producer's clock\n",
+            thousands(*ahead)
+        );
+    }
     text
 }
 
@@ -147,6 +154,7 @@ mod tests {
             refused: [("bad_seal_time".to_owned(), 6)].into(),
             first_refused: Some("message 0 of partition 1: raise accept_late".to_owned()),
             deleted: 2,
+            ahead: 5,
         };
         let text = to_text(&report);
         for line in [
@@ -154,6 +162,7 @@ mod tests {
             "4 events rejected: too_late",
             "6 messages refused: bad_seal_time",
             "2 messages are lost: deleted from the topic before they were read; raise its retention",
+            "5 messages have a timestamp in the future, and may count twice if the position is lost; correct the producer's clock",
             "the first refused one is message 0 of partition 1: raise accept_late",
         ] {
             assert!(text.lines().any(|found| found == line), "{line:?} is not in\n{text}");

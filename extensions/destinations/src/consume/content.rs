@@ -25,7 +25,7 @@ use tidemark_proto::MAX_BATCH_BYTES;
 pub(super) struct Post {
     pub(super) producer: ProducerId,
     pub(super) seq: i64,
-    /// `None` stands for the time of receipt.
+    /// `None` if neither the message nor an event has a time.
     pub(super) sealed_at: Option<EventTime>,
     pub(super) body: Bytes,
 }

@@ -30,6 +30,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::event::MAX_AHEAD;
 use tidemark_model::data::time::Clock;
 use tidemark_server::metrics::Registry;
 use tidemark_server::net::link::Credential;
@@ -118,6 +119,8 @@ pub struct ConsumeReport {
     pub first_refused: Option<String>,
     /// Messages that the brokers deleted before they were read.
     pub deleted: u64,
+    /// Messages with a timestamp in the future. The time of reading replaces it, so nodes recognise them only within `accept_late`.
+    pub ahead: u64,
 }
 
 impl ConsumeReport {
@@ -310,13 +313,21 @@ impl Consumer {
         // The semaphore is never closed.
         let _permit = self.posts.acquire().await;
         let offset = message.offset;
-        let post = Post::new(producer, message, self.clock.now());
+        let now = self.clock.now();
+        let is_ahead = message.time.is_some_and(|time| time > now.plus(MAX_AHEAD));
+        let post = Post::new(producer, message, now);
         let posted = self.poster.post(post, &*self.clock).await?;
         self.metrics.messages.inc();
         if matches!(posted, PostedMessage::Refused { .. }) {
             self.metrics.messages_refused.inc();
         }
-        self.report.lock().unwrap_or_else(PoisonError::into_inner).add(partition, offset, posted);
+        let mut report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_ahead && report.ahead == 0 {
+            let remedy = "correct the producer's clock, and keep the stored position";
+            tracing::warn!(partition, offset, remedy, "timestamp in the future: using the time of reading");
+        }
+        report.ahead += u64::from(is_ahead);
+        report.add(partition, offset, posted);
         Ok(())
     }
 }

@@ -83,11 +83,16 @@ impl Poster {
         if body.is_empty() {
             return Ok(PostedMessage::Empty);
         }
+        let Some(sealed_at) = sealed_at else {
+            let message = "it has no time, so it could count twice: give it a timestamp, give its events a time, \
+                           or set message.timestamp.type=LogAppendTime for the topic";
+            return Ok(PostedMessage::Refused {
+                code: "bad_seal_time".to_owned(),
+                message: message.to_owned(),
+            });
+        };
         let mut url = self.events.clone();
-        url.set_query(Some(&format!("producer={producer}&seq={seq}")));
-        if let Some(sealed_at) = sealed_at {
-            url.query_pairs_mut().append_pair("sealedAt", &sealed_at.as_unix_ms().to_string());
-        }
+        url.set_query(Some(&format!("producer={producer}&seq={seq}&sealedAt={}", sealed_at.as_unix_ms())));
         let mut failures = 0;
         loop {
             let request = self.client.post(url.clone()).header(CONTENT_TYPE, "application/json");

@@ -68,6 +68,10 @@ async fn produce(broker: &Broker, partition: usize, values: impl Iterator<Item =
     produce_compressed(broker, partition, values, Compression::NoCompression).await;
 }
 
+fn batch_of_now() -> RawBatch<'static> {
+    RawBatch { first_ms: NOW.as_unix_ms(), latest_ms: NOW.as_unix_ms(), ..RawBatch::default() }
+}
+
 fn numbers(range: Range<i32>) -> impl Iterator<Item = String> {
     range.map(|number| number.to_string())
 }
@@ -159,7 +163,7 @@ async fn a_topic_with_zstd_counts_or_the_error_names_its_setting() {
     let broker = Broker::start(&[]).await;
     broker.is_zstd.store(true, Ordering::Relaxed);
     for value in ["0", "1", "2"] {
-        broker.append(0, &RawBatch { attributes: RawBatch::ZSTD, value, ..RawBatch::default() }.encode());
+        broker.append(0, &RawBatch { attributes: RawBatch::ZSTD, value, ..batch_of_now() }.encode());
     }
     assert_eq!(consume(&broker, &tempfile::tempdir().unwrap()).await.unwrap().report().accepted, 3);
     broker.max_fetch_version.store(9, Ordering::Relaxed);
@@ -185,7 +189,7 @@ async fn compressed_transactions_count_with_each_version_of_fetch() {
 async fn an_aborted_transaction_does_not_count_wherever_a_run_begins() {
     let broker = Broker::start(&[]).await;
     for attributes in [0x10, 0x10, 0x30, 0x10, 0x10, 0x30] {
-        broker.append(0, &RawBatch { attributes, producer: 9, value: "1", ..RawBatch::default() }.encode());
+        broker.append(0, &RawBatch { attributes, producer: 9, value: "1", ..batch_of_now() }.encode());
     }
     broker.aborted.lock().unwrap().push((9, 0..3));
     for start in 0..=3 {
@@ -196,14 +200,13 @@ async fn an_aborted_transaction_does_not_count_wherever_a_run_begins() {
 }
 
 #[tokio::test]
-async fn the_seal_time_is_that_of_the_broker_or_an_event_or_the_receipt() {
+async fn the_seal_time_is_that_of_the_broker_or_an_event() {
     let broker = Broker::start(&[]).await;
     let (coordinator, address) = Coordinator::start().await;
     let mut expected = HashMap::new();
     for (attributes, first_ms, latest_ms, value, seal) in [
         (8, 1_797_812_800_000, 1_797_820_000_000, "{}", "&sealedAt=1797820000000"),
         (0, -1, -1, r#"{"time":1797820100000}"#, "&sealedAt=1797820100000"),
-        (0, -1, -1, "{}", ""),
     ] {
         let identity = format!("producer={}&seq={}{seal}", producer_id("", TOPIC, 0), broker.end(0));
         expected.insert(identity, value.to_owned());
@@ -217,6 +220,22 @@ async fn the_seal_time_is_that_of_the_broker_or_an_event_or_the_receipt() {
         .await
         .unwrap();
     assert_eq!(*coordinator.counted.lock().unwrap(), expected);
+}
+
+#[tokio::test]
+async fn a_message_without_a_time_is_refused_and_one_from_the_future_is_reported() {
+    let broker = Broker::start(&[]).await;
+    let latest = NOW.plus(MAX_AHEAD).as_unix_ms();
+    for ms in [-1, latest, latest + 1] {
+        broker.append(
+            0,
+            &RawBatch { first_ms: ms, latest_ms: ms, value: "{}", ..RawBatch::default() }.encode(),
+        );
+    }
+    let report = consume(&broker, &tempfile::tempdir().unwrap()).await.unwrap().report();
+    assert_eq!((report.accepted, report.ahead), (2, 1));
+    assert_eq!(report.refused, [("bad_seal_time".to_owned(), 1)].into());
+    assert!(report.first_refused.unwrap().contains("LogAppendTime"));
 }
 
 #[tokio::test]
