@@ -14,14 +14,15 @@ use std::{env, fs, io};
 const CODEC: &str = "crate::codec::FastCodec";
 /// Folder of the generated servers, in the build's output folder.
 const SERVERS: &str = "servers";
-const QUERY_TYPES: [&str; 2] = ["Query", "Filter"];
-const FILES: [&str; 13] = [
+const QUERY_TYPES: [&str; 4] = ["Query", "Filter", "RowsOf", "Screen"];
+const FILES: [&str; 14] = [
     "events.proto",
     "query.proto",
     "plan.proto",
     "partial.proto",
     "history.proto",
     "live.proto",
+    "screen.proto",
     "flow.proto",
     "stored_events.proto",
     "services.proto",
@@ -58,10 +59,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ("Filter", "not_prefix"),
         ("Filter", "not_suffix"),
         ("Filter", "not_contains"),
+        ("Filter", "rows_of"),
     ] {
         let path = format!("tidemark.v1.{message}.{name}");
         config = config.field_attribute(path, format!("#[serde(alias = \"{name}\")]"));
     }
+    // Coordinators up to 0.4.0 refuse the name.
+    config = config
+        .field_attribute("tidemark.v1.Filter.rows_of", "#[serde(skip_serializing_if = \"Option::is_none\")]");
     config.compile_fds(descriptors.clone())?;
     if grpc {
         compile_servers(descriptors, &Path::new(&out_dir).join(SERVERS))?;

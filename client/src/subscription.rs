@@ -210,7 +210,7 @@ impl Subscription {
             every_ms: self.every_ms,
             resume: question.resume.clone(),
         };
-        v1::SubscribeRequest { subscriptions: self.queries.iter().map(subscription).collect() }
+        v1::SubscribeRequest { subscriptions: self.queries.iter().map(subscription).collect(), screen: false }
     }
 
     fn apply(&mut self, update: v1::Update) -> Result<SubscriptionEvent, StreamError> {

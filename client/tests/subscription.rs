@@ -107,7 +107,7 @@ fn answer(rows: &[(&str, u64)]) -> v1::Answer {
 }
 
 fn update(kind: Kind, resume: &str) -> Result<v1::Update, Status> {
-    Ok(v1::Update { subscription: 0, kind: Some(kind), resume: resume.to_owned() })
+    Ok(v1::Update { subscription: 0, kind: Some(kind), resume: resume.to_owned(), ..v1::Update::default() })
 }
 
 fn subscription(at: &[&str]) -> Subscription {

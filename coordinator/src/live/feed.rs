@@ -102,8 +102,15 @@ impl FeedUpdate {
             Some(change) => Kind::Change(change),
             None => Kind::Answer(v1::Answer { facts: version.facts_now(), ..version.answer.clone() }),
         };
-        Ok(job
-            .hold(v1::Update { subscription, kind: Some(kind), resume: version.resume_token.clone() }, lease))
+        Ok(job.hold(
+            v1::Update {
+                subscription,
+                kind: Some(kind),
+                resume: version.resume_token.clone(),
+                ..v1::Update::default()
+            },
+            lease,
+        ))
     }
 }
 

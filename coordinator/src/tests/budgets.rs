@@ -104,8 +104,12 @@ async fn a_live_answer_that_outgrows_the_budget_ends_with_an_error() {
     let cluster = small_cluster().await;
     let query = v1::Query { site: "b.de".into(), group_by: vec!["url".into()], ..v1::Query::default() };
     let subscriptions = vec![v1::Subscription { query: Some(query), ..v1::Subscription::default() }];
-    let mut updates =
-        cluster.analytics().subscribe(v1::SubscribeRequest { subscriptions }).await.unwrap().into_inner();
+    let mut updates = cluster
+        .analytics()
+        .subscribe(v1::SubscribeRequest { subscriptions, screen: false })
+        .await
+        .unwrap()
+        .into_inner();
     updates.message().await.unwrap().unwrap();
     cluster.ingest(long_urls(1_000));
     assert_eq!(updates.message().await.unwrap_err().code(), Code::InvalidArgument);

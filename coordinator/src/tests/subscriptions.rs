@@ -46,7 +46,7 @@ impl Subscriber {
     }
 
     async fn at(client: &mut AnalyticsClient<Link>, subscription: v1::Subscription) -> Result<Self, Status> {
-        let request = v1::SubscribeRequest { subscriptions: vec![subscription] };
+        let request = v1::SubscribeRequest { subscriptions: vec![subscription], screen: false };
         let stream = client.subscribe(request).await?.into_inner();
         Ok(Self { stream, has: None, resume: String::new(), updates: 0 })
     }
@@ -291,7 +291,8 @@ async fn an_invalid_subscription_is_refused_with_its_index_and_field() {
         (Vec::new(), "1 to 32"),
         (vec![good(); 33], "1 to 32"),
     ] {
-        let status = client.subscribe(v1::SubscribeRequest { subscriptions }).await.unwrap_err();
+        let status =
+            client.subscribe(v1::SubscribeRequest { subscriptions, screen: false }).await.unwrap_err();
         assert_eq!(status.code(), Code::InvalidArgument);
         assert!(status.message().contains(hint), "{}", status.message());
     }
@@ -309,7 +310,8 @@ async fn subscriptions_above_the_limit_are_refused() {
     )
     .await;
     let mut client = cluster.analytics();
-    let request = |count| v1::SubscribeRequest { subscriptions: vec![subscription(by_url(10)); count] };
+    let request =
+        |count| v1::SubscribeRequest { subscriptions: vec![subscription(by_url(10)); count], screen: false };
     let held = client.subscribe(request(2)).await.unwrap();
     assert_eq!(client.subscribe(request(2)).await.unwrap_err().code(), Code::ResourceExhausted);
     drop(held);
@@ -323,7 +325,7 @@ async fn one_stream_carries_several_queries() {
     cluster.ingest(views([1, 2]));
     let total = v1::Query { site: "s.de".into(), ..v1::Query::default() };
     let subscriptions = vec![subscription(by_url(10)), subscription(total)];
-    let request = v1::SubscribeRequest { subscriptions };
+    let request = v1::SubscribeRequest { subscriptions, screen: false };
     let mut stream = cluster.analytics().subscribe(request).await.unwrap().into_inner();
     let mut rows = [None, None];
     for _ in 0..2 {

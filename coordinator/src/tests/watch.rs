@@ -84,7 +84,7 @@ async fn short_requests_succeed_while_live_queries_use_all_connections() {
     }
     let refused = watching.iter().filter(|(_, response)| response.contains("retry: 5000")).count();
     assert_eq!(refused, 47, "{:?}", watching.last());
-    let subscribe = v1::SubscribeRequest { subscriptions: vec![v1::Subscription::default()] };
+    let subscribe = v1::SubscribeRequest { subscriptions: vec![v1::Subscription::default()], screen: false };
     let refused = cluster.analytics().await.subscribe(subscribe).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
     assert_eq!(cluster.get("/healthz").await.status, 200);

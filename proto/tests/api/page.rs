@@ -21,7 +21,7 @@ const INTRODUCTION: &str = "\
 <!-- Generated from the comments in proto/proto/tidemark/v1 by `TIDEMARK_WRITE=1 cargo test -p tidemark-proto --test api`. Do not edit. -->
 
 All calls and messages for clients in the gRPC package `tidemark.v1`. Nodes serve `Ingest`, `Admin` and
-`RefusedEvents`. Coordinators serve `Analytics`, `Plans` and `RefusedEvents`, also as gRPC-Web and, on the same port, [as JSON](querying.md). All servers have reflection and the standard health service. The [`.proto`
+`RefusedEvents`. Coordinators serve `Analytics`, `Screens`, `Plans` and `RefusedEvents`, also as gRPC-Web and, on the same port, [as JSON](querying.md). All servers have reflection and the standard health service. The [`.proto`
 files](../proto/proto/tidemark/v1) also describe the calls between members and the records in the store.
 
 * Sending events, and the remedy for each refusal: [events.md](events.md), [examples](../deploy/examples/README.md).

@@ -144,7 +144,7 @@ async fn subscribe(cluster: &Cluster, updates: &Arc<AtomicU64>) -> JoinSet<()> {
             let updates = Arc::clone(updates);
             subscribers.spawn(async move {
                 let subscription = v1::Subscription { query: Some(query), ..v1::Subscription::default() };
-                let request = v1::SubscribeRequest { subscriptions: vec![subscription] };
+                let request = v1::SubscribeRequest { subscriptions: vec![subscription], screen: false };
                 let mut stream = client.subscribe(request).await.unwrap().into_inner();
                 while stream.message().await.unwrap().is_some() {
                     updates.fetch_add(1, Ordering::Relaxed);

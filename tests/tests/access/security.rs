@@ -182,7 +182,11 @@ async fn all_calls(world: &TestWorld, token: &str) -> Vec<(&'static str, Code)> 
         ("Analytics/Describe", code(analytics.describe(v1::DescribeRequest {}).await)),
         (
             "Analytics/Subscribe",
-            code(analytics.subscribe(v1::SubscribeRequest { subscriptions: vec![subscription] }).await),
+            code(
+                analytics
+                    .subscribe(v1::SubscribeRequest { subscriptions: vec![subscription], screen: false })
+                    .await,
+            ),
         ),
         ("Analytics/FindEvents", code(analytics.find_events(events.clone()).await)),
         ("Analytics/FollowEvents", code(analytics.follow_events(events).await)),
@@ -404,7 +408,7 @@ async fn open_streams_end_when_their_token_is_revoked() {
     let world = TestWorld::start().await;
     let mut analytics = AnalyticsClient::new(world.coordinator("query").await);
     let subscription = v1::Subscription { query: Some(wire_question(OURS)), ..v1::Subscription::default() };
-    let request = v1::SubscribeRequest { subscriptions: vec![subscription] };
+    let request = v1::SubscribeRequest { subscriptions: vec![subscription], screen: false };
     let mut updates = analytics.subscribe(request).await.unwrap().into_inner();
     assert!(updates.message().await.unwrap().is_some());
     revoke(&world.secured, &world.tokens["query"]).await;

@@ -297,7 +297,7 @@ fn subscribe(coordinator: &Member) -> (Arc<std::sync::Mutex<v1::Answer>>, JoinHa
         };
         let subscription =
             v1::Subscription { query: Some(likes), every_ms: 200, ..v1::Subscription::default() };
-        let request = v1::SubscribeRequest { subscriptions: vec![subscription] };
+        let request = v1::SubscribeRequest { subscriptions: vec![subscription], screen: false };
         let mut client = AnalyticsClient::connect(url).await.unwrap();
         let mut updates = client.subscribe(request).await.unwrap().into_inner();
         while let Some(update) = updates.message().await.unwrap() {

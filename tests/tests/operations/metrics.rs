@@ -232,7 +232,7 @@ async fn exercise(cluster: &Cluster, stem: &str, count: u64) {
     analytics.describe(v1::DescribeRequest {}).await.unwrap();
     let query = v1::Query { site: format!("{stem}-1.example"), ..v1::Query::default() };
     let subscription = v1::Subscription { query: Some(query), ..v1::Subscription::default() };
-    let request = v1::SubscribeRequest { subscriptions: vec![subscription] };
+    let request = v1::SubscribeRequest { subscriptions: vec![subscription], screen: false };
     let mut updates = analytics.subscribe(request).await.unwrap().into_inner();
     assert!(updates.message().await.unwrap().is_some());
 }

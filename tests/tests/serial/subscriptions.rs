@@ -73,7 +73,11 @@ impl Subscriber {
         };
         let mut client = AnalyticsClient::connect(format!("http://{at}")).await.unwrap();
         let subscriptions = questions.iter().map(subscription).collect();
-        let stream = client.subscribe(v1::SubscribeRequest { subscriptions }).await.unwrap().into_inner();
+        let stream = client
+            .subscribe(v1::SubscribeRequest { subscriptions, screen: false })
+            .await
+            .unwrap()
+            .into_inner();
         Self { stream, has: BTreeMap::new(), changes: 0 }
     }
 
@@ -223,7 +227,7 @@ async fn delays(every_ms: u32, probes: usize) -> Vec<Duration> {
     };
     let mut client = AnalyticsClient::connect(format!("http://{}", cluster.http_address)).await.unwrap();
     let subscription = v1::Subscription { query: Some(question), every_ms, ..v1::Subscription::default() };
-    let request = v1::SubscribeRequest { subscriptions: vec![subscription] };
+    let request = v1::SubscribeRequest { subscriptions: vec![subscription], screen: false };
     let mut stream = client.subscribe(request).await.unwrap().into_inner();
     stream.message().await.unwrap().unwrap();
 

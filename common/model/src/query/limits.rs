@@ -66,7 +66,12 @@ fn check_filters(filters: &[v1::Filter]) -> Result<(), QueryError> {
             not_suffix,
             not_contains,
             part,
+            rows_of,
         } = filter;
+        if rows_of.is_some() {
+            let message = "needs the other query beside it: send both as a screen";
+            return Err(QueryError::new(format!("filters[{at}].rowsOf"), message));
+        }
         check_name(&format!("filters[{at}].dimension"), dimension)?;
         let field = format!("filters[{at}]");
         let texts = [prefix, suffix, contains, not_prefix, not_suffix, not_contains, part];

@@ -78,7 +78,7 @@ async fn a_token_for_queries_reads_no_personal_name() {
     assert_eq!(grpc.query(query.clone()).await.unwrap_err().code(), Code::PermissionDenied);
     let subscriptions = vec![v1::Subscription { query: Some(query), ..v1::Subscription::default() }];
     assert_eq!(
-        grpc.subscribe(v1::SubscribeRequest { subscriptions }).await.unwrap_err().code(),
+        grpc.subscribe(v1::SubscribeRequest { subscriptions, screen: false }).await.unwrap_err().code(),
         Code::PermissionDenied
     );
 
