@@ -188,3 +188,32 @@ fn a_rollup_can_be_divided_between_its_sites() {
     let moved = bucket.with_starts(|_| next);
     assert_eq!((moved.len(), moved[0].start(), moved[0].row_count()), (1, next, 3));
 }
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn a_rewound_bucket_answers_as_it_did_then(events in prop::collection::vec(any_event(), 1..80)) {
+        let query = parse(&query(None));
+        let mut shard = shard();
+        let mut copies: Vec<Arc<Frame>> = Vec::new();
+        for block in blocks(&events) {
+            shard.apply(&block).unwrap();
+            copies.extend(shard.buckets().cloned());
+        }
+        for bucket in shard.buckets() {
+            let mut reader: Option<(ScanResult, FramePosition)> = None;
+            for then in copies.iter().filter(|copy| copy.start() == bucket.start()) {
+                let expected = visible(scanned(std::slice::from_ref(then), None), None);
+                let rewound = bucket.rewind(&then.position(None), None);
+                let whole = scanned(std::slice::from_ref(&rewound), None);
+                prop_assert_eq!(&visible(whole.clone(), None).0, &expected.0);
+                if let Some((mut kept, position)) = reader {
+                    kept.merge_all(&scan_changes(&rewound, &position, &query, &context()).unwrap());
+                    prop_assert_eq!(&visible(kept, None).0, &expected.0);
+                }
+                reader = Some((whole, rewound.position(None)));
+            }
+        }
+    }
+}

@@ -26,6 +26,13 @@ impl RowSet {
         self
     }
 
+    /// Returns the first `count` rows.
+    pub(crate) fn take(mut self, count: usize) -> Self {
+        self.range.end = self.range.start + count.min(self.range.len());
+        self.rest.truncate(count - self.range.len());
+        self
+    }
+
     /// Returns the position of one of the rows.
     pub(crate) fn position(&self, row: usize) -> u32 {
         row.checked_sub(self.range.len()).map_or((self.range.start + row) as u32, |at| self.rest[at])

@@ -63,7 +63,9 @@ pub struct Frame {
     pub(crate) pages: Arc<Pages>,
     /// By id.
     sites: Arc<Vec<Site>>,
-    pub(crate) columns: FrameColumns,
+    pub(crate) columns: Arc<FrameColumns>,
+    /// Number of rows at the position to which the frame is [rewound](Self::rewind). The columns have later rows, too.
+    rewound_to: Option<usize>,
     /// Bitmap of the dimensions whose distinct values are stored by site, because some site may have more of them than the limit.
     limited: u128,
 }
@@ -127,14 +129,15 @@ impl Frame {
             site_names: Arc::default(),
             pages: Arc::default(),
             sites: Arc::default(),
-            columns,
+            columns: Arc::new(columns),
+            rewound_to: None,
             limited: 0,
             schema,
         }
     }
 
-    /// Returns a frame with the same names, but without rows, facts and coverage.
-    fn clone_without_rows(&self) -> Self {
+    /// Returns a frame with the same names, but with other rows, and without coverage.
+    fn with_rows(&self, sites: Vec<Site>, columns: Arc<FrameColumns>) -> Self {
         Self {
             start: self.start,
             schema: Arc::clone(&self.schema),
@@ -147,8 +150,9 @@ impl Frame {
             more: self.more.clone(),
             site_names: Arc::clone(&self.site_names),
             pages: Arc::clone(&self.pages),
-            sites: Arc::default(),
-            columns: FrameColumns::of_events(&self.schema),
+            sites: Arc::new(sites),
+            columns,
+            rewound_to: None,
             limited: self.limited,
         }
     }
@@ -175,9 +179,7 @@ impl Frame {
                 rows[id].clone_from(&all[id]);
                 sites[id].clone_from(&self.sites[id]);
             }
-            let sites = Arc::new(sites);
-            let columns = self.columns.select(&rows);
-            Self { start, sites, columns, ..self.clone_without_rows() }
+            Self { start, ..self.with_rows(sites, Arc::new(self.columns.select(&rows))) }
         };
         by_start.into_iter().map(part).collect()
     }
@@ -194,7 +196,7 @@ impl Frame {
 
     /// Returns the number of rows.
     pub fn row_count(&self) -> usize {
-        self.columns.len()
+        self.rewound_to.unwrap_or(self.columns.len())
     }
 
     /// Returns true if there are neither rows nor facts.
@@ -319,6 +321,7 @@ impl Frame {
             + self.pages.heap_bytes()
             + self.sites.capacity() * size_of::<Site>()
             + values.map(|values| values.heap_bytes() + size_of::<ValueSet>()).sum::<usize>()
+            + size_of::<FrameColumns>()
             + self.columns.heap_bytes()
     }
 
@@ -376,12 +379,13 @@ impl Frame {
     /// the bucket.
     pub(crate) fn group_rows(bucket: &mut Arc<Self>) -> bool {
         let Some(bucket) = Arc::get_mut(bucket) else { return false };
-        bucket.columns.group_if_many(bucket.sites.len(), 1);
+        let Some(columns) = Arc::get_mut(&mut bucket.columns) else { return false };
+        columns.group_if_many(bucket.sites.len(), 1);
         true
     }
 
     /// Groups all rows by site, after the rows of a segment were added.
     pub(crate) fn group_all_rows(&mut self) {
-        self.columns.group(self.sites.len());
+        Arc::make_mut(&mut self.columns).group(self.sites.len());
     }
 }

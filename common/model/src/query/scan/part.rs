@@ -242,7 +242,7 @@ mod tests {
         let country = frame.schema.dimension_index("country").unwrap();
         let mut ids = Column::default();
         ids.extend([OTHER_ID, 2, 3].into_iter().map(u64::from));
-        frame.columns.dimensions[country] = ids;
+        std::sync::Arc::make_mut(&mut frame.columns).dimensions[country] = ids;
         let by_country = Query { group_by: vec![Field::Dimension("country".to_owned())], ..query(10) };
         let capped = |query: &Query, share: u32| {
             let context = ScanContext { share, ..ScanContext::default() };

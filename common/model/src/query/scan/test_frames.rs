@@ -33,7 +33,7 @@ pub(super) fn frame(urls: &[(&str, u64, u64)]) -> Frame {
     let measure = frame.schema.measure_index("views").unwrap();
     let pages = Arc::make_mut(&mut frame.pages);
     let ids: Vec<u64> = urls.iter().map(|&(url, hash, _)| pages.intern(site, url, hash).into()).collect();
-    let columns = &mut frame.columns;
+    let columns = Arc::make_mut(&mut frame.columns);
     columns.site.extend_zeros(urls.len());
     columns.url.extend(ids.into_iter());
     for column in &mut columns.dimensions {

@@ -82,7 +82,7 @@ impl ClosedTable {
                 (0..urls.len() as u32).filter(|&url| is_wanted(shards.shard_of(urls.hash_of(url))));
             rows[id as usize] = all.columns.rows_of_urls(&all.columns.rows_of(id), id, wanted_urls);
         }
-        Frame { sites: Arc::new(sites), columns: all.columns.select(&rows), ..all.clone_without_rows() }
+        all.with_rows(sites, Arc::new(all.columns.select(&rows)))
     }
 
     /// Returns the approximate size on the heap in bytes.

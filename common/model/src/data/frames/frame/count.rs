@@ -102,7 +102,7 @@ impl Frame {
         }
         self.append(block, events, timeliness, scratch);
         self.checksum += EventsChecksum::for_events(block, events);
-        self.columns.group_if_many(self.sites.len(), GROUP_FROM);
+        Arc::make_mut(&mut self.columns).group_if_many(self.sites.len(), GROUP_FROM);
     }
 
     fn resolve_pages(&mut self, block: &DecodedBlock, events: &[u32], scratch: &mut CountScratch) {
@@ -247,16 +247,17 @@ impl Frame {
         scratch: &CountScratch,
     ) {
         let page_of = |&event: &u32| scratch.pages[block.page[event as usize] as usize];
-        self.columns.site.extend(events.iter().map(|event| u64::from(page_of(event).0)));
-        self.columns.url.extend(events.iter().map(|event| u64::from(page_of(event).1)));
-        for (column, ids) in self.columns.dimensions.iter_mut().zip(&scratch.dimensions) {
+        let rows = Arc::make_mut(&mut self.columns);
+        rows.site.extend(events.iter().map(|event| u64::from(page_of(event).0)));
+        rows.url.extend(events.iter().map(|event| u64::from(page_of(event).1)));
+        for (column, ids) in rows.dimensions.iter_mut().zip(&scratch.dimensions) {
             if ids.is_empty() {
                 column.extend_zeros(events.len())
             } else {
                 column.extend(ids.iter().map(|&id| u64::from(id)))
             }
         }
-        let Cells::Events(columns) = &mut self.columns.cells else { return };
+        let Cells::Events(columns) = &mut rows.cells else { return };
         columns.kind.extend(scratch.kinds.iter().map(|&kind| u64::from(kind)));
         columns.visitor.extend(events.iter().map(|&event| block.visitor[event as usize]));
         match timeliness.lateness_ms {

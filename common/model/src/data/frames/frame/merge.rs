@@ -72,7 +72,7 @@ pub(super) fn merge_rows(frames: &[&Frame]) -> Option<Frame> {
         values: values.collect(),
         more: moved.records(&mut merged.more),
     };
-    merged.columns = FrameColumns::of_sorted_events(url_starts, dimensions, events);
+    merged.columns = Arc::new(FrameColumns::of_sorted_events(url_starts, dimensions, events));
     Some(merged)
 }
 

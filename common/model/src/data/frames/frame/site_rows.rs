@@ -27,7 +27,9 @@ pub(crate) struct SiteRows<'a> {
 
 impl<'a> SiteRows<'a> {
     pub(super) fn new(frame: &'a Frame, id: u32, rows: RowSet) -> Self {
-        Self { frame, id, name: frame.site_names.get(id), site: &frame.sites[id as usize], rows }
+        let site = &frame.sites[id as usize];
+        let rows = if frame.rewound_to.is_some() { rows.take(site.facts.counted as usize) } else { rows };
+        Self { frame, id, name: frame.site_names.get(id), site, rows }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -56,9 +58,11 @@ impl<'a> SiteRows<'a> {
         self.frame.pages.of_site(self.id)
     }
 
-    /// Returns whether each URL of the site has rows. A selection from a closed table shares the names of other shards.
+    /// Returns whether each URL of the site has rows. A selection from a closed table shares the names of other shards, and a rewound frame
+    /// those of later events.
     pub(crate) fn has_all_urls(&self) -> bool {
-        self.frame.origin != FrameOrigin::Closed || self.frame.columns.url_starts(self.id).is_some()
+        self.frame.rewound_to.is_none()
+            && (self.frame.origin != FrameOrigin::Closed || self.frame.columns.url_starts(self.id).is_some())
     }
 
     /// Returns whether each row is an event.

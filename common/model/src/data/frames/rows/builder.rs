@@ -306,6 +306,7 @@ impl FrameLoader<'_, '_> {
         let site = bucket.site(name);
         let Frame { schema, dictionaries, pages, columns, .. } = &mut **bucket;
         let pages = Arc::make_mut(pages);
+        let columns = Arc::make_mut(columns);
         // Keys of the new rows: the URL, and the values of the dimensions that some row has.
         let used =
             |(_, column): &(usize, &TextColumn<'_>)| from.iter().any(|&row| column.rows[row as usize] != 0);
