@@ -46,3 +46,9 @@ pub const WITHHELD_SITES_METADATA: &str = "tidemark-withheld-sites-bin";
 
 /// Size limit of a gRPC message between members. Partials of large groups need it.
 pub const MAX_MEMBER_MESSAGE_BYTES: usize = 256 << 20;
+
+/// Most queries in a call of `QueryPartials`.
+pub const MAX_QUERIES_PER_CALL: usize = 64;
+
+/// Most ranges in a call of `StampRanges`.
+pub const MAX_STAMPED_RANGES: usize = 4_096;

@@ -202,6 +202,8 @@ async fn all_calls(world: &TestWorld, token: &str) -> Vec<(&'static str, Code)> 
         ("RefusedEvents/Resend", code(all_refused.resend(v1::ListRefusedRequest::default()).await)),
         ("Cluster/Apply", code(cluster.apply(v1::ApplyRequest::default()).await)),
         ("Cluster/QueryPartial", code(cluster.query_partial(v1::PartialRequest::default()).await)),
+        ("Cluster/QueryPartials", code(cluster.query_partials(v1::PartialsRequest::default()).await)),
+        ("Cluster/StampRanges", code(cluster.stamp_ranges(v1::StampsRequest::default()).await)),
         ("Cluster/ApplyEach", code(cluster.apply_each(futures::stream::empty()).await)),
         ("Cluster/WatchChanges", code(cluster.watch_changes(v1::ChangesRequest::default()).await)),
         ("Cluster/TakeCensus", code(cluster.take_census(v1::CensusRequest::default()).await)),
