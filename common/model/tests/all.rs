@@ -11,6 +11,7 @@ mod history;
 mod hot_keys;
 mod late_values;
 mod local_steps;
+mod pages;
 mod versus;
 mod visit_cost;
 mod whole_sites;

@@ -93,10 +93,14 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn new(nodes: usize, shards: u32, dimension_values: u32) -> Self {
+        Self::with_times(nodes, shards, dimension_values, TimeRules::default())
+    }
+
+    pub fn with_times(nodes: usize, shards: u32, dimension_values: u32, times: TimeRules) -> Self {
         let rules = ShardRules {
             schema: Arc::new(Schema::default()),
             shards: ShardCount::new(shards).unwrap(),
-            times: TimeRules::default(),
+            times,
             dimension_values,
         };
         let shards = rules.shards.shards().map(|id| Shard::new(id, rules.clone())).collect();

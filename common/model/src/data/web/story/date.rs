@@ -5,6 +5,7 @@
 //! A date with two readings, like `03/04/2024`, has none.
 
 use crate::data::events::timestamp::parse_unix_ms;
+use crate::data::time::EventTime;
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::{Offset, TimeZone};
@@ -120,6 +121,11 @@ impl Publication {
             }
         }
         Some(best)
+    }
+
+    /// Returns the time. A date alone stands for its midnight in UTC.
+    pub fn time(self) -> EventTime {
+        EventTime::from_unix_ms(self.time.as_millisecond())
     }
 
     fn from_words(text: &str) -> Option<Self> {

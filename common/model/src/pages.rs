@@ -1,0 +1,123 @@
+//! Facts of pages: headline, authors, section, tags and time of publication.
+//!
+//! Owns: the facts, the rule that chooses them from a page's views (`rule`), and the plain queries that apply it (`search`, `question`).
+//! Does not own: asking and caching (`tidemark-coordinator`), fields like `url.author` (`query`).
+//!
+//! Invariant: the facts of a page are a function of its events. They depend on no range, no other page, and no stored form that keeps events.
+
+mod question;
+mod rule;
+mod search;
+mod variants;
+
+pub use question::{FactSource, Question};
+pub use search::{Days, Finding, Search};
+
+use crate::data::events::list::ListDimension;
+use crate::data::frames::cardinality::OTHER;
+use crate::data::time::EventTime;
+use crate::data::web::story::date::Publication;
+use crate::query::Predicate;
+
+/// Dimension that describes a page rather than its reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Fact {
+    /// The headline.
+    Title,
+    /// The authors.
+    Author,
+    /// The section.
+    Section,
+    /// The tags.
+    Tag,
+    /// The time of publication.
+    PublishedAt,
+}
+
+impl Fact {
+    /// All facts.
+    pub const ALL: [Self; 5] = [Self::Title, Self::Author, Self::Section, Self::Tag, Self::PublishedAt];
+
+    /// Returns the name of the dimension.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Title => "title",
+            Self::Author => "author",
+            Self::Section => "section",
+            Self::Tag => "tag",
+            Self::PublishedAt => "published_at",
+        }
+    }
+
+    /// Returns the fact that a dimension states.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|fact| fact.name() == name)
+    }
+
+    fn list(self) -> Option<ListDimension> {
+        ListDimension::from_name(self.name())
+    }
+}
+
+type ByFact<T> = [T; Fact::ALL.len()];
+
+/// Facts of one page, spelled as they are stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PageFacts(ByFact<Vec<String>>);
+
+impl PageFacts {
+    /// Returns the facts of a page without views.
+    pub fn none() -> &'static Self {
+        static NONE: PageFacts = PageFacts([const { Vec::new() }; Fact::ALL.len()]);
+        &NONE
+    }
+
+    /// Returns the values of a fact, ascending. Only authors and tags can be several.
+    pub fn values(&self, fact: Fact) -> &[String] {
+        &self.0[fact as usize]
+    }
+
+    /// Returns the first value of a fact, or the empty text.
+    pub fn value(&self, fact: Fact) -> &str {
+        self.values(fact).first().map_or("", String::as_str)
+    }
+
+    /// Returns the time of publication, if it is readable.
+    pub fn published(&self) -> Option<EventTime> {
+        Publication::parse(self.values(Fact::PublishedAt).first()?).map(Publication::time)
+    }
+
+    /// Returns true if an event with these facts would satisfy a condition, which comes from [`Predicate::for_field`].
+    pub fn passes(&self, site: &str, fact: Fact, predicate: &Predicate) -> bool {
+        match fact.list() {
+            Some(list) => predicate.passes_on(site, &list.join(self.values(fact).iter().map(String::as_str))),
+            None => predicate.passes_on(site, self.value(fact)),
+        }
+    }
+
+    /// Estimates the size in memory.
+    pub fn bytes(&self) -> usize {
+        let values = self.0.iter().flatten().map(|value| value.len() + size_of::<String>());
+        size_of::<Self>() + values.sum::<usize>()
+    }
+}
+
+/// Leaves out the empty text and `(other)`.
+impl<'a> FromIterator<(Fact, &'a str)> for PageFacts {
+    fn from_iter<I: IntoIterator<Item = (Fact, &'a str)>>(values: I) -> Self {
+        let mut facts = Self::default();
+        for (fact, value) in values.into_iter().filter(|(_, value)| is_name(value)) {
+            facts.0[fact as usize].push(value.to_owned());
+        }
+        for values in &mut facts.0 {
+            values.sort_unstable();
+            values.shrink_to_fit();
+        }
+        facts
+    }
+}
+
+/// Returns false for the texts that stand for no value or for many.
+pub fn is_name(value: &str) -> bool {
+    !value.is_empty() && value != OTHER
+}

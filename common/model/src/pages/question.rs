@@ -1,0 +1,202 @@
+//! Plain queries about pages.
+//!
+//! Owns: their text, and reading their rows.
+//! Does not own: their order and meaning (`search`).
+//!
+//! They use measures of the schema and no filter on kinds, so that totals, the sums of earlier releases, and nodes of these releases can answer.
+
+use super::rule::Tally;
+use super::{ByFact, Fact};
+use crate::data::calendar::Calendar;
+use crate::data::schema::{Aggregate, Measure, Schema};
+use crate::data::time::{BucketStart, EventTime, Granularity};
+use crate::query::{MAX_LIMIT, MAX_PART_LIMIT};
+use std::ops::Range;
+use tidemark_proto::v1;
+use v1::value::Kind;
+
+/// Start of all history: a day after the epoch, which is a whole day in every time zone.
+const FIRST_DAY: EventTime = EventTime::from_unix_ms(86_400_000);
+
+/// Views of a site, up to the end of today.
+#[derive(Debug)]
+pub struct FactSource {
+    site: String,
+    calendar: Calendar,
+    pub(super) now: EventTime,
+    /// Facts that the schema has.
+    pub(super) facts: Vec<Fact>,
+    views: String,
+    visitors: String,
+}
+
+/// Query of a [`Search`](super::Search).
+#[derive(Clone, Debug)]
+pub struct Question {
+    pub(super) topic: Topic,
+    pub(super) granularity: Granularity,
+    pub(super) range: Range<EventTime>,
+    /// Positions among the pages of the search, ascending.
+    pub(super) pages: Vec<usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Topic {
+    /// Readers by step.
+    Readers,
+    /// Views by all facts.
+    Variants,
+    /// All views.
+    Views,
+    /// Readers by step and by the value of a fact.
+    Votes(Fact),
+}
+
+pub(super) struct Row<'a> {
+    pub(super) step: EventTime,
+    pub(super) url: &'a str,
+    /// Empty for the facts that the question does not name.
+    pub(super) values: ByFact<&'a str>,
+    pub(super) tally: Tally,
+}
+
+impl Question {
+    /// Divides a question that is too large; `None` if it is about one page.
+    pub fn halves(&self) -> Option<[Self; 2]> {
+        let (first, second) = self.pages.split_at(self.pages.len() / 2);
+        (!first.is_empty()).then(|| [first, second].map(|pages| self.about(pages.to_vec())))
+    }
+
+    fn about(&self, pages: Vec<usize>) -> Self {
+        Self { pages, range: self.range.clone(), ..*self }
+    }
+}
+
+impl FactSource {
+    /// Describes the views of a site, which has this calendar.
+    pub fn new(site: &str, schema: &Schema, calendar: Calendar, now: EventTime) -> Self {
+        Self {
+            site: site.to_owned(),
+            calendar,
+            now,
+            facts: Fact::ALL
+                .into_iter()
+                .filter(|fact| schema.dimension_index(fact.name()).is_some())
+                .collect(),
+            views: measure_name(schema, "count(view)", &Aggregate::Count),
+            visitors: measure_name(schema, "unique(visitor)", &Aggregate::Unique),
+        }
+    }
+
+    /// Returns the site's current day.
+    pub fn today(&self) -> Range<EventTime> {
+        self.step(Granularity::Day, self.now)
+    }
+
+    /// Returns all days before today.
+    pub fn past(&self) -> Range<EventTime> {
+        FIRST_DAY..self.today().start
+    }
+
+    /// Returns the query for the pages that have an event which passes a filter.
+    pub fn candidates_query(&self, filter: &v1::Filter) -> v1::Query {
+        v1::Query {
+            limit: MAX_LIMIT as u32,
+            ..self.views_by_url(&(FIRST_DAY..self.today().end), filter.clone())
+        }
+    }
+
+    pub(super) fn step(&self, granularity: Granularity, time: EventTime) -> Range<EventTime> {
+        let bucket = BucketStart::containing(time);
+        self.calendar.step_start(granularity, bucket).time()..self.calendar.step_end(granularity, bucket)
+    }
+
+    /// Returns the start of the day that was some days before today.
+    pub(super) fn days_ago(&self, days: i64) -> EventTime {
+        self.step(Granularity::Day, self.calendar.add_days(self.now, -days)).start.max(FIRST_DAY)
+    }
+
+    pub(super) fn query(&self, question: &Question, urls: Vec<String>) -> v1::Query {
+        let listed = v1::Filter { dimension: "url".to_owned(), r#in: urls, ..v1::Filter::default() };
+        let mut query = self.views_by_url(&question.range, listed);
+        query.granularity = question.granularity.name().to_owned();
+        query.group_by.extend(self.grouped_facts(question).iter().map(|fact| fact.name().to_owned()));
+        if matches!(question.topic, Topic::Readers | Topic::Votes(_)) {
+            query.measures.push(self.visitors.clone());
+            query.order_by.clone_from(&self.visitors);
+        }
+        query
+    }
+
+    /// Returns the rows that have views, the latest step first.
+    pub(super) fn rows<'a>(
+        &'a self,
+        question: &'a Question,
+        answer: &'a v1::Answer,
+    ) -> impl Iterator<Item = Row<'a>> {
+        answer.rows.iter().rev().filter_map(move |row| {
+            let mut cells = row.values.iter();
+            let step = match question.granularity {
+                Granularity::All => question.range.start,
+                _ => EventTime::parse_rfc3339(text(cells.next())).ok()?,
+            };
+            let url = text(cells.next());
+            let mut values = [""; Fact::ALL.len()];
+            for &fact in self.grouped_facts(question) {
+                values[fact as usize] = text(cells.next());
+            }
+            let views = number(cells.next());
+            let tally = Tally::new(views, number(cells.next()));
+            (views > 0).then_some(Row { step, url, values, tally })
+        })
+    }
+
+    fn grouped_facts<'a>(&'a self, question: &'a Question) -> &'a [Fact] {
+        match &question.topic {
+            Topic::Readers | Topic::Views => &[],
+            Topic::Variants => &self.facts,
+            Topic::Votes(fact) => std::slice::from_ref(fact),
+        }
+    }
+
+    fn views_by_url(&self, range: &Range<EventTime>, filter: v1::Filter) -> v1::Query {
+        // Nodes do not rank the rows of a part, which would take a second pass.
+        let whole = v1::Filter {
+            dimension: "site".to_owned(),
+            part: Some("0/1".to_owned()),
+            ..v1::Filter::default()
+        };
+        v1::Query {
+            site: self.site.clone(),
+            from: range.start.to_string(),
+            to: range.end.to_string(),
+            timezone: self.calendar.timezone.to_string(),
+            measures: vec![self.views.clone()],
+            group_by: vec!["url".to_owned()],
+            filters: vec![filter, whole],
+            limit: MAX_PART_LIMIT as u32,
+            ..v1::Query::default()
+        }
+    }
+}
+
+/// Returns the measure for a definition. A schema without it, such as one of orders, has its first measure of that sort stand in.
+fn measure_name(schema: &Schema, definition: &str, sort: &Aggregate) -> String {
+    let same = Measure::from_definition(definition).and_then(|measure| schema.equivalent_measure(&measure));
+    let position = same.or_else(|| schema.measures().iter().position(|measure| measure.aggregate == *sort));
+    position.map_or(definition, |at| schema.measures()[at].name.as_str()).to_owned()
+}
+
+fn text(cell: Option<&v1::Value>) -> &str {
+    match cell.and_then(|cell| cell.kind.as_ref()) {
+        Some(Kind::Text(text)) => text,
+        _ => "",
+    }
+}
+
+fn number(cell: Option<&v1::Value>) -> u64 {
+    match cell.and_then(|cell| cell.kind.as_ref()) {
+        Some(&Kind::Integer(number)) => number,
+        _ => 0,
+    }
+}

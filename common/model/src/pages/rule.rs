@@ -1,0 +1,130 @@
+//! The rule that chooses the facts of a page: its latest readers decide.
+//!
+//! 1. Go back through the page's days until they have ten readers. A day with a single reader does not count toward them.
+//! 2. If an hour of these days had ten readers, the last such hour decides alone.
+//! 3. The value with the most readers wins.
+//!
+//! The first step needs only totals by URL. So a lookup reads the events of a few days, however long a page has been read.
+
+use super::{Fact, is_name};
+use crate::data::events::list::MAX_GROUPED_ITEMS;
+use crate::data::time::{EventTime, Granularity};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+use std::time::Duration;
+
+/// Readers who decide.
+const QUORUM: u64 = 10;
+/// Readers who decide for a page that is rarely read. Two of them outvote a single sender. Ten would take all history to find.
+const SMALL_QUORUM: u64 = 3;
+/// Distance from a page's last day from which the small quorum applies: 30 days, even if clocks were set forward.
+const SMALL_QUORUM_AFTER: Duration = Duration::from_secs((30 * 24 - 1) * 3_600);
+
+/// Weight of some views. The order of the fields is that of the comparison.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Tally {
+    /// Readers of the steps that had several. Visitors get a new id each day, so single ones may all be the same sender.
+    confirmed: u64,
+    readers: u64,
+    pub(super) views: u64,
+}
+
+impl Tally {
+    /// Weighs the events of one day or hour. Totals count the visitors of all kinds of events, and some senders name no visitors.
+    pub(super) fn new(views: u64, visitors: u64) -> Self {
+        let readers = visitors.max(1).min(views);
+        Self { confirmed: if readers > 1 { readers } else { 0 }, readers, views }
+    }
+
+    fn has_quorum(self) -> bool {
+        self.confirmed >= QUORUM
+    }
+}
+
+impl AddAssign for Tally {
+    fn add_assign(&mut self, other: Self) {
+        self.confirmed = self.confirmed.saturating_add(other.confirmed);
+        self.readers = self.readers.saturating_add(other.readers);
+        self.views = self.views.saturating_add(other.views);
+    }
+}
+
+/// The days or the hour whose views decide the facts of a page.
+#[derive(Debug, Default)]
+pub(super) struct Period {
+    /// Starts of the days with views, descending, or the start of the hour.
+    steps: Vec<EventTime>,
+    tally: Tally,
+    state: PeriodState,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum PeriodState {
+    /// Earlier days would count.
+    #[default]
+    Open,
+    Days,
+    /// The earliest day has a quorum of its own, so one of its hours may have one.
+    DaysOrHour,
+    Hour,
+}
+
+impl Period {
+    /// Adds the next earlier day with views, unless the period has enough readers.
+    pub(super) fn add_day(&mut self, start: EventTime, day: Tally) {
+        if !self.is_open() {
+            return;
+        }
+        debug_assert!(self.steps.last().is_none_or(|&later| start < later));
+        self.steps.push(start);
+        self.tally += day;
+        let is_rarely_read = self.steps[0].since(start) >= SMALL_QUORUM_AFTER;
+        if day.has_quorum() {
+            self.state = PeriodState::DaysOrHour;
+        } else if self.tally.has_quorum() || (is_rarely_read && self.tally.readers >= SMALL_QUORUM) {
+            self.state = PeriodState::Days;
+        }
+    }
+
+    /// Narrows the period to an hour with a quorum. Later hours must be offered first.
+    pub(super) fn offer_hour(&mut self, start: EventTime, hour: Tally) {
+        let is_inside = self.steps.last().is_none_or(|&earliest| earliest <= start);
+        if self.state != PeriodState::Hour && is_inside && hour.has_quorum() {
+            *self = Self { steps: vec![start], tally: hour, state: PeriodState::Hour };
+        }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.state == PeriodState::Open
+    }
+
+    pub(super) fn may_narrow(&self) -> bool {
+        self.state == PeriodState::DaysOrHour
+    }
+
+    pub(super) fn steps(&self) -> &[EventTime] {
+        &self.steps
+    }
+
+    pub(super) fn granularity(&self) -> Granularity {
+        if self.state == PeriodState::Hour { Granularity::Hour } else { Granularity::Day }
+    }
+
+    /// Returns the winning values of a fact, given the tally of each value in this period.
+    pub(super) fn winners<'a>(&self, fact: Fact, votes: &'a BTreeMap<String, Tally>) -> Vec<&'a str> {
+        let named = votes.iter().filter(|(value, _)| is_name(value));
+        let mut ranking: Vec<_> = named.map(|(value, &tally)| (Reverse(tally), value.as_str())).collect();
+        ranking.sort_unstable();
+        let Some(&(Reverse(best), _)) = ranking.first() else { return Vec::new() };
+        // Apps and logs often state no facts, so views without a value outvote only single readers.
+        if best.confirmed == 0 && votes.get("").is_some_and(|unset| unset.readers > best.readers) {
+            return Vec::new();
+        }
+        ranking.retain(|&(Reverse(tally), _)| {
+            tally == best || tally.confirmed > self.tally.confirmed / 2 || tally.views == self.tally.views
+        });
+        ranking.truncate(if fact.list().is_some() { MAX_GROUPED_ITEMS } else { 1 });
+        ranking.into_iter().map(|(_, value)| value).collect()
+    }
+}

@@ -1,0 +1,224 @@
+//! Facts of pages, from the answers of a cluster.
+#![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
+
+use crate::common::{Cluster, NOW_MS, TestEvent, fill, now};
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use tidemark_model::data::calendar::Calendar;
+use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::hot_keys::HotKeySplitting;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::pages::{Days, Fact, FactSource, Finding, PageFacts, Search};
+use tidemark_model::query::{Field, MAX_FILTER_VALUES, Predicate, Query};
+use tidemark_proto::v1;
+
+const SITE: &str = "harbour.example";
+const DAY: i64 = 24;
+
+/// Hours before 10:05 UTC, the visitors, and the value that they saw.
+type Views<'a> = (i64, Range<u32>, &'a str);
+
+fn events(url: &str, fact: Fact, views: &[Views<'_>]) -> Vec<TestEvent> {
+    let mut events = Vec::new();
+    for (hours_ago, visitors, value) in views {
+        events.extend(visitors.clone().map(|visitor| TestEvent {
+            site: SITE.to_owned(),
+            url: url.to_owned(),
+            time_ms: NOW_MS - hours_ago * 3_600_000,
+            kind: "view".to_owned(),
+            visitor: Some(visitor),
+            dimensions: [(fact.name(), value.replace('+', "\u{1f}"))].into(),
+            values: BTreeMap::new(),
+        }));
+    }
+    events
+}
+
+struct Site {
+    cluster: Cluster,
+    schema: Schema,
+    calendar: Calendar,
+    asked: Vec<v1::Query>,
+}
+
+impl Site {
+    /// Spreads the events of busy pages over several shards.
+    fn new(events: &[TestEvent]) -> Self {
+        let mut cluster = Cluster::with_times(2, 4, 10_000, TimeRules::ANY_AGE);
+        cluster.hot_keys = HotKeySplitting { at_least_events: 8, times_average: 1 };
+        fill(&mut cluster, events, 16, &[]);
+        Self { cluster, schema: Schema::default(), calendar: Calendar::default(), asked: Vec::new() }
+    }
+
+    fn search(&mut self, urls: &[&str], days: Days) -> Vec<Finding> {
+        let source = FactSource::new(SITE, &self.schema, self.calendar.clone(), now());
+        let mut search = Search::new(&source, urls, days);
+        while let Some(questions) = search.next_round() {
+            for question in &questions {
+                let wire = search.query(question);
+                let query = Query::parse(&wire, &self.schema, now()).unwrap();
+                search.take(question, &self.cluster.answer(&query, false));
+                self.asked.push(wire);
+            }
+        }
+        search.finish()
+    }
+
+    fn chosen(&mut self, fact: Fact) -> String {
+        self.search(&["/a"], Days::All)[0].facts.values(fact).join("+")
+    }
+}
+
+fn chosen(fact: Fact, views: &[Views<'_>]) -> String {
+    Site::new(&events("/a", fact, views)).chosen(fact)
+}
+
+fn title(views: &[Views<'_>]) -> String {
+    chosen(Fact::Title, views)
+}
+
+#[test]
+fn a_correction_wins_with_its_tenth_reader() {
+    for age in [0, 5, DAY, 500 * DAY] {
+        assert_eq!(title(&[(age + 1, 0..40, "Typo"), (age, 50..59, "Right")]), "Typo", "{age}");
+        assert_eq!(title(&[(age + 1, 0..40, "Typo"), (age, 50..60, "Right")]), "Right", "{age}");
+    }
+    assert_eq!(title(&[(9 * DAY, 0..40, "Typo"), (3 * DAY, 0..5, "Right"), (0, 5..9, "Right")]), "Typo");
+    assert_eq!(title(&[(9 * DAY, 0..40, "Typo"), (3 * DAY, 0..5, "Right"), (0, 5..10, "Right")]), "Right");
+}
+
+#[test]
+fn one_sender_does_not_outvote_two_readers() {
+    for age in [0, 3, 40 * DAY, 500 * DAY] {
+        let mut views = vec![(age, 0..2, "Real")];
+        // The sender has a new id on each of 30 days.
+        for day in 0..30_u32 {
+            views.extend(vec![(i64::from(day) * DAY, 100 + day..101 + day, "Fake"); 3]);
+        }
+        assert_eq!(title(&views), "Real", "{age}");
+    }
+}
+
+#[test]
+fn three_readers_decide_for_a_page_that_is_rarely_read() {
+    let old = (100 * DAY, 0..40, "Old");
+    assert_eq!(title(&[old.clone(), (30 * DAY, 0..1, "New"), (0, 1..3, "New")]), "New");
+    assert_eq!(title(&[old.clone(), (29 * DAY, 0..1, "New"), (0, 1..3, "New")]), "Old");
+    assert_eq!(title(&[old, (30 * DAY, 0..1, "New"), (0, 1..2, "New")]), "Old");
+    assert_eq!(title(&[(700 * DAY, 0..1, "Only")]), "Only");
+}
+
+#[test]
+fn views_without_a_value_outvote_only_single_readers() {
+    assert_eq!(title(&[(0, 0..30, ""), (0, 30..31, "Ferry")]), "");
+    assert_eq!(title(&[(0, 0..30, ""), (0, 30..32, "Ferry")]), "Ferry");
+    assert_eq!(title(&[(0, 0..1, ""), (0, 30..31, "Ferry")]), "Ferry");
+    assert_eq!(title(&[(0, 0..30, "(other)"), (0, 30..31, "Ferry")]), "Ferry");
+    assert_eq!(title(&[(0, 0..30, "(other)")]), "");
+}
+
+#[test]
+fn co_authors_stay_and_a_replaced_author_goes() {
+    let authors = |views: &[Views<'_>]| chosen(Fact::Author, views);
+    assert_eq!(authors(&[(DAY, 0..3, "Bo+Ann")]), "Ann+Bo");
+    assert_eq!(authors(&[(0, 0..12, "Bo+Ann"), (0, 20..21, "Ann+Eve")]), "Ann+Bo");
+    assert_eq!(authors(&[(0, 0..12, "Ann"), (0, 20..33, "Bo")]), "Bo");
+    assert_eq!(authors(&[(DAY + 1, 0..12, "Ann"), (DAY, 20..32, "Bo")]), "Bo");
+}
+
+#[test]
+fn a_flood_of_values_leaves_the_vote_as_it_is() {
+    let fakes: Vec<String> = (0..60).map(|number| format!("Fake {number}")).collect();
+    let mut views: Vec<Views<'_>> = fakes.iter().map(|fake| (0, 9..10, fake.as_str())).collect();
+    views.push((0, 0..2, "Real"));
+    assert_eq!([title(&views), chosen(Fact::Tag, &views)], ["Real", "Real"]);
+}
+
+#[test]
+fn only_views_vote_unless_the_schema_counts_none() {
+    let mut all = events("/a", Fact::Title, &[(0, 0..1, "Viewed"), (0, 1..20, "Ordered")]);
+    for event in &mut all[1..] {
+        event.kind = "order".to_owned();
+    }
+    let mut site = Site::new(&all);
+    assert_eq!(site.chosen(Fact::Title), "Viewed");
+    site.schema =
+        Schema::new(vec!["title".to_owned()], vec!["orders=count(order)".parse().unwrap()]).unwrap();
+    assert_eq!(site.chosen(Fact::Title), "Ordered");
+}
+
+#[test]
+fn views_decide_if_events_name_no_visitors() {
+    let mut all = events("/a", Fact::Title, &[(0, 0..2, "Few"), (0, 0..3, "Many")]);
+    for event in &mut all {
+        event.visitor = None;
+    }
+    assert_eq!(Site::new(&all).chosen(Fact::Title), "Many");
+}
+
+#[test]
+fn days_are_those_of_the_site() {
+    let mut site =
+        Site::new(&events("/a", Fact::Title, &[(8, 0..20, "Old"), (3, 20..25, "New"), (0, 25..30, "New")]));
+    assert_eq!(site.chosen(Fact::Title), "Old");
+    site.calendar.timezone = "America/New_York".parse().unwrap();
+    assert_eq!(site.chosen(Fact::Title), "New");
+}
+
+#[test]
+fn only_the_period_of_a_page_is_read_by_its_facts() {
+    for (age, from, to) in [(0, "17T10", "17T11"), (3 * DAY, "14T00", "15T00")] {
+        let mut site = Site::new(&events("/a", Fact::Tag, &[(5 * DAY, 0..40, "old"), (age, 0..10, "a+b")]));
+        assert_eq!(site.chosen(Fact::Tag), "a+b");
+        site.asked.retain(|query| query.group_by != ["url"]);
+        let ranges: Vec<_> = site.asked.iter().map(|query| (&query.from[8..13], &query.to[8..13])).collect();
+        assert_eq!(ranges, [(from, to)]);
+    }
+}
+
+#[test]
+fn a_list_can_be_longer_than_a_filter() {
+    let urls: Vec<String> = (0..=MAX_FILTER_VALUES).map(|number| format!("/{number}")).collect();
+    let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
+    let mut site = Site::new(&events(urls[MAX_FILTER_VALUES], Fact::Title, &[(0, 0..1, "Last")]));
+    let findings = site.search(&urls, Days::Today);
+    assert_eq!([0, MAX_FILTER_VALUES].map(|at| findings[at].facts.value(Fact::Title)), ["", "Last"]);
+}
+
+#[test]
+fn facts_are_understood_in_the_form_in_which_a_server_sent_them() {
+    let facts = PageFacts::from_iter([
+        (Fact::Author, "Ann Lee and Bo Chen"),
+        (Fact::PublishedAt, "12.03.2024 10:15 CET"),
+    ]);
+    assert_eq!(facts.published().unwrap().to_string(), "2024-03-12T09:15:00Z");
+    for (fact, value, passes) in
+        [(Fact::Author, "Bo Chen", true), (Fact::Author, "", false), (Fact::Tag, "", true)]
+    {
+        let predicate =
+            Predicate::In([value.to_owned()].into()).for_field(&Field::Dimension(fact.name().to_owned()));
+        assert_eq!(facts.passes(SITE, fact, &predicate), passes, "{value}");
+    }
+}
+
+fn any_views() -> impl Strategy<Value = Vec<Views<'static>>> {
+    let age = prop::sample::select(vec![0, 1, 4, DAY, DAY + 2, 3 * DAY, 5 * DAY, 33 * DAY, 40 * DAY]);
+    let visitors = (0..20_u32, prop::sample::select(vec![1_u32, 2, 5, 11]))
+        .prop_map(|(first, count)| first..first + count);
+    let value = prop::sample::select(vec!["", "Ann", "Bo", "Ann+Bo", "Ann+Bo"]);
+    prop::collection::vec((age, visitors, value), 0..6)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
+    #[test]
+    fn facts_depend_neither_on_other_pages_nor_on_a_cached_past(own in any_views(), other in any_views()) {
+        let mut site = Site::new(&[events("/a", Fact::Author, &own), events("/b", Fact::Author, &other)].concat());
+        let alone = site.search(&["/a"], Days::All).remove(0);
+        let [all, today, past] = [Days::All, Days::Today, Days::Past].map(|days| site.search(&["/a", "/b"], days).remove(0));
+        prop_assert_eq!(&all.facts, &alone.facts);
+        prop_assert_eq!(&today.with_past(&past).unwrap_or(&all).facts, &alone.facts);
+    }
+}
