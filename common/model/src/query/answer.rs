@@ -3,6 +3,7 @@
 //! Owns: order and limit, and the columns of an answer.
 //! Does not own: which shards answered (the coordinator adds that to the facts).
 
+pub(super) mod bounds;
 pub mod size;
 
 use crate::data::frames::measure::distribution::{RELATIVE_ERROR, VALUE_MAX};
@@ -50,6 +51,9 @@ pub fn answer_within<E>(
     }
     let columns = columns(query);
     reserve(size::answer_bytes(&partial, columns.len()))?;
+    // An estimate that gives way to a bound keeps its error.
+    let facts = v1::Facts { truncated, limit: query.limit as u32, ..facts(&partial, query, now) };
+    bounds::apply(&mut partial, query);
     let keys = partial.order_keys(query);
     let mut rows: Vec<u32> = (0..partial.len() as u32).collect();
     rows.sort_by(|&a, &b| {
@@ -63,11 +67,7 @@ pub fn answer_within<E>(
         reserve(0)?;
         answer_rows.extend(chunk.iter().map(|&row| answer_row(&partial, query, row as usize, columns.len())));
     }
-    Ok(v1::Answer {
-        columns,
-        rows: answer_rows,
-        facts: Some(v1::Facts { truncated, limit: query.limit as u32, ..facts(&partial, query, now) }),
-    })
+    Ok(v1::Answer { columns, rows: answer_rows, facts: Some(facts) })
 }
 
 /// Returns whether nodes may have more rows than they returned. Nodes return one row more than the limit, but never more than
