@@ -18,6 +18,7 @@ pub mod partial;
 pub mod scan;
 mod statistic;
 mod steps;
+pub mod stories;
 mod top;
 mod urls;
 pub mod versus;

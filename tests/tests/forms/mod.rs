@@ -6,4 +6,5 @@ mod lists_and_minutes;
 pub(crate) mod months;
 mod old_days;
 mod runner;
+mod stories;
 pub(crate) mod support;

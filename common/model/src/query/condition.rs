@@ -96,7 +96,7 @@ fn quoted_len(list: &str) -> Option<usize> {
     (rest.is_empty() || rest.starts_with(',')).then_some(list.len() - rest.len())
 }
 
-fn read_list(text: &str) -> Vec<String> {
+pub(super) fn read_list(text: &str) -> Vec<String> {
     let mut values = Vec::new();
     for value in split_list(text) {
         if quoted_len(value).is_some() {

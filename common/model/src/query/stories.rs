@@ -1,0 +1,109 @@
+//! Questions about stories and goals, which nodes do not know.
+//!
+//! Owns: their syntax, the plain queries that they need, and their answers from those of the plain queries.
+//! Does not own: asking (`tidemark-coordinator`), the rule that chooses the facts of a page.
+//!
+//! The facts of pages ([`fields`]) take up to three steps, from the cheapest: [`labels`] for the pages that an answer lists, a [`selection`] of pages
+//! in the place of a filter, and [`regroup`] for the rest. A [`goal`] needs its [`conversions`], and the visitors whom it could [`reach`].
+
+pub mod conversions;
+pub mod counts;
+pub mod fields;
+pub mod goal;
+pub mod hints;
+pub mod labels;
+pub mod reach;
+pub mod regroup;
+pub mod selection;
+
+use super::{MAX_PART_LIMIT, QueryError, split_ratio};
+use crate::data::excerpt::quoted;
+use crate::data::time::Granularity;
+use tidemark_proto::v1;
+use v1::value::Kind;
+
+const SITE: &str = "site";
+const URL: &str = "url";
+
+fn one_of(dimension: &str, values: impl IntoIterator<Item = impl Into<String>>) -> v1::Filter {
+    let values = values.into_iter().map(Into::into).collect();
+    v1::Filter { dimension: dimension.to_owned(), r#in: values, ..v1::Filter::default() }
+}
+
+/// Turns a query into the only page of an export. It then has the larger limit, and nodes do not rank its rows.
+fn with_all_rows(mut query: v1::Query) -> v1::Query {
+    let part = Some("0/1".to_owned());
+    if query.filters.iter().all(|filter| filter.part.is_none()) {
+        query.filters.push(v1::Filter { dimension: SITE.to_owned(), part, ..v1::Filter::default() });
+    }
+    v1::Query { limit: MAX_PART_LIMIT as u32, ..query }
+}
+
+/// Returns the names in the groups and filters of a query.
+fn field_names(query: &v1::Query) -> impl Iterator<Item = &str> {
+    query.group_by.iter().chain(query.filters.iter().map(|filter| &filter.dimension)).map(String::as_str)
+}
+
+fn position(names: &[String], name: &str) -> Option<usize> {
+    names.iter().position(|listed| listed == name)
+}
+
+/// Appends a name unless it is listed. Returns its position.
+fn include(names: &mut Vec<String>, name: &str) -> usize {
+    position(names, name).unwrap_or_else(|| {
+        names.push(name.to_owned());
+        names.len() - 1
+    })
+}
+
+/// Replaces the name of a measure, or the names on both sides of a ratio.
+fn rename_measure(measure: &str, rename: impl Fn(&str) -> Option<String>) -> Option<String> {
+    let Some((sum, per)) = split_ratio(measure) else { return rename(measure) };
+    match (rename(sum), rename(per)) {
+        (None, None) => None,
+        (new_sum, new_per) => {
+            Some(format!("{}/{}", new_sum.as_deref().unwrap_or(sum), new_per.as_deref().unwrap_or(per)))
+        }
+    }
+}
+
+/// Returns the position of the measure that orders the rows. The error names the measures as they were written.
+fn order_position(query: &v1::Query) -> Result<usize, QueryError> {
+    if query.order_by.is_empty() {
+        return Ok(0);
+    }
+    position(&query.measures, &query.order_by).ok_or_else(|| {
+        let remedy = format!("give one of {}", query.measures.join(", "));
+        QueryError::new(
+            "orderBy",
+            format!("{} is not among the query's measures: {remedy}", quoted(&query.order_by)),
+        )
+    })
+}
+
+/// Returns the column of the first group, which follows that of the time.
+fn first_group(query: &v1::Query) -> usize {
+    usize::from(!query.granularity.is_empty() && !matches!(query.granularity.parse(), Ok(Granularity::All)))
+}
+
+fn text(row: &v1::Row, column: usize) -> &str {
+    match row.values.get(column).and_then(|value| value.kind.as_ref()) {
+        Some(Kind::Text(text)) => text,
+        _ => "",
+    }
+}
+
+fn integer(row: &v1::Row, column: usize) -> Option<u64> {
+    match row.values.get(column)?.kind {
+        Some(Kind::Integer(integer)) => Some(integer),
+        _ => None,
+    }
+}
+
+fn is_above_zero(value: &v1::Value) -> bool {
+    match value.kind {
+        Some(Kind::Integer(integer)) => integer > 0,
+        Some(Kind::Number(number)) => number > 0.0,
+        Some(Kind::Text(_)) | None => false,
+    }
+}

@@ -1,0 +1,202 @@
+//! Numbers of a goal.
+//!
+//! Owns: the query for the goal's events, the rate, and the rows of the answer.
+//! Does not own: the syntax (`goal`), the visitors that the rate divides by (`reach`).
+
+use super::goal::{GoalMeasure, GoalQuery};
+use super::reach::Reach;
+use super::{
+    URL, first_group, include, integer, is_above_zero, one_of, position, rename_measure, text, with_all_rows,
+};
+use crate::data::schema::Schema;
+use crate::query::answer::bounds::is_within_error;
+use crate::query::derived::Formula;
+use crate::query::statistic::order_key;
+use crate::query::{DEFAULT_LIMIT, kind_filter_name, split_statistic};
+use std::cmp::Reverse;
+use tidemark_proto::v1;
+use v1::value::Kind;
+
+/// Plan of a query about one goal.
+#[derive(Debug)]
+pub struct Conversions {
+    /// Query for the goal's events. It may still name facts of pages.
+    pub events: v1::Query,
+    /// Set if a measure needs all visitors.
+    pub reach: Option<Reach>,
+    asked: GoalQuery,
+    columns: Vec<Column>,
+    /// Positions among the measures of `events`.
+    conversions: usize,
+    converting: Option<usize>,
+}
+
+/// Measure of the answer.
+#[derive(Debug)]
+struct Column {
+    measure: Option<GoalMeasure>,
+    /// Position among the measures of the events.
+    input: usize,
+    /// True for a count or sum, which is 0 without events.
+    has_zero: bool,
+}
+
+impl Conversions {
+    /// Plans a query, given its goal.
+    pub fn plan(asked: GoalQuery, goal: &v1::Goal, schema: &Schema) -> Self {
+        let mut events = v1::Query { measures: Vec::new(), ..asked.wire.clone() };
+        events.filters[asked.filter] = if goal.url.is_empty() {
+            one_of(kind_filter_name(schema), [&goal.kind])
+        } else {
+            one_of(URL, [&goal.url])
+        };
+        // Beside this exact number, no estimate of visitors is too high.
+        let conversions = include(&mut events.measures, input_name(GoalMeasure::Conversions, goal));
+        let mut columns = Vec::new();
+        for name in &asked.wire.measures {
+            let renamed = rename_measure(name, |side| {
+                Some(input_name(GoalMeasure::parse(side, schema)?, goal).to_owned())
+            });
+            let input = renamed.as_deref().unwrap_or(name);
+            columns.push(Column {
+                measure: GoalMeasure::parse(name, schema),
+                input: include(&mut events.measures, input),
+                has_zero: Formula::parse(input, schema).is_none() && split_statistic(input).1.is_none(),
+            });
+        }
+        events.order_by = events.measures[columns[asked.order].input].clone();
+        if columns[asked.order].needs_reach() {
+            events = with_all_rows(events);
+        }
+        let converting = position(&events.measures, input_name(GoalMeasure::Converting, goal));
+        let reach = if columns.iter().any(Column::needs_reach) { Reach::plan(&asked, schema) } else { None };
+        Self { events, reach, asked, columns, conversions, converting }
+    }
+
+    /// Returns true if nodes cannot order the rows, so that the answer needs all of them.
+    pub fn needs_all_rows(&self) -> bool {
+        self.columns[self.asked.order].needs_reach()
+    }
+
+    /// Converts the answer to [`events`](Self::events), after [`reach`](Self::reach) has got its answers.
+    pub fn finish(&self, mut answer: v1::Answer) -> v1::Answer {
+        let wire = &self.asked.wire;
+        let keys = self.keys();
+        let prefixes: &[&str] = if wire.versus.is_empty() { &[""] } else { &["", "versus."] };
+        let mut facts = answer.facts.take().unwrap_or_default();
+        if keys == 0 && answer.rows.is_empty() && facts.complete {
+            answer.rows.push(self.row_without_events(prefixes.len()));
+        } else if !wire.group_by.is_empty() && wire.fill != Some(true) {
+            // A goal's page also has events that are not views.
+            answer.rows.retain(|row| row.values.iter().any(is_above_zero));
+        }
+        let converting_error = self.rename_errors(&mut facts);
+        for row in &mut answer.rows {
+            let numbers: Vec<v1::Value> =
+                (0..prefixes.len()).flat_map(|range| self.numbers(row, range, converting_error)).collect();
+            row.values.truncate(keys);
+            row.values.extend(numbers);
+        }
+        answer.columns.truncate(keys);
+        for prefix in prefixes {
+            answer.columns.extend(wire.measures.iter().map(|name| format!("{prefix}{name}")));
+        }
+        if self.needs_all_rows() {
+            self.order_and_limit(&mut answer.rows, &mut facts);
+        }
+        v1::Answer { facts: Some(facts), ..answer }
+    }
+
+    /// Returns the number of columns before the measures.
+    fn keys(&self) -> usize {
+        first_group(&self.events) + self.events.group_by.len()
+    }
+
+    /// Returns the row of a total without conversions, which still has its visitors and a rate of 0.
+    fn row_without_events(&self, ranges: usize) -> v1::Row {
+        let mut values = vec![v1::Value { kind: Some(Kind::Integer(0)) }; self.events.measures.len()];
+        for column in self.columns.iter().filter(|column| !column.has_zero) {
+            values[column.input].kind = None;
+        }
+        v1::Row { values: vec![values; ranges].concat() }
+    }
+
+    /// Returns the measures of a row in the range (0) or the earlier one (1).
+    fn numbers(&self, row: &v1::Row, range: usize, converting_error: f64) -> Vec<v1::Value> {
+        let first = self.keys() + range * self.events.measures.len();
+        let conversions = integer(row, first + self.conversions);
+        let mut converting = self.converting.and_then(|at| integer(row, first + at));
+        // An unfinished step has no earlier numbers.
+        let reach = self.reach.as_ref().filter(|_| conversions.is_some());
+        let mut reached = reach.and_then(|reach| reach.visitors(row, range));
+        if converting.zip(reached).is_some_and(|(part, all)| part > all && is_within_error(part, all)) {
+            if reach.is_some_and(|reach| reach.error > 0.0) {
+                reached = converting;
+            } else if converting_error > 0.0 {
+                converting = reached;
+            }
+        }
+        let numbers = self.columns.iter().map(|column| match column.measure {
+            Some(GoalMeasure::Converting) => converting.map(Kind::Integer),
+            Some(GoalMeasure::Reached) => reached.map(Kind::Integer),
+            Some(GoalMeasure::Rate) => rate(conversions?, converting?, reached?).map(Kind::Number),
+            _ => row.values.get(first + column.input)?.kind.clone(),
+        });
+        numbers.map(|kind| v1::Value { kind }).collect()
+    }
+
+    /// Lists the errors under the names that the query has. Returns that of the converting visitors.
+    fn rename_errors(&self, facts: &mut v1::Facts) -> f64 {
+        let Some(input) = self.converting else { return 0.0 };
+        let converting = facts.errors.remove(&self.events.measures[input]).unwrap_or_default();
+        let reached = self.reach.as_ref().map_or(0.0, |reach| reach.error);
+        for (column, name) in self.columns.iter().zip(&self.asked.wire.measures) {
+            let error = match column.measure {
+                Some(GoalMeasure::Reached) => reached,
+                Some(GoalMeasure::Rate) => converting.hypot(reached),
+                _ if column.input == input => converting,
+                _ => continue,
+            };
+            facts.errors.insert(name.clone(), error);
+        }
+        converting
+    }
+
+    fn order_and_limit(&self, rows: &mut Vec<v1::Row>, facts: &mut v1::Facts) {
+        let wire = &self.asked.wire;
+        let limit = if wire.limit == 0 { DEFAULT_LIMIT } else { wire.limit as usize };
+        let order = self.keys() + self.asked.order;
+        let has_steps = first_group(wire) > 0;
+        let mut all = std::mem::take(rows);
+        for step in all.chunk_by_mut(|a, b| !has_steps || text(a, 0) == text(b, 0)) {
+            step.sort_by_key(|row| Reverse(order_key(row.values[order].kind.clone())));
+            facts.truncated |= step.len() > limit;
+            rows.extend(step.iter_mut().take(limit).map(std::mem::take));
+        }
+        facts.limit = limit as u32;
+    }
+}
+
+impl Column {
+    fn needs_reach(&self) -> bool {
+        self.measure.is_some_and(GoalMeasure::needs_reach)
+    }
+}
+
+/// Returns the measure of the goal's events that a measure needs.
+fn input_name(measure: GoalMeasure, goal: &v1::Goal) -> &'static str {
+    let is_page = !goal.url.is_empty();
+    match measure {
+        GoalMeasure::Revenue => "sum(revenue_cents)",
+        GoalMeasure::Conversions if is_page => "count(view)",
+        GoalMeasure::Conversions => "count()",
+        _ if is_page => "unique(visitor, view)",
+        _ => "unique(visitor)",
+    }
+}
+
+/// Returns the share of the visitors who converted. It has no meaning if conversions have no visitors, or other ones than the views.
+fn rate(conversions: u64, converting: u64, reached: u64) -> Option<f64> {
+    let has_meaning = reached > 0 && converting <= reached && (conversions == 0 || converting > 0);
+    has_meaning.then(|| converting as f64 / reached as f64)
+}

@@ -1,0 +1,312 @@
+//! Goals in queries: the filter `goal`, and its measures.
+//!
+//! Owns: their names, their checks, and the choice among a site's goals.
+//! Does not own: the numbers (`conversions`, `reach`), storing goals (nodes).
+//!
+//! Short names give way to those of the schema. Names that begin with `goal.` are always free.
+
+use super::{one_of, order_position, rename_measure};
+use crate::data::excerpt::quoted;
+use crate::data::schema::Schema;
+use crate::query::{Predicate, QueryError, kind_filter_name, limits, split_ratio};
+use tidemark_proto::v1;
+
+const GOAL: &str = "goal";
+const PREFIX: &str = "goal.";
+const BY_NAME: &str = "goal.name";
+const BY_ID: &str = "goal.id";
+const BY_POSITION: &str = "goal.position";
+
+pub(super) const CURRENCY_FIELDS: [&str; 2] = ["currency", "more.currency"];
+
+/// Number of a goal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GoalMeasure {
+    /// Events of the goal's kind, or views of its page.
+    Conversions,
+    /// Distinct visitors with a conversion.
+    Converting,
+    /// Distinct visitors who could have converted.
+    Reached,
+    /// Converting visitors as a fraction of the reached ones.
+    Rate,
+    /// Sum of the amounts in one currency.
+    Revenue,
+}
+
+impl GoalMeasure {
+    /// All of these measures.
+    pub const ALL: [Self; 5] =
+        [Self::Conversions, Self::Converting, Self::Reached, Self::Rate, Self::Revenue];
+
+    /// Returns the short name.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Conversions => "conversions",
+            Self::Converting => "converting_visitors",
+            Self::Reached => "reached_visitors",
+            Self::Rate => "conversion_rate",
+            Self::Revenue => "revenue",
+        }
+    }
+
+    /// Returns the shortest name that has this meaning with a schema.
+    pub fn name_in(self, schema: &Schema) -> String {
+        let prefix = if schema.has_name(self.name()) { PREFIX } else { "" };
+        format!("{prefix}{}", self.name())
+    }
+
+    /// Returns the measure that a name means with a schema.
+    pub fn parse(name: &str, schema: &Schema) -> Option<Self> {
+        let short = name.strip_prefix(PREFIX).unwrap_or(name);
+        Self::ALL.into_iter().find(|measure| measure.name() == short).filter(|_| !schema.has_name(name))
+    }
+
+    pub(super) const fn needs_reach(self) -> bool {
+        matches!(self, Self::Reached | Self::Rate)
+    }
+
+    /// Returns a plain measure that holds the place of this one, and needs the same rights.
+    fn stand_in(self, written: &str) -> String {
+        match self {
+            Self::Conversions | Self::Rate => format!("count({written})"),
+            Self::Converting | Self::Reached => format!("unique(visitor, {written})"),
+            Self::Revenue => format!("sum(revenue_cents, {written})"),
+        }
+    }
+}
+
+/// Returns true if a filter selects a goal.
+pub fn is_goal_filter(filter: &v1::Filter, schema: &Schema) -> bool {
+    match filter.dimension.as_str() {
+        GOAL => schema.dimension_index(GOAL).is_none(),
+        name => [BY_NAME, BY_ID, BY_POSITION].contains(&name),
+    }
+}
+
+/// Returns true if a query has the filter or a measure of a goal.
+pub fn has_goal(query: &v1::Query, schema: &Schema) -> bool {
+    query.filters.iter().any(|filter| is_goal_filter(filter, schema))
+        || query.measures.iter().any(|name| goal_measures(name, schema).next().is_some())
+}
+
+/// Returns the goal's measures in a name, which may be a ratio.
+pub(super) fn goal_measures(name: &str, schema: &Schema) -> impl Iterator<Item = GoalMeasure> {
+    let (sum, per) = split_ratio(name).unwrap_or((name, ""));
+    [sum, per].map(|side| GoalMeasure::parse(side, schema)).into_iter().flatten()
+}
+
+/// Query whose parts about a goal are valid.
+#[derive(Debug)]
+pub struct GoalQuery {
+    /// As it was written, with the default measure.
+    pub(super) wire: v1::Query,
+    /// Position of the goal among the filters.
+    pub(super) filter: usize,
+    /// Position of the measure that orders the rows.
+    pub(super) order: usize,
+}
+
+impl GoalQuery {
+    /// Checks a query; `None` if it is not about a goal.
+    ///
+    /// # Errors
+    /// If it does not name exactly one goal of one site, or would add up currencies.
+    pub fn parse(query: &v1::Query, schema: &Schema) -> Result<Option<Self>, QueryError> {
+        if !has_goal(query, schema) {
+            return Ok(None);
+        }
+        limits::check_query(query)?;
+        let mut filter = None;
+        for (at, goal) in
+            query.filters.iter().enumerate().filter(|(_, filter)| is_goal_filter(filter, schema))
+        {
+            if filter.replace(at).is_some() || only_value(goal).is_none() {
+                return Err(QueryError::new(
+                    format!("filters[{at}]"),
+                    "give one goal, like goal=Subscriptions",
+                ));
+            }
+        }
+        for (at, name) in query.measures.iter().enumerate() {
+            for measure in goal_measures(name, schema) {
+                let problem = if filter.is_none() {
+                    "is not a measure without a goal: add a filter like goal=Subscriptions"
+                } else if measure == GoalMeasure::Revenue && !has_one_currency(query) {
+                    "would add up currencies: group by currency, or add a filter like currency=EUR"
+                } else if measure.needs_reach() && split_ratio(name).is_some() {
+                    "is not a ratio of the goal's events: give conversion_rate"
+                } else {
+                    continue;
+                };
+                return Err(QueryError::new(
+                    format!("measures[{at}]"),
+                    format!("{} {problem}", quoted(name)),
+                ));
+            }
+        }
+        if query.site == "*" {
+            return Err(QueryError::new("site", "a goal belongs to one site: give its name"));
+        }
+        let mut wire = query.clone();
+        if wire.measures.is_empty() {
+            wire.measures.push(GoalMeasure::Conversions.name_in(schema));
+        }
+        let order = order_position(&wire)?;
+        Ok(filter.map(|filter| Self { wire, filter, order }))
+    }
+
+    /// Returns a query without a goal that is valid if this one is. Its lists have the same positions.
+    pub fn stand_in(&self, schema: &Schema) -> v1::Query {
+        let mut plain = self.wire.clone();
+        plain.filters[self.filter] = one_of(kind_filter_name(schema), [GOAL]);
+        for name in &mut plain.measures {
+            if let Some(renamed) =
+                rename_measure(name, |side| Some(GoalMeasure::parse(side, schema)?.stand_in(side)))
+            {
+                *name = renamed;
+            }
+        }
+        plain.order_by = plain.measures[self.order].clone();
+        plain
+    }
+
+    /// Finds the goal among those of the site.
+    ///
+    /// # Errors
+    /// If the site has no such goal, or several of that name.
+    pub fn choose<'a>(&self, goals: &'a [v1::Goal]) -> Result<&'a v1::Goal, QueryError> {
+        let filter = &self.wire.filters[self.filter];
+        let value = only_value(filter).unwrap_or_default();
+        let matching: Vec<&v1::Goal> = match filter.dimension.as_str() {
+            BY_ID => goals.iter().filter(|goal| goal.id == value).collect(),
+            BY_POSITION => {
+                value.parse().ok().and_then(|at: usize| goals.get(at.checked_sub(1)?)).into_iter().collect()
+            }
+            _ => goals.iter().filter(|goal| goal.name == value).collect(),
+        };
+        let problem = match matching[..] {
+            [goal] => return Ok(goal),
+            [] if goals.is_empty() => {
+                "is not a goal: the site has none, so add one in the dashboard or at /v1/goals".to_owned()
+            }
+            [] => {
+                let names: Vec<String> = goals.iter().map(|goal| quoted(&goal.name)).collect();
+                format!("is not a goal: the site has {}", names.join(", "))
+            }
+            _ => {
+                let ids: Vec<String> = matching.iter().map(|goal| format!("{BY_ID}={}", goal.id)).collect();
+                format!("is the name of several goals: give {}", ids.join(" or "))
+            }
+        };
+        Err(QueryError::new(format!("filters[{}]", self.filter), format!("{} {problem}", quoted(value))))
+    }
+}
+
+/// Returns the value of a filter that lists one. A written value with quotes or `, ` has several readings, of which the last is the whole one.
+fn only_value(filter: &v1::Filter) -> Option<&str> {
+    Predicate::parse(filter).ok()?;
+    let (whole, readings) = filter.r#in.split_last()?;
+    let written = readings.join(",");
+    (readings.is_empty() || written == *whole || written == format!("\"{whole}\"")).then(|| whole.trim())
+}
+
+fn has_one_currency(query: &v1::Query) -> bool {
+    let selected =
+        query.filters.iter().filter(|filter| only_value(filter).is_some()).map(|filter| &filter.dimension);
+    query.group_by.iter().chain(selected).any(|name| CURRENCY_FIELDS.contains(&name.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::query::condition::parse_query_filter;
+    use crate::query::split_measures;
+    use crate::query::stories::conversions::Conversions;
+
+    fn query(filters: &[&str], measures: &str) -> v1::Query {
+        v1::Query {
+            site: "a.example".to_owned(),
+            filters: filters.iter().map(|filter| parse_query_filter(filter).unwrap()).collect(),
+            measures: split_measures(measures).map(str::to_owned).collect(),
+            ..v1::Query::default()
+        }
+    }
+
+    fn goal(id: &str, name: &str) -> v1::Goal {
+        v1::Goal { id: id.into(), name: name.into(), kind: "subscribe".into(), ..v1::Goal::default() }
+    }
+
+    fn chosen(query: &v1::Query) -> Result<String, QueryError> {
+        let goals = [goal("a", "Paid"), goal("b", "Paid, yearly"), goal("c", "Twin"), goal("d", "Twin")];
+        Ok(GoalQuery::parse(query, &Schema::default())?.unwrap().choose(&goals)?.id.clone())
+    }
+
+    #[test]
+    fn a_goal_has_a_name_an_id_and_a_position() {
+        for (filter, id) in [
+            ("goal=Paid", "a"),
+            ("goal=\"Paid\"", "a"),
+            ("goal=Paid, yearly", "b"),
+            ("goal.id=d", "d"),
+            ("goal.position=4", "d"),
+        ] {
+            assert_eq!(chosen(&query(&[filter], "")).unwrap(), id, "{filter}");
+        }
+    }
+
+    #[test]
+    fn a_mistake_is_an_error_and_never_a_zero() {
+        for (query, field, remedy) in [
+            (query(&["goal=Payd"], ""), "filters[0]", "Paid, yearly"),
+            (query(&["goal.position=0"], ""), "filters[0]", "the site has"),
+            (query(&["goal.position=5"], ""), "filters[0]", "the site has"),
+            (query(&["goal=Twin"], ""), "filters[0]", "goal.id=c or goal.id=d"),
+            (query(&["goal=Twin,Paid"], ""), "filters[0]", "one goal"),
+            (query(&["goal!=Paid"], ""), "filters[0]", "one goal"),
+            (query(&["goal=Paid", "goal.id=b"], ""), "filters[1]", "one goal"),
+            (query(&[], "views,conversions"), "measures[1]", "goal="),
+            (query(&["goal=Paid", "currency=EUR,USD"], "revenue"), "measures[0]", "group by currency"),
+            (query(&["goal=Paid"], "conversions/reached_visitors"), "measures[0]", "conversion_rate"),
+            (v1::Query { site: "*".into(), ..query(&["goal=Paid"], "") }, "site", "one site"),
+            (
+                v1::Query { order_by: "views".into(), ..query(&["goal=Paid"], "") },
+                "orderBy",
+                "of conversions",
+            ),
+        ] {
+            let error = chosen(&query).unwrap_err();
+            assert!(error.field == field && error.message.contains(remedy), "{error}");
+        }
+    }
+
+    #[test]
+    fn names_of_the_schema_keep_their_meaning() {
+        let measures = vec!["conversions=count(own)".parse().unwrap()];
+        let schema = Schema::new(vec!["goal".to_owned(), "kind".to_owned()], measures).unwrap();
+        assert!(!has_goal(&query(&["goal=Header"], "conversions"), &schema));
+        let both = query(&["goal.name=Paid", "goal=Header"], "goal.conversions,conversions");
+        let asked = GoalQuery::parse(&both, &schema).unwrap().unwrap();
+        let events = Conversions::plan(asked, &goal("a", "Paid"), &schema).events;
+        assert_eq!(events.measures, ["count()", "conversions"]);
+        assert_eq!(
+            events.filters,
+            [one_of(kind_filter_name(&schema), ["subscribe"]), one_of("goal", ["Header"])]
+        );
+    }
+
+    /// Stored totals answer only for one field.
+    #[test]
+    fn the_visitors_of_a_table_need_only_its_field() {
+        let schema = Schema::default();
+        for (groups, field) in [("visit_story.section", "section"), ("visit_source,currency", "visit_source")]
+        {
+            let mut table = query(&["goal=Paid", "visit_story!="], "conversion_rate");
+            table.group_by = groups.split(',').map(str::to_owned).collect();
+            let asked = GoalQuery::parse(&table, &schema).unwrap().unwrap();
+            let reach = Conversions::plan(asked, &goal("a", "Paid"), &schema).reach.unwrap();
+            let visitors = reach.all_groups().unwrap();
+            assert!(visitors.group_by == [field] && visitors.filters.is_empty(), "{visitors:?}");
+        }
+    }
+}

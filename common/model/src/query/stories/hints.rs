@@ -1,0 +1,91 @@
+//! Hints for answers about conversions that are right, but probably not what the caller meant.
+//!
+//! A conversion happens on a page like `/thanks`, which has no author, and which the reader reaches from the checkout.
+//!
+//! Invariant: a hint follows from the query and its answer alone, so it reveals nothing else.
+
+use super::fields::FactField;
+use super::goal::{GoalMeasure, goal_measures, has_goal};
+use super::{URL, field_names, first_group, include, is_above_zero, position, text};
+use crate::data::schema::{MORE_PREFIX, Measure, Schema, is_of_person};
+use crate::data::web::visits::VISIT_STORY;
+use crate::pages::Fact;
+use crate::query::{kind_filter_name, split_ratio};
+use tidemark_proto::v1;
+use v1::value::Kind;
+
+/// Kinds that happen on the story itself, and the pattern that includes them.
+const READING_KINDS: [&str; 5] = ["view", "engage", "share", "link_click", "*"];
+
+/// Returns the hints for an answer, as sentences.
+pub fn hints(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Vec<String> {
+    let is_goal = has_goal(query, schema);
+    let selects_conversions = is_goal || query.filters.iter().any(|filter| lists_conversions(filter, schema));
+    let keys = first_group(query) + query.group_by.len();
+    let mut hints = Vec::new();
+    for (column, name) in answer.columns.iter().enumerate().skip(keys).take(query.measures.len().max(1)) {
+        if !selects_conversions && !counts_conversions(name, schema) {
+            continue;
+        }
+        let rows: Vec<&v1::Row> =
+            answer.rows.iter().filter(|row| row.values.get(column).is_some_and(is_above_zero)).collect();
+        for field in field_names(query) {
+            let Some(better) = field_of_visit(field, schema) else { continue };
+            let is_misleading = match position(&query.group_by, field) {
+                Some(at) => rows.iter().all(|row| text(row, first_group(query) + at).is_empty()),
+                None => rows.is_empty(),
+            };
+            if is_goal || is_misleading {
+                let remedy = format!("For what led to it, use {better}.");
+                include(
+                    &mut hints,
+                    &format!("{field} is that of the page on which a conversion happened. {remedy}"),
+                );
+            }
+        }
+        if name == "views" && selects_conversions && rows.is_empty() {
+            let better =
+                if is_goal { GoalMeasure::Conversions.name_in(schema) } else { "count()".to_owned() };
+            hints.push(format!("views counts only page views. For these events, use the measure {better}."));
+        }
+        if goal_measures(name, schema).any(|measure| measure == GoalMeasure::Rate)
+            && let Some(field) = field_names(query).find(|field| field.starts_with(MORE_PREFIX))
+            && !rows.is_empty()
+            && rows.iter().all(|row| row.values[column].kind == Some(Kind::Number(1.0)))
+        {
+            hints.push(format!("Only converting visitors have {field}. For a rate, send it with views too."));
+        }
+    }
+    hints
+}
+
+fn is_conversion(kind: &str) -> bool {
+    is_of_person(kind) && !READING_KINDS.contains(&kind)
+}
+
+fn lists_conversions(filter: &v1::Filter, schema: &Schema) -> bool {
+    filter.dimension == kind_filter_name(schema)
+        && !filter.r#in.is_empty()
+        && filter.r#in.iter().all(|kind| is_conversion(kind))
+}
+
+fn counts_conversions(name: &str, schema: &Schema) -> bool {
+    let name = split_ratio(name).map_or(name, |(sum, _)| sum);
+    let defined = Measure::from_definition(name);
+    let Some(measure) = defined.as_ref().or_else(|| schema.measure(name)) else { return false };
+    measure.event_kind.as_ref().is_some_and(|kinds| kinds.split('|').map(str::trim).all(is_conversion))
+}
+
+/// Returns the field that describes the visit as this one describes the event's own page.
+fn field_of_visit(name: &str, schema: &Schema) -> Option<String> {
+    let name =
+        FactField::parse(name).filter(|field| field.page == URL).map_or(name, |field| field.fact.name());
+    let dimension = match name {
+        "source" | "referrer" | "channel" => "visit_source",
+        "campaign" => "visit_campaign",
+        _ if Fact::from_name(name).is_some() && !schema.is_own_default(name) => VISIT_STORY,
+        _ => return None,
+    };
+    schema.dimension_index(dimension)?;
+    Some(if dimension == VISIT_STORY { format!("{dimension}.{name}") } else { dimension.to_owned() })
+}

@@ -1,0 +1,334 @@
+//! Rows by the facts of pages, from rows by the pages themselves.
+//!
+//! Owns: the plain query by page, merging its rows, and counting its pages.
+//! Does not own: order, limit and derived measures (`answer`, `derived`).
+//!
+//! Rows merge before they become numbers. So a visitor of two stories counts once for their author.
+
+use super::counts::PageCount;
+use super::fields::{FactCondition, FactField, KnownPages, WantedPages, plain_filters};
+use super::{SITE, URL, field_names, first_group, include, with_all_rows};
+use crate::data::events::list::Items;
+use crate::data::frames::dictionary::hash_text;
+use crate::data::frames::measure::{MeasureColumn, NO_ROW};
+use crate::data::schema::{Aggregate, Schema};
+use crate::data::web::story::date::Publication;
+use crate::pages::Fact;
+use crate::query::answer::answer_within;
+use crate::query::answer::size::row_bytes;
+use crate::query::derived::DerivedQuery;
+use crate::query::partial::{Partial, TooManyRows};
+use crate::query::statistic::read;
+use crate::query::versus::add_open_bucket;
+use crate::query::{Field, Predicate, Query, Statistic, kind_filter_name};
+use smallvec::{SmallVec, smallvec};
+use std::collections::HashMap;
+use tidemark_proto::v1;
+use v1::value::Kind;
+
+/// Merges between two reservations of memory.
+const MERGES_PER_CHECK: usize = 256;
+/// Memory that remembers a counted page.
+const COUNTED_PAGE_BYTES: usize = 32;
+
+type Key = SmallVec<[u32; 4]>;
+
+/// Merged rows of all nodes.
+#[derive(Clone, Copy)]
+pub struct PageRows<'a> {
+    /// [`Regrouping::by_page`], or its probe.
+    pub query: &'a Query,
+    /// All its rows.
+    pub partial: &'a Partial,
+}
+
+/// Query that is answered from the rows of all its pages. Its positions are those of the groups of `by_page`.
+#[derive(Debug)]
+pub struct Regrouping {
+    /// Plain query for these rows.
+    pub by_page: v1::Query,
+    /// The stand-in, with the groups as they were written.
+    query: Query,
+    derived: Option<DerivedQuery>,
+    measure_names: Vec<String>,
+    groups: Vec<Group>,
+    conditions: Vec<(usize, FactCondition)>,
+    /// Set for all sites.
+    site: Option<usize>,
+    /// Set if pages are counted.
+    url: Option<usize>,
+    /// Set if stories are counted.
+    published_at: Option<usize>,
+}
+
+/// Group of the answer: one of the plain query, or a fact of its page.
+#[derive(Debug)]
+struct Group {
+    source: usize,
+    fact: Option<FactField>,
+}
+
+impl Regrouping {
+    /// Plans a query, given its [stand-in](super::fields::stand_in) in both forms.
+    pub fn plan(wire: &v1::Query, stand_in: &v1::Query, mut query: Query, schema: &Schema) -> Self {
+        let mut group_by = Vec::new();
+        let mut groups = Vec::new();
+        for name in &wire.group_by {
+            let fact = FactField::parse(name);
+            groups.push(Group {
+                source: include(&mut group_by, fact.map_or(name.as_str(), |field| field.page)),
+                fact,
+            });
+        }
+        let mut conditions = Vec::new();
+        for condition in FactCondition::in_query(wire) {
+            conditions.push((include(&mut group_by, condition.field.page), condition));
+        }
+        let site = query.site.only().is_none().then(|| include(&mut group_by, SITE));
+
+        let mut measures = Vec::new();
+        let mut url = None;
+        let mut published_at = None;
+        for measure in &query.measures {
+            let Some(count) = PageCount::from_stand_in(&measure.name) else {
+                measures.push(measure.name.clone());
+                continue;
+            };
+            url = Some(include(&mut group_by, URL));
+            if count != PageCount::Pages && schema.dimension_index(Fact::PublishedAt.name()).is_some() {
+                published_at = Some(include(&mut group_by, Fact::PublishedAt.name()));
+            }
+        }
+        // The order decides on the measures of a probe.
+        let order_by =
+            if url.is_some() { String::new() } else { query.measures[query.order_by].name.clone() };
+        let filters = plain_filters(wire);
+        let mut by_page = v1::Query { group_by, measures, order_by, filters, fill: None, ..wire.clone() };
+        let merges_pages = by_page.group_by != wire.group_by;
+        if merges_pages && query.columns.iter().any(|column| column.aggregate == Aggregate::Unique) {
+            avoid_totals(&mut by_page, schema);
+        }
+
+        query.group_by = wire.group_by.iter().cloned().map(Field::Dimension).collect();
+        Self {
+            by_page: with_all_rows(by_page),
+            query,
+            derived: DerivedQuery::of(stand_in, schema),
+            measure_names: wire.measures.clone(),
+            groups,
+            conditions,
+            site,
+            url,
+            published_at,
+        }
+    }
+
+    /// Adds the pages of these rows whose facts the answer needs.
+    pub fn add_pages(&self, rows: &Partial, pages: &mut WantedPages) {
+        let grouped = self.groups.iter().filter(|group| group.fact.is_some()).map(|group| group.source);
+        for source in grouped.chain(self.conditions.iter().map(|(source, _)| *source)) {
+            for row in 0..rows.len() {
+                pages.add(self.site(rows, row), value(rows, source, row));
+            }
+        }
+    }
+
+    /// Returns the answer. Its facts do not say yet which shards have answered. See [`answer_within`] for `reserve`.
+    ///
+    /// # Errors
+    /// The first error of `reserve`, or if there are too many rows.
+    pub fn answer<E: From<TooManyRows>>(
+        &self,
+        rows: PageRows<'_>,
+        probed: Option<PageRows<'_>>,
+        facts: &KnownPages,
+        reserve: &dyn Fn(usize) -> Result<(), E>,
+    ) -> Result<v1::Answer, E> {
+        let query = &self.query;
+        let mut answer =
+            answer_within(self.merge(query, rows, facts, reserve)?, query, query.as_of, reserve)?;
+        if let Some((probe, rows)) = query.versus_probe().zip(probed) {
+            let probed =
+                answer_within(self.merge(&probe, rows, facts, reserve)?, &probe, query.as_of, reserve)?;
+            add_open_bucket(&mut answer, &probed, query);
+        }
+        if let Some(derived) = &self.derived {
+            answer = derived.finish(answer);
+        }
+        let keys = first_group(&self.by_page) + self.groups.len();
+        for (column, name) in answer.columns[keys..].iter_mut().zip(&self.measure_names) {
+            column.clone_from(name);
+        }
+        Ok(answer)
+    }
+
+    fn merge<E: From<TooManyRows>>(
+        &self,
+        query: &Query,
+        rows: PageRows<'_>,
+        facts: &KnownPages,
+        reserve: &dyn Fn(usize) -> Result<(), E>,
+    ) -> Result<Partial, E> {
+        let source = rows.partial;
+        let mut merger = Merger::new(self, query, rows);
+        let mut merges = 0_usize;
+        for row in 0..source.len() {
+            let site = self.site(source, row);
+            if !self
+                .conditions
+                .iter()
+                .all(|(page, condition)| condition.passes(facts, site, value(source, *page, row)))
+            {
+                continue;
+            }
+            let mut choices: SmallVec<[Key; 4]> = SmallVec::new();
+            for (at, group) in self.groups.iter().enumerate() {
+                let items = self.items(group, facts, site, value(source, group.source, row));
+                choices.push(
+                    items.iter().filter_map(|item| merger.merged.intern(at, item, hash_text(item))).collect(),
+                );
+            }
+            for key in combinations(&choices) {
+                merger.add(row, &key)?;
+                merges += 1;
+                if merges.is_multiple_of(MERGES_PER_CHECK) {
+                    reserve(std::mem::take(&mut merger.new_bytes))?;
+                }
+            }
+        }
+        reserve(merger.new_bytes)?;
+        Ok(merger.merged)
+    }
+
+    /// Returns the values of a group in which a row counts. `value` is that of the group's source.
+    fn items<'a>(&self, group: &Group, facts: &'a KnownPages, site: &str, value: &'a str) -> Items<'a> {
+        let Some(field) = group.fact else { return smallvec![value] };
+        let mut items = field.values(facts, site, value);
+        // Other filters select pages, with all their items. The parts of an export divide the rows.
+        for (_, condition) in self.conditions.iter().filter(|(_, condition)| condition.field == field) {
+            if let Predicate::Part(part) = condition.predicate.on_item() {
+                items.retain(|item| part.includes(item));
+            }
+        }
+        items
+    }
+
+    fn site<'a>(&'a self, rows: &'a Partial, row: usize) -> &'a str {
+        self.site.map_or(self.query.site.name(), |group| value(rows, group, row))
+    }
+}
+
+/// Makes nodes read events, by a second field with a filter that all pass. The totals of old days have only the number of each page's visitors, and
+/// these numbers overlap.
+fn avoid_totals(query: &mut v1::Query, schema: &Schema) {
+    // Days of rows have no kinds.
+    let dimension =
+        if schema.dimension_index("device").is_some() { "device" } else { kind_filter_name(schema) };
+    if field_names(query).all(|name| name != dimension && name != kind_filter_name(schema)) {
+        let prefix = Some(String::new());
+        query.filters.push(v1::Filter { dimension: dimension.to_owned(), prefix, ..v1::Filter::default() });
+    }
+}
+
+fn value(rows: &Partial, group: usize, row: usize) -> &str {
+    let group = &rows.groups[group];
+    group.values.get(group.ids[row])
+}
+
+/// Returns each way to take one id of every list.
+fn combinations(choices: &[Key]) -> impl Iterator<Item = Key> {
+    let count = choices.iter().fold(1_usize, |count, ids| count.saturating_mul(ids.len()));
+    (0..count).map(move |mut number| {
+        let mut key = Key::new();
+        for ids in choices {
+            key.push(ids[number % ids.len()]);
+            number /= ids.len();
+        }
+        key
+    })
+}
+
+/// Rows of the answer while they grow.
+struct Merger<'a> {
+    plan: &'a Regrouping,
+    source: &'a Partial,
+    merged: Partial,
+    /// Column of `source` for each one of `merged`.
+    inputs: Vec<Option<usize>>,
+    /// Columns of `merged` that count pages.
+    counts: Vec<(usize, PageCount)>,
+    /// Counts that include a page, by merged row, site and URL. A page has a row for each of its times of publication.
+    counted: HashMap<[u32; 3], [bool; PageCount::ALL.len()]>,
+    /// Memory that is not reserved yet.
+    new_bytes: usize,
+}
+
+impl<'a> Merger<'a> {
+    fn new(plan: &'a Regrouping, query: &Query, rows: PageRows<'a>) -> Self {
+        let merged = Partial::new(query);
+        let mut inputs = Vec::new();
+        let mut counts = Vec::new();
+        // A comparison has all columns twice.
+        for at in 0..merged.measures.len() {
+            let column = &query.columns[at % query.columns.len()];
+            let offset = at / query.columns.len() * rows.query.columns.len();
+            inputs.push(
+                rows.query.columns.iter().position(|input| input == column).map(|input| offset + input),
+            );
+            counts.extend(PageCount::from_stand_in(&column.name).map(|count| (at, count)));
+        }
+        Self { plan, source: rows.partial, merged, inputs, counts, counted: HashMap::new(), new_bytes: 0 }
+    }
+
+    fn add(&mut self, row: usize, key: &[u32]) -> Result<(), TooManyRows> {
+        let rows_before = self.merged.len();
+        let target = self.merged.row(self.source.time[row], key);
+        if target == NO_ROW {
+            return Err(TooManyRows);
+        }
+        if self.merged.len() > rows_before {
+            self.merged.fit_measures();
+            self.new_bytes += row_bytes(key.len(), self.inputs.len());
+        }
+        for (column, input) in self.merged.measures.iter_mut().zip(&self.inputs) {
+            let Some(input) = *input else { continue };
+            let bytes_before = sketch_bytes(column, target);
+            column.merge_entries(&self.source.measures[input], &[row as u32], &[target]);
+            self.new_bytes += sketch_bytes(column, target).saturating_sub(bytes_before);
+        }
+        self.count_page(row, target);
+        Ok(())
+    }
+
+    fn count_page(&mut self, row: usize, target: u32) {
+        let source = self.source;
+        let Some(url) = self.plan.url else { return };
+        // Files and errors have rows too, but no views.
+        if read(&source.measures[0], row, Statistic::Count) == Some(Kind::Integer(0)) {
+            return;
+        }
+        let site = self.plan.site.map_or(0, |group| source.groups[group].ids[row]);
+        let counted = self.counted.entry([target, site, source.groups[url].ids[row]]).or_default();
+        self.new_bytes += COUNTED_PAGE_BYTES;
+        let written =
+            self.plan.published_at.map(|group| value(source, group, row)).filter(|text| !text.is_empty());
+        let published = written.and_then(Publication::parse).map(Publication::time);
+        for (&(column, count), is_counted) in self.counts.iter().zip(counted) {
+            if !*is_counted
+                && count.includes(published, &self.plan.query.range())
+                && let MeasureColumn::Integers(pages) = &mut self.merged.measures[column]
+            {
+                pages[target as usize] += 1;
+                *is_counted = true;
+            }
+        }
+    }
+}
+
+fn sketch_bytes(column: &MeasureColumn, row: u32) -> usize {
+    match column {
+        MeasureColumn::Integers(_) => 0,
+        MeasureColumn::Uniques(sets) => sets[row as usize].heap_bytes(),
+        MeasureColumn::Distributions(distributions) => distributions[row as usize].heap_bytes(),
+    }
+}

@@ -1,0 +1,101 @@
+//! The layer for goals.
+//!
+//! Owns: fetching a site's goals, and the order of the queries for conversions and for all visitors.
+//! Does not own: these queries, the numbers and the hints (`tidemark_model::query::stories`).
+
+use super::{Asker, add_gaps, pages};
+use crate::admission::run_in_place;
+use crate::cluster::notes::exchange_goals;
+use crate::query::AnswerError;
+use futures::future::OptionFuture;
+use prost::Message as _;
+use std::sync::Arc;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::query::answer::size::VALUE_BYTES;
+use tidemark_model::query::partial::ASK_FOR_LESS;
+use tidemark_model::query::stories::conversions::Conversions;
+use tidemark_model::query::stories::goal::GoalQuery;
+use tidemark_model::query::stories::hints::hints;
+use tidemark_model::query::stories::reach::Reach;
+use tidemark_model::query::{MAX_PART_LIMIT, QueryError};
+use tidemark_proto::v1;
+use tokio::time::timeout_at;
+use tonic::Code;
+
+/// Returns the query without its goal; `None` if it has none.
+pub(super) fn stand_in(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>, QueryError> {
+    Ok(GoalQuery::parse(query, schema)?.map(|asked| asked.stand_in(schema)))
+}
+
+/// Answers a query that may name a goal.
+pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
+    let Some(asked) = GoalQuery::parse(query, asker.schema())? else {
+        return pages::answer(asker, query).await;
+    };
+    let site = asker.parse(query)?.site;
+    let goals = site_goals(asker, site.name()).await?;
+    let goal = asked.choose(&goals)?;
+    let mut plan = Conversions::plan(asked, goal, asker.schema());
+
+    // Both sides of the rate come from one snapshot.
+    let reaching = plan.reach.as_ref().and_then(Reach::all_groups).map(|query| pages::answer(asker, query));
+    let (answer, all_groups) = tokio::join!(pages::answer(asker, &plan.events), OptionFuture::from(reaching));
+    let mut answer = answer?;
+    if plan.needs_all_rows() && is_truncated(&answer) {
+        let message =
+            format!("{MAX_PART_LIMIT} rows are too many to order by all their visitors: {ASK_FOR_LESS}");
+        return Err(AnswerError::OverLimit { message });
+    }
+    if let Some(reach) = &mut plan.reach {
+        if let Some(visitors) = all_groups.transpose()?.filter(|visitors| !is_truncated(visitors)) {
+            add_visitors(asker, reach, &visitors, &mut answer)?;
+        } else {
+            for query in reach.listed_groups(&answer) {
+                let visitors = pages::answer(asker, &query).await?;
+                add_visitors(asker, reach, &visitors, &mut answer)?;
+            }
+        }
+    }
+    let bytes = answer.rows.len() * answer.columns.len() * VALUE_BYTES;
+    Ok(run_in_place(bytes, || plan.finish(answer)))
+}
+
+/// Adds hints if an answer about conversions could mislead.
+pub(super) fn add_hints(query: &v1::Query, schema: &Schema, answer: &mut v1::Answer) {
+    let hints = hints(query, schema, answer);
+    if let Some(facts) = &mut answer.facts {
+        facts.hints.extend(hints);
+    }
+}
+
+/// Returns the goals of a site. A node caches them, so a new goal works at once on every coordinator.
+async fn site_goals(asker: &Asker, site: &str) -> Result<Arc<Vec<v1::Goal>>, AnswerError> {
+    let fetching = async {
+        let request = v1::GoalsRequest { site: site.to_owned(), ..v1::GoalsRequest::default() };
+        let message = match timeout_at(asker.deadline().at(), exchange_goals(asker.peers(), request)).await {
+            Ok(Ok(goals)) => return Ok(goals),
+            Ok(Err(error)) => error.message,
+            Err(_) => "goals did not arrive in time: retry later".to_owned(),
+        };
+        Err(AnswerError::Refused { code: Code::Unavailable, message })
+    };
+    asker.once(&format!("goals of {site}"), fetching).await
+}
+
+fn add_visitors(
+    asker: &Asker,
+    reach: &mut Reach,
+    visitors: &v1::Answer,
+    answer: &mut v1::Answer,
+) -> Result<(), AnswerError> {
+    asker.reserve(visitors.encoded_len() + visitors.rows.len() * visitors.columns.len() * VALUE_BYTES)?;
+    reach.add(visitors);
+    if let Some(facts) = &visitors.facts {
+        add_gaps(answer, facts);
+    }
+    Ok(())
+}
+
+fn is_truncated(answer: &v1::Answer) -> bool {
+    answer.facts.as_ref().is_some_and(|facts| facts.truncated)
+}

@@ -1,0 +1,143 @@
+//! The layer for facts of pages: `url.title`, `visit_story.author`.
+//!
+//! Owns: the order of its queries and lookups, and passing on their gaps.
+//! Does not own: the queries and the rows (`tidemark_model::query::stories`), the lookup (`facts`).
+
+pub(super) use tidemark_model::query::stories::fields::stand_in;
+
+use super::{Asker, add_gaps, facts};
+use crate::query::{AnswerError, Merged};
+use futures::future::{BoxFuture, try_join_all};
+use std::sync::Arc;
+use tidemark_model::query::Query;
+use tidemark_model::query::stories::fields::{KnownPages, WantedPages};
+use tidemark_model::query::stories::labels::Labels;
+use tidemark_model::query::stories::regroup::{PageRows, Regrouping};
+use tidemark_model::query::stories::selection::Selection;
+use tidemark_proto::v1;
+
+/// Rough size of a row by page. It decides whether the rows are merged on another thread.
+const ROW_BYTES: usize = 256;
+
+/// Answers a query that may name facts of pages.
+pub(super) fn answer<'a>(
+    asker: &'a Asker,
+    query: &'a v1::Query,
+) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
+    Box::pin(async move {
+        if stand_in(query, asker.schema())?.is_none() {
+            return asker.ask(query).await;
+        }
+        let parsed = asker.parse(query)?;
+        let Some(labels) = Labels::split(query, &parsed.site) else {
+            return select_and_regroup(asker, query.clone(), &parsed).await;
+        };
+        let mut answer = select_and_regroup(asker, labels.rows.clone(), &parsed).await?;
+        let lookup = Lookup::run(asker, labels.pages(&answer)).await?;
+        labels.insert(&mut answer, &lookup.pages, &|bytes| asker.reserve(bytes))?;
+        for gap in &lookup.gaps {
+            add_gaps(&mut answer, gap);
+        }
+        Ok(answer)
+    })
+}
+
+async fn select_and_regroup(
+    asker: &Asker,
+    mut query: v1::Query,
+    parsed: &Query,
+) -> Result<v1::Answer, AnswerError> {
+    let gaps = select(asker, &mut query, parsed).await?;
+    let mut answer = match stand_in(&query, asker.schema())? {
+        Some(plain) => {
+            let plan = Regrouping::plan(&query, &plain, asker.parse(&plain)?, asker.schema());
+            regroup(asker, plan).await?
+        }
+        None => asker.ask(&query).await?,
+    };
+    for gap in &gaps {
+        add_gaps(&mut answer, gap);
+    }
+    Ok(answer)
+}
+
+/// Replaces filters on facts by a list of pages, if that pays. Returns the gaps of the search.
+async fn select(asker: &Asker, query: &mut v1::Query, parsed: &Query) -> Result<Vec<v1::Facts>, AnswerError> {
+    let Some(mut selection) = Selection::plan(query, parsed) else { return Ok(Vec::new()) };
+    let listings = try_join_all(selection.listings.iter().map(|listing| asker.partial(listing))).await?;
+    let mut gaps = Vec::new();
+    for listed in listings {
+        asker.reserve(selection.add_candidates(&listed.partial))?;
+        gaps.push(listed.facts.clone());
+    }
+    let site = parsed.site.name();
+    let lookup = if let Some(filters) = selection.search_filters(query)
+        && let Some(matching) = facts::matching(asker, site, &filters).await?
+    {
+        Lookup::default().with(site.to_owned(), matching)
+    } else {
+        Lookup::run(asker, selection.pages()).await?
+    };
+    selection.narrow(query, &lookup.pages);
+    Ok([gaps, lookup.gaps, lookup.lost].concat())
+}
+
+async fn regroup(asker: &Asker, plan: Regrouping) -> Result<v1::Answer, AnswerError> {
+    let merged = asker.partial(&plan.by_page).await?;
+    let mut wanted = WantedPages::default();
+    plan.add_pages(&merged.partial, &mut wanted);
+    if let Some(probed) = &merged.probe {
+        plan.add_pages(&probed.partial, &mut wanted);
+    }
+    let Lookup { pages, gaps, lost } = Lookup::run(asker, wanted).await?;
+    let rows = Arc::clone(&merged);
+    let merging = asker.job().compute(merged.partial.len() * ROW_BYTES, move |job| {
+        let lease = job.empty_lease();
+        plan.answer(page_rows(&rows), rows.probe.as_deref().map(page_rows), &pages, &|bytes| {
+            if job.is_abandoned() {
+                Err(AnswerError::Failed)
+            } else {
+                lease.grow(bytes).map_err(AnswerError::from)
+            }
+        })
+    });
+    let mut answer = merging.await?;
+    let v1::Facts { truncated, limit, errors, versus_until, .. } = answer.facts.take().unwrap_or_default();
+    answer.facts = Some(v1::Facts { truncated, limit, errors, versus_until, ..merged.facts.clone() });
+    for gap in gaps.iter().chain(&lost) {
+        add_gaps(&mut answer, gap);
+    }
+    Ok(answer)
+}
+
+fn page_rows(merged: &Merged) -> PageRows<'_> {
+    PageRows { query: &merged.query, partial: &merged.partial }
+}
+
+/// Facts of pages of any sites.
+#[derive(Default)]
+struct Lookup {
+    pages: KnownPages,
+    gaps: Vec<v1::Facts>,
+    /// Gaps for pages whose facts are no longer stored. They change no number if the facts are only labels.
+    lost: Vec<v1::Facts>,
+}
+
+impl Lookup {
+    async fn run(asker: &Asker, wanted: WantedPages) -> Result<Self, AnswerError> {
+        let mut lookup = Self::default();
+        for (site, urls) in wanted.0 {
+            let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
+            let pages = facts::lookup(asker, &site, &urls).await?;
+            lookup = lookup.with(site, pages);
+        }
+        Ok(lookup)
+    }
+
+    fn with(mut self, site: String, pages: facts::Pages) -> Self {
+        self.pages.0.insert(site, pages.by_url);
+        self.gaps.extend(pages.gaps);
+        self.lost.extend(pages.lost);
+        self
+    }
+}

@@ -1,0 +1,224 @@
+//! Facts of pages and goals in queries: the same numbers from every form of the events, and beyond the limits of single queries.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use super::runner::{Case, Form};
+use super::support::{clock, days_before, relax_timeouts};
+use serde_json::{Value, json};
+use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_model::query::MAX_LIMIT;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::http::Http;
+use tidemark_tests::traffic::history_support::{DAY, MINUTE};
+
+const SITE: &str = "news.example";
+/// Enough for a day to get totals.
+const PLAIN_VIEWS: usize = 17_000;
+
+fn view(url: &str, visitor: &str, time: EventTime, dimensions: &Value) -> Value {
+    json!({"site": SITE, "url": url, "visitor": visitor, "time": time.as_unix_ms(), "dimensions": dimensions})
+}
+
+fn subscription(visitor: &str, time: EventTime, dimensions: &Value) -> Value {
+    let mut event = view("/thanks", visitor, time, dimensions);
+    event["kind"] = json!("subscribe");
+    event["values"] = json!({"revenue_cents": 900});
+    event
+}
+
+async fn start(events: &[Value]) -> Cluster {
+    let cluster = Cluster::start(2, 4, clock(), |node, coordinator| {
+        relax_timeouts(node, coordinator);
+        node.verify_every = None;
+        node.keep = 50 * DAY;
+    })
+    .await;
+    cluster.until_history_is_read().await;
+    for events in events.chunks(5_000) {
+        assert_eq!(
+            cluster.http.post("/v1/events", json!(events).to_string()).await.1["accepted"],
+            events.len()
+        );
+    }
+    for goal in [json!({"name": "Paid", "kind": "subscribe"}), json!({"name": "Thanks", "url": "/thanks"})] {
+        assert_eq!(cluster.http.post(&format!("/v1/goals?site={SITE}"), goal.to_string()).await.0, 200);
+    }
+    cluster
+}
+
+/// Returns eight readers' events. The stories are read at midnight, and the conversions follow an hour later.
+fn newspaper(day: EventTime) -> Vec<Value> {
+    let joint = json!({"title": "Tides", "author": ["Ann Lee", "Bo Chen"], "published_at": day.to_string()});
+    let solo = json!({"title": "Ferry", "author": "Ann Lee", "published_at": "2020-01-01T00:00:00Z"});
+    let mut events = vec![view("/", "", day, &json!({})); PLAIN_VIEWS];
+    events.extend(["a", "b", "c", "d"].map(|visitor| view("/joint", visitor, day, &joint)));
+    events.extend(["a", "e"].map(|visitor| view("/solo", visitor, day, &solo)));
+    events.push(view("/", "h", day, &json!({})));
+    let later = day.plus(60 * MINUTE);
+    for (visitor, story, entry, currency) in [
+        ("a", "/joint", "/", "EUR"),
+        ("a", "/joint", "/", "EUR"),
+        ("a", "/joint", "/", "USD"),
+        ("a", "/solo", "/", "EUR"),
+        ("e", "/solo", "/solo", "EUR"),
+        ("f", "", "/", "EUR"),
+        ("g", "", "", "EUR"),
+    ] {
+        events.push(subscription(
+            visitor,
+            later,
+            &json!({"visit_story": story, "visit_entry": entry, "currency": currency}),
+        ));
+    }
+    events.push(view("/thanks", "e", later, &json!({"visit_story": "/solo"})));
+    events
+}
+
+async fn ask(http: &Http, parameters: &str) -> Value {
+    let site = if parameters.contains("site=") { String::new() } else { format!("site={SITE}&") };
+    let (status, body) = http.get(&format!("/v1/query?{site}{parameters}")).await;
+    assert_eq!(status, 200, "{parameters}: {body}");
+    let answer: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(answer["facts"]["complete"], true, "{parameters}: {}", answer["facts"]);
+    answer
+}
+
+async fn check(http: &Http, common: &str, cases: &[(&str, Value)]) {
+    for (parameters, rows) in cases {
+        assert_eq!(
+            ask(http, &format!("{common}&{parameters}")).await["rows"],
+            *rows,
+            "{common}&{parameters}"
+        );
+    }
+}
+
+async fn check_pages(http: &Http, range: &str) {
+    let cases = [
+        (
+            "groupBy=url.title,url,url.author&measures=visitors&limit=1",
+            json!([["Tides", "/joint", "Ann Lee, Bo Chen", 4]]),
+        ),
+        // One reader has read both stories of Ann Lee.
+        ("groupBy=url.author&measures=visitors", json!([["", 5], ["Ann Lee", 5], ["Bo Chen", 4]])),
+        ("filter=url.author=Ann Lee&measures=views,visitors", json!([[6, 5]])),
+        ("filter=url.author=Ann Lee&measures=views,visitors&site=*", json!([[6, 5]])),
+        ("filter=url.author=Nobody&groupBy=url", json!([])),
+        ("filter=url.author!=Bo Chen&filter=url.title!=&groupBy=url", json!([["/solo", 2]])),
+        ("groupBy=url.author&measures=visitors/views&limit=1", json!([["Bo Chen", 1.0]])),
+        (
+            "groupBy=author&measures=url.stories,url.new_stories,url.count,views",
+            json!([["Ann Lee", 2, 1, 2, 6], ["Bo Chen", 1, 1, 1, 4], ["", 0, 0, 2, PLAIN_VIEWS + 2]]),
+        ),
+    ];
+    check(http, range, &cases).await;
+}
+
+async fn check_goals(http: &Http, range: &str) {
+    let cases = [
+        ("filter=goal=Paid", json!([[7, 4, 8, 0.5]])),
+        (
+            "filter=goal.position=1&groupBy=visit_story.author",
+            json!([["Ann Lee", 5, 2, 5, 0.4], ["Bo Chen", 3, 1, 4, 0.25], ["", 2, 2, null, null]]),
+        ),
+        (
+            "filter=goal=Paid&groupBy=visit_story,visit_story.title&orderBy=conversion_rate&limit=1",
+            json!([["/solo", "Ferry", 2, 2, 2, 1.0]]),
+        ),
+        ("filter=goal=Paid&filter=visit_story.author=Bo Chen", json!([[3, 1, 4, 0.25]])),
+        ("filter=goal=Paid&filter=visit_story.title=Tides", json!([[3, 1, 4, 0.25]])),
+        ("filter=goal=Paid&filter=visit_story=&filter=visit_entry!=", json!([[1, 1, null, null]])),
+        ("filter=goal=Paid&filter=currency=CHF", json!([[0, 0, 8, 0.0]])),
+        ("filter=goal=Thanks&groupBy=visit_story", json!([["/solo", 1, 1, 2, 0.5]])),
+    ];
+    check(
+        http,
+        &format!("{range}&measures=conversions,converting_visitors,reached_visitors,conversion_rate"),
+        &cases,
+    )
+    .await;
+    let revenue = json!([["EUR", 5_400, 900.0], ["USD", 900, 900.0]]);
+    check(
+        http,
+        range,
+        &[("filter=goal=Paid&groupBy=currency&measures=revenue,revenue/conversions", revenue)],
+    )
+    .await;
+}
+
+/// Checks the two hours after the views of the stories.
+async fn check_steps(http: &Http, day: EventTime) {
+    let [first, second, end] = [60, 120, 180].map(|minutes| day.plus(minutes * MINUTE).to_string());
+    let common =
+        format!("from={first}&to={end}&granularity=1h&filter=goal=Paid&filter=visit_story.author=Bo Chen");
+    let cases = [
+        ("groupBy=visit_story.title&fill=true", json!([[first, "Tides", 3], [second, "Tides", 0]])),
+        ("versus=1h", json!([[first, 3, 0], [second, 0, 3]])),
+    ];
+    check(http, &common, &cases).await;
+}
+
+async fn check_hints(http: &Http, range: &str) {
+    for (parameters, hint) in [
+        ("filter=goal=Paid&groupBy=author", Some("visit_story.author")),
+        ("filter=goal=Paid&filter=source=Google", Some("visit_source")),
+        ("filter=goal=Paid&measures=views", Some("conversions")),
+        ("filter=author=Ann Lee&measures=count(subscribe)", Some("visit_story.author")),
+        ("filter=kind=subscribe&groupBy=author", Some("visit_story.author")),
+        ("groupBy=url.author&measures=views,count(subscribe)", Some("visit_story.author")),
+        ("filter=goal=Paid&groupBy=visit_story.author", None),
+        ("filter=author=Nobody&measures=views,shares,visitors", None),
+    ] {
+        let answer = ask(http, &format!("{range}&{parameters}")).await;
+        let hints = &answer["facts"]["hints"];
+        assert!(
+            hint.map_or(hints[0].is_null(), |hint| hints.to_string().contains(hint)),
+            "{parameters}: {hints}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_form_of_a_day_has_the_same_stories_and_conversions() {
+    let day = days_before(clock().now(), 40);
+    let range = format!("from={day}&to={}", day.plus(DAY));
+    let mut cluster = start(&newspaper(day)).await;
+    check_hints(&cluster.http, &range).await;
+    let case = Case { forms: &[Form::Shards, Form::NewDays, Form::Months], ..Case::ONE_DAY };
+    let check = async |cluster: &Cluster, _: Form| {
+        check_pages(&cluster.http, &range).await;
+        check_goals(&cluster.http, &range).await;
+        check_steps(&cluster.http, day).await;
+    };
+    case.run(&mut cluster, check).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stories_and_authors_can_exceed_the_limits_of_rows_and_filters() {
+    let stories = MAX_LIMIT + 1;
+    let mut events = Vec::new();
+    for number in 0..stories {
+        // Two buckets, because one has a limit on values.
+        let time = clock().now().minus([10, 20][number % 2] * MINUTE);
+        let url = format!("/{number}");
+        events.push(view(
+            &url,
+            &url,
+            time,
+            &json!({"author": ["Desk", format!("A{number}")], "section": "News"}),
+        ));
+        events.push(subscription(&url, time, &json!({"visit_story": url})));
+    }
+    let cluster = start(&events).await;
+    let cases = [
+        ("groupBy=url.section&measures=views,url.count", json!([["News", stories, stories], ["", 0, 0]])),
+        ("filter=goal=Paid&filter=visit_story.section=News", json!([[stories]])),
+    ];
+    check(&cluster.http, "from=-1d", &cases).await;
+
+    let export = format!(
+        "/v1/query?site={SITE}&filter=goal=Paid&groupBy=visit_story.author&measures=conversions,reached_visitors&limit=all&format=csv"
+    );
+    let (_, csv) = cluster.http.get(&export).await;
+    assert_eq!(csv.lines().filter(|line| line.ends_with(",1,1")).count(), stories);
+    assert_eq!(csv.lines().count(), stories + 2, "the header, and Desk once");
+}
