@@ -4,14 +4,38 @@
 //! Does not own: the plan and the scan (`cold`), the caches (`memory_cache`, `disk_cache`).
 
 use super::error::ReadError;
-use super::fetch::ByteSource;
+use super::fetch::{ByteSource, FetchedBytes};
 use super::memory_cache::{ColdKey, SegmentKey};
-use super::{Inner, ReadBudget, Reader, unreadable};
-use crate::format::cold::{ColdFooter, ColdRequest, ColdRows};
+use super::single_flight::SingleFlight;
+use super::{Inner, ReadBudget, Reader, is_worth_reading_first, unreadable};
+use crate::format::cold::{BatchRows, ColdBatch, ColdFooter, ColdRequest, ColdRows};
+use bytes::Bytes;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
+use tidemark_server::work;
+
+type Requests = Vec<Arc<ColdRequest>>;
+type LoadedBatch = Result<Vec<Arc<ColdRows>>, ReadError>;
+pub(super) type BatchLoads = SingleFlight<(SegmentKey, Requests), LoadedBatch>;
+
+/// Rows of a batch, with the size of those of each request.
+struct SizedBatch {
+    batch: BatchRows,
+    sizes: Vec<usize>,
+}
+
+impl SizedBatch {
+    fn new(batch: BatchRows) -> Self {
+        Self { sizes: batch.rows.iter().map(ColdRows::heap_bytes).collect(), batch }
+    }
+
+    fn bytes(&self) -> usize {
+        self.sizes.iter().sum()
+    }
+}
 
 impl Reader {
     /// Reads rows of a cold table.
@@ -23,22 +47,75 @@ impl Reader {
         segment: &v1::Segment,
         request: ColdRequest,
     ) -> Result<Arc<ColdRows>, ReadError> {
-        let inner = &self.0;
-        let key = ColdKey { segment: SegmentKey::of(segment), request: Arc::new(request) };
-        if let Some(rows) = inner.memory.cold_rows(&key) {
-            inner.count_hit();
-            return Ok(rows);
+        self.cold_rows_together(segment, vec![request]).await.remove(0)
+    }
+
+    /// Reads the rows of each request. Those that are not cached share one fetch and one scan, whatever their filters and spans are.
+    pub async fn cold_rows_together(
+        &self,
+        segment: &v1::Segment,
+        requests: Vec<ColdRequest>,
+    ) -> Vec<Result<Arc<ColdRows>, ReadError>> {
+        let mut missing = Requests::new();
+        // By request: its cached rows, or its position in `missing`.
+        let mut lookups: Vec<Result<Arc<ColdRows>, usize>> = Vec::new();
+        for request in requests {
+            let key = ColdKey { segment: SegmentKey::of(segment), request: Arc::new(request) };
+            if let Some(rows) = self.0.memory.cold_rows(&key) {
+                self.0.count_hit();
+                lookups.push(Ok(rows));
+            } else if let Some(position) = missing.iter().position(|other| *other == key.request) {
+                lookups.push(Err(position));
+            } else {
+                self.0.misses.fetch_add(1, Ordering::Relaxed);
+                lookups.push(Err(missing.len()));
+                missing.push(key.request);
+            }
         }
-        inner.misses.fetch_add(1, Ordering::Relaxed);
+        let loaded = if missing.is_empty() { Vec::new() } else { self.load_each(segment, missing).await };
+        lookups.into_iter().map(|lookup| lookup.or_else(|position| loaded[position].clone())).collect()
+    }
+
+    async fn load_each(
+        &self,
+        segment: &v1::Segment,
+        requests: Requests,
+    ) -> Vec<Result<Arc<ColdRows>, ReadError>> {
+        match self.load_batch(segment, &requests).await {
+            Ok(rows) => return rows.into_iter().map(Ok).collect(),
+            Err(ReadError::Damaged(_)) if requests.len() > 1 => {}
+            Err(error) => return vec![Err(error); requests.len()],
+        }
+        // Some requests may not need the damaged chunk.
+        let mut results = Vec::new();
+        for request in requests {
+            let loaded = self.load_batch(segment, &[request]).await;
+            results.push(loaded.map(|mut rows| rows.remove(0)));
+        }
+        results
+    }
+
+    async fn load_batch(&self, segment: &v1::Segment, requests: &[Arc<ColdRequest>]) -> LoadedBatch {
+        let inner = &self.0;
         let load = async {
             let footer = self.cold_footer(segment).await?;
-            let (rows, bytes) =
-                with_second_try(|source| inner.scan_cold(segment, &footer, &key.request, source, &self.1))
+            let SizedBatch { batch, sizes } =
+                with_second_try(|source| inner.scan_cold(segment, &footer, requests, source, &self.1))
                     .await?;
-            inner.memory.insert_cold_rows(&key, &rows, bytes);
-            Ok(rows)
+            let step = Step::current();
+            step.count(
+                "events decoded",
+                batch.rows.iter().map(|rows| rows.facts.rows_scanned).fold(0, u64::max),
+            );
+            step.count("bytes decoded", batch.decoded_bytes);
+            let loaded: Vec<Arc<ColdRows>> = batch.rows.into_iter().map(Arc::new).collect();
+            for ((request, rows), bytes) in requests.iter().zip(&loaded).zip(sizes) {
+                let key = ColdKey { segment: SegmentKey::of(segment), request: Arc::clone(request) };
+                inner.memory.insert_cold_rows(&key, rows, bytes);
+            }
+            Ok(loaded)
         };
-        inner.cold_loads.join_stoppable(key.clone(), load).await
+        inner.cold_loads.join_stoppable((SegmentKey::of(segment), requests.to_vec()), load).await
     }
 
     /// Returns the footer of a cold table.
@@ -78,9 +155,7 @@ impl Inner {
         let tail = fetched.parts.pop().unwrap_or_default();
         let table = segment.clone();
         let shards = self.shards;
-        let footer =
-            tidemark_server::work::run_sized(tail.len(), move || ColdFooter::parse(&table, &tail, shards))
-                .await?;
+        let footer = work::run_sized(tail.len(), move || ColdFooter::parse(&table, &tail, shards)).await?;
         self.fetcher.cache(&mut fetched);
         self.memory.insert_cold_footer(segment, &footer);
         Ok(footer)
@@ -90,19 +165,36 @@ impl Inner {
         &self,
         segment: &v1::Segment,
         footer: &ColdFooter,
-        request: &Arc<ColdRequest>,
+        requests: &[Arc<ColdRequest>],
         source: ByteSource,
         budget: &ReadBudget,
-    ) -> Result<(Arc<ColdRows>, usize), ReadError> {
-        let plan = footer.plan(Arc::clone(request)).within(budget.allowance.clone());
+    ) -> Result<SizedBatch, ReadError> {
+        let batch = ColdBatch::new(footer, requests, &budget.allowance);
         // Not among the scans: fetches would wait for them.
-        let (ranges, plan) = tidemark_server::work::run(move || (plan.ranges(), plan)).await;
-        let ranges = ranges?;
+        let (ranges, locating, mut batch) =
+            work::run(move || (batch.ranges(), batch.locating_ranges(), batch)).await;
+        let mut ranges = ranges?;
+        let locating = locating?;
+        if is_worth_reading_first(&locating, &ranges) {
+            let mut fetched = self.fetcher.fetch(segment, &locating, source, budget).await?;
+            let parts = take_parts(&locating, &mut fetched);
+            let located = budget.work(move || {
+                let batch = batch.locate_pages(parts)?;
+                Ok((batch.ranges()?, batch))
+            });
+            (ranges, batch) = located.await?;
+            self.fetcher.cache(&mut fetched);
+        }
         let mut fetched = self.fetcher.fetch(segment, &ranges, source, budget).await?;
-        let parts = ranges.into_iter().map(|range| range.start).zip(std::mem::take(&mut fetched.parts));
-        let (rows, bytes) = budget.decode(ColdRows::heap_bytes, move || plan.read(parts)).await?;
+        let parts = take_parts(&ranges, &mut fetched);
+        let (rows, _) =
+            budget.decode(SizedBatch::bytes, move || batch.read(parts).map(SizedBatch::new)).await?;
         self.fetcher.cache(&mut fetched);
-        Step::current().count("events decoded", rows.facts.rows_scanned);
-        Ok((Arc::new(rows), bytes))
+        Ok(rows)
     }
+}
+
+/// Takes the bytes of these ranges, each with its start.
+fn take_parts(ranges: &[Range<u64>], fetched: &mut FetchedBytes) -> Vec<(u64, Bytes)> {
+    ranges.iter().map(|range| range.start).zip(std::mem::take(&mut fetched.parts)).collect()
 }

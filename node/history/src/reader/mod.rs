@@ -44,7 +44,7 @@ pub use shard_filter::ShardFilter;
 pub use shard_set::ShardSet;
 
 use crate::format::SegmentError;
-use crate::format::cold::{ColdFooter, ColdRows};
+use crate::format::cold::ColdFooter;
 use crate::format::scan::ReadPlan;
 use crate::store::Store;
 use crate::store::retry::RetryPolicy;
@@ -52,7 +52,7 @@ use bytes::Bytes;
 use decode::{FrameDecoder, LoadedFrames, OpenSegment, check_whole, frames_bytes};
 use disk_cache::DiskCache;
 use fetch::{ByteSource, Fetcher};
-use memory_cache::{ColdKey, FramesKey, FramesKeyRef, MemoryCache, SegmentKey};
+use memory_cache::{FramesKey, FramesKeyRef, MemoryCache, SegmentKey};
 use single_flight::SingleFlight;
 use std::fmt;
 use std::ops::Range;
@@ -69,8 +69,8 @@ use tidemark_server::work::lanes::FairPool;
 /// Maximum size of a segment that is fetched whole. Transferring this many bytes takes as long as a request to an object
 /// store.
 const SMALL_BYTES: u64 = 256 << 10;
-/// Minimum number of bytes that a bloom filter may save to be worth reading.
-const MIN_BLOOM_SAVING_BYTES: u64 = 512 << 10;
+/// Minimum number of bytes that a bloom filter or a list of pages may save to be worth reading first.
+const MIN_SAVING_BYTES: u64 = 512 << 10;
 /// Minimum of the limit on bytes in flight.
 const MIN_ROOM_BYTES: u64 = 32 << 20;
 
@@ -124,7 +124,7 @@ struct Inner {
     footer_loads: SingleFlight<SegmentKey, Result<WithBytes, ReadError>>,
     frame_loads: SingleFlight<FramesKey, Result<LoadedFrames, ReadError>>,
     cold_footer_loads: SingleFlight<SegmentKey, Result<ColdFooter, ReadError>>,
-    cold_loads: SingleFlight<ColdKey, Result<Arc<ColdRows>, ReadError>>,
+    cold_loads: cold::BatchLoads,
     /// Budget for footers, which the queries of all sites share.
     common: ReadBudget,
     limit: u32,
@@ -388,9 +388,7 @@ impl FrameLoad<'_> {
         let filter = self.lookup.filter.cloned();
         let plan = self.budget.work(move || Ok(opened.plan(&request, filter.as_ref()))).await?;
         let blooms = plan.bloom_ranges();
-        let data = total(&plan.ranges());
-        let of_blooms = total(&blooms);
-        if blooms.is_empty() || data < MIN_BLOOM_SAVING_BYTES.max(2 * of_blooms) {
+        if !is_worth_reading_first(&blooms, &plan.ranges()) {
             return Ok(plan);
         }
         let mut fetched = self.inner.fetcher.fetch(self.segment, &blooms, source, self.budget).await?;
@@ -414,6 +412,11 @@ impl FrameLoad<'_> {
 
 fn is_small(segment: &v1::Segment) -> bool {
     segment.size_bytes <= SMALL_BYTES
+}
+
+/// Returns true if an index is worth a fetch of its own, because it may exclude parts of the data.
+fn is_worth_reading_first(index: &[Range<u64>], data: &[Range<u64>]) -> bool {
+    !index.is_empty() && total(data) >= MIN_SAVING_BYTES.max(2 * total(index))
 }
 
 fn total(ranges: &[Range<u64>]) -> u64 {

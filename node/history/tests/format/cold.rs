@@ -1,6 +1,7 @@
 //! Cold tables answer like a plain loop over the events: as days and as months, from events and from totals.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
+mod batches;
 mod questions;
 mod summaries;
 

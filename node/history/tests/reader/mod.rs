@@ -7,6 +7,6 @@ mod common;
 mod disk;
 mod exact;
 mod memory;
-mod segments;
+pub(crate) mod segments;
 pub(crate) mod stopped;
 mod store;

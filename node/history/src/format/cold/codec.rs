@@ -186,7 +186,7 @@ mod tests {
             let mut encoder = Encoder::new().unwrap();
             let mut decoder = Decoder::new().unwrap();
             let numbers: Vec<u64> = numbers.iter().map(|number| number >> shift).collect();
-            prop_assert_eq!(&decoder.numbers(&encoder.numbers(&numbers).unwrap(), numbers.len()).unwrap().map(|number| number), &numbers);
+            prop_assert_eq!(&decoder.numbers(&encoder.numbers(&numbers).unwrap(), numbers.len()).unwrap().to_wide(), &numbers);
             let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
             let decoded = decoder.texts(&encoder.texts(&texts).unwrap(), texts.len()).unwrap();
             prop_assert_eq!(decoded.iter().collect::<Vec<_>>(), texts);

@@ -126,6 +126,11 @@ pub(super) struct SliceMessage {
     seed: Option<u64>,
     #[prost(uint64, tag = "11")]
     capped: u64,
+    /// Kinds whose events have no copies. Empty if the slice was written without copies.
+    #[prost(string, repeated, tag = "12")]
+    pub(super) common_kinds: Vec<String>,
+    #[prost(uint32, tag = "13")]
+    pub(super) rare_events: u32,
 }
 
 impl SliceMessage {
@@ -150,6 +155,7 @@ impl SliceMessage {
             has_pseudonyms: matches!(head.visitors, Visitors::Pseudonyms(_)),
             seed: if let Visitors::Numbers(seed) = head.visitors { Some(seed) } else { None },
             capped: head.capped,
+            ..Self::default()
         }
     }
 
@@ -161,7 +167,11 @@ impl SliceMessage {
         let start = BucketStart::from_unix_seconds(self.day_start_s)?;
         let &[first, last, end] = self.buckets.as_slice() else { return None };
         let has_keys = self.keys.iter().all(|&keys| keys <= self.events && (keys > 0) == (self.events > 0));
-        if !has_keys || !self.buckets.is_sorted() || end >= MAX_DAY_BUCKETS || self.listed > self.events {
+        if !has_keys
+            || !self.buckets.is_sorted()
+            || end >= MAX_DAY_BUCKETS
+            || self.listed.max(self.rare_events) > self.events
+        {
             return None;
         }
         let visitors = match self.seed {
@@ -191,6 +201,8 @@ pub(super) enum Chunk {
     Field(u8, FieldPart),
     /// Column and block.
     Events(EventColumn, u32),
+    /// Column of the copies of rare events, of all slices. `rare` describes its numbers.
+    Rare(EventColumn),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -246,13 +258,14 @@ impl Chunk {
             Self::Field(field, FieldPart::Names) => (10, field, 2),
             Self::Field(field, FieldPart::SummedKeys) => (10, field, 3),
             Self::Field(field, FieldPart::Sums(measure)) => (11, field, measure.into()),
+            Self::Rare(column) => return Self::Events(column, u32::MAX).number(),
         };
         u64::from(part) << 12 | u64::from(position) << 4 | kind
     }
 }
 
 /// Entries that a slice has in a list that it shares with others.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Entries {
     pub(super) range: Range<usize>,
     /// Position of the list in [`SectionIndex::lengths`].
@@ -268,6 +281,14 @@ pub(super) struct IndexedSlice {
     pub(super) keys: Vec<Entries>,
     pub(super) totals: Option<TotalsPlace>,
     pub(super) events: Option<EventsPlace>,
+    pub(super) rare: Option<RarePlace>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct RarePlace {
+    /// The events of all other kinds have copies.
+    pub(super) common_kinds: Vec<String>,
+    pub(super) place: EventsPlace,
 }
 
 #[derive(Clone, Debug)]
@@ -277,12 +298,28 @@ pub(super) struct TotalsPlace {
     pub(super) by_key: Vec<Entries>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct EventsPlace {
-    pub(super) block: u32,
+    /// Not set for the copies of rare events, which have only `events`.
+    block: Option<u32>,
     pub(super) events: Entries,
     pub(super) urls: Entries,
     pub(super) list: Entries,
+}
+
+impl EventsPlace {
+    pub(super) const fn is_rare(&self) -> bool {
+        self.block.is_none()
+    }
+
+    /// Returns true if the column of a field has the number of events of each key, and not the key of each event.
+    pub(super) const fn has_runs(&self, field: usize) -> bool {
+        field == URL && !self.is_rare()
+    }
+
+    pub(super) fn chunk(&self, column: EventColumn) -> Chunk {
+        self.block.map_or(Chunk::Rare(column), |block| Chunk::Events(column, block))
+    }
 }
 
 #[derive(Debug)]
@@ -350,13 +387,27 @@ impl Lists {
             by_key: self.by_field(FieldPart::Totals(0), &slice.keys),
         });
         let events = slice.block.map(|block| EventsPlace {
-            block,
+            block: Some(block),
             events: self.append(Chunk::Events(EventColumn::Bucket, block), head.events),
             urls: self.append(Chunk::Events(EventColumn::Key(0), block), slice.key_count(0)),
             list: self.append(Chunk::Events(EventColumn::List, block), head.visitors.listed()),
         });
+        let rare = (!slice.common_kinds.is_empty()).then(|| {
+            let events = self.append(Chunk::Rare(EventColumn::Bucket), slice.rare_events as usize);
+            RarePlace {
+                common_kinds: slice.common_kinds.clone(),
+                place: EventsPlace { events, ..EventsPlace::default() },
+            }
+        });
         let facts = self.append(Chunk::Facts(0), slice.fact_rows as usize);
-        Some(IndexedSlice { head, facts, keys: self.by_field(FieldPart::Keys, &slice.keys), totals, events })
+        Some(IndexedSlice {
+            head,
+            facts,
+            keys: self.by_field(FieldPart::Keys, &slice.keys),
+            totals,
+            events,
+            rare,
+        })
     }
 }
 

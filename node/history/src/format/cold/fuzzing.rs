@@ -81,7 +81,9 @@ pub fn read_slices(footer: &ColdFooter, file: &Bytes) -> Option<u64> {
         for position in 0..section.heads().len() {
             section.visits(position).ok()?;
             let slice = section.slice(position).ok()?;
-            if slice.inconsistency(footer.schema()).is_some() {
+            if slice.inconsistency(footer.schema()).is_some()
+                || section.rare_inconsistency(position, &slice).ok()?.is_some()
+            {
                 return None;
             }
             events += slice.head.events as u64;

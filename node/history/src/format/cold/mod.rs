@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! file:     a section for each site, then the footer
-//! section:  facts, totals of the site | for the URL and each dimension: texts, summary, keys, totals | columns of events, in blocks
+//! section:  facts, totals of the site | for the URL and each dimension: texts, summary, keys, totals | columns of events, in blocks | copies of rare events
 //! ```
 //!
 //! A section has *slices*: the events of a site in one local day, sorted by URL, kind and bucket. The *keys* of a slice are the texts that it uses.
@@ -13,15 +13,19 @@
 //!
 //! Invariants:
 //! * A checksum protects every byte that is read, and no input causes a panic.
-//! * Totals are a function of the events.
+//! * Totals, summaries and copies are a function of the events.
 
+mod batch;
+mod bitmap;
 mod builder;
+mod chunks;
 mod codec;
 mod footer;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod numbers;
 mod plan;
+mod rare;
 mod request;
 mod scan;
 mod section;
@@ -31,6 +35,7 @@ mod summary;
 mod totals;
 mod write;
 
+pub use batch::{BatchRows, ColdBatch};
 pub(crate) use builder::{LocalDay, SiteCutoffs, SliceBuilder, TextIds};
 pub use footer::ColdFooter;
 pub use plan::ColdPlan;

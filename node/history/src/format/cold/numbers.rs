@@ -1,159 +1,171 @@
-//! Decoded numbers of a chunk, each as narrow as the largest one.
+//! Decompressed numbers of a chunk, still in planes: the lowest byte of all numbers, then the next one.
 //!
-//! Owns: one loop for each width, so that a column of bytes is scanned as bytes.
+//! Owns: filtering them as bytes, and joining the bytes of only those numbers that a scan reads.
 //! Does not own: decompression (`codec`), the meaning of the numbers (`section`).
 
-use std::borrow::Cow;
+use super::bitmap::Bitmap;
 use std::ops::{BitOrAssign, Range, Shl};
 use std::sync::Arc;
 
-#[derive(Debug)]
-enum Decoded {
-    U8(Vec<u8>),
-    U16(Vec<u16>),
-    U32(Vec<u32>),
-    U64(Vec<u64>),
-}
-
 /// Some consecutive numbers of a chunk. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(super) struct Numbers(Arc<Decoded>, Range<usize>);
-
-/// Evaluates an expression with the numbers as a slice of their own type.
-macro_rules! with_slice {
-    ($numbers:expr, |$slice:ident| $body:expr) => {
-        with_slice!($numbers, $slice, $body, U8 U16 U32 U64)
-    };
-    ($numbers:expr, $slice:ident, $body:expr, $($width:ident)*) => {
-        match &*$numbers.0 {
-            $(Decoded::$width(all) => {
-                let $slice = &all[$numbers.1.clone()];
-                $body
-            })*
-        }
-    };
+pub(super) struct Numbers {
+    planes: Arc<Vec<u8>>,
+    /// Numbers of the whole chunk, and at least 1.
+    stride: usize,
+    range: Range<usize>,
 }
 
+trait Integer: Copy + From<u8> + BitOrAssign + Shl<usize, Output = Self> {}
+impl Integer for u32 {}
+impl Integer for u64 {}
+
 impl Numbers {
-    /// Joins the bytes of `len` numbers, which are stored by byte. Returns `None` if their size does not fit.
+    /// Takes the planes of `len` numbers. Returns `None` if their size does not fit.
     pub(super) fn from_planes(planes: Vec<u8>, len: usize) -> Option<Self> {
-        if !planes.len().is_multiple_of(len) {
-            return None;
-        }
-        let decoded = match planes.len().checked_div(len).unwrap_or(0) {
-            0 => Decoded::U8(vec![0; len]),
-            1 => Decoded::U8(planes),
-            2 => Decoded::U16(join(&planes, len)),
-            3 | 4 => Decoded::U32(join(&planes, len)),
-            5..=8 => Decoded::U64(join(&planes, len)),
-            _ => return None,
-        };
-        Some(Self(Arc::new(decoded), 0..len))
+        let fits = planes.len().is_multiple_of(len) && planes.len() <= len * size_of::<u64>();
+        fits.then(|| Self { planes: Arc::new(planes), stride: len.max(1), range: 0..len })
     }
 
     /// Returns the numbers at these positions of the whole chunk.
     pub(super) fn part(&self, range: Range<usize>) -> Self {
-        Self(Arc::clone(&self.0), range)
+        Self { range, ..self.clone() }
     }
 
-    /// Returns the largest number, or 0.
-    pub(super) fn max(&self) -> u64 {
-        with_slice!(self, |numbers| wide(numbers.iter().copied().fold(0, Ord::max)))
+    pub(super) fn are_zeros(&self) -> bool {
+        self.planes().flatten().all(|&byte| byte == 0)
+    }
+
+    pub(super) fn to_wide(&self) -> Vec<u64> {
+        self.join()
+    }
+
+    /// Returns all numbers; `None` if they have more than 32 bits.
+    pub(super) fn to_narrow(&self) -> Option<Vec<u32>> {
+        self.are_narrow().then(|| self.join())
+    }
+
+    /// Returns the numbers at some positions.
+    pub(super) fn gather(&self, positions: &[u32]) -> Vec<u64> {
+        self.join_at(positions)
+    }
+
+    /// The same; `None` if they have more than 32 bits.
+    pub(super) fn gather_narrow(&self, positions: &[u32]) -> Option<Vec<u32>> {
+        self.are_narrow().then(|| self.join_at(positions))
     }
 
     /// Returns the largest number that is not at one of these positions.
     pub(super) fn max_except(&self, positions: &[u32]) -> u64 {
-        with_slice!(self, |numbers| {
-            let mut others = numbers.to_vec();
-            for &at in positions {
-                others[at as usize] = 0;
-            }
-            wide(others.into_iter().fold(0, Ord::max))
-        })
+        let mut others = self.to_wide();
+        for &at in positions {
+            others[at as usize] = 0;
+        }
+        others.into_iter().fold(0, Ord::max)
     }
 
     /// Returns the sum up to each number; `None` if all together exceed `most`.
     pub(super) fn running_sums(&self, most: u32) -> Option<Vec<u32>> {
-        // A chunk has too few numbers to overflow 64 bits with such ones.
-        if self.max() > most.into() {
-            return None;
-        }
-        let mut sums = vec![0; self.1.len()];
+        let mut sums = self.to_narrow()?;
+        // A chunk has too few numbers to overflow 64 bits.
         let mut sum = 0;
-        with_slice!(self, |numbers| {
-            for (up_to, &number) in sums.iter_mut().zip(numbers) {
-                sum += wide(number);
-                *up_to = sum as u32;
-            }
-        });
-        (sum <= most.into()).then_some(sums)
-    }
-
-    pub(super) fn to_wide(&self) -> Cow<'_, [u64]> {
-        match &*self.0 {
-            Decoded::U64(all) => Cow::Borrowed(&all[self.1.clone()]),
-            _ => Cow::Owned(self.map(|number| number)),
+        for number in &mut sums {
+            sum += u64::from(*number);
+            *number = sum as u32;
         }
+        (sum <= u64::from(most)).then_some(sums)
     }
 
-    pub(super) fn map<T>(&self, mut convert: impl FnMut(u64) -> T) -> Vec<T> {
-        with_slice!(self, |numbers| numbers.iter().map(|&number| convert(wide(number))).collect())
-    }
-
-    /// Converts the numbers at some positions.
-    pub(super) fn gather<T>(&self, positions: &[u32], convert: impl Fn(u64) -> T) -> Vec<T> {
-        with_slice!(self, |numbers| positions.iter().map(|&at| convert(wide(numbers[at as usize]))).collect())
-    }
-
-    /// Returns the positions whose number passes. `passes` has an entry for each number.
-    pub(super) fn select(&self, passes: &[bool]) -> Vec<u32> {
-        with_slice!(self, |numbers| passing_positions(numbers, passes))
-    }
-
-    /// The same among some positions.
-    pub(super) fn filter(&self, positions: &mut Vec<u32>, passes: &[bool]) {
-        let kept = with_slice!(self, |numbers| move_to_front(positions, numbers, passes));
-        positions.truncate(kept);
-    }
-}
-
-/// Returns the positions whose number passes. A byte counts them within a step, so that writing one needs neither a branch nor a check.
-pub(super) fn passing_positions<T: Copy + Into<u64>>(numbers: &[T], passes: &[bool]) -> Vec<u32> {
-    const STEP: usize = u8::MAX as usize;
-    let mut positions = Vec::new();
-    let mut found = [0; STEP + 1];
-    for (numbers, first) in numbers.chunks(STEP).zip((0..).step_by(STEP)) {
-        let mut count = 0_u8;
-        for (position, &number) in (first..).zip(numbers) {
-            found[usize::from(count)] = position;
-            count += u8::from(passes[wide(number) as usize]);
+    /// Returns the positions of a number.
+    pub(super) fn find(&self, number: u32) -> Bitmap {
+        let bytes = u64::from(number).to_le_bytes();
+        if bytes[self.planes().len()..].iter().any(|&byte| byte != 0) {
+            return Bitmap::empty(self.range.len());
         }
-        positions.extend_from_slice(&found[..usize::from(count)]);
+        let mut positions = Bitmap::full(self.range.len());
+        for (plane, wanted) in self.planes().zip(bytes) {
+            positions.intersect(&Bitmap::from_values(plane, |byte| byte == wanted));
+        }
+        positions
     }
-    positions
-}
 
-/// Has no branch, because the processor cannot predict which numbers pass.
-fn move_to_front<T: Copy + Into<u64>>(positions: &mut [u32], numbers: &[T], passes: &[bool]) -> usize {
-    let mut kept = 0;
-    for at in 0..positions.len() {
-        let position = positions[at];
-        positions[kept] = position;
-        kept += usize::from(passes[wide(numbers[position as usize]) as usize]);
+    /// Returns the positions of some of the numbers below `count`; `None` if the numbers have more than 32 bits. `wanted` ascends.
+    pub(super) fn find_all(&self, wanted: &[u32], count: usize) -> Option<Bitmap> {
+        if let [only] = *wanted {
+            return Some(self.find(only));
+        }
+        if wanted.len() + 1 == count {
+            let excluded = (0_u32..).zip(wanted).take_while(|(at, number)| at == *number).count();
+            let mut positions = Bitmap::full(self.range.len());
+            positions.subtract(&self.find(excluded as u32));
+            return Some(positions);
+        }
+        let mut is_wanted = vec![false; count];
+        for &number in wanted {
+            is_wanted[number as usize] = true;
+        }
+        Some(Bitmap::from_values(&self.to_narrow()?, |number| is_wanted.get(number as usize) == Some(&true)))
     }
-    kept
+
+    fn planes(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.planes.chunks_exact(self.stride).map(|plane| &plane[self.range.clone()])
+    }
+
+    fn are_narrow(&self) -> bool {
+        self.planes().len() <= size_of::<u32>()
+    }
+
+    fn join<T: Integer>(&self) -> Vec<T> {
+        join(self.range.len(), self.planes().map(|plane| plane.iter().copied()))
+    }
+
+    fn join_at<T: Integer>(&self, positions: &[u32]) -> Vec<T> {
+        join(positions.len(), self.planes().map(|plane| positions.iter().map(move |&at| plane[at as usize])))
+    }
 }
 
-fn wide(number: impl Into<u64>) -> u64 {
-    number.into()
-}
-
-fn join<T: From<u8> + BitOrAssign + Shl<usize, Output = T>>(planes: &[u8], len: usize) -> Vec<T> {
-    let mut numbers: Vec<T> = planes[..len].iter().map(|&byte| T::from(byte)).collect();
-    for (byte, plane) in planes.chunks(len).enumerate().skip(1) {
-        for (number, &bits) in numbers.iter_mut().zip(plane) {
+fn join<T: Integer>(len: usize, mut planes: impl Iterator<Item = impl Iterator<Item = u8>>) -> Vec<T> {
+    let Some(lowest) = planes.next() else { return vec![T::from(0); len] };
+    let mut numbers: Vec<T> = lowest.map(T::from).collect();
+    for (byte, plane) in (1_usize..).zip(planes) {
+        for (number, bits) in numbers.iter_mut().zip(plane) {
             *number |= T::from(bits) << (8 * byte);
         }
     }
     numbers
+}
+
+/// Returns true if all numbers are below a limit. It does not stop early, so that the compiler uses vector instructions.
+pub(super) fn are_below(numbers: &[u32], limit: usize) -> bool {
+    numbers.iter().fold(true, |are_below, &number| are_below & (number < limit as u32))
+}
+
+pub(super) fn gather<T: Copy>(column: &[T], positions: &[u32]) -> Vec<T> {
+    positions.iter().map(|&at| column[at as usize]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::codec::{Decoder, Encoder};
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn planes_are_filtered_and_gathered_like_plain_numbers(
+            small in prop::collection::vec(0..5_u64, 1..200),
+            factor in prop::sample::select(vec![0_u64, 1, 128]),
+            listed in prop::collection::vec(prop::sample::select(vec![0_u32, 1, 2, 128, 256, 512]), 0..3),
+            is_negated: bool,
+        ) {
+            let plain: Vec<u64> = small.iter().map(|number| number * factor).collect();
+            let chunk = Encoder::new().unwrap().numbers(&plain).unwrap();
+            let numbers = Decoder::new().unwrap().numbers(&chunk, plain.len()).unwrap().part(1..plain.len());
+            let plain = &plain[1..];
+            let wanted: Vec<u32> = (0..513).filter(|number| listed.contains(number) != is_negated).collect();
+            let expected: Vec<u32> = (0..plain.len() as u32).filter(|&at| wanted.contains(&(plain[at as usize] as u32))).collect();
+            prop_assert_eq!(&numbers.find_all(&wanted, 513).unwrap().positions(), &expected);
+            prop_assert_eq!(numbers.gather(&expected), gather(plain, &expected));
+        }
+    }
 }

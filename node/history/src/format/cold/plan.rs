@@ -1,16 +1,15 @@
 //! Planner: chooses for each slice the smallest table that has the answer.
 //!
-//! Owns: that choice, and the byte ranges that follow from it.
-//! Does not own: fetching (the caller), reading (`scan`).
+//! Owns: that choice.
+//! Does not own: the chunks that follow from it (`chunks`), reading (`scan`).
 //!
 //! Totals have the answer if all of the slice is in one span, and the request names at most one of URL and dimensions. By URL and by dimension they
 //! have no percentiles, and distinct visitors only as numbers. They know neither kinds nor measures outside the table's schema. Events have every answer.
-//! If only some measures need them, the others still come from totals.
+//! If only some measures need them, the others still come from totals. If only rare kinds matter, the copies of their events stand for all events.
 
-use super::footer::{Chunk, ColdFooter, EventColumn, FieldPart, IndexedSlice, SectionIndex, SummaryPlace};
+use super::footer::{ColdFooter, EventsPlace, IndexedSlice, SectionIndex};
 use super::request::{ColdRequest, Purpose};
 use super::slice::{DIMENSIONS, KIND, URL, Visitors};
-use crate::format::{SegmentError, merge_ranges};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -43,6 +42,8 @@ pub(super) enum PageNames {
     All,
     /// Those that the summary names. A ranking leaves the others out.
     Largest,
+    /// The same, unless the numbers of a ranking show that it needs all. Filters can favour small pages.
+    LargestOrAll,
     /// Those that the request lists, if it names the URL at all.
     Listed,
 }
@@ -56,7 +57,7 @@ pub(super) struct SectionPlan {
     /// Field whose sums stand for the totals of all slices.
     pub(super) sums: Option<usize>,
     /// All visitors of a URL are known to be in one shard.
-    is_unsalted: bool,
+    pub(super) is_unsalted: bool,
 }
 
 /// Field that a request filters or groups by.
@@ -81,6 +82,10 @@ impl NamedField {
 pub struct ColdPlan {
     pub(super) footer: ColdFooter,
     pub(super) request: Arc<ColdRequest>,
+    /// Positions of the requested sites, ascending.
+    pub(super) sites: Vec<usize>,
+    /// Positions of sites and their slices that are known to have none of the listed pages.
+    pub(super) slices_without_pages: BTreeSet<(usize, usize)>,
     /// Ascending. The table has them all.
     pub(super) fields: Vec<NamedField>,
     /// The table has the input of each.
@@ -124,50 +129,27 @@ impl ColdFooter {
                 totals: schema.equivalent_measure(measure),
             })
             .collect();
-        ColdPlan { footer: self.clone(), fields, measures, request, allowance: Allowance::default() }
+        ColdPlan {
+            footer: self.clone(),
+            sites: self.requested_sites(&request),
+            slices_without_pages: BTreeSet::new(),
+            fields,
+            measures,
+            request,
+            allowance: Allowance::default(),
+        }
+    }
+
+    fn requested_sites(&self, request: &ColdRequest) -> Vec<usize> {
+        let mut sites: Vec<usize> = self.positions(request.site.as_deref()).collect();
+        for filter in request.filters.iter().filter(|filter| filter.field == Field::Site) {
+            sites.retain(|&site| filter.predicate.passes(&site_name(&self.site(site).name)));
+        }
+        sites
     }
 }
 
 impl ColdPlan {
-    /// Returns the byte ranges to fetch, ascending. Merges ranges that are close to each other.
-    ///
-    /// # Errors
-    /// If the index of a site is invalid.
-    pub fn ranges(&self) -> Result<Vec<Range<u64>>, SegmentError> {
-        let mut ranges: Vec<Range<u64>> = Vec::new();
-        for position in self.sites() {
-            ranges.extend(self.ranges_of(position)?);
-        }
-        Ok(merge_ranges(ranges))
-    }
-
-    fn ranges_of(&self, position: usize) -> Result<Vec<Range<u64>>, SegmentError> {
-        let section = self.footer.section(position);
-        let index = &self.footer.site(position).index;
-        if index.is_empty() {
-            return Ok(vec![section]);
-        }
-        let index = SectionIndex::decode(index, &section, self.footer.schema());
-        let index = index.map_err(|error| error.unreadable(self.footer.path()))?;
-        let section_plan = self.plan_section(&index);
-        let mut chunks = BTreeSet::new();
-        for slice in index.slices.iter().filter(|slice| !self.spans_of(slice).is_empty()) {
-            match self.request.purpose {
-                Purpose::Events => self.add_all_event_chunks(slice, &mut chunks),
-                _ => self.add_chunks(slice, section_plan, &mut chunks),
-            }
-        }
-        if let Some(summary) = &index.summary
-            && self.request.purpose != Purpose::Events
-            && chunks.remove(&Chunk::Field(URL as u8, FieldPart::Texts))
-        {
-            let parts = self.page_parts(section_plan.names, summary);
-            chunks.extend(parts.into_iter().map(|part| Chunk::Field(URL as u8, part)));
-        }
-        let places = chunks.into_iter().filter_map(|chunk| index.place(chunk));
-        Ok(places.map(|(range, _)| range.clone()).collect())
-    }
-
     pub(super) fn plan_section(&self, index: &SectionIndex) -> SectionPlan {
         let Some(summary) = &index.summary else {
             return SectionPlan { names: PageNames::All, span: None, sums: None, is_unsalted: false };
@@ -188,6 +170,9 @@ impl ColdPlan {
             None => PageNames::Listed,
             Some(_) if self.listed_pages().is_some() => PageNames::Listed,
             Some(url) if whole.is_some() && ranks_named && url.predicates.is_empty() => PageNames::Largest,
+            Some(url) if span.is_some() && ranks_named && url.predicates.is_empty() => {
+                PageNames::LargestOrAll
+            }
             Some(_) => PageNames::All,
         };
         SectionPlan {
@@ -198,16 +183,8 @@ impl ColdPlan {
         }
     }
 
-    /// Returns the chunks from which a scan knows the pages.
-    fn page_parts(&self, names: PageNames, summary: &SummaryPlace) -> Vec<FieldPart> {
-        let mut parts = match names {
-            PageNames::All => vec![FieldPart::Texts],
-            PageNames::Listed if !summary.has_salts => vec![FieldPart::Hashes],
-            PageNames::Listed => vec![FieldPart::Hashes, FieldPart::NamedKeys, FieldPart::Names],
-            PageNames::Largest => vec![FieldPart::NamedKeys, FieldPart::Names],
-        };
-        parts.extend(self.request.shards.as_ref().map(|_| FieldPart::Hashes));
-        parts
+    pub(super) fn predicates(&self, field: usize) -> &[Predicate] {
+        self.fields.iter().find(|named| named.field == field).map_or(&[][..], |named| &named.predicates)
     }
 
     pub(super) fn url_field(&self) -> Option<&NamedField> {
@@ -225,62 +202,6 @@ impl ColdPlan {
         })
     }
 
-    fn add_all_event_chunks(&self, slice: &IndexedSlice, chunks: &mut BTreeSet<Chunk>) {
-        let Some(place) = &slice.events else { return };
-        let fields = 0..slice.keys.len();
-        chunks.extend(fields.clone().flat_map(text_chunks));
-        let keys = fields.map(|field| EventColumn::Key(field as u8));
-        let values = (0..self.footer.schema().values().len()).map(|value| EventColumn::Value(value as u8));
-        let columns =
-            keys.chain(values).chain([EventColumn::Bucket, EventColumn::List, EventColumn::Visitor]);
-        chunks.extend(columns.map(|column| Chunk::Events(column, place.block)));
-    }
-
-    fn add_chunks(&self, slice: &IndexedSlice, section_plan: SectionPlan, chunks: &mut BTreeSet<Chunk>) {
-        if self.has_first_shard() {
-            chunks.extend([0, 1, 2].map(Chunk::Facts));
-        }
-        let measures = self.measures.iter().filter_map(|measure| Some(measure.totals? as u8));
-        match self.source(slice).filter(|source| self.reads(*source)) {
-            None | Some(Source::Missing) => {}
-            Some(Source::SiteTotals) => chunks.extend(measures.map(Chunk::SiteTotals)),
-            Some(Source::KeyTotals(field)) if section_plan.sums.is_some() => {
-                // The facts about visitors depend on the keys of each slice.
-                let keys = self.has(|aggregate| *aggregate == Aggregate::Unique).then_some(FieldPart::Keys);
-                let parts = measures.map(FieldPart::Sums).chain([FieldPart::Texts, FieldPart::SummedKeys]);
-                chunks.extend(parts.chain(keys).map(|part| Chunk::Field(field as u8, part)));
-            }
-            Some(Source::KeyTotals(field)) => {
-                chunks.extend(self.fields.iter().flat_map(|named| text_chunks(named.field)));
-                chunks.extend(measures.map(|measure| Chunk::Field(field as u8, FieldPart::Totals(measure))));
-            }
-            Some(Source::Events) => {
-                let Some(place) = &slice.events else { return };
-                let named = self.fields.iter().map(|named| named.field);
-                let fields: Vec<usize> =
-                    named.chain(self.request.shards.as_ref().map(|_| URL)).chain([KIND]).collect();
-                chunks.extend(fields.iter().flat_map(|&field| text_chunks(field)));
-                let mut columns: Vec<EventColumn> =
-                    fields.iter().map(|&field| EventColumn::Key(field as u8)).collect();
-                columns.extend(self.only_span(slice).is_none().then_some(EventColumn::Bucket));
-                for measure in &self.measures {
-                    if let Some((field, totals)) =
-                        self.totals_beside_events(slice, section_plan, measure).zip(measure.totals)
-                    {
-                        chunks.insert(Chunk::Field(field as u8, FieldPart::Totals(totals as u8)));
-                    } else if measure.definition.aggregate == Aggregate::Unique {
-                        columns.extend([EventColumn::List, EventColumn::Visitor]);
-                    } else {
-                        columns.extend(
-                            self.value_of(&measure.definition).map(|value| EventColumn::Value(value as u8)),
-                        );
-                    }
-                }
-                chunks.extend(columns.into_iter().map(|column| Chunk::Events(column, place.block)));
-            }
-        }
-    }
-
     /// Returns the table that answers for a slice; `None` if it has no rows for the request.
     pub(super) fn source(&self, slice: &IndexedSlice) -> Option<Source> {
         if self.request.purpose == Purpose::Facts || slice.head.events == 0 {
@@ -296,6 +217,47 @@ impl ColdPlan {
             _ if slice.events.is_some() => Source::Events,
             _ => Source::Missing,
         })
+    }
+
+    /// Returns true if the request has buckets of a slice, and needs its events.
+    pub(super) fn reads_events(&self, slice: &IndexedSlice) -> bool {
+        !self.spans_of(slice).is_empty() && self.source(slice) == Some(Source::Events)
+    }
+
+    /// Returns the events that answer for a slice: the copies of the rare ones, if the others add neither numbers nor rows.
+    pub(super) fn events<'s>(
+        &self,
+        slice: &'s IndexedSlice,
+        section_plan: SectionPlan,
+    ) -> Option<&'s EventsPlace> {
+        let matters = |kind: &String| {
+            self.predicates(KIND).iter().all(|predicate| predicate.passes(kind))
+                && !(self.has_rows_of_keys(slice)
+                    && self.measures_for_kind(kind, slice, section_plan).is_empty())
+        };
+        match &slice.rare {
+            Some(rare) if !rare.common_kinds.iter().any(matters) => Some(&rare.place),
+            _ => slice.events.as_ref(),
+        }
+    }
+
+    /// Returns true if the keys of a slice tell its rows. Otherwise even an event that no measure counts may add a row, with zeros.
+    pub(super) fn has_rows_of_keys(&self, slice: &IndexedSlice) -> bool {
+        self.fields.len() <= 1 && self.only_span(slice).is_some()
+    }
+
+    /// Returns the positions of the measures that read the events of a kind.
+    pub(super) fn measures_for_kind(
+        &self,
+        kind: &str,
+        slice: &IndexedSlice,
+        section_plan: SectionPlan,
+    ) -> Vec<usize> {
+        let reading = self.measures.iter().enumerate().filter(|(_, measure)| {
+            measure.definition.counts(kind)
+                && self.totals_beside_events(slice, section_plan, measure).is_none()
+        });
+        reading.map(|(position, _)| position).collect()
     }
 
     fn totals_with_answer(&self, slice: &IndexedSlice) -> Option<Source> {
@@ -370,15 +332,6 @@ impl ColdPlan {
         self.request.shards.as_ref().is_none_or(|shards| shards.contains(first))
     }
 
-    /// Returns the positions of the requested sites.
-    pub(super) fn sites(&self) -> impl Iterator<Item = usize> {
-        let filters = || self.request.filters.iter().filter(|filter| filter.field == Field::Site);
-        let passes = move |position: &usize| {
-            filters().all(|filter| filter.predicate.passes(&site_name(&self.footer.site(*position).name)))
-        };
-        self.footer.positions(self.request.site.as_deref()).filter(passes)
-    }
-
     /// Returns the positions of the spans that have buckets of a slice.
     pub(super) fn spans_of(&self, slice: &IndexedSlice) -> Range<usize> {
         let spans = &self.request.spans;
@@ -410,11 +363,6 @@ impl ColdPlan {
     pub(super) fn value_of(&self, measure: &Measure) -> Option<usize> {
         self.footer.schema().value_index(measure.aggregate.value()?)
     }
-}
-
-/// Returns the chunks that turn the keys of a field into texts.
-fn text_chunks(field: usize) -> [Chunk; 2] {
-    [FieldPart::Texts, FieldPart::Keys].map(|part| Chunk::Field(field as u8, part))
 }
 
 /// Returns the value that all of these have.

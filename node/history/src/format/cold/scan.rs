@@ -1,29 +1,30 @@
 //! Adds up the events and totals of a cold table, into a frame for each span.
 //!
 //! Owns: reading the source that the planner chose for each slice, and the facts of that read.
-//! Does not own: the choice (`plan`), single events (`events`), the rows of a site (`rows`), texts and filters (`texts`).
+//! Does not own: the choice (`plan`), the order of the work (`batch`), single events (`events`), totals (`totals`), the rows of a site (`rows`).
 
 mod events;
+mod filters;
 mod rows;
+mod selection;
 mod texts;
+mod totals;
 
-use super::footer::{Chunk, Entries, FieldPart, IndexedSlice, TotalsPlace};
+use super::footer::{ColdFooter, IndexedSlice, SectionIndex};
 use super::plan::{ColdPlan, PageNames, SectionPlan, Source};
-use super::request::Purpose;
 use super::section::SectionReader;
 use super::slice::{DIMENSIONS, URL, Visitors, made_up_hash};
 use crate::day::DayStart;
 use crate::format::{FetchedRanges, SegmentError};
-use bytes::Bytes;
+use filters::{PassingTexts, SharedFilters};
 use rows::SiteRows;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use texts::KnownTexts;
 use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::hot_keys::unsalted_url;
-use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::builder::{FrameBuilder, TextList as _};
 use tidemark_model::data::schema::{Aggregate, Measure, Schema, is_ad_hoc};
 use tidemark_model::data::time::BucketStart;
@@ -67,39 +68,6 @@ impl ColdPlan {
         self.allowed(self.allowance.check())
     }
 
-    /// Reads the requested rows from the bytes of [`ranges`](Self::ranges), each with its start.
-    ///
-    /// # Errors
-    /// If these are other ranges, the bytes differ from the committed ones, or they are invalid.
-    pub fn read(&self, parts: impl IntoIterator<Item = (u64, Bytes)>) -> Result<ColdRows, SegmentError> {
-        let parts = FetchedRanges::of_parts(self.footer.path(), parts);
-        let mut builder =
-            FrameBuilder::new(Arc::new(self.schema()), self.footer.shards(), self.request.value_limit, None);
-        let mut rows = ColdRows::default();
-        let mut frames_memory = self.allowance.meter();
-        for position in self.sites() {
-            self.check()?;
-            let section = SectionReader::open(&self.footer, position, parts.clone())?.within(&self.allowance);
-            let scan = SiteScan {
-                plan: self,
-                site: &self.footer.site(position).name,
-                section_plan: self.plan_section(&section.index),
-                section,
-                pages: None,
-                unnamed_total: None,
-                rows: SiteRows::new(self),
-                passes: HashMap::new(),
-                salted_pages: None,
-            };
-            scan.run(&mut builder, &mut frames_memory, &mut rows)?;
-        }
-        self.check()?;
-        if !rows.facts.from_tables.is_empty() {
-            self.note_lacking_names(&mut rows.facts);
-        }
-        Ok(ColdRows { frames: builder.finish().into_iter().map(Arc::new).collect(), ..rows })
-    }
-
     /// Returns the schema of the frames. If it would have no measure, it has the first one of the table, without values.
     fn schema(&self) -> Schema {
         let schema = self.footer.schema();
@@ -130,70 +98,174 @@ impl ColdPlan {
     }
 }
 
-struct SiteScan<'a> {
+/// Rows of a request while the sites of a table are scanned.
+pub(super) struct ScanOutput<'a> {
     plan: &'a ColdPlan,
+    frames: FrameBuilder<'static>,
+    frames_memory: MemoryMeter,
+    /// Without the frames.
+    rows: ColdRows,
+}
+
+impl<'a> ScanOutput<'a> {
+    pub(super) fn new(plan: &'a ColdPlan) -> Self {
+        let frames =
+            FrameBuilder::new(Arc::new(plan.schema()), plan.footer.shards(), plan.request.value_limit, None);
+        Self { plan, frames, frames_memory: plan.allowance.meter(), rows: ColdRows::default() }
+    }
+
+    pub(super) fn finish(mut self) -> Result<ColdRows, SegmentError> {
+        self.plan.check()?;
+        if !self.rows.facts.from_tables.is_empty() {
+            self.plan.note_lacking_names(&mut self.rows.facts);
+        }
+        Ok(ColdRows { frames: self.frames.finish().into_iter().map(Arc::new).collect(), ..self.rows })
+    }
+}
+
+/// Section of a site, with all that the requests of a batch share.
+pub(super) struct SharedSection<'a> {
     site: &'a str,
-    section: SectionReader,
+    reader: SectionReader,
+    filters: SharedFilters<'a>,
+}
+
+impl<'a> SharedSection<'a> {
+    pub(super) fn open(
+        footer: &'a ColdFooter,
+        site: usize,
+        parts: &FetchedRanges,
+        allowance: &Allowance,
+    ) -> Result<Self, SegmentError> {
+        Ok(Self {
+            site: &footer.site(site).name,
+            reader: SectionReader::open(footer, site, parts.clone())?.within(allowance),
+            filters: SharedFilters::new(allowance),
+        })
+    }
+
+    pub(super) fn index(&self) -> Arc<SectionIndex> {
+        Arc::clone(&self.reader.index)
+    }
+
+    pub(super) const fn decoded_bytes(&self) -> u64 {
+        self.reader.decoded_bytes
+    }
+
+    /// Lends the section to a request.
+    pub(super) fn scan<'s>(&'s mut self, state: &'s mut ScanState<'a>) -> SiteScan<'a, 's> {
+        SiteScan {
+            plan: state.plan,
+            site: self.site,
+            section_plan: state.section_plan,
+            section: &mut self.reader,
+            filters: &mut self.filters,
+            state,
+        }
+    }
+
+    /// Drops the results of conditions, which hold for one slice.
+    pub(super) fn end_slice(&mut self) {
+        self.filters.end_slice();
+    }
+}
+
+/// Progress of a request in a section.
+pub(super) struct ScanState<'a> {
+    plan: &'a ColdPlan,
     section_plan: SectionPlan,
     /// Pages from the summary, once they are needed.
     pages: Option<KnownTexts>,
     /// Largest total of a page that a ranking has left out, because the summary does not name it.
     unnamed_total: Option<u64>,
     rows: SiteRows<'a>,
-    /// By field and text: true if the request includes it.
-    passes: HashMap<usize, Option<Arc<Vec<bool>>>>,
+    /// By span.
+    site_facts: BTreeMap<usize, SiteFacts>,
+    /// By field.
+    passes: BTreeMap<usize, PassingTexts>,
     /// Positions among the texts of URLs, once they are needed.
     salted_pages: Option<Vec<u32>>,
 }
 
-impl SiteScan<'_> {
-    fn run(
-        mut self,
-        builder: &mut FrameBuilder<'_>,
-        frames_memory: &mut MemoryMeter,
-        result: &mut ColdRows,
+impl<'a> ScanState<'a> {
+    pub(super) fn new(plan: &'a ColdPlan, index: &SectionIndex) -> Self {
+        Self {
+            plan,
+            section_plan: plan.plan_section(index),
+            pages: None,
+            unnamed_total: None,
+            rows: SiteRows::new(plan),
+            site_facts: BTreeMap::new(),
+            passes: BTreeMap::new(),
+            salted_pages: None,
+        }
+    }
+}
+
+/// A request's turn with a section.
+pub(super) struct SiteScan<'a, 's> {
+    plan: &'a ColdPlan,
+    site: &'a str,
+    section_plan: SectionPlan,
+    section: &'s mut SectionReader,
+    filters: &'s mut SharedFilters<'a>,
+    state: &'s mut ScanState<'a>,
+}
+
+impl SiteScan<'_, '_> {
+    /// Returns true if the request would read the events of a slice that has none of its pages.
+    pub(super) fn lacks_pages(&mut self, slice: &IndexedSlice) -> Result<bool, SegmentError> {
+        self.plan.check()?;
+        Ok(self.plan.reads_events(slice) && self.passing_keys(slice, URL)?.is_empty())
+    }
+
+    pub(super) fn add_slice(
+        &mut self,
+        slice: &IndexedSlice,
+        output: &mut ScanOutput<'_>,
     ) -> Result<(), SegmentError> {
         let plan = self.plan;
-        let facts = &mut result.facts;
-        let index = Arc::clone(&self.section.index);
-        let mut site_facts: BTreeMap<usize, SiteFacts> = BTreeMap::new();
-        let slices = index.slices.iter().filter(|slice| !plan.spans_of(slice).is_empty());
-        self.add_sums()?;
-        for slice in slices.clone() {
-            plan.check()?;
-            if plan.has_first_shard() {
-                self.add_facts(slice, &mut site_facts)?;
-            }
-            let Some(source) = plan.source(slice) else { continue };
-            self.note(slice, source, facts)?;
-            match (source, &slice.totals, &slice.events) {
-                _ if !plan.reads(source) => {}
-                (Source::SiteTotals, Some(place), _) => self.add_site_totals(slice, place)?,
-                (Source::KeyTotals(_), ..) if self.section_plan.sums.is_some() => {}
-                (Source::KeyTotals(field), Some(place), _) => self.add_key_totals(slice, place, field)?,
-                (Source::Events, _, Some(place)) => self.add_events(slice, place)?,
-                _ => facts.note_gap_with(Cause::WholeDaysOnly, format!(
-                    "{} keeps only totals of {}: ask for whole days, by URL or by one dimension, and for percentiles of the whole site only, all by their names in the schema",
-                    self.site,
-                    DayStart::of(slice.head.first).to_string().get(..7).unwrap_or_default(),
-                )),
-            }
+        plan.check()?;
+        if plan.spans_of(slice).is_empty() {
+            return Ok(());
         }
-        for (span, of_span) in site_facts {
-            builder.add_facts(
+        if plan.has_first_shard() {
+            self.add_facts(slice)?;
+        }
+        let Some(source) = plan.source(slice) else { return Ok(()) };
+        let facts = &mut output.rows.facts;
+        self.note(slice, source, facts)?;
+        match (source, &slice.totals) {
+            _ if !plan.reads(source) => {}
+            (Source::SiteTotals, Some(place)) => self.add_site_totals(slice, place)?,
+            (Source::KeyTotals(_), _) if self.section_plan.sums.is_some() => {}
+            (Source::KeyTotals(field), Some(place)) => self.add_key_totals(slice, place, field)?,
+            (Source::Events, _) => facts.rows_scanned += self.add_events(slice)? as u64,
+            _ => facts.note_gap_with(Cause::WholeDaysOnly, format!(
+                "{} keeps only totals of {}: ask for whole days, by URL or by one dimension, and for percentiles of the whole site only, all by their names in the schema",
                 self.site,
-                plan.request.spans[span].first,
-                plan.footer.shards().shard_of(0),
-                &of_span,
-            );
+                DayStart::of(slice.head.first).to_string().get(..7).unwrap_or_default(),
+            )),
         }
-        self.keep_first_pages(&mut result.left_out)?;
-        // Otherwise the pages may not have been fetched.
-        if slices.clone().any(|slice| plan.source(slice) == Some(Source::Events)) {
-            self.note_salted_urls(&mut result.salted_urls)?;
+        Ok(())
+    }
+
+    /// Moves the rows and facts of the site into the output.
+    pub(super) fn finish(mut self, output: &mut ScanOutput<'_>) -> Result<(), SegmentError> {
+        let plan = self.plan;
+        let first_shard = plan.footer.shards().shard_of(0);
+        for (&span, facts) in &self.state.site_facts {
+            output.frames.add_facts(self.site, plan.request.spans[span].first, first_shard, facts);
         }
-        plan.allowed(frames_memory.add(self.rows.bytes_in_frames()))?;
-        self.finish(builder)
+        self.keep_first_pages(&mut output.rows.left_out)?;
+        // Without a read of events, the pages may not have been fetched.
+        if !self.section_plan.is_unsalted
+            && self.section.index.slices.iter().any(|slice| plan.reads_events(slice))
+        {
+            self.note_salted_urls(&mut output.rows.salted_urls)?;
+        }
+        plan.allowed(output.frames_memory.add(self.state.rows.bytes_in_frames()))?;
+        self.move_rows(&mut output.frames)
     }
 
     /// Drops the small pages of a ranking. Raises `left_out` to the largest number that one of them can have.
@@ -202,12 +274,18 @@ impl SiteScan<'_> {
             let most = left_out.entry(start).or_default();
             *most = largest.max(*most);
         };
-        if let (Some(total), Some(span)) = (self.unnamed_total, self.section_plan.span) {
+        if let (Some(total), Some(span)) = (self.state.unnamed_total, self.section_plan.span) {
             leave_out(self.plan.request.spans[span].first, total);
         }
-        if let Some(count) = self.plan.request.first_pages.filter(|_| !self.rows.is_empty()) {
-            let pages = self.texts(URL)?;
-            self.rows.keep_first_pages(count, &pages, self.unnamed_total.unwrap_or(0), leave_out);
+        if let Some(count) = self.plan.request.first_pages.filter(|_| !self.state.rows.is_empty()) {
+            let mut pages = self.texts(URL)?;
+            if self.section_plan.names == PageNames::LargestOrAll
+                && !self.state.rows.can_rank_with(&pages, count)
+            {
+                pages = KnownTexts::all(self.section.texts(URL)?);
+                self.state.pages = Some(pages.clone());
+            }
+            self.state.rows.keep_first_pages(count, &pages, self.state.unnamed_total.unwrap_or(0), leave_out);
         }
         Ok(())
     }
@@ -224,11 +302,8 @@ impl SiteScan<'_> {
         Ok(())
     }
 
-    fn add_facts(
-        &mut self,
-        slice: &IndexedSlice,
-        by_span: &mut BTreeMap<usize, SiteFacts>,
-    ) -> Result<(), SegmentError> {
+    fn add_facts(&mut self, slice: &IndexedSlice) -> Result<(), SegmentError> {
+        let by_span = &mut self.state.site_facts;
         if let Some(span) = self.plan.only_span(slice) {
             let all = by_span.entry(span).or_default();
             return self.section.read_facts(slice, |_, facts| all.merge(facts));
@@ -256,9 +331,6 @@ impl SiteScan<'_> {
             Source::Missing => return Ok(()),
         };
         facts.from_tables.insert(table);
-        if source == Source::Events {
-            facts.rows_scanned += slice.head.events as u64;
-        }
         if let Source::KeyTotals(field) = source
             && self.plan.reads(source)
             && self.adds_visitors_of_lists(slice, field)?
@@ -298,7 +370,7 @@ impl SiteScan<'_> {
         }
         let texts = self.section.texts(field)?;
         let passes = self.passes(field)?;
-        let mut keys = self.section.keys(slice, field)?;
+        let mut keys = self.section.keys(slice, field)?.to_vec();
         keys.retain(|&key| passes.as_ref().is_none_or(|passes| passes[key as usize]));
         let Some(list) = list.filter(|_| !joins_forms) else { return Ok(keys.len() > 1) };
         let mut seen = BTreeSet::new();
@@ -307,12 +379,15 @@ impl SiteScan<'_> {
 
     /// Returns true if a URL of the slice has pages in several shards. The row of any other URL comes from one node.
     fn has_hot_url(&mut self, slice: &IndexedSlice) -> Result<bool, SegmentError> {
-        let salted = match &self.salted_pages {
+        if self.section_plan.is_unsalted {
+            return Ok(false);
+        }
+        let salted = match &self.state.salted_pages {
             Some(salted) => salted,
             None => {
                 let pages = self.texts(URL)?;
                 let salted = pages.iter().filter_map(|(at, page)| unsalted_url(page).map(|_| at));
-                self.salted_pages.insert(salted.collect())
+                self.state.salted_pages.insert(salted.collect())
             }
         };
         if salted.is_empty() {
@@ -322,102 +397,8 @@ impl SiteScan<'_> {
         Ok(salted.iter().any(|page| keys.binary_search(page).is_ok()))
     }
 
-    fn add_site_totals(&mut self, slice: &IndexedSlice, place: &TotalsPlace) -> Result<(), SegmentError> {
-        let Some(span) = self.plan.span_of(slice.head.first) else { return Ok(()) };
-        let row = self.rows.row(span, &[]);
-        for ((column, pending), measure) in self.rows.measures().zip(&self.plan.measures) {
-            let Some(measure) = measure.totals else { continue };
-            column.merge_rows_deferred(&self.section.site_totals(measure, &place.site)?, &[row], pending);
-        }
-        Ok(())
-    }
-
-    fn add_key_totals(
-        &mut self,
-        slice: &IndexedSlice,
-        place: &TotalsPlace,
-        field: usize,
-    ) -> Result<(), SegmentError> {
-        let Some(span) = self.plan.span_of(slice.head.first) else { return Ok(()) };
-        let keys = self.section.keys(slice, field)?;
-        self.add_by_key(span, field, keys, &place.by_key[field], Some(slice))
-    }
-
-    /// Adds the sums of the summary, if they stand for the totals of all slices.
-    fn add_sums(&mut self) -> Result<(), SegmentError> {
-        let index = Arc::clone(&self.section.index);
-        let sums = self.section_plan.sums.filter(|&field| self.plan.reads(Source::KeyTotals(field)));
-        let (Some(span), Some(field), Some(summary)) = (self.section_plan.span, sums, &index.summary) else {
-            return Ok(());
-        };
-        let entries = &summary.summed_keys[field];
-        let keys = self.section.positions(field, FieldPart::SummedKeys, entries)?;
-        self.add_by_key(span, field, keys, entries, None)
-    }
-
-    /// Adds the totals of a slice, or the sums of all slices.
-    fn add_by_key(
-        &mut self,
-        span: usize,
-        field: usize,
-        mut keys: Vec<u32>,
-        entries: &Entries,
-        slice: Option<&IndexedSlice>,
-    ) -> Result<(), SegmentError> {
-        let plan = self.plan;
-        let part = if slice.is_some() { FieldPart::Totals } else { FieldPart::Sums };
-        let chunk = |measure: usize| Chunk::Field(field as u8, part(measure as u8));
-        let positions = match plan.measures.first().and_then(|measure| measure.totals) {
-            Some(order) if field == URL && self.section_plan.names == PageNames::Largest => {
-                let totals = self.section.numbers(chunk(order), entries)?;
-                self.select_named(&keys, &totals)?
-            }
-            _ => self.select_keys(field, &keys)?,
-        };
-        keys = positions.iter().map(|&at| keys[at as usize]).collect();
-        if keys.is_empty() {
-            return Ok(());
-        }
-        let rows = self.rows.rows_by_first_field(span, &keys);
-        plan.allowed(self.rows.reserve())?;
-        let with_events = slice.filter(|slice| plan.source(slice) == Some(Source::Events));
-        let exported = slice.filter(|_| self.plan.request.purpose == Purpose::Export);
-        for ((column, _), measure) in self.rows.measures().zip(&self.plan.measures) {
-            if with_events
-                .is_some_and(|slice| plan.totals_beside_events(slice, self.section_plan, measure).is_none())
-            {
-                continue;
-            }
-            let Some(measure) = measure.totals else { continue };
-            let totals = self.section.numbers(chunk(measure), entries)?;
-            let totals = rows.iter().map(|&row| row as usize).zip(totals.gather(&positions, |total| total));
-            match (column, exported) {
-                (MeasureColumn::Integers(sums), _) => {
-                    for (row, total) in totals {
-                        sums[row] = sums[row].saturating_add(total);
-                    }
-                }
-                (MeasureColumn::Uniques(sets), Some(slice)) => {
-                    let seed = hash_text(self.site) ^ u64::from(slice.head.first.as_unix_seconds());
-                    for (row, visitors) in totals {
-                        for number in 0..visitors.min(slice.head.events as u64) {
-                            sets[row].insert(made_up_hash(seed, (row as u64) << 32 | number));
-                        }
-                    }
-                }
-                (MeasureColumn::Uniques(sets), None) => {
-                    for (row, visitors) in totals {
-                        sets[row].add_anonymous(visitors);
-                    }
-                }
-                (MeasureColumn::Distributions(_), _) => {}
-            }
-        }
-        Ok(())
-    }
-
-    fn finish(mut self, builder: &mut FrameBuilder<'_>) -> Result<(), SegmentError> {
-        if self.rows.is_empty() {
+    fn move_rows(mut self, builder: &mut FrameBuilder<'_>) -> Result<(), SegmentError> {
+        if self.state.rows.is_empty() {
             return Ok(());
         }
         let mut texts = Vec::new();
@@ -428,7 +409,7 @@ impl SiteScan<'_> {
 
             texts.push((of_field, passing.unwrap_or_default() as u32));
         }
-        self.rows.finish(self.site, &texts, builder);
+        std::mem::replace(&mut self.state.rows, SiteRows::new(self.plan)).finish(self.site, &texts, builder);
         Ok(())
     }
 }

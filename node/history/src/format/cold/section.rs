@@ -7,8 +7,8 @@ use super::codec::{Decoder, plain_bytes};
 use super::footer::{
     Chunk, ColdFooter, Entries, EventColumn, EventsPlace, FieldPart, IndexedSlice, SectionIndex, SummaryPlace,
 };
-use super::numbers::Numbers;
-use super::slice::{Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
+use super::numbers::{Numbers, are_below};
+use super::slice::{Events, Slice, SliceHead, URL, field_count};
 use super::totals::{MeasureTotals, Totals};
 use crate::format::{FetchedRanges, FormatError, SegmentError};
 use bytes::Bytes;
@@ -31,6 +31,13 @@ pub(super) const NEWEST: u64 = 3;
 /// Plus the number of the reason.
 pub(super) const REJECTED: u64 = 4;
 
+pub(super) const NO_KEY: &str = "an event has no key";
+pub(super) const NO_BUCKET: &str = "an event has no bucket";
+pub(super) const NO_VISITOR: &str = "the numbers of its visitors are malformed";
+
+/// Numbers that the requests of a batch share.
+pub(super) type SharedList = Arc<Vec<u32>>;
+
 /// Reader of a site's section. It keeps the last block of each column, so slices are best read in order.
 pub(crate) struct SectionReader {
     footer: ColdFooter,
@@ -39,8 +46,12 @@ pub(crate) struct SectionReader {
     decoder: Decoder,
     texts: HashMap<usize, Arc<PackedTexts>>,
     site_totals: HashMap<usize, MeasureColumn>,
-    /// By chunk with the block 0: the chunk that was decoded last.
+    /// By [`slot`]: the chunk that was decoded last.
     numbers: HashMap<Chunk, (Chunk, Numbers)>,
+    /// By [`slot`]: the running sums that were computed last.
+    sums: HashMap<Chunk, (Entries, SharedList)>,
+    /// Size of all chunks so far, without compression.
+    pub(super) decoded_bytes: u64,
     /// Decoded chunks of the whole section. Scans of events reserve their blocks.
     memory: MemoryMeter,
 }
@@ -77,6 +88,8 @@ impl SectionReader {
             texts: HashMap::new(),
             site_totals: HashMap::new(),
             numbers: HashMap::new(),
+            sums: HashMap::new(),
+            decoded_bytes: 0,
             memory: MemoryMeter::default(),
         })
     }
@@ -120,13 +133,14 @@ impl SectionReader {
             return Ok(Vec::new());
         };
         let mut offsets = vec![(u32::MAX, 0); slice.head.visitors.listed() + 1];
-        for (visitor, bucket) in self.visitors(slice, place)?.into_iter().zip(self.buckets(slice, place)?) {
+        for (visitor, &bucket) in
+            self.visitors(slice, place)?.into_iter().zip(self.buckets(slice, place)?.iter())
+        {
             let (first, last) = &mut offsets[visitor as usize];
             *first = bucket.min(*first);
             *last = bucket.max(*last);
         }
-        let list = self.list(place)?;
-        let list = list.to_wide();
+        let list = self.list(place)?.to_wide();
         let visits = list.iter().zip(&offsets[1..]);
         Ok(visits
             .map(|(&hash, &(first, last))| (hash, slice.head.bucket_at(first), slice.head.bucket_at(last)))
@@ -145,19 +159,19 @@ impl SectionReader {
             keys.push(match field {
                 _ if !has_choice => Vec::new(),
                 URL => self.event_urls(place)?,
-                _ => self.event_keys(slice, place, field)?.map(|key| key as u32),
+                _ => self.event_keys(slice, place, field)?,
             });
         }
         let mut values = Vec::new();
         for value in 0..schema.values().len() {
-            let numbers = self.values(place, value)?;
-            values.push(if numbers.max() > 0 { numbers.to_wide().into_owned() } else { Vec::new() });
+            let numbers = self.column(place, EventColumn::Value(value as u8))?;
+            values.push(if numbers.are_zeros() { Vec::new() } else { numbers.to_wide() });
         }
         Ok(Events {
             keys,
-            bucket: self.buckets(slice, place)?,
+            bucket: self.buckets(slice, place)?.to_vec(),
             visitor: self.visitors(slice, place)?,
-            list: self.list(place)?.to_wide().into_owned(),
+            list: self.list(place)?.to_wide(),
             values,
         })
     }
@@ -168,7 +182,7 @@ impl SectionReader {
         for measure in 0..self.measure_count() {
             let mut by_key = Vec::new();
             for (field, entries) in place.by_key.iter().enumerate() {
-                by_key.push(self.key_totals(field, measure, entries)?.to_wide().into_owned());
+                by_key.push(self.key_totals(field, measure, entries)?.to_wide());
             }
             totals.push(MeasureTotals { site: self.site_totals(measure, &place.site)?, by_key });
         }
@@ -203,7 +217,7 @@ impl SectionReader {
     }
 
     /// Returns the positions of a slice's keys among the texts.
-    pub(super) fn keys(&mut self, slice: &IndexedSlice, field: usize) -> Result<Vec<u32>, SegmentError> {
+    pub(super) fn keys(&mut self, slice: &IndexedSlice, field: usize) -> Result<SharedList, SegmentError> {
         self.positions(field, FieldPart::Keys, &slice.keys[field])
     }
 
@@ -213,14 +227,15 @@ impl SectionReader {
         field: usize,
         part: FieldPart,
         keys: &Entries,
-    ) -> Result<Vec<u32>, SegmentError> {
+    ) -> Result<SharedList, SegmentError> {
         let texts = self.text_count(field)?;
         // Zeros take no bytes, so the size of the chunk does not limit its keys.
         if keys.range.len() > texts {
             return Err(self.invalid("it has more keys than texts"));
         }
-        let distances = self.numbers(Chunk::Field(field as u8, part), keys)?;
-        distances.running_sums(texts as u32 - 1).ok_or_else(|| self.invalid("a key has no text"))
+        self.sums(Chunk::Field(field as u8, part), keys, "a key has no text", |distances| {
+            distances.running_sums(texts as u32 - 1)
+        })
     }
 
     pub(super) fn text_count(&mut self, field: usize) -> Result<usize, SegmentError> {
@@ -247,7 +262,7 @@ impl SectionReader {
     pub(super) fn named_pages(
         &mut self,
         summary: &SummaryPlace,
-    ) -> Result<(Vec<u32>, PackedTexts), SegmentError> {
+    ) -> Result<(SharedList, PackedTexts), SegmentError> {
         let positions = self.positions(URL, FieldPart::NamedKeys, &summary.names)?;
         let bytes = self.reserved_bytes(Chunk::Field(URL as u8, FieldPart::Names))?;
         let names = self
@@ -267,8 +282,8 @@ impl SectionReader {
         let offsets = self.numbers(Chunk::Facts(0), &slice.facts)?;
         let kinds = self.numbers(Chunk::Facts(1), &slice.facts)?;
         let numbers = self.numbers(Chunk::Facts(2), &slice.facts)?;
-        for ((&offset, &kind), &number) in
-            offsets.to_wide().iter().zip(&*kinds.to_wide()).zip(&*numbers.to_wide())
+        for ((offset, kind), number) in
+            offsets.to_wide().into_iter().zip(kinds.to_wide()).zip(numbers.to_wide())
         {
             // The limit on numbers keeps their sums from overflowing.
             if offset >= u64::from(slice.head.bucket_count()) || number > u64::from(u32::MAX) << 4 {
@@ -326,18 +341,19 @@ impl SectionReader {
     }
 
     /// Returns the end of the events of each URL of a slice.
-    pub(super) fn url_ends(&mut self, place: &EventsPlace) -> Result<Vec<u32>, SegmentError> {
-        let runs = self.numbers(Chunk::Events(EventColumn::Key(URL as u8), place.block), &place.urls)?;
+    pub(super) fn url_ends(&mut self, place: &EventsPlace) -> Result<SharedList, SegmentError> {
+        let chunk = place.chunk(EventColumn::Key(URL as u8));
         let events = place.events.range.len() as u32;
-        let ends = runs.running_sums(events).filter(|ends| ends.last().copied().unwrap_or(0) == events);
-        ends.ok_or_else(|| self.invalid("its URLs have other events than it has"))
+        self.sums(chunk, &place.urls, "its URLs have other events than it has", |runs| {
+            runs.running_sums(events).filter(|ends| ends.last().copied().unwrap_or(0) == events)
+        })
     }
 
     /// Returns the position of each event's URL among the keys.
-    pub(super) fn event_urls(&mut self, place: &EventsPlace) -> Result<Vec<u32>, SegmentError> {
+    fn event_urls(&mut self, place: &EventsPlace) -> Result<Vec<u32>, SegmentError> {
         // Most URLs have a few events. A loop for each would end unpredictably, so their ends are marked and added up.
         let mut keys = vec![0; place.events.range.len() + 1];
-        for end in self.url_ends(place)? {
+        for &end in self.url_ends(place)?.iter() {
             keys[end as usize] += 1;
         }
         keys.pop();
@@ -350,18 +366,14 @@ impl SectionReader {
     }
 
     /// Returns the position of each event's key, for any field but the URL.
-    pub(super) fn event_keys(
+    fn event_keys(
         &mut self,
         slice: &IndexedSlice,
         place: &EventsPlace,
         field: usize,
-    ) -> Result<Numbers, SegmentError> {
-        debug_assert!(field >= KIND);
-        let keys = self.numbers(Chunk::Events(EventColumn::Key(field as u8), place.block), &place.events)?;
-        if keys.max() >= slice.keys[field].range.len() as u64 {
-            return Err(self.invalid("an event has no key"));
-        }
-        Ok(keys)
+    ) -> Result<Vec<u32>, SegmentError> {
+        let keys = self.column(place, EventColumn::Key(field as u8))?.to_narrow();
+        keys.filter(|keys| are_below(keys, slice.keys[field].range.len())).ok_or_else(|| self.invalid(NO_KEY))
     }
 
     /// Returns the position of each event's bucket.
@@ -369,19 +381,19 @@ impl SectionReader {
         &mut self,
         slice: &IndexedSlice,
         place: &EventsPlace,
-    ) -> Result<Vec<u32>, SegmentError> {
-        let distances = self.numbers(Chunk::Events(EventColumn::Bucket, place.block), &place.events)?;
-        let count = u64::from(slice.head.bucket_count());
-        if distances.max() >= count {
-            return Err(self.invalid("an event has no bucket"));
-        }
-        let mut offset = 0;
-        let next = move |distance: u64| {
-            offset += distance;
-            offset -= if offset >= count { count } else { 0 };
-            offset as u32
-        };
-        Ok(distances.map(next))
+    ) -> Result<SharedList, SegmentError> {
+        let count = slice.head.bucket_count();
+        self.sums(place.chunk(EventColumn::Bucket), &place.events, NO_BUCKET, |distances| {
+            let mut buckets =
+                distances.to_narrow().filter(|distances| are_below(distances, count as usize))?;
+            let mut offset = 0;
+            for bucket in &mut buckets {
+                offset += *bucket;
+                offset -= if offset >= count { count } else { 0 };
+                *bucket = offset;
+            }
+            Some(buckets)
+        })
     }
 
     /// Returns the number of each event's visitor, or 0.
@@ -390,30 +402,50 @@ impl SectionReader {
         slice: &IndexedSlice,
         place: &EventsPlace,
     ) -> Result<Vec<u32>, SegmentError> {
-        let codes = self.numbers(Chunk::Events(EventColumn::Visitor, place.block), &place.events)?;
-        let visitors = slice.head.visitors;
-        match decode_visitors(codes.map(|code| u32::try_from(code).unwrap_or(u32::MAX))) {
-            Some((numbers, highest))
-                if matches!(visitors, Visitors::Numbers(_)) || highest as usize == visitors.listed() =>
-            {
-                Ok(numbers)
-            }
-            _ => Err(self.invalid("the numbers of its visitors are malformed")),
+        let codes = self.column(place, EventColumn::Visitor)?;
+        let mut numbers = codes.to_narrow().ok_or_else(|| self.invalid(NO_VISITOR))?;
+        let mut highest = 0;
+        let mut is_valid = true;
+        for code in &mut numbers {
+            highest += u32::from(*code == 1);
+            *code = visitor_number(*code, highest, &mut is_valid);
         }
+        is_valid &= slice.head.visitors.can_be(highest as usize);
+        if is_valid { Ok(numbers) } else { Err(self.invalid(NO_VISITOR)) }
     }
 
     /// Returns the hash or pseudonym of each visitor.
     pub(super) fn list(&mut self, place: &EventsPlace) -> Result<Numbers, SegmentError> {
-        self.numbers(Chunk::Events(EventColumn::List, place.block), &place.list)
+        self.numbers(place.chunk(EventColumn::List), &place.list)
     }
 
-    /// Returns a value of each event plus one, or 0.
-    pub(super) fn values(&mut self, place: &EventsPlace, value: usize) -> Result<Numbers, SegmentError> {
-        self.numbers(Chunk::Events(EventColumn::Value(value as u8), place.block), &place.events)
+    /// Returns a column that has a number for each event.
+    pub(super) fn column(
+        &mut self,
+        place: &EventsPlace,
+        column: EventColumn,
+    ) -> Result<Numbers, SegmentError> {
+        self.numbers(place.chunk(column), &place.events)
+    }
+
+    /// Returns the running sums that `add_up` makes of some entries, and keeps them for the next request.
+    fn sums(
+        &mut self,
+        chunk: Chunk,
+        entries: &Entries,
+        error: &'static str,
+        add_up: impl FnOnce(Numbers) -> Option<Vec<u32>>,
+    ) -> Result<SharedList, SegmentError> {
+        if let Some((_, sums)) = self.sums.get(&slot(chunk)).filter(|(last, _)| last == entries) {
+            return Ok(Arc::clone(sums));
+        }
+        let sums = Arc::new(add_up(self.numbers(chunk, entries)?).ok_or_else(|| self.invalid(error))?);
+        self.sums.insert(slot(chunk), (entries.clone(), Arc::clone(&sums)));
+        Ok(sums)
     }
 
     pub(super) fn numbers(&mut self, chunk: Chunk, entries: &Entries) -> Result<Numbers, SegmentError> {
-        let slot = if let Chunk::Events(column, _) = chunk { Chunk::Events(column, 0) } else { chunk };
+        let slot = slot(chunk);
         if self.numbers.get(&slot).is_none_or(|(decoded, _)| *decoded != chunk) {
             let bytes = self.reserved_bytes(chunk)?;
             let numbers = self.decoder.numbers(&bytes, self.index.lengths[entries.list]);
@@ -426,8 +458,10 @@ impl SectionReader {
     /// Returns a chunk, and reserves the memory for decoding it.
     fn reserved_bytes(&mut self, chunk: Chunk) -> Result<Bytes, SegmentError> {
         let bytes = self.bytes(chunk)?;
+        let size = plain_bytes(&bytes).unwrap_or(0);
+        self.decoded_bytes += size as u64;
         if !matches!(chunk, Chunk::Events(..)) {
-            self.reserve(plain_bytes(&bytes).unwrap_or(0))?;
+            self.reserve(size)?;
         }
         Ok(bytes)
     }
@@ -451,16 +485,17 @@ impl SectionReader {
     }
 }
 
-/// Turns the codes of [`EventColumn::Visitor`] into numbers. Returns these and the highest one; `None` if a code refers to no earlier visitor.
-fn decode_visitors(mut codes: Vec<u32>) -> Option<(Vec<u32>, u32)> {
-    let mut highest = 0;
-    let mut is_valid = true;
-    for code in &mut codes {
-        highest += u32::from(*code == 1);
-        is_valid &= *code <= highest + 1;
-        *code = if *code == 0 { 0 } else { highest.wrapping_sub(code.saturating_sub(2)) };
-    }
-    is_valid.then_some((codes, highest))
+/// Returns the key under which a reader keeps a chunk. The blocks of a column share one.
+const fn slot(chunk: Chunk) -> Chunk {
+    if let Chunk::Events(column, _) = chunk { Chunk::Events(column, 0) } else { chunk }
+}
+
+/// Turns a code of [`EventColumn::Visitor`] into a number, given the highest number up to and including its event. Clears `is_valid` if the
+/// code refers to no earlier visitor, so that loops need no branch.
+#[inline]
+pub(super) const fn visitor_number(code: u32, highest: u32, is_valid: &mut bool) -> u32 {
+    *is_valid &= code <= highest + 1;
+    if code == 0 { 0 } else { highest.wrapping_sub(code.saturating_sub(2)) }
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ impl ColdEvents {
         mut add: impl FnMut(EventTable) -> Result<(), E>,
     ) -> Result<(), E> {
         let footer = &self.plan.footer;
-        for position in self.plan.sites() {
+        for &position in &self.plan.sites {
             let mut section = SectionReader::open(footer, position, self.parts.clone())?;
             let index = Arc::clone(&section.index);
             for slice in index.slices.iter().filter(|slice| !self.plan.spans_of(slice).is_empty()) {
@@ -88,7 +88,8 @@ impl DecodedSlice<'_> {
         let mut text_column = |field: usize| {
             let first = texts.len();
             let all = section.texts(field)?;
-            let keys = section.keys(slice, field)?.into_iter().map(|key| all.text(key));
+            let keys = section.keys(slice, field)?;
+            let keys = keys.iter().map(|&key| all.text(key));
             texts.extend(keys.map(|text| if field == URL { url_of(text) } else { text }.to_owned()));
             if texts.len() == first {
                 return Err(section.invalid("an event has no key"));

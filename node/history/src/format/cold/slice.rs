@@ -59,6 +59,11 @@ impl Visitors {
         }
     }
 
+    /// Returns true if the events of the slice can have this many visitors.
+    pub(super) const fn can_be(self, count: usize) -> bool {
+        matches!(self, Self::Numbers(_)) || count == self.listed()
+    }
+
     /// Returns the hash that stands for the visitor with this number, and 0 for the number 0.
     #[inline]
     pub(super) fn hash(self, number: u32, list: &[u64]) -> u64 {

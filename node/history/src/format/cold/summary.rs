@@ -152,7 +152,7 @@ impl SectionReader {
                     self.numbers(Chunk::Field(field as u8, FieldPart::Sums(measure as u8)), entries)?;
                 let expected =
                     (0..).zip(self.add_up(field, measure)?).filter_map(|(key, sum)| Some((key, sum?)));
-                if !expected.eq(keys.iter().copied().zip(stored.map(|sum| sum))) {
+                if !expected.eq(keys.iter().copied().zip(stored.to_wide())) {
                     return Ok(Some("other sums of totals"));
                 }
             }
@@ -166,7 +166,7 @@ impl SectionReader {
         for slice in &Arc::clone(&self.index).slices {
             let Some(place) = &slice.totals else { continue };
             let totals = self.key_totals(field, measure, &place.by_key[field])?;
-            for (key, &total) in self.keys(slice, field)?.into_iter().zip(&*totals.to_wide()) {
+            for (&key, total) in self.keys(slice, field)?.iter().zip(totals.to_wide()) {
                 let sum = sums[key as usize].get_or_insert(0);
                 *sum = total.saturating_add(*sum);
             }

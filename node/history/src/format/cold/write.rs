@@ -8,6 +8,7 @@ use super::footer::{
     Chunk, EventColumn, FieldPart, FooterMessage, IndexMessage, MAGIC, SectionIndex, SiteMessage,
     SliceMessage, SummaryMessage,
 };
+use super::rare::RareEvents;
 use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED};
 use super::slice::{Events, KIND, Slice, URL, field_count};
 use super::summary::{NAMES_PER_SLICE, Summary};
@@ -177,7 +178,15 @@ impl SectionWriter {
         }
         let block = slice.events.as_ref().map(|events| self.push_events(slice, events));
         let keys = slice.keys.iter().map(|keys| keys.len() as u32).collect();
-        self.slices.push(SliceMessage::new(&slice.head, keys, fact_rows, block, slice.totals.is_some()));
+        let mut message = SliceMessage::new(&slice.head, keys, fact_rows, block, slice.totals.is_some());
+        if let Some(rare) = RareEvents::choose(slice) {
+            message.common_kinds = rare.common_kinds;
+            message.rare_events = rare.len as u32;
+            for (column, numbers) in rare.columns {
+                self.chunk(Chunk::Rare(column)).extend(numbers);
+            }
+        }
+        self.slices.push(message);
         if self.block_events >= BLOCK_EVENTS {
             self.close_chunks(encoder, |chunk| matches!(chunk, Chunk::Events(..)))?;
             self.block += 1;

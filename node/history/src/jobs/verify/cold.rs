@@ -1,4 +1,4 @@
-//! Verifies cold tables by themselves: all checksums, the events against the receipts, the totals against the events, and summaries against the totals.
+//! Verifies cold tables by themselves: all checksums, the events against the receipts, totals and copies against the events, and summaries against the totals.
 
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use crate::day::DayStart;
@@ -31,8 +31,10 @@ pub(super) async fn verify_table(
             for (nth, (position, head)) in heads.enumerate() {
                 let of_summary = if nth == 0 { section.summary_inconsistency(&site)? } else { None };
                 report.cold_events += head.events as u64;
+                let slice = section.slice(position)?;
+                let of_copies = section.rare_inconsistency(position, &slice)?;
                 if let Some(stored) =
-                    section.slice(position)?.inconsistency(&schema).or(of_summary.map(str::to_owned))
+                    slice.inconsistency(&schema).or(of_summary.or(of_copies).map(str::to_owned))
                 {
                     let day = ComparedPart::Day(DayStart::of(head.first));
                     report.add(

@@ -12,7 +12,7 @@ use tidemark_model::query::condition::parse_filter;
 use tidemark_model::query::scan::{ScanContext, scan_all};
 use tidemark_proto::v1;
 
-const SITE: &str = "site0.com";
+pub(super) const SITE: &str = "site0.com";
 
 /// Two days with totals and a small one, whose largest page occurs on no other day. One URL is salted in some batches.
 async fn many_pages(timezone: &'static str, form: OldEvents) -> ColdWorld {
@@ -36,7 +36,7 @@ async fn many_pages(timezone: &'static str, form: OldEvents) -> ColdWorld {
     cold
 }
 
-fn question(cold: &ColdWorld, group: &str, filter: &str, measures: &str) -> Query {
+pub(super) fn question(cold: &ColdWorld, group: &str, filter: &str, measures: &str) -> Query {
     let list = |text: &str| text.split_whitespace().map(str::to_owned).collect();
     let filters = filter.split_whitespace().map(|filter| parse_filter(filter).unwrap()).collect();
     let site = SITE.to_owned();
@@ -66,8 +66,8 @@ async fn assert_answers(cold: &ColdWorld) {
 }
 
 /// Asserts that no page has more views than a ranking reports and admits to have left out. Returns the latter.
-async fn assert_ranking(cold: &ColdWorld, first_pages: usize) -> u64 {
-    let query = question(cold, "url", "", "views");
+async fn assert_ranking(cold: &ColdWorld, filter: &str, first_pages: usize) -> u64 {
+    let query = question(cold, "url", filter, "views");
     let mut reported: BTreeMap<_, u64> = BTreeMap::new();
     let mut bound = 0;
     for (segment, days) in cold_tables(&cold.world) {
@@ -110,11 +110,14 @@ async fn listed_pages_and_sums_have_the_numbers_of_the_events() {
 #[tokio::test]
 async fn a_ranking_admits_the_pages_that_have_no_names() {
     let mut cold = many_pages("UTC", OldEvents::Anonymous).await;
-    assert!(assert_ranking(&cold, 1_024).await < 10);
+    assert!(assert_ranking(&cold, "", 1_024).await < 10);
     cold.expire_through(4).await;
     // The summary knows only days with totals, so it does not name the page of the small day. One more page takes all texts.
-    assert!(assert_ranking(&cold, 2_048).await > 50);
-    assert!(assert_ranking(&cold, 2_049).await < 10);
+    assert!(assert_ranking(&cold, "", 2_048).await > 50);
+    assert!(assert_ranking(&cold, "", 2_049).await < 10);
+    // With a filter, the names do only if that page is small beside those that the ranking leaves out anyway.
+    assert!(assert_ranking(&cold, "device=device1", 3).await > 50);
+    assert!(assert_ranking(&cold, "device=device1", 100).await < 10);
 }
 
 #[tokio::test]

@@ -1,17 +1,21 @@
 //! Scans the events of a slice: selects them, finds their rows, and adds them to the measures.
 
 use super::SiteScan;
+use super::filters::Condition;
+use super::selection::{KeyCounts, Selection};
 use crate::format::SegmentError;
-use crate::format::cold::footer::{EventsPlace, IndexedSlice};
-use crate::format::cold::numbers::passing_positions;
-use crate::format::cold::plan::{PageNames, PlannedMeasure};
-use crate::format::cold::slice::{KIND, URL};
-use std::borrow::Cow;
+use crate::format::cold::bitmap::Bitmap;
+use crate::format::cold::footer::IndexedSlice;
+use crate::format::cold::numbers::gather;
+use crate::format::cold::section::SharedList;
+use crate::format::cold::slice::KIND;
+use std::collections::BTreeMap;
 use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::{PendingHashes, Unique};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::TextList as _;
+use tidemark_model::data::schema::Aggregate;
 use tidemark_model::query::scan::Groups;
 
 /// Events per row from which visitors are gathered by row first. A set that takes them one by one sorts them several times.
@@ -22,157 +26,177 @@ const LONG_RUN: usize = 1_024;
 const SCRATCH_BYTES: usize = 16;
 const SCRATCH_BYTES_PER_FIELD: usize = 4;
 
-impl SiteScan<'_> {
-    pub(super) fn add_events(
-        &mut self,
-        slice: &IndexedSlice,
-        place: &EventsPlace,
-    ) -> Result<(), SegmentError> {
-        let events = self.select(slice, place)?;
-        if events.is_empty() {
-            return Ok(());
-        }
+/// Kinds of a slice, by the positions of the measures that read their events.
+type KindsByMeasures = BTreeMap<Vec<usize>, Vec<u32>>;
+
+impl SiteScan<'_, '_> {
+    /// Returns the number of events in the columns that it has read.
+    pub(super) fn add_events(&mut self, slice: &IndexedSlice) -> Result<usize, SegmentError> {
         let plan = self.plan;
-        let event_bytes = SCRATCH_BYTES + SCRATCH_BYTES_PER_FIELD * plan.fields.len();
-        let _scratch = plan.allowed(plan.allowance.reserve(events.len() * event_bytes))?;
-        let rows = self.rows_of(slice, place, &events)?;
-        plan.allowed(self.rows.reserve())?;
-        let kind_texts = self.section.texts(KIND)?;
-        let kind_keys = self.section.keys(slice, KIND)?;
         let section_plan = self.section_plan;
-        let totals_field = |measure| plan.totals_beside_events(slice, section_plan, measure);
-        if let (Some(field), Some(totals)) = (plan.measures.iter().find_map(totals_field), &slice.totals) {
+        let (Some(place), Some(conditions)) = (plan.events(slice, section_plan), self.conditions(slice)?)
+        else {
+            return Ok(0);
+        };
+        let totals_field =
+            plan.measures.iter().find_map(|measure| plan.totals_beside_events(slice, section_plan, measure));
+        if let (Some(field), Some(totals)) = (totals_field, &slice.totals) {
             self.add_key_totals(slice, totals, field)?;
         }
-        let columns =
-            self.rows.measures().zip(&plan.measures).filter(|(_, measure)| totals_field(measure).is_none());
-        for ((column, pending), PlannedMeasure { definition: measure, .. }) in columns {
+        let mut kinds = self.group_kinds(slice)?;
+        // Events that no measure reads only add rows.
+        if plan.has_rows_of_keys(slice) && kinds.remove(&Vec::new()).is_some() {
+            self.add_rows_of_keys(slice)?;
+        }
+        if kinds.is_empty() {
+            return Ok(0);
+        }
+        for (measures, keys) in kinds {
+            let mut events = Bitmap::full(place.events.range.len());
+            for condition in conditions.iter().chain([&Condition { field: KIND, keys }]) {
+                self.filter(&mut events, condition, slice, place)?;
+            }
+            if !events.is_empty() {
+                self.add_selection(&Selection::new(slice, place, events), &measures)?;
+            }
+        }
+        Ok(place.events.range.len())
+    }
+
+    /// Groups the kinds that pass the filters, so that no measure has to test the kind of an event.
+    fn group_kinds(&mut self, slice: &IndexedSlice) -> Result<KindsByMeasures, SegmentError> {
+        let texts = self.section.texts(KIND)?;
+        let keys = self.section.keys(slice, KIND)?;
+        let mut kinds = KindsByMeasures::new();
+        for key in self.select_keys(KIND, &keys)? {
+            let measures =
+                self.plan.measures_for_kind(texts.text(keys[key as usize]), slice, self.section_plan);
+            kinds.entry(measures).or_default().push(key);
+        }
+        Ok(kinds)
+    }
+
+    fn add_rows_of_keys(&mut self, slice: &IndexedSlice) -> Result<(), SegmentError> {
+        let span = self.plan.spans_of(slice).start;
+        if let [field] = self.grouped_fields()[..] {
+            let keys = self.passing_keys(slice, field)?;
+            self.rows_of_keys(span, slice, field, &keys)?;
+        } else {
+            self.state.rows.row(span, &[]);
+        }
+        self.plan.allowed(self.state.rows.reserve())
+    }
+
+    /// Adds events to the measures at these positions.
+    fn add_selection(&mut self, events: &Selection<'_>, measures: &[usize]) -> Result<(), SegmentError> {
+        let plan = self.plan;
+        let event_bytes = SCRATCH_BYTES + SCRATCH_BYTES_PER_FIELD * plan.fields.len();
+        let _scratch = plan.allowed(plan.allowance.reserve(events.len * event_bytes))?;
+        let only_counts =
+            measures.iter().all(|&at| plan.measures[at].definition.aggregate == Aggregate::Count);
+        // Without `counts`, there is a row for each event.
+        let (rows, counts) = match (plan.only_span(events.slice), &self.grouped_fields()[..]) {
+            (Some(span), []) if only_counts => {
+                (vec![self.state.rows.row(span, &[])], Some(vec![events.len as u32]))
+            }
+            (Some(span), []) => (vec![self.state.rows.row(span, &[]); events.len], None),
+            (Some(span), &[field]) if only_counts => {
+                let KeyCounts { keys, counts } = events.count_by_key(self.section, field)?;
+                (self.rows_of_keys(span, events.slice, field, &keys)?, Some(counts))
+            }
+            (Some(span), &[field]) => (self.rows_by_field(span, events, field)?, None),
+            (_, grouped) => (self.rows_by_fields(events, grouped)?, None),
+        };
+        plan.allowed(self.state.rows.reserve())?;
+        for (at, (column, pending)) in
+            self.state.rows.measures().enumerate().filter(|(at, _)| measures.contains(at))
+        {
             plan.check()?;
-            let counts: Vec<bool> =
-                kind_keys.iter().map(|&kind| measure.counts(kind_texts.text(kind))).collect();
-            if !counts.contains(&true) {
-                continue;
-            }
-            let mut rows = Cow::Borrowed(rows.as_slice());
-            if counts.contains(&false) {
-                let is_counted = self
-                    .section
-                    .event_keys(slice, place, KIND)?
-                    .gather(&events, |kind| counts[kind as usize]);
-                rows = rows
-                    .iter()
-                    .zip(is_counted)
-                    .map(|(&row, counts)| if counts { row } else { NO_ROW })
-                    .collect();
-            }
-            let values = plan.value_of(measure).map(|value| self.section.values(place, value)).transpose()?;
-            let values = values.map(|values| values.gather(&events, |value| value));
-            match (column, values.as_deref()) {
-                (MeasureColumn::Integers(counts), None) => add_amounts(&rows, std::iter::repeat(1), counts),
-                (MeasureColumn::Integers(sums), Some(values)) => {
+            let value = plan.value_of(&plan.measures[at].definition);
+            let values = value.map(|value| events.values(self.section, value)).transpose()?;
+            match (column, values.as_deref(), &counts) {
+                (_, Some([]), _) => {}
+                (MeasureColumn::Integers(sums), None, Some(counts)) => {
+                    add_amounts(&rows, counts.iter().map(|&count| u64::from(count)), sums);
+                }
+                (MeasureColumn::Integers(sums), None, None) => add_amounts(&rows, std::iter::repeat(1), sums),
+                (MeasureColumn::Integers(sums), Some(values), _) => {
                     add_amounts(&rows, values.iter().map(|plus_one| plus_one.saturating_sub(1)), sums);
                 }
-                (MeasureColumn::Distributions(distributions), values) => {
+                (MeasureColumn::Distributions(distributions), values, _) => {
                     record_values(&rows, values.unwrap_or_default(), distributions, pending.memory());
                 }
-                (MeasureColumn::Uniques(sets), _) => {
-                    let visitors = gather(&self.section.visitors(slice, place)?, &events);
-                    let list = self.section.list(place)?;
-                    let list = list.to_wide();
-                    let form = slice.head.visitors;
-                    add_visitors(&rows, &visitors, |number| form.hash(number, &list), sets, pending);
+                (MeasureColumn::Uniques(sets), ..) => {
+                    add_visitors(&rows, &events.visitors(self.section)?, sets, pending)
                 }
             }
         }
         Ok(())
     }
 
-    /// Returns the positions of the events that pass the filters and belong to the shards.
-    fn select(&mut self, slice: &IndexedSlice, place: &EventsPlace) -> Result<Vec<u32>, SegmentError> {
-        // Not set while all events pass.
-        let mut selected: Option<Vec<u32>> = None;
-        if self.passes(URL)?.is_some() {
-            let keys = self.section.keys(slice, URL)?;
-            let urls = self.select_keys(URL, &keys)?;
-            if urls.is_empty() {
-                return Ok(Vec::new());
-            }
-            let ends = self.section.url_ends(place)?;
-            let events = selected.insert(Vec::new());
-            for url in urls {
-                let start = url.checked_sub(1).map_or(0, |before| ends[before as usize]);
-                events.extend(start..ends[url as usize]);
-            }
-        }
-        for named in self.plan.fields.iter().filter(|named| named.field != URL) {
-            let Some(passes) = self.passes_by_key(slice, named.field)? else { continue };
-            if selected.as_ref().is_some_and(Vec::is_empty) || !passes.contains(&true) {
-                return Ok(Vec::new());
-            }
-            if passes.contains(&false) {
-                let keys = self.section.event_keys(slice, place, named.field)?;
-                match &mut selected {
-                    Some(events) => keys.filter(events, &passes),
-                    None => selected = Some(keys.select(&passes)),
-                }
-            }
-        }
-        Ok(selected.unwrap_or_else(|| (0..slice.head.events as u32).collect()))
+    fn grouped_fields(&self) -> Vec<usize> {
+        self.plan.fields.iter().filter(|named| named.is_grouped).map(|named| named.field).collect()
     }
 
-    /// Returns for each key of a slice whether the request includes it; `None` if it includes all.
-    fn passes_by_key(
+    /// Returns the rows of some keys of the only grouped field, which ascend.
+    fn rows_of_keys(
         &mut self,
+        span: usize,
         slice: &IndexedSlice,
         field: usize,
-    ) -> Result<Option<Vec<bool>>, SegmentError> {
-        let Some(passes) = self.passes(field)? else { return Ok(None) };
-        Ok(Some(self.section.keys(slice, field)?.iter().map(|&text| passes[text as usize]).collect()))
+        keys: &[u32],
+    ) -> Result<Vec<u32>, SegmentError> {
+        let texts = self.section.keys(slice, field)?;
+        Ok(self.state.rows.rows_by_first_field(span, &gather(&texts, keys)))
     }
 
-    /// Returns the row of each of these events, or [`NO_ROW`] if no span has it.
-    fn rows_of(
+    /// Returns the row of each event, by the only grouped field.
+    fn rows_by_field(
         &mut self,
-        slice: &IndexedSlice,
-        place: &EventsPlace,
-        events: &[u32],
+        span: usize,
+        events: &Selection<'_>,
+        field: usize,
+    ) -> Result<Vec<u32>, SegmentError> {
+        let keys = events.keys(self.section, field)?;
+        let mut rows = vec![0_u32; events.slice.keys[field].range.len()];
+        for &key in &keys {
+            rows[key as usize] = 1;
+        }
+        let used = Bitmap::from_values(&rows, |mark| mark != 0).positions();
+        for (&key, row) in used.iter().zip(self.rows_of_keys(span, events.slice, field, &used)?) {
+            rows[key as usize] = row;
+        }
+        Ok(gather(&rows, &keys))
+    }
+
+    /// Returns the row of each event, or [`NO_ROW`] if no span has it.
+    fn rows_by_fields(
+        &mut self,
+        events: &Selection<'_>,
+        grouped: &[usize],
     ) -> Result<Vec<u32>, SegmentError> {
         let plan = self.plan;
+        let slice = events.slice;
         let spans = plan.spans_of(slice);
         let is_divided = plan.only_span(slice).is_none();
-        let grouped: Vec<usize> =
-            plan.fields.iter().filter(|named| named.is_grouped).map(|named| named.field).collect();
-        match grouped[..] {
-            [] if !is_divided => return Ok(vec![self.rows.row(spans.start, &[]); events.len()]),
-            [field] if !is_divided => {
-                let texts = self.section.keys(slice, field)?;
-                let keys = self.selected_keys(slice, place, field, events)?;
-                return Ok(self.rows_by_key(spans.start, &texts, keys));
-            }
-            _ => {}
-        }
-
         let mut columns = Vec::new();
         let mut texts_by_key = Vec::new();
-        for &field in &grouped {
-            columns.push(self.selected_keys(slice, place, field, events)?);
+        for &field in grouped {
+            columns.push(events.keys(self.section, field)?);
             texts_by_key.push(self.section.keys(slice, field)?);
         }
         if !is_divided && let Some(rows) = self.rows_by_run(spans.start, &columns, &texts_by_key) {
             return Ok(rows);
         }
 
-        let mut groups = Groups::new(events.len());
+        let mut groups = Groups::new(events.len);
         if is_divided {
             // Buckets without a span get the position after the last one.
             let span_at =
                 |offset| plan.span_of(slice.head.bucket_at(offset)).unwrap_or(spans.end) - spans.start;
             let by_bucket: Vec<u32> =
                 (0..slice.head.bucket_count()).map(|offset| span_at(offset) as u32).collect();
-            let buckets = self.section.buckets(slice, place)?;
-            let ids: Vec<u32> =
-                events.iter().map(|&event| by_bucket[buckets[event as usize] as usize]).collect();
-            groups.split(&ids, spans.len() + 1);
+            groups.split(&gather(&by_bucket, &events.buckets(self.section)?), spans.len() + 1);
         }
         for (keys, texts) in columns.iter().zip(&texts_by_key) {
             groups.split(keys, texts.len());
@@ -183,7 +207,7 @@ impl SiteScan<'_> {
             let span = spans.start + span.first().map_or(0, |&span| span as usize);
             key.clear();
             key.extend(ids.iter().zip(&texts_by_key).map(|(&id, texts)| texts[id as usize]));
-            if spans.contains(&span) { self.rows.row(span, &key) } else { NO_ROW }
+            if spans.contains(&span) { self.state.rows.row(span, &key) } else { NO_ROW }
         }))
     }
 
@@ -192,7 +216,7 @@ impl SiteScan<'_> {
         &mut self,
         span: usize,
         columns: &[Vec<u32>],
-        texts_by_key: &[Vec<u32>],
+        texts_by_key: &[SharedList],
     ) -> Option<Vec<u32>> {
         let len = columns.first()?.len();
         let mut is_last = vec![0_u8; len];
@@ -202,7 +226,7 @@ impl SiteScan<'_> {
                 *is_last |= u8::from(key != next);
             }
         }
-        let lasts = passing_positions(&is_last, &[false, true]);
+        let lasts = Bitmap::from_values(&is_last, |mark| mark != 0).positions();
         if lasts.len() > len / 4 {
             return None;
         }
@@ -213,45 +237,13 @@ impl SiteScan<'_> {
             key.extend(
                 columns.iter().zip(texts_by_key).map(|(keys, texts)| texts[keys[last as usize] as usize]),
             );
-            rows.resize(last as usize + 1, self.rows.row(span, &key));
+            rows.resize(last as usize + 1, self.state.rows.row(span, &key));
         }
         Some(rows)
     }
-
-    fn selected_keys(
-        &mut self,
-        slice: &IndexedSlice,
-        place: &EventsPlace,
-        field: usize,
-        events: &[u32],
-    ) -> Result<Vec<u32>, SegmentError> {
-        Ok(match field {
-            URL if self.section_plan.names == PageNames::Listed => {
-                find_urls(events, &self.section.url_ends(place)?)
-            }
-            URL => gather(&self.section.event_urls(place)?, events),
-            _ => self.section.event_keys(slice, place, field)?.gather(events, |key| key as u32),
-        })
-    }
-
-    /// Replaces keys by their rows. `texts` has the text of each key.
-    fn rows_by_key(&mut self, span: usize, texts: &[u32], mut keys: Vec<u32>) -> Vec<u32> {
-        let mut rows = vec![0_u32; texts.len()];
-        for &key in &keys {
-            rows[key as usize] = 1;
-        }
-        let used = passing_positions(&rows, &[false, true]);
-        for (&key, row) in used.iter().zip(self.rows.rows_by_first_field(span, &gather(texts, &used))) {
-            rows[key as usize] = row;
-        }
-        for key in &mut keys {
-            *key = rows[*key as usize];
-        }
-        keys
-    }
 }
 
-/// Adds an amount for each event. [`NO_ROW`] is beyond all rows.
+/// Adds an amount for each entry of `rows`. [`NO_ROW`] is beyond all rows.
 fn add_amounts(rows: &[u32], amounts: impl Iterator<Item = u64>, sums: &mut [u64]) {
     for (&row, amount) in rows.iter().zip(amounts) {
         if let Some(sum) = sums.get_mut(row as usize) {
@@ -283,19 +275,10 @@ fn record_values(
     }
 }
 
-fn add_visitors(
-    rows: &[u32],
-    visitors: &[u32],
-    hash: impl Fn(u32) -> u64,
-    sets: &mut [Unique],
-    pending: &mut PendingHashes,
-) {
+fn add_visitors(rows: &[u32], hashes: &[u64], sets: &mut [Unique], pending: &mut PendingHashes) {
     let gathered_rows = if rows.len() >= sets.len() * MANY_EVENTS_PER_ROW { sets.len() } else { 0 };
     let mut by_row = vec![Vec::new(); gathered_rows];
-    for (&row, &visitor) in
-        rows.iter().zip(visitors).filter(|&(&row, &visitor)| row != NO_ROW && visitor != 0)
-    {
-        let hash = hash(visitor);
+    for (&row, &hash) in rows.iter().zip(hashes).filter(|&(&row, &hash)| row != NO_ROW && hash != 0) {
         match (&mut sets[row as usize], by_row.get_mut(row as usize)) {
             (set @ Unique::Registers(_), _) => set.insert(hash),
             (_, Some(gathered)) => gathered.push(hash),
@@ -305,19 +288,4 @@ fn add_visitors(
     for (row, hashes) in (0..).zip(by_row) {
         pending.insert_all(sets, row, hashes);
     }
-}
-
-/// Returns the position of each event's URL. Fast if the events, which ascend, have few URLs.
-fn find_urls(events: &[u32], url_ends: &[u32]) -> Vec<u32> {
-    let mut urls = Vec::with_capacity(events.len());
-    while let Some(&event) = events.get(urls.len()) {
-        let url = url_ends.partition_point(|&end| end <= event);
-        let run = events[urls.len()..].partition_point(|&event| event < url_ends[url]);
-        urls.resize(urls.len() + run.max(1), url as u32);
-    }
-    urls
-}
-
-fn gather(column: &[u32], positions: &[u32]) -> Vec<u32> {
-    positions.iter().map(|&at| column[at as usize]).collect()
 }

@@ -139,6 +139,25 @@ impl<'a> SiteRows<'a> {
         self.measures.iter_mut().zip(&mut self.pending)
     }
 
+    /// Returns true if no unknown page has more than twice the number that a ranking of `count` pages would leave out anyway. All rows must be
+    /// in one span.
+    pub(super) fn can_rank_with(&mut self, pages: &KnownTexts, count: usize) -> bool {
+        for (column, pending) in self.measures() {
+            column.finish(pending);
+        }
+        let ([keys], [column]) = (&self.keys[..], &self.measures[..]) else { return false };
+        let mut is_known = vec![false; pages.text_count()];
+        for (at, _) in pages.iter() {
+            is_known[at as usize] = true;
+        }
+        let numbers: Vec<u64> = (0..keys.len()).map(|row| column.number(row)).collect();
+        let unknown = keys.iter().zip(&numbers).filter(|(page, _)| !is_known[**page as usize]);
+        let largest_unknown = unknown.map(|(_, &number)| number).max();
+        largest_unknown.is_none_or(|largest| {
+            numbers.iter().filter(|&&number| number >= largest.div_ceil(2)).count() > count
+        })
+    }
+
     /// Drops all pages of each span except the `count` largest known ones and the salted ones. Reports the largest numbers that it drops.
     /// The rows of unknown pages lack at most `unnamed_total`.
     pub(super) fn keep_first_pages(

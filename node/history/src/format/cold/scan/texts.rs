@@ -6,11 +6,15 @@
 //! A listed page is found by its hash of 64 bits. Among a million pages, one lookup in 10^13 finds another page.
 
 use super::SiteScan;
+use super::filters::TextFilter;
 use crate::format::SegmentError;
+use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::SummaryPlace;
-use crate::format::cold::numbers::{Numbers, passing_positions};
+use crate::format::cold::numbers::Numbers;
 use crate::format::cold::plan::PageNames;
+use crate::format::cold::section::SharedList;
 use crate::format::cold::slice::URL;
+use crate::reader::ShardSet;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::hot_keys::{pages_of, unsalted_url, url_of};
@@ -25,11 +29,15 @@ const TEXTS_PER_LOOKUP: usize = 32;
 pub(super) struct KnownTexts {
     texts: Arc<PackedTexts>,
     /// Position of each among all texts, ascending; not set if all are known.
-    positions: Option<Arc<[u32]>>,
+    positions: Option<SharedList>,
     count: usize,
 }
 
 impl KnownTexts {
+    pub(super) fn all(texts: Arc<PackedTexts>) -> Self {
+        Self { count: texts.text_count(), texts, positions: None }
+    }
+
     /// Returns the texts with their positions, ascending.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &str)> {
         let position = |at: usize| self.positions.as_ref().map_or(at as u32, |positions| positions[at]);
@@ -55,8 +63,8 @@ impl KnownTexts {
         found
     }
 
-    fn with_positions(positions: Vec<u32>, texts: PackedTexts, summary: &SummaryPlace) -> Self {
-        Self { texts: Arc::new(texts), positions: Some(positions.into()), count: summary.pages }
+    fn with_positions(positions: SharedList, texts: PackedTexts, summary: &SummaryPlace) -> Self {
+        Self { texts: Arc::new(texts), positions: Some(positions), count: summary.pages }
     }
 }
 
@@ -73,36 +81,30 @@ impl TextList for KnownTexts {
     }
 }
 
-impl SiteScan<'_> {
+impl SiteScan<'_, '_> {
     pub(super) fn texts(&mut self, field: usize) -> Result<KnownTexts, SegmentError> {
-        if let (URL, Some(pages)) = (field, &self.pages) {
+        if let (URL, Some(pages)) = (field, &self.state.pages) {
             return Ok(pages.clone());
         }
         let index = Arc::clone(&self.section.index);
         let pages = match (field, self.section_plan.names, &index.summary) {
             (URL, PageNames::Listed, Some(summary)) => self.find_listed_pages(summary)?,
-            (URL, PageNames::Largest, Some(summary)) => {
+            (URL, PageNames::Largest | PageNames::LargestOrAll, Some(summary)) => {
                 let (positions, names) = self.section.named_pages(summary)?;
                 KnownTexts::with_positions(positions, names, summary)
             }
-            _ => {
-                let texts = self.section.texts(field)?;
-                return Ok(KnownTexts { count: texts.text_count(), texts, positions: None });
-            }
+            _ => return Ok(KnownTexts::all(self.section.texts(field)?)),
         };
-        Ok(self.pages.insert(pages).clone())
+        Ok(self.state.pages.insert(pages).clone())
     }
 
-    /// Returns for each text of a field whether the request includes it; `None` if it includes all.
-    pub(super) fn passes(&mut self, field: usize) -> Result<Option<Arc<Vec<bool>>>, SegmentError> {
-        if !self.passes.contains_key(&field) {
-            let mut passes = self.apply_filters(field)?;
-            if field == URL {
-                self.remove_other_shards(&mut passes)?;
-            }
-            self.passes.insert(field, passes.map(Arc::new));
+    /// Returns for each text of a field whether it passes; `None` if all do.
+    pub(super) fn test_texts(&mut self, filter: &TextFilter<'_>) -> Result<Option<Vec<bool>>, SegmentError> {
+        let mut passes = self.apply_filters(filter)?;
+        if let Some(shards) = filter.shards {
+            self.remove_other_shards(shards, &mut passes)?;
         }
-        Ok(self.passes[&field].clone())
+        Ok(passes)
     }
 
     /// Returns the positions of the keys that the request includes.
@@ -113,15 +115,15 @@ impl SiteScan<'_> {
             listed.retain(|&at| passes[keys[at as usize] as usize]);
             return Ok(listed);
         }
-        Ok(passing_positions(keys, &passes))
+        Ok(Bitmap::from_values(keys, |key| passes[key as usize]).positions())
     }
 
     /// Returns the positions of the included keys that the summary names, and leaves the other pages out of the ranking.
     pub(super) fn select_named(&mut self, keys: &[u32], totals: &Numbers) -> Result<Vec<u32>, SegmentError> {
         let mut named = self.texts(URL)?.find_in(keys);
         if named.len() < keys.len() {
-            self.unnamed_total =
-                Some(self.unnamed_total.unwrap_or(0).saturating_add(totals.max_except(&named)));
+            self.state.unnamed_total =
+                Some(self.state.unnamed_total.unwrap_or(0).saturating_add(totals.max_except(&named)));
         }
         if let Some(passes) = self.passes(URL)? {
             named.retain(|&at| passes[keys[at as usize] as usize]);
@@ -129,11 +131,9 @@ impl SiteScan<'_> {
         Ok(named)
     }
 
-    fn apply_filters(&mut self, field: usize) -> Result<Option<Vec<bool>>, SegmentError> {
+    fn apply_filters(&mut self, filter: &TextFilter<'_>) -> Result<Option<Vec<bool>>, SegmentError> {
         let plan = self.plan;
-        let named = plan.fields.iter().find(|named| named.field == field);
-        let predicates = named.map_or(&[][..], |named| &named.predicates);
-        let pages = plan.request.pages.as_ref().filter(|_| field == URL);
+        let &TextFilter { field, predicates, pages, .. } = filter;
         if predicates.is_empty() && pages.is_none() {
             return Ok(None);
         }
@@ -158,10 +158,12 @@ impl SiteScan<'_> {
         Ok(Some(passes))
     }
 
-    fn remove_other_shards(&mut self, passes: &mut Option<Vec<bool>>) -> Result<(), SegmentError> {
-        let plan = self.plan;
-        let Some(shards) = &plan.request.shards else { return Ok(()) };
-        let shard_count = plan.footer.shards();
+    fn remove_other_shards(
+        &mut self,
+        shards: &ShardSet,
+        passes: &mut Option<Vec<bool>>,
+    ) -> Result<(), SegmentError> {
+        let shard_count = self.plan.footer.shards();
         let count = self.section.text_count(URL)?;
         let passes = passes.get_or_insert_with(|| vec![true; count]);
         if let Some(summary) = &self.section.index.summary {
@@ -195,12 +197,13 @@ impl SiteScan<'_> {
         // These come last: salt 0 has the hash of its URL.
         let (named, names) =
             if summary.has_salts { self.section.named_pages(summary)? } else { Default::default() };
-        found.extend(named.into_iter().zip(names.iter()).filter(|(_, page)| unsalted_url(page).is_some()));
+        found
+            .extend(named.iter().copied().zip(names.iter()).filter(|(_, page)| unsalted_url(page).is_some()));
 
         let mut texts = PackedTexts::default();
         for page in found.values() {
             texts.push(page);
         }
-        Ok(KnownTexts::with_positions(found.into_keys().collect(), texts, summary))
+        Ok(KnownTexts::with_positions(Arc::new(found.into_keys().collect()), texts, summary))
     }
 }

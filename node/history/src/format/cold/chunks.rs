@@ -1,0 +1,129 @@
+//! The chunks that a plan reads.
+//!
+//! Owns: listing them before any is fetched.
+//! Does not own: the choice between totals and events (`plan`), byte ranges (`batch`).
+//!
+//! Invariant: a scan asks for no other chunk.
+
+use super::footer::{Chunk, EventColumn, FieldPart, IndexedSlice, SectionIndex, SummaryPlace};
+use super::plan::{ColdPlan, PageNames, SectionPlan, Source};
+use super::request::Purpose;
+use super::slice::{KIND, URL};
+use std::collections::BTreeSet;
+use tidemark_model::data::schema::Aggregate;
+
+impl ColdPlan {
+    /// Returns the chunks of the site at a position.
+    pub(super) fn chunks(&self, site: usize, index: &SectionIndex) -> BTreeSet<Chunk> {
+        let section_plan = self.plan_section(index);
+        let mut chunks = BTreeSet::new();
+        for (position, slice) in
+            index.slices.iter().enumerate().filter(|(_, slice)| !self.spans_of(slice).is_empty())
+        {
+            if self.request.purpose == Purpose::Events {
+                self.add_all_event_chunks(slice, &mut chunks);
+                continue;
+            }
+            if self.has_first_shard() {
+                chunks.extend([0, 1, 2].map(Chunk::Facts));
+            }
+            if self.slices_without_pages.contains(&(site, position)) {
+                chunks.extend(text_chunks(URL));
+            } else {
+                self.add_chunks(slice, section_plan, &mut chunks);
+            }
+        }
+        self.with_summary(chunks, index)
+    }
+
+    /// Returns the chunks that show the pages of each slice; none if the plan reads no events.
+    pub(super) fn locating_chunks(&self, index: &SectionIndex) -> BTreeSet<Chunk> {
+        if !index.slices.iter().any(|slice| self.reads_events(slice)) {
+            return BTreeSet::new();
+        }
+        self.with_summary(text_chunks(URL).into(), index)
+    }
+
+    /// Replaces the texts of all pages by parts of the summary, as far as these suffice.
+    fn with_summary(&self, mut chunks: BTreeSet<Chunk>, index: &SectionIndex) -> BTreeSet<Chunk> {
+        if let Some(summary) = &index.summary
+            && self.request.purpose != Purpose::Events
+            && chunks.remove(&Chunk::Field(URL as u8, FieldPart::Texts))
+        {
+            let parts = self.page_parts(self.plan_section(index).names, summary);
+            chunks.extend(parts.into_iter().map(|part| Chunk::Field(URL as u8, part)));
+        }
+        chunks
+    }
+
+    /// Returns the chunks from which a scan knows the pages.
+    fn page_parts(&self, names: PageNames, summary: &SummaryPlace) -> Vec<FieldPart> {
+        let mut parts = match names {
+            PageNames::All => vec![FieldPart::Texts],
+            PageNames::Listed if !summary.has_salts => vec![FieldPart::Hashes],
+            PageNames::Listed => vec![FieldPart::Hashes, FieldPart::NamedKeys, FieldPart::Names],
+            PageNames::Largest => vec![FieldPart::NamedKeys, FieldPart::Names],
+            PageNames::LargestOrAll => vec![FieldPart::NamedKeys, FieldPart::Names, FieldPart::Texts],
+        };
+        parts.extend(self.request.shards.as_ref().map(|_| FieldPart::Hashes));
+        parts
+    }
+
+    fn add_all_event_chunks(&self, slice: &IndexedSlice, chunks: &mut BTreeSet<Chunk>) {
+        let Some(place) = &slice.events else { return };
+        let fields = 0..slice.keys.len();
+        chunks.extend(fields.clone().flat_map(text_chunks));
+        let keys = fields.map(|field| EventColumn::Key(field as u8));
+        let values = (0..self.footer.schema().values().len()).map(|value| EventColumn::Value(value as u8));
+        let columns =
+            keys.chain(values).chain([EventColumn::Bucket, EventColumn::List, EventColumn::Visitor]);
+        chunks.extend(columns.map(|column| place.chunk(column)));
+    }
+
+    fn add_chunks(&self, slice: &IndexedSlice, section_plan: SectionPlan, chunks: &mut BTreeSet<Chunk>) {
+        let measures = self.measures.iter().filter_map(|measure| Some(measure.totals? as u8));
+        match self.source(slice).filter(|source| self.reads(*source)) {
+            None | Some(Source::Missing) => {}
+            Some(Source::SiteTotals) => chunks.extend(measures.map(Chunk::SiteTotals)),
+            Some(Source::KeyTotals(field)) if section_plan.sums.is_some() => {
+                // The facts about visitors depend on the keys of each slice.
+                let keys = self.has(|aggregate| *aggregate == Aggregate::Unique).then_some(FieldPart::Keys);
+                let parts = measures.map(FieldPart::Sums).chain([FieldPart::Texts, FieldPart::SummedKeys]);
+                chunks.extend(parts.chain(keys).map(|part| Chunk::Field(field as u8, part)));
+            }
+            Some(Source::KeyTotals(field)) => {
+                chunks.extend(self.fields.iter().flat_map(|named| text_chunks(named.field)));
+                chunks.extend(measures.map(|measure| Chunk::Field(field as u8, FieldPart::Totals(measure))));
+            }
+            Some(Source::Events) => {
+                let Some(place) = self.events(slice, section_plan) else { return };
+                let named = self.fields.iter().map(|named| named.field);
+                let fields: Vec<usize> =
+                    named.chain(self.request.shards.as_ref().map(|_| URL)).chain([KIND]).collect();
+                chunks.extend(fields.iter().flat_map(|&field| text_chunks(field)));
+                let mut columns: Vec<EventColumn> =
+                    fields.iter().map(|&field| EventColumn::Key(field as u8)).collect();
+                columns.extend(self.only_span(slice).is_none().then_some(EventColumn::Bucket));
+                for measure in &self.measures {
+                    if let Some((field, totals)) =
+                        self.totals_beside_events(slice, section_plan, measure).zip(measure.totals)
+                    {
+                        chunks.insert(Chunk::Field(field as u8, FieldPart::Totals(totals as u8)));
+                    } else if measure.definition.aggregate == Aggregate::Unique {
+                        columns.extend([EventColumn::List, EventColumn::Visitor]);
+                    } else {
+                        columns.extend(
+                            self.value_of(&measure.definition).map(|value| EventColumn::Value(value as u8)),
+                        );
+                    }
+                }
+                chunks.extend(columns.into_iter().map(|column| place.chunk(column)));
+            }
+        }
+    }
+}
+
+/// Returns the chunks that turn the keys of a field into texts.
+fn text_chunks(field: usize) -> [Chunk; 2] {
+    [FieldPart::Texts, FieldPart::Keys].map(|part| Chunk::Field(field as u8, part))
+}

@@ -1,0 +1,169 @@
+//! Results of filters, which the requests of a batch share.
+//!
+//! Owns: the events of the current slice that pass a condition, and keeping the texts of the section that pass a filter.
+//! Does not own: testing the texts (`texts`).
+
+use super::SiteScan;
+use crate::format::SegmentError;
+use crate::format::cold::bitmap::Bitmap;
+use crate::format::cold::footer::{EventColumn, EventsPlace, IndexedSlice};
+use crate::format::cold::plan::ColdPlan;
+use crate::format::cold::section::NO_KEY;
+use crate::format::cold::slice::URL;
+use crate::reader::ShardSet;
+use std::sync::Arc;
+use tidemark_model::data::allowance::{Allowance, MemoryMeter};
+use tidemark_model::query::Predicate;
+
+/// By text of a field: true if a request includes it. Not set if it includes all.
+pub(super) type PassingTexts = Option<Arc<Vec<bool>>>;
+
+/// The parts of a request that decide on the texts of a field.
+#[derive(PartialEq)]
+pub(super) struct TextFilter<'a> {
+    pub(super) field: usize,
+    pub(super) predicates: &'a [Predicate],
+    pub(super) pages: Option<&'a [String]>,
+    pub(super) shards: Option<&'a ShardSet>,
+}
+
+impl<'a> TextFilter<'a> {
+    fn new(plan: &'a ColdPlan, field: usize) -> Self {
+        Self {
+            field,
+            predicates: plan.predicates(field),
+            pages: plan.request.pages.as_deref().filter(|_| field == URL),
+            shards: plan.request.shards.as_ref().filter(|_| field == URL),
+        }
+    }
+}
+
+/// The keys that the events of a slice may have in a field.
+#[derive(Clone, PartialEq)]
+pub(super) struct Condition {
+    pub(super) field: usize,
+    /// Positions among the keys of the slice, ascending.
+    pub(super) keys: Vec<u32>,
+}
+
+struct PassingEvents {
+    condition: Condition,
+    are_rare: bool,
+    events: Bitmap,
+}
+
+pub(super) struct SharedFilters<'a> {
+    texts: Vec<(TextFilter<'a>, PassingTexts)>,
+    events: Vec<PassingEvents>,
+    events_memory: MemoryMeter,
+}
+
+impl SharedFilters<'_> {
+    pub(super) fn new(allowance: &Allowance) -> Self {
+        Self { texts: Vec::new(), events: Vec::new(), events_memory: allowance.meter() }
+    }
+
+    pub(super) fn end_slice(&mut self) {
+        self.events.clear();
+        self.events_memory.subtract(self.events_memory.bytes());
+    }
+}
+
+impl SiteScan<'_, '_> {
+    /// Returns the texts of a field that the request includes.
+    pub(super) fn passes(&mut self, field: usize) -> Result<PassingTexts, SegmentError> {
+        if let Some(passes) = self.state.passes.get(&field) {
+            return Ok(passes.clone());
+        }
+        let filter = TextFilter::new(self.plan, field);
+        let passes = if let Some((_, passes)) = self.filters.texts.iter().find(|(other, _)| *other == filter)
+        {
+            passes.clone()
+        } else {
+            let passes = self.test_texts(&filter)?.map(Arc::new);
+            self.filters.texts.push((filter, passes.clone()));
+            passes
+        };
+        self.state.passes.insert(field, passes.clone());
+        Ok(passes)
+    }
+
+    /// Returns the conditions of the filters and the shards; `None` if one of them passes no key of the slice.
+    pub(super) fn conditions(
+        &mut self,
+        slice: &IndexedSlice,
+    ) -> Result<Option<Vec<Condition>>, SegmentError> {
+        let plan = self.plan;
+        let mut conditions = Vec::new();
+        // The URL is first: of a slice without the listed pages, nothing else was fetched.
+        let others = plan.fields.iter().map(|named| named.field).filter(|&field| field != URL);
+        for field in std::iter::once(URL).chain(others) {
+            if self.passes(field)?.is_none() {
+                continue;
+            }
+            let keys = self.passing_keys(slice, field)?;
+            if keys.is_empty() {
+                return Ok(None);
+            }
+            conditions.push(Condition { field, keys });
+        }
+        Ok(Some(conditions))
+    }
+
+    /// Returns the positions of the slice's keys that the request includes.
+    pub(super) fn passing_keys(
+        &mut self,
+        slice: &IndexedSlice,
+        field: usize,
+    ) -> Result<Vec<u32>, SegmentError> {
+        let keys = self.section.keys(slice, field)?;
+        self.select_keys(field, &keys)
+    }
+
+    /// Removes the events that do not pass a condition.
+    pub(super) fn filter(
+        &mut self,
+        selected: &mut Bitmap,
+        condition: &Condition,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+    ) -> Result<(), SegmentError> {
+        let key_count = slice.keys[condition.field].range.len();
+        if condition.keys.len() == key_count || selected.is_empty() {
+            return Ok(());
+        }
+        let are_rare = place.is_rare();
+        let mut evaluated = self.filters.events.iter();
+        if let Some(passing) =
+            evaluated.find(|other| other.are_rare == are_rare && other.condition == *condition)
+        {
+            selected.intersect(&passing.events);
+            return Ok(());
+        }
+        let bytes = place.events.range.len() / 8 + size_of_val(condition.keys.as_slice());
+        self.plan.allowed(self.filters.events_memory.add(bytes))?;
+        let events = self.evaluate(condition, key_count, place)?;
+        selected.intersect(&events);
+        self.filters.events.push(PassingEvents { condition: condition.clone(), are_rare, events });
+        Ok(())
+    }
+
+    fn evaluate(
+        &mut self,
+        condition: &Condition,
+        key_count: usize,
+        place: &EventsPlace,
+    ) -> Result<Bitmap, SegmentError> {
+        if !place.has_runs(condition.field) {
+            let keys = self.section.column(place, EventColumn::Key(condition.field as u8))?;
+            return keys.find_all(&condition.keys, key_count).ok_or_else(|| self.section.invalid(NO_KEY));
+        }
+        let ends = self.section.url_ends(place)?;
+        let mut events = Bitmap::empty(place.events.range.len());
+        for &url in &condition.keys {
+            let start = url.checked_sub(1).map_or(0, |before| ends[before as usize]);
+            events.insert(start as usize..ends[url as usize] as usize);
+        }
+        Ok(events)
+    }
+}

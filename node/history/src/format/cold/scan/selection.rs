@@ -1,0 +1,174 @@
+//! Selected events of a slice.
+//!
+//! Owns: reading and validating the columns of only these events.
+//! Does not own: selecting them (`filters`), adding them up (`events`), whole columns (`section`).
+
+use crate::format::SegmentError;
+use crate::format::cold::bitmap::Bitmap;
+use crate::format::cold::footer::{EventColumn, EventsPlace, IndexedSlice};
+use crate::format::cold::numbers::{are_below, gather};
+use crate::format::cold::section::{NO_BUCKET, NO_KEY, NO_VISITOR, SectionReader, visitor_number};
+use crate::format::cold::slice::Visitors;
+use std::cell::OnceCell;
+
+/// Entries of a list for each event, from which a lookup for each event is faster than a pass over the list.
+const SPARSE: usize = 16;
+
+pub(super) struct Selection<'a> {
+    pub(super) slice: &'a IndexedSlice,
+    pub(super) len: usize,
+    place: &'a EventsPlace,
+    events: Bitmap,
+    /// Counts of all events, and counts by URL, need no positions.
+    positions: OnceCell<Vec<u32>>,
+}
+
+/// The keys that some events have, ascending, and the number of events of each.
+pub(super) struct KeyCounts {
+    pub(super) keys: Vec<u32>,
+    pub(super) counts: Vec<u32>,
+}
+
+impl KeyCounts {
+    fn without_zeros(by_key: &[u32]) -> Self {
+        let keys = Bitmap::from_values(by_key, |count| count > 0).positions();
+        Self { counts: gather(by_key, &keys), keys }
+    }
+}
+
+impl<'a> Selection<'a> {
+    pub(super) fn new(slice: &'a IndexedSlice, place: &'a EventsPlace, events: Bitmap) -> Self {
+        Self { slice, len: events.count(), place, events, positions: OnceCell::new() }
+    }
+
+    /// Returns the position of each event's key.
+    pub(super) fn keys(&self, section: &mut SectionReader, field: usize) -> Result<Vec<u32>, SegmentError> {
+        let key_count = self.slice.keys[field].range.len();
+        if !self.place.has_runs(field) {
+            return self.numbers_below(key_count, section, EventColumn::Key(field as u8), NO_KEY);
+        }
+        if self.is_sparse(key_count) {
+            let ends = section.url_ends(self.place)?;
+            return Ok(self
+                .positions()
+                .iter()
+                .map(|&event| ends.partition_point(|&end| end <= event) as u32)
+                .collect());
+        }
+        let KeyCounts { keys, counts } = self.count_by_url(section)?;
+        let mut urls = Vec::with_capacity(self.len);
+        for (url, count) in keys.into_iter().zip(counts) {
+            urls.resize(urls.len() + count as usize, url);
+        }
+        Ok(urls)
+    }
+
+    pub(super) fn count_by_key(
+        &self,
+        section: &mut SectionReader,
+        field: usize,
+    ) -> Result<KeyCounts, SegmentError> {
+        let key_count = self.slice.keys[field].range.len();
+        if key_count == 1 {
+            return Ok(KeyCounts { keys: vec![0], counts: vec![self.len as u32] });
+        }
+        if self.is_sparse(key_count) {
+            let mut keys = self.keys(section, field)?;
+            keys.sort_unstable();
+            let (keys, counts) = keys.chunk_by(|a, b| a == b).map(|run| (run[0], run.len() as u32)).unzip();
+            return Ok(KeyCounts { keys, counts });
+        }
+        if self.place.has_runs(field) {
+            return self.count_by_url(section);
+        }
+        // Neighbours often have the same key. With one counter each would wait for the one before.
+        const LANES: usize = 4;
+        let mut lanes = vec![[0_u32; LANES]; key_count];
+        for (at, key) in self.keys(section, field)?.into_iter().enumerate() {
+            lanes[key as usize][at % LANES] += 1;
+        }
+        let counts: Vec<u32> = lanes.iter().map(|lanes| lanes.iter().sum()).collect();
+        Ok(KeyCounts::without_zeros(&counts))
+    }
+
+    /// Returns the position of each event's bucket.
+    pub(super) fn buckets(&self, section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
+        if self.place.is_rare() {
+            let count = self.slice.head.bucket_count() as usize;
+            return self.numbers_below(count, section, EventColumn::Bucket, NO_BUCKET);
+        }
+        Ok(gather(&section.buckets(self.slice, self.place)?, self.positions()))
+    }
+
+    /// Returns a value of each event plus one, or 0; nothing if no event of the slice has the value.
+    pub(super) fn values(&self, section: &mut SectionReader, value: usize) -> Result<Vec<u64>, SegmentError> {
+        let values = section.column(self.place, EventColumn::Value(value as u8))?;
+        Ok(if values.are_zeros() { Vec::new() } else { values.gather(self.positions()) })
+    }
+
+    /// Returns the hash that stands for each event's visitor, or 0.
+    pub(super) fn visitors(&self, section: &mut SectionReader) -> Result<Vec<u64>, SegmentError> {
+        let form = self.slice.head.visitors;
+        if self.place.is_rare() {
+            let stored = section.column(self.place, EventColumn::Visitor)?.gather(self.positions());
+            return Ok(match form {
+                Visitors::Numbers(_) => {
+                    stored.into_iter().map(|number| form.hash(number as u32, &[])).collect()
+                }
+                Visitors::Hashes(_) | Visitors::Pseudonyms(_) => stored,
+            });
+        }
+        let numbers = self.visitor_numbers(section)?;
+        let list = section.list(self.place)?;
+        if self.len < form.listed() / 2 {
+            let entries: Vec<u32> = numbers.iter().map(|number| number.saturating_sub(1)).collect();
+            let hashes = list.gather(&entries).into_iter().zip(numbers);
+            return Ok(hashes.map(|(hash, number)| if number == 0 { 0 } else { hash }).collect());
+        }
+        let list = list.to_wide();
+        Ok(numbers.into_iter().map(|number| form.hash(number, &list)).collect())
+    }
+
+    fn visitor_numbers(&self, section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
+        if self.len > self.place.events.range.len() / 2 {
+            return Ok(gather(&section.visitors(self.slice, self.place)?, self.positions()));
+        }
+        // The highest number so far is the count of first events so far.
+        let codes = section.column(self.place, EventColumn::Visitor)?;
+        let first_events = codes.find(1);
+        let rank = first_events.ranks();
+        let mut numbers = codes.gather_narrow(self.positions()).ok_or_else(|| section.invalid(NO_VISITOR))?;
+        let mut is_valid = self.slice.head.visitors.can_be(first_events.count());
+        for (code, &event) in numbers.iter_mut().zip(self.positions()) {
+            *code = visitor_number(*code, rank(event + 1), &mut is_valid);
+        }
+        if is_valid { Ok(numbers) } else { Err(section.invalid(NO_VISITOR)) }
+    }
+
+    fn count_by_url(&self, section: &mut SectionReader) -> Result<KeyCounts, SegmentError> {
+        let ends = section.url_ends(self.place)?;
+        let mut before = 0;
+        let ranks = ends.iter().copied().map(self.events.ranks());
+        let counts: Vec<u32> = ranks.map(|rank| rank - std::mem::replace(&mut before, rank)).collect();
+        Ok(KeyCounts::without_zeros(&counts))
+    }
+
+    fn numbers_below(
+        &self,
+        limit: usize,
+        section: &mut SectionReader,
+        column: EventColumn,
+        error: &'static str,
+    ) -> Result<Vec<u32>, SegmentError> {
+        let numbers = section.column(self.place, column)?.gather_narrow(self.positions());
+        numbers.filter(|numbers| are_below(numbers, limit)).ok_or_else(|| section.invalid(error))
+    }
+
+    const fn is_sparse(&self, entries: usize) -> bool {
+        self.len * SPARSE < entries
+    }
+
+    fn positions(&self) -> &[u32] {
+        self.positions.get_or_init(|| self.events.positions())
+    }
+}
