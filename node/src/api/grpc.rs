@@ -9,6 +9,7 @@ mod cluster;
 mod events;
 mod health;
 pub(crate) mod ingest;
+mod partials;
 mod reads;
 mod schema_mismatch;
 

@@ -88,7 +88,7 @@ impl QueryBudgets {
             }
             return Err(QueryRefused::Busy(self.permits.used()));
         };
-        Ok(self.start_with(owner, Some(permit)))
+        Ok(self.start_with(owner, Some(Arc::new(permit))))
     }
 
     /// Starts a job without a permit, for calls that wait for a turn, or whose number the coordinators limit.
@@ -101,11 +101,16 @@ impl QueryBudgets {
         self.start_with(owner, None)
     }
 
-    fn start_with(&self, owner: JobOwner, permit: Option<Reservation>) -> JobGuard {
+    /// Starts a job for one query of a call. It shares the permit of the call, and has memory and threads of its own.
+    pub(crate) fn start_within(&self, call: &Job, owner: JobOwner) -> JobGuard {
+        self.start_with(owner, call.state.permit.clone())
+    }
+
+    fn start_with(&self, owner: JobOwner, permit: Option<Arc<Reservation>>) -> JobGuard {
         let memory = self.memory.empty(&owner.shares);
         let state = Arc::new(JobState {
             owner,
-            _permit: permit,
+            permit,
             // Less than the site's share. Otherwise any small query beside it would make a query that can never fit look like one to retry.
             limit_bytes: memory.limit() / 8 * 7,
             memory,
@@ -177,7 +182,7 @@ pub(crate) struct Job {
 #[derive(Debug)]
 struct JobState {
     owner: JobOwner,
-    _permit: Option<Reservation>,
+    permit: Option<Arc<Reservation>>,
     memory: Reservation,
     limit_bytes: u64,
     budget: Budget,
@@ -257,9 +262,13 @@ impl Job {
         !self.state.is_sequential.swap(true, Ordering::Relaxed)
     }
 
+    pub(super) fn is_sequential(&self) -> bool {
+        self.state.is_sequential.load(Ordering::Relaxed)
+    }
+
     /// Returns the number of sources to read at a time.
     pub(super) fn concurrency(&self, most: usize) -> usize {
-        if self.state.is_sequential.load(Ordering::Relaxed) { 1 } else { most }
+        if self.is_sequential() { 1 } else { most }
     }
 }
 

@@ -4,14 +4,14 @@
 //! Does not own: the cache (`partial_cache`), reading everything (`read`), events after a position (`tidemark_model::data::frame`).
 //!
 //! The cache has the node's part of the answer without truncation: all rows of closed buckets and history, and of open buckets up to a
-//! position. While the same buckets are closed and there are no new commits, the cached rows and the events after the positions are the current
+//! position. While the same buckets are closed and the days of the query have no new records, the cached rows and the events after the positions are the current
 //! part. Otherwise everything is read and cached again. Visitors of the last five minutes
 //! change with time, so they are read each time. The top URLs of many large days are not cached here, but ranked for each update.
 
-use super::job::Job;
-use super::partial_cache::{CacheBasis, CacheEntry, CacheKey, CachedPartial};
+use super::partial_cache::{CacheBasis, CacheEntry, CachedPartial, LockedEntry};
 use super::pass::ReadPass;
 use super::read::{ReadResult, ReadScope};
+use super::segment_selection::reads_same_records;
 use super::{NodePartial, QueryExecutor, QueryRefused};
 use crate::query::plan::ranks_each_update;
 use crate::query::query_context::QueryContext;
@@ -19,12 +19,10 @@ use crate::shard::ShardReader;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::time::EventTime;
-use tidemark_model::query::Query;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{ScanContext, ScanResult, ranks_urls_by_sums};
+use tidemark_model::query::scan::{ScanResult, ranks_urls_by_sums};
 
-/// Partial for a caller that repeats a query.
+/// Partial with its version, for a caller that may repeat the query.
 pub(crate) struct LivePartial {
     pub(crate) part: NodePartial,
     /// Version of the partial; 0 if it is not cached.
@@ -41,51 +39,43 @@ enum FullRead {
 }
 
 impl QueryExecutor {
-    /// Like [`answer`](Self::answer), for a repeated query. `known_version` is the version that the caller has.
-    ///
-    /// # Errors
-    /// Like `answer`.
-    pub(crate) async fn answer_live(
+    /// Answers a repeated query. `known_version` is the version that the caller has. Returns `None` if it must be answered without the cache.
+    pub(super) async fn answer_live(
         &self,
-        job: &Job,
-        shards: Vec<ShardReader>,
-        query: Query,
-        scan_context: ScanContext,
-        now: EventTime,
+        LockedEntry { entry, mut cached }: LockedEntry,
+        shards: &[ShardReader],
+        ctx: &QueryContext,
         known_version: u64,
-    ) -> Result<LivePartial, QueryRefused> {
-        let ctx = Arc::new(self.query_context(job, &query, &scan_context, now));
-        let entry = self.partial_cache.entry(CacheKey::of(&query, &shards), job.owner());
-        if !entry.has_rows.load(Ordering::Relaxed) && ranks_urls_by_sums(&query) && entry.is_cacheable() {
-            let snapshot = self.snapshot(&shards, &ctx).await;
-            entry.is_too_large.fetch_or(ranks_each_update(&query, &snapshot), Ordering::Relaxed);
+    ) -> Result<Option<LivePartial>, QueryRefused> {
+        let query = &ctx.query;
+        if !entry.has_rows.load(Ordering::Relaxed)
+            && ranks_urls_by_sums(query)
+            && ranks_each_update(query, &self.snapshot(shards, &self.renewed(ctx)).await)
+        {
+            entry.is_too_large.store(true, Ordering::Relaxed);
+            return Ok(None);
         }
-        if entry.is_cacheable() {
-            // A query that is refused without truncation may fit with it.
-            match self.answer_from_cache(&entry, &shards, &ctx, known_version).await {
-                Err(QueryRefused::TooManyRows(_)) if query.has_shard_local_groups() => {
-                    entry.is_too_large.store(true, Ordering::Relaxed);
-                }
-                Err(QueryRefused::TooLarge { .. }) => entry.is_too_large.store(true, Ordering::Relaxed),
-                Err(QueryRefused::MemoryInUse) if query.has_shard_local_groups() => entry.pause(),
-                answered => return answered,
+        // A query that is refused without truncation may fit with it.
+        match self.answer_from_cache(&entry, &mut cached, shards, ctx, known_version).await {
+            Err(QueryRefused::TooManyRows(_)) if query.has_shard_local_groups() => {
+                entry.is_too_large.store(true, Ordering::Relaxed);
             }
+            Err(QueryRefused::TooLarge { .. }) => entry.is_too_large.store(true, Ordering::Relaxed),
+            Err(QueryRefused::MemoryInUse) if query.has_shard_local_groups() => entry.pause(),
+            answered => return answered.map(Some),
         }
-        let ctx = Arc::new(self.renewed(&ctx));
-        let part = self.plan_and_run(&shards, &ctx).await?;
-        self.metrics.partial_queries.inc();
-        Ok(LivePartial { part, version: 0, is_unchanged: false })
+        Ok(None)
     }
 
     /// Updates a cache entry and returns its partial.
     async fn answer_from_cache(
         &self,
         entry: &Arc<CacheEntry>,
+        cached: &mut Option<CachedPartial>,
         shards: &[ShardReader],
         ctx: &QueryContext,
         known_version: u64,
     ) -> Result<LivePartial, QueryRefused> {
-        let mut cached = entry.partial.lock().await;
         let QueryContext { job, query, .. } = ctx;
         let ctx = Arc::new(self.renewed(ctx));
         let updated = match cached.take() {
@@ -134,13 +124,13 @@ impl QueryExecutor {
         mut cached: CachedPartial,
     ) -> Result<Option<(CachedPartial, Option<ScanResult>)>, QueryRefused> {
         let is_same = match (ctx.committed.history(), &cached.basis.committed) {
-            (Some(now), Some(then)) => Arc::ptr_eq(now, then),
+            (Some(now), Some(then)) => Arc::ptr_eq(now, then) || reads_same_records(&ctx.query, then, now),
             _ => false,
         };
-        // The days of the range may have left the history since.
-        if (ctx.needs_history() || cached.result.partial.facts.rollups_from_history > 0) && !is_same {
+        if !is_same {
             return Ok(None);
         }
+        cached.basis.committed = ctx.committed.history().cloned();
         let bases = cached.basis.shards.iter();
         let positions = bases.map(|(&shard, basis)| (shard, Arc::clone(&basis.positions))).collect();
         let mut views = self.views_of(shards, ctx, &ReadPass::Live(Arc::new(positions))).await?;

@@ -5,9 +5,10 @@
 //!
 //! ```text
 //! answer --> snapshot --> plan --> run: each attempt until one succeeds --> one or two passes over the sources
-//!                         plan.rs                                           read.rs
+//! call.rs                 plan.rs                                           read.rs
 //! ```
 
+pub(crate) mod call;
 pub(crate) mod change_notifier;
 mod day_merger;
 pub(crate) mod job;
@@ -21,12 +22,16 @@ mod read;
 mod receipts;
 mod refusal;
 pub(crate) mod segment_selection;
+pub(crate) mod shared_reads;
+mod stamps;
 pub(crate) mod stored_events;
 mod value_counts;
+pub(crate) mod watermark;
 
 use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::shard::{ShardReader, ShardResources};
+use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use job::{Job, QueryBudgets, SiteTurns};
 use partial_cache::PartialCache;
@@ -46,9 +51,10 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{Partial, TooManyRows};
-use tidemark_model::query::scan::{DistinctCounts, OtherUrls, RankedUrls, ScanContext, order_query};
+use tidemark_model::query::scan::{DistinctCounts, OtherUrls, RankedUrls, order_query};
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Tries of a pass. Each change of the commits during a read requires another one.
 const TRIES: usize = 5;
@@ -143,24 +149,6 @@ impl QueryExecutor {
         }
     }
 
-    /// Answers a query for these shards. Shards that do not respond are left out.
-    ///
-    /// # Errors
-    /// If the node cannot answer the query at all.
-    pub(crate) async fn answer(
-        &self,
-        job: &Job,
-        shards: Vec<ShardReader>,
-        query: Query,
-        scan_context: ScanContext,
-        now: EventTime,
-    ) -> Result<NodePartial, QueryRefused> {
-        let ctx = Arc::new(self.query_context(job, &query, &scan_context, now));
-        let part = self.plan_and_run(&shards, &ctx).await?;
-        self.metrics.partial_queries.inc();
-        Ok(part)
-    }
-
     async fn plan_and_run(
         &self,
         shards: &[ShardReader],
@@ -240,8 +228,7 @@ impl QueryExecutor {
             Strategy::OnePass => self.read_all_groups(scope).await?,
             Strategy::Ranked { by, is_large } => {
                 let permits = if matches!(by, Ranking::FirstPages(_)) { 1 } else { FULL_RANKING_PERMITS };
-                let _turn =
-                    if is_large { self.ordering.acquire(&scope.ctx.job, permits).await } else { None };
+                let _turn = if is_large { self.ranking_turn(scope.ctx, permits).await } else { None };
                 self.rank_and_read(by, ReadScope { narrows_segments: is_large, ..scope }).await?
             }
             Strategy::Halves => self.answer_in_halves(scope).await?,
@@ -276,7 +263,7 @@ impl QueryExecutor {
         let planned = scope.planned.filter(|_| shards.len() == scope.shards.len());
         let step = Step::new("pass: measures of the first");
         step.count("groups", ranked.partial.len() as u64);
-        // Open buckets may have grown since. The rows show current numbers, in the order of the first pass.
+        // Without a watermark, open buckets may have grown since. The rows show current numbers, in the order of the first pass.
         let pass = ReadPass::Winners(Arc::new(ranked.partial));
         let mut part = step.run(self.read(ReadScope { shards: &shards, planned, ..scope }, pass)).await?.part;
         check_shards(&part, scope)?;
@@ -364,30 +351,27 @@ impl QueryExecutor {
         })
     }
 
-    fn query_context(
-        &self,
-        job: &Job,
-        query: &Query,
-        scan_context: &ScanContext,
-        now: EventTime,
-    ) -> QueryContext {
+    /// Returns the context with the current commits.
+    fn renewed(&self, ctx: &QueryContext) -> QueryContext {
         let committed = self.history.committed();
-        let days = committed.history().map(|history| whole_days(query, history)).unwrap_or_default();
+        let days = committed.history().map(|history| whole_days(&ctx.query, history)).unwrap_or_default();
         QueryContext {
-            query: query.clone(),
-            scan_context: scan_context.clone(),
-            now,
             committed,
             days,
             unreadable_days: BTreeMap::new(),
             is_outdated: Arc::default(),
-            job: job.clone(),
+            ..ctx.clone()
         }
     }
 
-    /// Returns the context with the current commits.
-    fn renewed(&self, ctx: &QueryContext) -> QueryContext {
-        self.query_context(&ctx.job, &ctx.query, &ctx.scan_context, ctx.now)
+    /// Waits until the site may run another large ranking.
+    async fn ranking_turn(&self, ctx: &QueryContext, permits: u32) -> Option<OwnedSemaphorePermit> {
+        if let Some(turn) = self.ordering.acquire(&ctx.job, permits).now_or_never() {
+            return turn;
+        }
+        // The queries that have the turn may be waiting for this one.
+        ctx.seat.release_others();
+        self.ordering.acquire(&ctx.job, permits).await
     }
 
     /// Returns a reader of files. The rows that it decodes stay reserved until it is dropped.

@@ -21,6 +21,7 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
 use tidemark_model::query::scan::ScanResult;
 use tidemark_server::work::budget::{Budget, OverBudget, Reservation};
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -33,7 +34,7 @@ const IDLE: Duration = Duration::from_secs(90);
 /// Time for which a query is not cached after other queries have held its memory.
 const PAUSE: Duration = Duration::from_secs(60);
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct CacheKey {
     /// Hash of the query with absolute times. Its filters can have megabytes.
     query: u128,
@@ -51,6 +52,11 @@ impl CacheKey {
             shards: shards.iter().map(ShardReader::id).collect(),
         }
     }
+
+    /// Returns the key for an equal query of the same call, which cannot lock the same entry.
+    pub(super) fn for_copy(self) -> Self {
+        Self { query: self.query.wrapping_add(1), ..self }
+    }
 }
 
 pub(super) struct PartialCache {
@@ -62,7 +68,7 @@ pub(super) struct PartialCache {
 
 pub(super) struct CacheEntry {
     /// Locked during an update, so that equal queries wait for it.
-    pub(super) partial: tokio::sync::Mutex<Option<CachedPartial>>,
+    partial: Arc<tokio::sync::Mutex<Option<CachedPartial>>>,
     owner: JobOwner,
     pub(super) has_rows: AtomicBool,
     /// Set if the query has too many rows to cache. It is then answered from scratch each time.
@@ -71,8 +77,23 @@ pub(super) struct CacheEntry {
     used: Mutex<Instant>,
 }
 
+/// An entry that one query updates.
+pub(super) struct LockedEntry {
+    pub(super) entry: Arc<CacheEntry>,
+    pub(super) cached: OwnedMutexGuard<Option<CachedPartial>>,
+}
+
 impl CacheEntry {
-    pub(super) fn is_cacheable(&self) -> bool {
+    /// Waits for the current update. Returns `None` if the query is not cached now.
+    pub(super) async fn lock(self: Arc<Self>) -> Option<LockedEntry> {
+        if !self.is_cacheable() {
+            return None;
+        }
+        let cached = Arc::clone(&self.partial).lock_owned().await;
+        self.is_cacheable().then_some(LockedEntry { entry: self, cached })
+    }
+
+    fn is_cacheable(&self) -> bool {
         let paused_until = *self.paused_until.lock().unwrap_or_else(PoisonError::into_inner);
         !self.is_too_large.load(Ordering::Relaxed) && paused_until <= Instant::now()
     }

@@ -4,6 +4,8 @@
 //! Does not own: the passes (`plan`), scanning and merging (`read`).
 
 use super::job::Job;
+use super::shared_reads::Seat;
+use super::watermark::Watermark;
 use crate::committed::closed_tables::BucketTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +17,7 @@ use tidemark_model::data::frame::FramePosition;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
-use tidemark_model::query::scan::{RowScan, ScanContext, ScanKind, ScanResult, needs_bucket, ranges_of};
+use tidemark_model::query::scan::{RowScan, ScanContext, ScanKind, ScanResult, needs_bucket};
 
 /// A query, and the state that all shards answer it against.
 #[derive(Clone, Debug)]
@@ -36,6 +38,10 @@ pub(crate) struct QueryContext {
     pub is_outdated: Arc<AtomicBool>,
     /// Memory and threads of the query.
     pub job: Job,
+    /// End of the events that the queries of its call read.
+    pub watermark: Arc<Watermark>,
+    /// Its part in their reads of cold tables.
+    pub seat: Arc<Seat>,
 }
 
 impl QueryContext {
@@ -45,19 +51,6 @@ impl QueryContext {
 
     pub(super) fn empty_result(&self) -> ScanResult {
         ScanResult::within(&self.query, &self.job.allowance)
-    }
-
-    /// Returns whether commits may cover a part of the range. Commits that are not loaded yet may.
-    pub(crate) fn needs_history(&self) -> bool {
-        let Some(history) = self.committed.history() else { return true };
-        let has_days = |from, to| {
-            let days = history.all_days().rev().map(|day| day.start());
-            days.skip_while(|day| day.time() >= to)
-                .take_while(|day| *day >= DayStart::containing(from))
-                .next()
-                .is_some()
-        };
-        ranges_of(&self.query).any(|(from, to)| has_days(from, to)) || !history.damaged().is_empty()
     }
 
     /// Returns the tables of a bucket, unless daily rows answer for it.

@@ -4,14 +4,17 @@
 //! Does not own: the choice of passes (`plan`) and files (`segment_selection`), views of shards (`memory`), decoding files
 //! (`tidemark-history`), merging (`day_merger`).
 
+mod cold;
+
+pub(super) use cold::ColdRequests;
+
 use super::day_merger::{DayMerger, ScannedPiece};
 use super::memory::{ShardViews, table_frames};
 use super::partial_cache::ShardBasis;
 use super::pass::ReadPass;
-use super::plan::first_pages_for_days;
 use super::query_context::QueryContext;
 use super::segment_selection::{SelectedCold, SelectedSegment, SelectedSegments};
-use super::value_counts::{late_buckets, with_cut_buckets};
+use super::shared_reads::Ticket;
 use super::{NodePartial, QueryExecutor, QueryRefused, TRIES};
 use crate::committed::history::HistoryError;
 use crate::shard::ShardReader;
@@ -21,7 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::History;
 use tidemark_history::day::DayStart;
-use tidemark_history::format::cold::{ColdRequest, ColdRows, Purpose};
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
 use tidemark_model::data::allowance::Stopped;
 use tidemark_model::data::frame::Frame;
@@ -80,7 +82,7 @@ enum Source<'a> {
     /// Committed buckets in memory.
     ClosedTables(Vec<BucketStart>),
     Segment(&'a SelectedSegment),
-    Cold(&'a SelectedCold),
+    Cold(&'a SelectedCold, Option<Ticket>),
 }
 
 impl Source<'_> {
@@ -91,7 +93,7 @@ impl Source<'_> {
             Self::Journal(..) => "journal",
             Self::ClosedTables(_) => "memory: committed buckets",
             Self::Segment(_) => "store: segments",
-            Self::Cold(_) => "store: cold tables",
+            Self::Cold(..) => "store: cold tables",
         }
     }
 }
@@ -142,10 +144,19 @@ impl QueryExecutor {
             let mut pass = pass.clone();
             let open_step = Step::new(OPEN_BUCKETS);
             let views = open_step.run(self.views(scope.shards, &mut ctx, &mut pass)).await?;
+            let filter = Arc::new(views.shard_filter(&ctx));
+            let lacks_shards = filter.shards.len() < self.resources.rules.shards.get() as usize;
+            let cold_requests = Arc::new(ColdRequests {
+                ctx: Arc::clone(&ctx),
+                pass: pass.clone(),
+                shards: lacks_shards.then(|| filter.shards.clone()),
+                first_pages: scope.first_pages,
+            });
             let reading = Reading {
                 executor: self,
                 scope,
-                filter: Arc::new(views.shard_filter(&ctx)),
+                filter,
+                cold_requests,
                 first_open: views.views.iter().filter_map(|view| view.first_open).min().map(DayStart::of),
                 uncommitted: views.uncommitted_buckets(),
                 ctx: &ctx,
@@ -174,6 +185,7 @@ struct Reading<'a> {
     ctx: &'a Arc<QueryContext>,
     pass: ReadPass,
     filter: Arc<ShardFilter>,
+    cold_requests: Arc<ColdRequests>,
     first_open: Option<DayStart>,
     uncommitted: BTreeSet<BucketStart>,
     open_step: Step,
@@ -220,7 +232,7 @@ impl Reading<'_> {
         files
     }
 
-    /// Lists the sources by kind. Buckets in memory are divided so that each core has some of each day.
+    /// Lists the sources by kind, and announces the cold tables. Buckets in memory are divided so that each core has some of each day.
     fn sources<'f>(&self, views: &mut ShardViews, files: &'f SelectedSegments) -> Vec<Source<'f>> {
         let mut sources: Vec<_> = views.open.drain(..).map(Box::new).map(Source::Open).collect();
         let closed = views.views.iter_mut().flat_map(|view| view.closed.drain(..));
@@ -231,7 +243,8 @@ impl Reading<'_> {
         let in_tables = self.filter.in_memory.keys().copied();
         sources.extend(self.divide(in_tables, |&start| start).into_iter().map(Source::ClosedTables));
         sources.extend(files.segments.iter().map(Source::Segment));
-        sources.extend(files.cold.iter().map(Source::Cold));
+        sources.extend(files.cold.iter().map(|file| Source::Cold(file, self.announce(file))));
+        self.ctx.seat.release_others();
         sources
     }
 
@@ -269,8 +282,8 @@ impl Reading<'_> {
             Source::ClosedTables(buckets) => &[DayStart::of(buckets[0])],
             Source::Segment(file) => &[file.day],
             // An independent day is cut to the limit when all its pieces are there. Otherwise the table is one piece, of its first day.
-            Source::Cold(file) if self.ctx.query.has_independent_days() => &file.days,
-            Source::Cold(file) => &file.days[..1],
+            Source::Cold(file, _) if self.ctx.query.has_independent_days() => &file.days,
+            Source::Cold(file, _) => &file.days[..1],
         };
         let mut days: Vec<DayStart> = days.iter().map(|&day| self.merged_day(day)).collect();
         days.dedup();
@@ -334,9 +347,9 @@ impl Reading<'_> {
             Source::Segment(file) => {
                 self.or_gap(Box::pin(self.read_segment(file)).instrument(note_file(&file.segment)).await)?
             }
-            Source::Cold(file) => {
-                self.or_gap(Box::pin(self.read_cold(file, &days)).instrument(note_file(&file.segment)).await)?
-            }
+            Source::Cold(file, ticket) => self.or_gap(
+                Box::pin(self.read_cold(file, ticket, &days)).instrument(note_file(&file.segment)).await,
+            )?,
         };
         pieces.resize_with(days.len(), || ScannedPiece::committed(self.ctx.empty_result()));
         Ok(days.into_iter().zip(pieces).collect())
@@ -392,67 +405,6 @@ impl Reading<'_> {
         }
     }
 
-    async fn read_cold(
-        &self,
-        file: &SelectedCold,
-        days: &[DayStart],
-    ) -> Result<Vec<ScannedPiece>, ReadError> {
-        let executor = self.executor;
-        let mut request = self.cold_request(file);
-        let late = late_buckets(self.ctx, &file.days, &self.uncommitted, &request);
-        let cut_request = executor.split_off_cut_buckets(&mut request, self.ctx);
-        let reader = executor.reader(&self.ctx.job);
-        let mut rows = reader.cold_rows(&file.segment, request).await?;
-        if let Some(request) = cut_request {
-            rows = with_cut_buckets(&rows, &*reader.cold_rows(&file.segment, request).await?);
-        }
-        let counts = executor.count_cold_values(&file.segment, self.ctx, &late).await?;
-        if let ReadPass::UrlSums(sums) = &self.pass {
-            sums.note_salted_urls(&rows.salted_urls);
-            for (start, &most) in &rows.left_out {
-                sums.note_left_out(self.ctx.query.step_of(start.time()), most);
-            }
-        }
-
-        let ctx = Arc::clone(self.ctx);
-        let pass = self.pass.clone();
-        let days = days.to_vec();
-        let scan = self.ctx.job.run(move || (scan_by_day(&rows, &days, &ctx, &pass), rows.facts.clone()));
-        let (scans, facts) = scan.await.map_err(|_| Stopped)?;
-        let mut scans: Vec<ScanResult> = scans.into_iter().map(count_rows).collect();
-        if let Some(last) = scans.last_mut() {
-            last.partial.facts.merge(&facts);
-            last.distinct.merge(&counts);
-        }
-        let step = Step::current();
-        for section in facts.from_tables.iter().filter(|_| step.is_recorded()) {
-            step.count(&format!("from {section}"), 1);
-        }
-        Ok(scans.into_iter().map(ScannedPiece::committed).collect())
-    }
-
-    /// Returns the request for the part of a cold table that the pass needs.
-    fn cold_request(&self, file: &SelectedCold) -> ColdRequest {
-        let query = &self.ctx.query;
-        let rules = &self.executor.resources.rules;
-        let mut request = ColdRequest::of_query(query, &file.days);
-        if self.filter.shards.len() < rules.shards.get() as usize {
-            request.shards = Some(self.filter.shards.clone());
-            request.shares_totals = self.ctx.scan_context.shares_totals;
-        }
-        match &self.pass {
-            ReadPass::Everything | ReadPass::Live(_) => {}
-            ReadPass::UrlSums(_) => {
-                request.purpose = Purpose::Rank;
-                request.first_pages =
-                    self.scope.first_pages.map(|most| first_pages_for_days(most, file.days.len(), query));
-                request.measures.retain(|measure| measure.name == order_measure(query));
-            }
-            ReadPass::Winners(winners) => request.pages = winners.page_names(query),
-        }
-        request
-    }
-
     /// Turns an unreadable file into a gap, unless newer commits may name another file.
     fn or_gap(&self, read: Result<Vec<ScannedPiece>, ReadError>) -> Result<Vec<ScannedPiece>, ReadStopped> {
         self.ctx.job.check()?;
@@ -468,21 +420,6 @@ impl Reading<'_> {
         }
         Ok(vec![ScannedPiece::gap(error.to_string(), self.ctx)])
     }
-}
-
-/// Returns a scan for each of these days, with the rows from that day up to the next one.
-fn scan_by_day(rows: &ColdRows, days: &[DayStart], ctx: &QueryContext, pass: &ReadPass) -> Vec<ScanResult> {
-    let mut rest = rows.frames.as_slice();
-    let mut scans = Vec::new();
-    for next in days.iter().skip(1).map(Some).chain([None]) {
-        let count = rest.partition_point(|frame| next.is_none_or(|&next| DayStart::of(frame.start()) < next));
-        let (frames, later) = rest.split_at(count);
-        rest = later;
-        let mut scanned = pass.scan(frames.iter().cloned(), ctx);
-        scanned.partial.note_salted_urls(&rows.salted_urls, &ctx.query);
-        scans.push(scanned);
-    }
-    scans
 }
 
 fn order_measure(query: &Query) -> &str {

@@ -20,7 +20,7 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::partial::Gaps;
 use tidemark_model::query::scan::ranges_of;
-use tidemark_model::query::{Field, Predicate, Query, SiteSelection};
+use tidemark_model::query::{Field, Predicate, Query};
 use tidemark_proto::v1::{self, Cause};
 
 /// Most URLs that a request to a segment lists. The request of each day has 17 pages for each, and a longer list leaves out few rows.
@@ -129,11 +129,20 @@ fn days_of(history: &History, (from, to): (EventTime, EventTime)) -> impl Iterat
     history.all_days().filter(move |day| first <= day.start() && day.start().time() < to)
 }
 
-fn may_have_site(query: &Query, commit: &v1::Commit) -> bool {
-    match &query.site {
-        SiteSelection::One(site) => commit.sites.is_empty() || has_site(&commit.sites, site),
-        SiteSelection::All => true,
-    }
+/// Returns false if a commit has no events of the site. Without a name, all sites count.
+pub(super) fn may_have_site(site: Option<&str>, commit: &v1::Commit) -> bool {
+    site.is_none_or(|site| commit.sites.is_empty() || has_site(&commit.sites, site))
+}
+
+/// Returns true if a query reads the same records in two states of history.
+pub(super) fn reads_same_records(query: &Query, then: &History, now: &History) -> bool {
+    let [days_then, days_now] = [then, now].map(|history| {
+        let within = ranges_of(query).flat_map(|range| days_of(history, range));
+        let beside = days_beside(query, history).into_iter().filter_map(|day| history.day(day));
+        // Each change of a day makes another object.
+        within.chain(beside).map(Arc::as_ptr).collect::<Vec<_>>()
+    });
+    days_then == days_now && then.damaged().is_empty() && now.damaged().is_empty()
 }
 
 /// Selects the segments for the data that memory does not have. `filter.in_memory` lists the buckets that memory has.
@@ -301,7 +310,7 @@ impl SelectedSegments {
                 let message = commit.message();
                 let shards: Vec<ShardId> =
                     commit.shards().filter(|&shard| filter.shards.contains(shard)).collect();
-                if may_have_site(query, message)
+                if may_have_site(query.site.only(), message)
                     && !shards.is_empty()
                     && !is_in_memory(bucket, Some(&shards), filter)
                 {

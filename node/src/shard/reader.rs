@@ -6,12 +6,13 @@ use super::message::{Receipts, ShardMsg, ShardView};
 use super::resources::ShardResources;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::query_context::QueryContext;
+use crate::query::watermark::ShardMark;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tokio::sync::oneshot;
 
 /// Read access to a shard. Cheap to clone. Its `async` methods fail if the actor does not answer.
@@ -46,6 +47,11 @@ impl ShardReader {
         timeout: Duration,
     ) -> Result<ShardView, ShardError> {
         self.mailbox.call(timeout, |reply| ShardMsg::View { ctx, reply }).await?
+    }
+
+    /// Returns the positions of the buckets that end after `from`; `None` if the shard is released, or its actor must do work first.
+    pub(crate) fn try_mark(&self, site: Option<&str>, from: EventTime) -> Option<ShardMark> {
+        self.mailbox.state()?.scan(|state| state.mark(site, from), |mark| mark)
     }
 
     /// Returns the receipts of blocks that these commits do not cover, by bucket and site.

@@ -3,6 +3,7 @@
 mod active;
 mod backlog;
 mod budgets;
+mod calls;
 mod hand_over;
 mod owners;
 mod passes;

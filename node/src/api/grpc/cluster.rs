@@ -1,36 +1,28 @@
 //! `Cluster`: calls between members.
 //!
 //! Owns: the messages of this service.
-//! Does not own: counting blocks (`router`), answering queries (`query`), comparing blocks (`anti_entropy`).
+//! Does not own: counting blocks (`router`), parts of answers (`partials`), comparing blocks (`anti_entropy`).
 
 use super::reads::{in_time, reserved};
 use super::{Inner, Services, schema_mismatch};
 use crate::query::job::JobOwner;
-use crate::query::live_queries::LivePartial;
 use crate::replication::anti_entropy::serve::BlockBatchStream;
 use crate::replication::router::LocalBlock;
 use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardReader, WriteTargets};
 use futures::StreamExt as _;
 use futures::future::join_all;
-use prost::Message as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::canonical::site_name;
-use tidemark_model::data::cardinality::KeptValues;
-use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, ScanContext, ranges_of};
-use tidemark_model::query::{Query, StoredUrls};
+use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::scan::DimensionOfBucket;
 use tidemark_proto::v1;
-use tidemark_server::explain::Step;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Dimensions in one census: more than any query needs whose answer is small enough.
 const MAX_CENSUS: usize = 100_000;
-/// Copies of a query while it runs. Its filters can have megabytes.
-const QUERY_COPIES: usize = 4;
 
 impl Inner {
     fn check_count(&self, shard_count: u32) -> Result<(), Status> {
@@ -87,84 +79,6 @@ impl Inner {
         Ok((ready, not_ready))
     }
 
-    async fn query_partial(&self, request: v1::PartialRequest) -> Result<Response<v1::PartialReply>, Status> {
-        // Taken before anything is read: the answer need not include later blocks.
-        let routing = Arc::clone(&self.router.routing.borrow());
-        let (shards, not_ready) =
-            self.shards(&routing, &request.shards, request.shard_count, &request.nodes)?;
-        let now = self.clock.now();
-        let wire = request.query.ok_or_else(|| Status::invalid_argument("query: is missing"))?;
-        // All nodes answer for the caller's time. The clock that closes buckets decides which of them are open.
-        let as_of = if request.as_of_ms > 0 { EventTime::from_unix_ms(request.as_of_ms) } else { now };
-        let mut query = Query::parse(&wire, &self.rules.schema, as_of)
-            .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
-        query.has_spread_urls = request.has_spread_urls;
-        let ranges: Vec<_> = ranges_of(&query).collect();
-        let asked: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
-        let gaps = self.gaps(&routing, query.site.only(), &asked, &ranges);
-        if let Some(order) = &request.derived_order {
-            query.set_derived_order(order);
-        }
-        let has_derived_order = query.derived_order.is_some();
-        query.stored_urls = StoredUrls::from_wire(request.stored_urls);
-        let keep_params = self.keep_params.clone();
-        let job = self.queries.budgets.admit(JobOwner::new(query.site.only(), request.is_for_link))?;
-        let _filters = job.reserve(QUERY_COPIES * wire.encoded_len())?;
-        let matching = job.run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
-        let (removes_parameters, query) = matching.await?;
-        schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
-        // Half of the limit for the shards' memory, half for the node's history.
-        let share = self.rules.dimension_values / (2 * self.rules.shards.get());
-        let context =
-            ScanContext { cutoffs: read_folds(request.folds)?, share, shares_totals: request.shares_totals };
-        // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
-        let lacks_blocks = self.resources.unreadable.has_any();
-        let is_kept = request.live && context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
-        let before = query.dimensions().into_iter().next().map(|_| self.newest_replacement(&ranges));
-        let steps = if request.explain { Step::root() } else { Step::default() };
-        let (mut part, version, unchanged) = if is_kept {
-            let known_version = request.known_version;
-            let live = self.queries.answer_live(&job, shards, query, context, now, known_version);
-            let LivePartial { part, version, is_unchanged } = live.await?;
-            (part, version, is_unchanged)
-        } else {
-            (steps.run(self.queries.answer(&job, shards, query, context, now)).await?, 0, false)
-        };
-        let unreadable = self.resources.unreadable.gap(&part.answered, &ranges, &self.history.committed());
-        for gap in gaps.into_iter().chain(unreadable) {
-            part.partial.facts.note_unreadable(gap);
-        }
-        let bounds = part.distinct.bounds(part.answered.len() as u32, share);
-        let rows_bytes = part.partial.counted_bytes();
-        let encoding = job.reserve(rows_bytes)?;
-        let partial = job.run_sized(rows_bytes, move || (!unchanged).then(|| part.partial.to_wire())).await?;
-        drop(encoding);
-        let reply = v1::PartialReply {
-            distinct_values: bounds
-                .map(|(dimension, at_most)| v1::DistinctValues {
-                    of: Some(write_dimension(dimension)),
-                    at_most,
-                })
-                .collect(),
-            partial,
-            answered: part.answered.iter().map(|shard| shard.get()).collect(),
-            not_ready,
-            version,
-            unchanged,
-            removes_parameters,
-            has_derived_order,
-            plan: steps.to_wire(),
-            replaced_days: before
-                .map(|before| v1::ReplacedDays { before, after: self.newest_replacement(&ranges) }),
-            ..v1::PartialReply::default()
-        };
-        reserved(reply, &job)
-    }
-
-    fn newest_replacement(&self, ranges: &[(EventTime, EventTime)]) -> u64 {
-        self.history.committed().history().map_or(0, |history| history.newest_replacement(ranges))
-    }
-
     async fn take_census(&self, request: v1::CensusRequest) -> Result<Response<v1::CensusReply>, Status> {
         if request.of.len() > MAX_CENSUS {
             return Err(Status::invalid_argument(format!(
@@ -205,28 +119,18 @@ impl Inner {
     }
 }
 
-fn read_dimension(wire: v1::DimensionOfBucket) -> Result<DimensionOfBucket, Status> {
+pub(super) fn read_dimension(wire: v1::DimensionOfBucket) -> Result<DimensionOfBucket, Status> {
     let bucket = BucketStart::from_unix_seconds(wire.bucket_start_s)
         .ok_or_else(|| Status::invalid_argument("bucket_start_s: is not the start of a bucket"))?;
     Ok(DimensionOfBucket { site: wire.site, bucket, dimension: wire.dimension })
 }
 
-fn write_dimension(dimension: &DimensionOfBucket) -> v1::DimensionOfBucket {
+pub(super) fn write_dimension(dimension: &DimensionOfBucket) -> v1::DimensionOfBucket {
     v1::DimensionOfBucket {
         site: dimension.site.clone(),
         bucket_start_s: dimension.bucket.as_unix_seconds(),
         dimension: dimension.dimension.clone(),
     }
-}
-
-fn read_folds(wire: Vec<v1::Fold>) -> Result<CardinalityCutoffs, Status> {
-    let mut folds = CardinalityCutoffs::default();
-    for fold in wire {
-        let dimension = fold.of.ok_or_else(|| Status::invalid_argument("folds: one has no dimension"))?;
-        let kept = KeptValues::new(&dimension.dimension, fold.max_kept_hash, fold.exceptions);
-        folds.keep(read_dimension(dimension)?, kept);
-    }
-    Ok(folds)
 }
 
 #[tonic::async_trait]
@@ -255,6 +159,20 @@ impl v1::cluster_server::Cluster for Services {
         request: Request<v1::PartialRequest>,
     ) -> Result<Response<v1::PartialReply>, Status> {
         in_time(request, |request| self.0.query_partial(request)).await
+    }
+
+    async fn query_partials(
+        &self,
+        request: Request<v1::PartialsRequest>,
+    ) -> Result<Response<v1::PartialsReply>, Status> {
+        in_time(request, |request| self.0.query_partials(request)).await
+    }
+
+    async fn stamp_ranges(
+        &self,
+        request: Request<v1::StampsRequest>,
+    ) -> Result<Response<v1::StampsReply>, Status> {
+        in_time(request, |request| self.0.stamp_ranges(request)).await.map(Response::new)
     }
 
     type WatchChangesStream = futures::stream::BoxStream<'static, Result<v1::ChangesReply, Status>>;

@@ -6,6 +6,7 @@
 use super::ShardState;
 use super::commits::PartlyCommitted;
 use crate::query::query_context::QueryContext;
+use crate::query::watermark::ShardMark;
 use crate::shard::message::ShardView;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use tidemark_history::day::DayStart;
 use tidemark_model::data::active;
 use tidemark_model::data::event::{GRACE, MAX_AHEAD};
 use tidemark_model::data::frame::Frame;
-use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::scan::{needs_bucket, ranges_of};
 
 /// Buckets that the window of `active`, with events slightly ahead of the clock, can touch.
@@ -44,6 +45,14 @@ impl ShardState {
         self.shard.buckets().filter(|bucket| starts.contains(&bucket.start())).cloned().collect()
     }
 
+    /// Returns the positions of the buckets that end after `from`.
+    pub(in crate::shard) fn mark(&self, site: Option<&str>, from: EventTime) -> Option<ShardMark> {
+        let buckets = self.shard.buckets().filter(|bucket| bucket.start().end() > from);
+        let in_memory = buckets.map(|bucket| (bucket.start(), Some(bucket.position(site))));
+        let evicted = self.journal_only.iter().map(|&start| (start, None));
+        (self.is_readable() && !self.is_released).then(|| in_memory.chain(evicted).collect())
+    }
+
     /// Returns the view. The shard must know the commits of the query.
     ///
     /// # Errors
@@ -64,7 +73,7 @@ impl ShardState {
         // Open buckets have not ended, or still wait for stragglers.
         let closed_before = ctx.now.minus(GRACE);
         (view.closed, view.open) =
-            buckets.into_iter().cloned().partition(|bucket| bucket.start().end() <= closed_before);
+            buckets.into_iter().partition(|bucket| bucket.start().end() <= closed_before);
         view.active_gap = self.active_gap(ctx, &view);
         view.first_open = view.open.first().map(|bucket| bucket.start());
         if view.active_gap.is_some() {
@@ -74,11 +83,7 @@ impl ShardState {
     }
 
     /// Returns the buckets in memory that count for the query. Notes in the view what is read elsewhere.
-    fn select_buckets(
-        &self,
-        ctx: &QueryContext,
-        view: &mut ShardView,
-    ) -> Result<Vec<&Arc<Frame>>, ViewError> {
+    fn select_buckets(&self, ctx: &QueryContext, view: &mut ShardView) -> Result<Vec<Arc<Frame>>, ViewError> {
         let QueryContext { query, committed, days, unreadable_days, .. } = ctx;
         let unloaded_day =
             |start: BucketStart| committed.coverage(start, self.shard.id()).err().map(|day| day.0);
@@ -93,6 +98,9 @@ impl ShardState {
         let mut buckets = Vec::new();
         for bucket in self.shard.buckets().filter(|bucket| needs_bucket(query, bucket.start())) {
             let start = bucket.start();
+            let Some(bucket) = ctx.watermark.rewind(self.shard.id(), bucket, query.site.only()) else {
+                continue;
+            };
             match self.partly_committed_buckets.get(&start) {
                 None => buckets.push(bucket),
                 // Daily rows cannot leave out a bucket.

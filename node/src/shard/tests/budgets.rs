@@ -76,6 +76,20 @@ async fn sketches_beyond_the_budget_are_refused_with_the_remedy() {
 }
 
 #[tokio::test]
+async fn a_query_beyond_the_budget_leaves_the_others_of_its_call_their_answers() {
+    let cluster = TestCluster::of(&["a"], |config| config.memory_budget_bytes = 128 << 20).await;
+    send_lists(&cluster, 1_500, 1, 0).await;
+    let requests =
+        vec![request(PAIRS, "visitors", false).into_inner(), request(&[], "views", false).into_inner()];
+    let mut client = ClusterClient::connect(cluster.url(0)).await.unwrap();
+    let reply =
+        client.query_partials(v1::PartialsRequest { requests, patience_ms: 0 }).await.unwrap().into_inner();
+    assert!(reply.outcomes[0].over_limit.contains(ASK_FOR_LESS), "{reply:?}");
+    assert!(reply.outcomes[1].reply.is_some());
+    wait_for_query_bytes(&cluster, |bytes| bytes == 0).await;
+}
+
+#[tokio::test]
 async fn a_site_that_holds_its_share_must_retry_and_others_need_not() {
     let cluster = TestCluster::of(&["a"], |config| config.memory_budget_bytes = 128 << 20).await;
     send_lists(&cluster, 1, 1, 0).await;

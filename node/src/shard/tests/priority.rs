@@ -5,6 +5,7 @@ use crate::committed::closed_tables::ClosedTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::job::QueryBudgets;
 use crate::query::query_context::QueryContext;
+use crate::query::shared_reads::SharedReads;
 use crate::shard::{AckCollector, CommitChange, IncomingBlock, ShardHandle};
 use futures::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +56,8 @@ fn context(version: u64) -> QueryContext {
         unreadable_days: BTreeMap::new(),
         is_outdated: Arc::default(),
         job: job.clone(),
+        watermark: Arc::default(),
+        seat: SharedReads::new(&job).seat(),
     }
 }
 

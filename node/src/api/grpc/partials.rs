@@ -1,0 +1,238 @@
+//! Calls of `Cluster` for parts of answers.
+//!
+//! Owns: checking each request, and the facts and encoding of its reply.
+//! Does not own: answering (`query`).
+
+use super::cluster::{read_dimension, write_dimension};
+use super::reads::reserved;
+use super::{Inner, schema_mismatch};
+use crate::query::call::NodeQuery;
+use crate::query::job::{Job, JobGuard, JobOwner};
+use crate::query::live_queries::LivePartial;
+use crate::shard::{ShardHandle, ShardReader};
+use prost::Message as _;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_model::data::allowance::MemoryMeter;
+use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::cardinality::KeptValues;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::query::scan::{CardinalityCutoffs, ScanContext, ranges_of};
+use tidemark_model::query::{Query, StoredUrls};
+use tidemark_proto::v1::{self, Cause};
+use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_QUERIES_PER_CALL, MAX_STAMPED_RANGES};
+use tidemark_server::explain::Step;
+use tokio::time::Instant;
+use tonic::{Response, Status};
+
+/// Copies of a query while it runs. Its filters can have megabytes.
+const QUERY_COPIES: usize = 4;
+
+/// A reply while its query runs.
+struct PendingReply {
+    job: JobGuard,
+    _filters: MemoryMeter,
+    ranges: Vec<(EventTime, EventTime)>,
+    gaps: Vec<String>,
+    steps: Step,
+    /// Has the fields that are known before the query runs.
+    reply: v1::PartialReply,
+}
+
+impl Inner {
+    pub(super) async fn query_partial(
+        &self,
+        request: v1::PartialRequest,
+    ) -> Result<Response<v1::PartialReply>, Status> {
+        let call = self.admit_call(&request)?;
+        let reply = self.replies(&call, vec![request], None).await.remove(0)?;
+        reserved(reply, &call)
+    }
+
+    pub(super) async fn query_partials(
+        &self,
+        v1::PartialsRequest { requests, patience_ms }: v1::PartialsRequest,
+    ) -> Result<Response<v1::PartialsReply>, Status> {
+        if !(1..=MAX_QUERIES_PER_CALL).contains(&requests.len()) {
+            let message =
+                format!("requests: has {} entries; send 1 to {MAX_QUERIES_PER_CALL}", requests.len());
+            return Err(Status::invalid_argument(message));
+        }
+        let call = self.admit_call(&requests[0])?;
+        let until =
+            Instant::now().checked_add(Duration::from_millis(patience_ms)).filter(|_| patience_ms > 0);
+        let replies = self.replies(&call, requests, until).await;
+        let reply = v1::PartialsReply { outcomes: replies.into_iter().map(outcome).collect() };
+        if reply.encoded_len() > MAX_MEMBER_MESSAGE_BYTES {
+            let status = Status::invalid_argument("the replies exceed one message; ask for each alone");
+            return Err(Cause::QueryTooLarge.attach_to(status));
+        }
+        reserved(reply, &call)
+    }
+
+    pub(super) async fn stamp_ranges(&self, request: v1::StampsRequest) -> Result<v1::StampsReply, Status> {
+        if request.ranges.len() > MAX_STAMPED_RANGES {
+            let message =
+                format!("ranges: has {} entries; at most {MAX_STAMPED_RANGES}", request.ranges.len());
+            return Err(Status::invalid_argument(message));
+        }
+        let mut ranges = Vec::new();
+        for range in &request.ranges {
+            ranges.push(EventTime::from_unix_ms(range.from_ms)..EventTime::from_unix_ms(range.to_ms));
+        }
+        let site = (request.site != "*").then(|| site_name(&request.site));
+        let job = self.queries.budgets.start(site.as_deref());
+        let shards: Vec<ShardReader> = self.router.local_shards.iter().map(ShardHandle::reader).collect();
+        Ok(v1::StampsReply { stamps: self.queries.stamps(&job, &shards, site.as_deref(), ranges).await? })
+    }
+
+    /// Starts the job that has the permit of a call.
+    fn admit_call(&self, first: &v1::PartialRequest) -> Result<JobGuard, Status> {
+        let site = first.query.as_ref().map(|query| site_name(&query.site));
+        Ok(self.queries.budgets.admit(JobOwner::new(site.as_deref(), first.is_for_link))?)
+    }
+
+    /// Returns a result for each request.
+    async fn replies(
+        &self,
+        call: &Job,
+        requests: Vec<v1::PartialRequest>,
+        until: Option<Instant>,
+    ) -> Vec<Result<v1::PartialReply, Status>> {
+        let now = self.clock.now();
+        let mut replies = Vec::new();
+        let mut queries = Vec::new();
+        let mut pending = Vec::new();
+        for (at, request) in requests.into_iter().enumerate() {
+            match self.begin_reply(call, request, now).await {
+                Ok((query, reply)) => {
+                    queries.push(query);
+                    pending.push((at, reply));
+                }
+                Err(status) => replies.push(Err(status)),
+            }
+        }
+        let results = self.queries.answer(call, queries, now, until).await;
+        for ((at, pending), result) in pending.into_iter().zip(results) {
+            let reply = match result {
+                Ok(partial) => self.finish_reply(pending, partial).await,
+                Err(refused) => Err(refused.into()),
+            };
+            replies.insert(at, reply);
+        }
+        replies
+    }
+
+    async fn begin_reply(
+        &self,
+        call: &Job,
+        request: v1::PartialRequest,
+        now: EventTime,
+    ) -> Result<(NodeQuery, PendingReply), Status> {
+        // Taken before anything is read: the answer need not include later blocks.
+        let routing = Arc::clone(&self.router.routing.borrow());
+        let (shards, not_ready) =
+            self.shards(&routing, &request.shards, request.shard_count, &request.nodes)?;
+        let wire = request.query.ok_or_else(|| Status::invalid_argument("query: is missing"))?;
+        // All nodes answer for the caller's time. The clock that closes buckets decides which of them are open.
+        let as_of = if request.as_of_ms > 0 { EventTime::from_unix_ms(request.as_of_ms) } else { now };
+        let mut query = Query::parse(&wire, &self.rules.schema, as_of)
+            .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
+        query.has_spread_urls = request.has_spread_urls;
+        let ranges: Vec<_> = ranges_of(&query).collect();
+        let asked: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
+        let gaps = self.gaps(&routing, query.site.only(), &asked, &ranges);
+        if let Some(order) = &request.derived_order {
+            query.set_derived_order(order);
+        }
+        query.stored_urls = StoredUrls::from_wire(request.stored_urls);
+        let keep_params = self.keep_params.clone();
+        let job =
+            self.queries.budgets.start_within(call, JobOwner::new(query.site.only(), request.is_for_link));
+        let filters = job.reserve(QUERY_COPIES * wire.encoded_len())?;
+        let matching = job.run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
+        let (removes_parameters, query) = matching.await?;
+        schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
+        let scan_context = ScanContext {
+            cutoffs: read_folds(request.folds)?,
+            share: self.share_of_values(),
+            shares_totals: request.shares_totals,
+        };
+        // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
+        let lacks_blocks = self.resources.unreadable.has_any();
+        let is_kept = request.live && scan_context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
+        let replaced_days = (!query.dimensions().is_empty())
+            .then(|| v1::ReplacedDays { before: self.newest_replacement(&ranges), after: 0 });
+        let reply = v1::PartialReply {
+            not_ready,
+            removes_parameters,
+            has_derived_order: query.derived_order.is_some(),
+            replaced_days,
+            ..v1::PartialReply::default()
+        };
+        let steps = if request.explain { Step::root() } else { Step::default() };
+        let known_version = is_kept.then_some(request.known_version);
+        let query = NodeQuery {
+            job: Job::clone(&job),
+            shards,
+            query,
+            scan_context,
+            known_version,
+            steps: steps.clone(),
+        };
+        Ok((query, PendingReply { job, _filters: filters, ranges, gaps, steps, reply }))
+    }
+
+    async fn finish_reply(
+        &self,
+        PendingReply { job, ranges, gaps, steps, mut reply, .. }: PendingReply,
+        LivePartial { mut part, version, is_unchanged }: LivePartial,
+    ) -> Result<v1::PartialReply, Status> {
+        let unreadable = self.resources.unreadable.gap(&part.answered, &ranges, &self.history.committed());
+        for gap in gaps.into_iter().chain(unreadable) {
+            part.partial.facts.note_unreadable(gap);
+        }
+        for (dimension, at_most) in part.distinct.bounds(part.answered.len() as u32, self.share_of_values()) {
+            reply.distinct_values.push(v1::DistinctValues { of: Some(write_dimension(dimension)), at_most });
+        }
+        if let Some(days) = &mut reply.replaced_days {
+            days.after = self.newest_replacement(&ranges);
+        }
+        reply.answered = part.answered.iter().map(|shard| shard.get()).collect();
+        let rows_bytes = part.partial.counted_bytes();
+        let _encoding = job.reserve(rows_bytes)?;
+        let partial =
+            job.run_sized(rows_bytes, move || (!is_unchanged).then(|| part.partial.to_wire())).await?;
+        Ok(v1::PartialReply { partial, version, unchanged: is_unchanged, plan: steps.to_wire(), ..reply })
+    }
+
+    /// Half of the limit on values is for the shards' memory, half for the node's history.
+    fn share_of_values(&self) -> u32 {
+        self.rules.dimension_values / (2 * self.rules.shards.get())
+    }
+
+    fn newest_replacement(&self, ranges: &[(EventTime, EventTime)]) -> u64 {
+        self.history.committed().history().map_or(0, |history| history.newest_replacement(ranges))
+    }
+}
+
+fn outcome(reply: Result<v1::PartialReply, Status>) -> v1::PartialOutcome {
+    match reply {
+        Ok(reply) => v1::PartialOutcome { reply: Some(reply), over_limit: String::new() },
+        Err(status) if Cause::from_status(&status) == Cause::QueryTooLarge => {
+            v1::PartialOutcome { reply: None, over_limit: status.message().to_owned() }
+        }
+        Err(_) => v1::PartialOutcome::default(),
+    }
+}
+
+fn read_folds(wire: Vec<v1::Fold>) -> Result<CardinalityCutoffs, Status> {
+    let mut folds = CardinalityCutoffs::default();
+    for fold in wire {
+        let dimension = fold.of.ok_or_else(|| Status::invalid_argument("folds: one has no dimension"))?;
+        let kept = KeptValues::new(&dimension.dimension, fold.max_kept_hash, fold.exceptions);
+        folds.keep(read_dimension(dimension)?, kept);
+    }
+    Ok(folds)
+}

@@ -1,0 +1,124 @@
+//! A cold table as a source of a pass.
+//!
+//! Owns: the request for the part of the table that the pass needs, and scanning its rows.
+//! Does not own: reading it for several queries (`shared_reads`), late values beside it (`value_counts`).
+
+use super::{Reading, count_rows, order_measure};
+use crate::query::day_merger::ScannedPiece;
+use crate::query::pass::ReadPass;
+use crate::query::plan::first_pages_for_days;
+use crate::query::query_context::QueryContext;
+use crate::query::segment_selection::SelectedCold;
+use crate::query::shared_reads::{TableRows, Ticket};
+use crate::query::value_counts::{late_buckets, with_cut_buckets};
+use std::sync::Arc;
+use tidemark_history::day::DayStart;
+use tidemark_history::format::cold::{ColdRequest, ColdRows, Purpose};
+use tidemark_history::reader::{ReadError, ShardSet};
+use tidemark_model::data::allowance::Stopped;
+use tidemark_model::query::scan::ScanResult;
+use tidemark_server::explain::Step;
+
+/// Requests of a pass. Each is made when its table is read, because filters and lists of pages can have megabytes.
+pub(in crate::query) struct ColdRequests {
+    pub(super) ctx: Arc<QueryContext>,
+    pub(super) pass: ReadPass,
+    /// Not set if the pass reads all shards.
+    pub(super) shards: Option<ShardSet>,
+    pub(super) first_pages: Option<usize>,
+}
+
+impl ColdRequests {
+    /// Returns the request for the table that has these days.
+    pub(in crate::query) fn for_days(&self, days: &[DayStart]) -> ColdRequest {
+        let query = &self.ctx.query;
+        let mut request = ColdRequest::of_query(query, days);
+        request.shards.clone_from(&self.shards);
+        request.shares_totals = self.shards.is_some() && self.ctx.scan_context.shares_totals;
+        match &self.pass {
+            ReadPass::Everything | ReadPass::Live(_) => {}
+            ReadPass::UrlSums(_) => {
+                request.purpose = Purpose::Rank;
+                request.first_pages =
+                    self.first_pages.map(|most| first_pages_for_days(most, days.len(), query));
+                request.measures.retain(|measure| measure.name == order_measure(query));
+            }
+            ReadPass::Winners(winners) => request.pages = winners.page_names(query),
+        }
+        request
+    }
+}
+
+impl Reading<'_> {
+    /// Offers to share the read of a table, unless cutoffs divide the request, or the query must save memory.
+    pub(super) fn announce(&self, file: &SelectedCold) -> Option<Ticket> {
+        let can_share = self.ctx.scan_context.cutoffs.is_empty() && !self.ctx.job.is_sequential();
+        can_share.then(|| self.ctx.seat.announce(file, &self.cold_requests))
+    }
+
+    pub(super) async fn read_cold(
+        &self,
+        file: &SelectedCold,
+        ticket: Option<Ticket>,
+        days: &[DayStart],
+    ) -> Result<Vec<ScannedPiece>, ReadError> {
+        let executor = self.executor;
+        let shared = match ticket {
+            Some(ticket) => self.ctx.seat.rows(executor, &file.segment, ticket).await,
+            None => None,
+        };
+        let mut request = self.cold_requests.for_days(&file.days);
+        let late = late_buckets(self.ctx, &file.days, &self.uncommitted, &request);
+        let cut_request = executor.split_off_cut_buckets(&mut request, self.ctx);
+        let TableRows { rows, reader } = match shared {
+            Some(shared) => shared,
+            None => {
+                let reader = Arc::new(executor.reader(&self.ctx.job));
+                let rows = reader.cold_rows(&file.segment, request).await;
+                TableRows { rows, reader }
+            }
+        };
+        let mut rows = rows?;
+        if let Some(request) = cut_request {
+            rows = with_cut_buckets(&rows, &*reader.cold_rows(&file.segment, request).await?);
+        }
+        let counts = executor.count_cold_values(&file.segment, self.ctx, &late).await?;
+        if let ReadPass::UrlSums(sums) = &self.pass {
+            sums.note_salted_urls(&rows.salted_urls);
+            for (start, &most) in &rows.left_out {
+                sums.note_left_out(self.ctx.query.step_of(start.time()), most);
+            }
+        }
+
+        let ctx = Arc::clone(self.ctx);
+        let pass = self.pass.clone();
+        let days = days.to_vec();
+        let scan = self.ctx.job.run(move || (scan_by_day(&rows, &days, &ctx, &pass), rows.facts.clone()));
+        let (scans, facts) = scan.await.map_err(|_| Stopped)?;
+        let mut scans: Vec<ScanResult> = scans.into_iter().map(count_rows).collect();
+        if let Some(last) = scans.last_mut() {
+            last.partial.facts.merge(&facts);
+            last.distinct.merge(&counts);
+        }
+        let step = Step::current();
+        for section in facts.from_tables.iter().filter(|_| step.is_recorded()) {
+            step.count(&format!("from {section}"), 1);
+        }
+        Ok(scans.into_iter().map(ScannedPiece::committed).collect())
+    }
+}
+
+/// Returns a scan for each of these days, with the rows from that day up to the next one.
+fn scan_by_day(rows: &ColdRows, days: &[DayStart], ctx: &QueryContext, pass: &ReadPass) -> Vec<ScanResult> {
+    let mut rest = rows.frames.as_slice();
+    let mut scans = Vec::new();
+    for next in days.iter().skip(1).map(Some).chain([None]) {
+        let count = rest.partition_point(|frame| next.is_none_or(|&next| DayStart::of(frame.start()) < next));
+        let (frames, later) = rest.split_at(count);
+        rest = later;
+        let mut scanned = pass.scan(frames.iter().cloned(), ctx);
+        scanned.partial.note_salted_urls(&rows.salted_urls, &ctx.query);
+        scans.push(scanned);
+    }
+    scans
+}

@@ -1,0 +1,103 @@
+//! Stamps: numbers that change with the events of a site in a range of time.
+//!
+//! Owns: deriving them from the records of the catalog and the sizes of uncommitted buckets. No file is read.
+//! Does not own: the caches that rely on them (`tidemark-coordinator`).
+//!
+//! A stamp also changes if the same events take another form, by a commit or a compaction.
+
+use super::job::Job;
+use super::segment_selection::may_have_site;
+use super::watermark::Watermark;
+use super::{QueryExecutor, QueryRefused};
+use crate::committed::history::HistoryError;
+use crate::shard::ShardReader;
+use std::ops::Range;
+use std::sync::Arc;
+use tidemark_history::catalog::History;
+use tidemark_model::data::dictionary::mix;
+use tidemark_model::data::time::EventTime;
+
+/// A record or a bucket, with the times of its events.
+struct Piece {
+    times: Range<EventTime>,
+    /// Not set if its events are unknown.
+    hash: Option<u64>,
+}
+
+impl Piece {
+    fn new(times: Range<EventTime>, identity: &[u64]) -> Self {
+        let parts = [times.start, times.end].map(|time| time.as_unix_ms() as u64);
+        Self { times, hash: Some(parts.iter().chain(identity).fold(0, |hash, part| mix(hash ^ part))) }
+    }
+}
+
+impl QueryExecutor {
+    /// Returns a stamp for each range.
+    pub(crate) async fn stamps(
+        &self,
+        job: &Job,
+        shards: &[ShardReader],
+        site: Option<&str>,
+        ranges: Vec<Range<EventTime>>,
+    ) -> Result<Vec<u64>, QueryRefused> {
+        let from = ranges.iter().map(|range| range.start).min().unwrap_or(EventTime::MAX);
+        // A bucket may leave its shard meanwhile. With the commits before and after, such a stamp equals no other.
+        let before = self.loaded_history()?;
+        let watermark = self.watermark(job, shards, site, from).await?;
+        drop(self.history.hand_over.pause().await);
+        let after = self.loaded_history()?;
+        let site = site.map(str::to_owned);
+        let stamps = job.run(move || {
+            let mut pieces = uncommitted_pieces(&watermark);
+            for history in [before, after] {
+                pieces.extend(committed_pieces(&history, site.as_deref(), from));
+            }
+            ranges.iter().map(|range| stamp(&pieces, range)).collect::<Option<Vec<u64>>>()
+        });
+        stamps.await?.ok_or_else(|| QueryRefused::Unavailable("only the journal has some events".to_owned()))
+    }
+
+    fn loaded_history(&self) -> Result<Arc<History>, QueryRefused> {
+        let history = self.history.committed().history().cloned();
+        history.ok_or_else(|| QueryRefused::Unavailable(HistoryError::NotLoaded.to_string()))
+    }
+}
+
+fn stamp(pieces: &[Piece], range: &Range<EventTime>) -> Option<u64> {
+    let mut within =
+        pieces.iter().filter(|piece| piece.times.start < range.end && range.start < piece.times.end);
+    within.try_fold(0_u64, |sum, piece| Some(sum.wrapping_add(piece.hash?)))
+}
+
+fn uncommitted_pieces(watermark: &Watermark) -> Vec<Piece> {
+    let mut pieces = Vec::new();
+    for (shard, mark) in &watermark.shards {
+        let shard = u64::from(shard.get());
+        // A shard without a mark must not look like an empty one.
+        pieces.push(Piece::new(EventTime::EPOCH..EventTime::MAX, &[shard, 0]));
+        for (bucket, position) in mark {
+            let times = bucket.time()..bucket.end();
+            match position {
+                Some(position) if position.events() == 0 => {}
+                Some(position) => pieces.push(Piece::new(times, &[shard, position.events()])),
+                None => pieces.push(Piece { times, hash: None }),
+            }
+        }
+    }
+    pieces
+}
+
+fn committed_pieces(history: &History, site: Option<&str>, from: EventTime) -> Vec<Piece> {
+    let mut pieces = vec![Piece::new(EventTime::EPOCH..EventTime::MAX, &[history.damaged().len() as u64])];
+    for day in history.all_days().filter(|day| day.start().end() > from) {
+        if let Some(replacement) = day.replacement() {
+            pieces.push(Piece::new(day.start().time()..day.start().end(), &[replacement.number]));
+        }
+        for bucket in day.open_buckets() {
+            let commits =
+                day.bucket(bucket).commits.iter().filter(|commit| may_have_site(site, commit.message()));
+            pieces.extend(commits.map(|commit| Piece::new(bucket.time()..bucket.end(), &[commit.number()])));
+        }
+    }
+    pieces
+}
