@@ -1,6 +1,7 @@
 //! One query, search or update: its permits, its memory, and its computations.
 
 use super::{FairQueue, Lease, MemoryError, Reader};
+use crate::query::Gathering;
 use bytes::Bytes;
 use std::num::NonZeroUsize;
 use std::panic::resume_unwind;
@@ -42,7 +43,13 @@ impl ReadResources {
     /// Starts a job. It keeps the permits until its last computation has ended.
     pub(crate) fn job(self: &Arc<Self>, reader: &Reader, permits: Option<Permits>) -> Job {
         let memory = Arc::new(self.memory.empty(reader.owner()));
-        let state = JobState { resources: Arc::clone(self), reader: reader.clone(), memory, permits };
+        let state = JobState {
+            resources: Arc::clone(self),
+            reader: reader.clone(),
+            memory,
+            permits,
+            gathering: Gathering::default(),
+        };
         Job { state: Arc::new(state), abandoned: None }
     }
 }
@@ -60,6 +67,7 @@ struct JobState {
     reader: Reader,
     memory: Arc<Reservation>,
     permits: Option<Permits>,
+    gathering: Gathering,
 }
 
 impl Job {
@@ -69,6 +77,11 @@ impl Job {
 
     pub(crate) fn is_for_link(&self) -> bool {
         self.state.reader.is_link
+    }
+
+    /// Returns the job's queries that are about to ask the nodes.
+    pub(crate) fn gathering(&self) -> &Gathering {
+        &self.state.gathering
     }
 
     /// Starts another job for the same reader, without permits.

@@ -8,3 +8,4 @@ pub(crate) mod readiness;
 pub(crate) mod regions;
 pub(crate) mod routing;
 pub(crate) mod shared_links;
+pub(crate) mod stamps;

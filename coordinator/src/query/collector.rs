@@ -1,10 +1,10 @@
 //! Collects the partials of a query from the nodes, in one to three rounds.
 //!
-//! Owns: the rounds and their time limits, and checking replies.
+//! Owns: the rounds and their time limits.
 //! Does not own: failover between nodes (`scheduler`, `round`), the need for a census and its result (`cardinality`), merging
-//! (`query`).
+//! (`query`), the calls for partials (`node_call`).
 //!
-//! 1. One node per shard is asked for a partial. Nearly always this round is the only one.
+//! 1. One node per shard is asked for a partial. Nearly always this round is the only one. The queries of a screen share it (`gathering`).
 //! 2. If all nodes together may have more values of a dimension than the limit, the nodes whose replies count are asked for the
 //!    smallest hashes of the values (a census).
 //! 3. If there are more values, the nodes are asked for partials again, with the cutoffs that follow from the census.
@@ -18,6 +18,11 @@
 //! without a reply in a later round is missing from the answer: its earlier partial has other cutoffs, so some values would
 //! show only a part of their numbers.
 
+mod gathering;
+mod node_call;
+
+pub(crate) use gathering::Gathering;
+
 use super::cardinality::{self, CensusUnion};
 use super::error::AnswerError;
 use super::latency::LatencyTracker;
@@ -25,22 +30,23 @@ use super::node_partial::{CollectedPartials, NodePartial};
 use super::partial_cache::PartialCache;
 use super::round::{FanoutRound, NodeReply, ReplyData, RoundResult};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
-use crate::admission::{Job, Lease, MemoryError};
+use crate::admission::{Job, Lease};
 use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::{Peer, ReadRouting};
 use crate::metrics::CoordinatorMetrics;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use prost::Message as _;
+use gathering::WaitingQuery;
+use node_call::{Outcome, Question};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::query::Query;
-use tidemark_model::query::answer::size::decoded_bytes;
-use tidemark_model::query::partial::{Partial, PartialFacts};
+use tidemark_model::query::partial::PartialFacts;
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
+use tokio::sync::oneshot;
 
 /// Memory of a reply while it is read, in multiples of its encoded size.
 const REPLY_FACTOR: usize = 2;
@@ -64,14 +70,8 @@ pub(super) struct PartialCollector<'a> {
 impl PartialCollector<'_> {
     /// Runs all rounds that the query needs.
     pub(super) async fn run(&self) -> Result<CollectedPartials, AnswerError> {
-        let first = Step::new("ask the nodes").run(self.first_round()).await;
-        if !self.query.is_part() {
-            for &latency in &first.latencies {
-                self.latencies.record(self.query.site.name(), latency);
-            }
-        }
-        let mut collected = collected(first)?;
-        if self.has_spread_urls(collected.replies.iter()) {
+        let mut collected = Step::new("ask the nodes").run(self.first_round()).await?;
+        if has_spread_urls(self.query, &contents(&collected)) {
             // A row that one node has dropped may be large together with that of the other spelling.
             let mut query = Query::clone(self.query);
             query.has_spread_urls = true;
@@ -89,7 +89,7 @@ impl PartialCollector<'_> {
             collected.replies = replies;
             collected.missing.extend(missing);
         }
-        let contested = self.contested(collected.replies.iter());
+        let contested = self.contested(&contents(&collected));
         if contested.is_empty() {
             return Ok(collected);
         }
@@ -124,41 +124,84 @@ impl PartialCollector<'_> {
         Ok(collected)
     }
 
-    /// Returns true if nodes took the rows of a URL for those of one shard, although a site is stored in several spellings.
-    fn has_spread_urls<'a>(&self, replies: impl Iterator<Item = &'a NodeReply<NodePartial>>) -> bool {
-        self.query.has_shard_local_groups()
-            && PartialFacts::have_several_spellings(replies.map(|reply| &reply.content.partial.facts))
-    }
-
     /// Nodes keep the partials of a repeated query, so these must not depend on what other nodes have read.
     fn shares_totals(&self) -> bool {
         self.cache.is_none()
     }
 
-    /// Asks for partials of all shards. Waits until the deadline, but only for half of the time if the shards that answered must be
-    /// asked again anyway. Otherwise one shard without a reply would use up the time of all others.
-    async fn first_round(&self) -> RoundResult<NodePartial> {
+    /// Asks for partials of all shards, together with the job's other queries of this moment.
+    async fn first_round(&self) -> Result<CollectedPartials, AnswerError> {
+        let question = self.question(&[], self.shares_totals());
+        let (result, shared) = oneshot::channel();
+        let waiting = WaitingQuery {
+            question: Arc::clone(&question),
+            routing: self.peers.routing(),
+            deadline: self.deadline,
+            result,
+        };
+        self.ask_for_group(self.job.gathering().join(waiting).await).await;
+        match shared.await {
+            Ok(result) => collected(result),
+            Err(_) => collected_alone(&self.ask_all_shards(&[question]).await),
+        }
+    }
+
+    /// Runs one round for several queries. Each that gets no result from it asks alone.
+    async fn ask_for_group(&self, group: Vec<WaitingQuery>) {
+        if group.len() < 2 {
+            return;
+        }
+        Step::current().count("queries", group.len() as u64);
+        let questions: Vec<Arc<Question>> = group.iter().map(|query| Arc::clone(&query.question)).collect();
+        let round = self.ask_all_shards(&questions).await;
+        // Each of the replies alone may fit.
+        if round.refusal.as_ref().is_some_and(AnswerError::is_too_large) {
+            return;
+        }
+        for (at, query) in group.into_iter().enumerate() {
+            if let Some(result) = round.for_question(at) {
+                _ = query.result.send(result);
+            }
+        }
+    }
+
+    /// Waits until the deadline, but only for half of the time if the shards that answered must be asked again anyway. Otherwise one shard
+    /// without a reply would use up the time of all others.
+    async fn ask_all_shards(&self, questions: &[Arc<Question>]) -> RoundResult<Vec<Outcome>> {
         let scheduler =
             |routing: &ReadRouting| FanoutScheduler::for_all_shards(routing, self.timing(self.deadline));
-        let half = self.deadline.half();
-        let send = |request: &ShardRequest| self.request_partial(request, &[], self.shares_totals());
+        let send = |request: &ShardRequest| self.call_node(request, questions);
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
-        round.run_until(half.at()).await;
-        if !round.is_over()
-            && (!self.contested(round.replies()).is_empty() || self.has_spread_urls(round.replies()))
-        {
-            return round.finish(half);
+        let mut end = self.deadline.half();
+        round.run_until(end.at()).await;
+        if round.is_over() || !self.needs_further_round(questions, round.replies().collect()) {
+            end = self.deadline;
+            round.run_until(end.at()).await;
         }
-        round.run_until(self.deadline.at()).await;
-        round.finish(self.deadline)
+        let result = round.finish(end);
+        if !self.query.is_part() {
+            for &latency in &result.latencies {
+                self.latencies.record(self.query.site.name(), latency);
+            }
+        }
+        result
+    }
+
+    fn needs_further_round(
+        &self,
+        questions: &[Arc<Question>],
+        replies: Vec<&NodeReply<Vec<Outcome>>>,
+    ) -> bool {
+        questions.iter().enumerate().any(|(at, question)| {
+            let partials: Vec<&NodePartial> =
+                replies.iter().filter_map(|reply| reply.content[at].partial()).collect();
+            !self.contested(&partials).is_empty() || has_spread_urls(&question.query, &partials)
+        })
     }
 
     /// Returns the dimensions of buckets that may exceed the limit.
-    fn contested<'a>(
-        &self,
-        replies: impl Iterator<Item = &'a NodeReply<NodePartial>>,
-    ) -> Vec<v1::DimensionOfBucket> {
-        let replies: Vec<&v1::PartialReply> = replies.map(|reply| &*reply.content.reply).collect();
+    fn contested(&self, partials: &[&NodePartial]) -> Vec<v1::DimensionOfBucket> {
+        let replies: Vec<&v1::PartialReply> = partials.iter().map(|content| &*content.reply).collect();
         let share = cardinality::shard_share(self.value_limit, self.shard_count);
         cardinality::contested(&replies, share, self.value_limit)
     }
@@ -207,10 +250,11 @@ impl PartialCollector<'_> {
     ) -> Result<CollectedPartials, AnswerError> {
         let timing = self.timing(self.deadline);
         let scheduler = |routing: &ReadRouting| FanoutScheduler::for_shards(routing, participants, timing);
-        let send = |request: &ShardRequest| self.request_partial(request, cutoffs, false);
+        let questions = [self.question(cutoffs, false)];
+        let send = |request: &ShardRequest| self.call_node(request, &questions);
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
         round.run_until(self.deadline.at()).await;
-        collected(round.finish(self.deadline))
+        collected_alone(&round.finish(self.deadline))
     }
 
     fn timing(&self, deadline: Deadline) -> FanoutTiming {
@@ -221,74 +265,6 @@ impl PartialCollector<'_> {
             self.latencies.hedge_delay(self.query.site.name())
         };
         FanoutTiming { hedge_delay, until: deadline.at() }
-    }
-
-    fn request_partial(
-        &self,
-        request: &ShardRequest,
-        cutoffs: &[v1::Fold],
-        shares_totals: bool,
-    ) -> BoxFuture<'static, Result<NodeReply<NodePartial>, NodeFailure>> {
-        let job = self.job.clone();
-        let received = Arc::new(job.empty_lease());
-        let client = self.peers.metered_cluster(&request.peer.address, &received, REPLY_FACTOR);
-        let cached = self.cache.map(|cache| cache.find(request, cutoffs)).unwrap_or_default();
-        let message = self.deadline.request(v1::PartialRequest {
-            query: Some(self.query.to_node_wire()),
-            shards: request.shards.clone(),
-            shard_count: self.shard_count,
-            folds: cutoffs.to_vec(),
-            as_of_ms: self.query.as_of.as_unix_ms(),
-            live: self.cache.is_some(),
-            known_version: cached.as_ref().map_or(0, |cached| cached.reply.version),
-            measures: self.measures.to_vec(),
-            nodes: self.peers.routing().settled_nodes().to_vec(),
-            shares_totals,
-            stored_urls: self.query.stored_urls.to_wire(),
-            derived_order: self.query.derived_order_to_wire(),
-            has_spread_urls: self.query.has_spread_urls,
-            explain: Step::current().is_recorded(),
-            is_for_link: self.job.is_for_link(),
-        });
-        let ShardRequest { peer, shards, .. } = request.clone();
-        let query = Arc::clone(self.query);
-        async move {
-            let mut reply = client?.query_partial(message).await?.into_inner();
-            record_plan(&mut reply);
-            reply.answered.sort_unstable();
-            // Shards that are included twice, or were not requested, cannot be taken out of the partial.
-            let is_unique = reply.answered.is_sorted_by(|a, b| a < b);
-            if !is_unique || !reply.answered.iter().all(|shard| shards.binary_search(shard).is_ok()) {
-                return Err(NodeFailure::new("answered for shards that it was not asked for"));
-            }
-            let answered = reply.answered.clone();
-            let (partial, memory) = match (reply.unchanged, cached) {
-                (false, _) => {
-                    let partial = reply.partial.take().unwrap_or_default();
-                    let other_bytes = 4 * reply.encoded_len();
-                    let decoding = job.compute(4 * received.bytes(), move |job| {
-                        let _received = received;
-                        let memory = job.lease(decoded_bytes(&partial, &query) + other_bytes)?;
-                        Ok::<_, MemoryError>((Partial::from_wire(partial, &query), memory))
-                    });
-                    let (decoded, memory) = decoding.await?;
-                    (Arc::new(decoded.ok_or_else(unreadable)?), Arc::new(memory))
-                }
-                (true, Some(cached)) if cached.reply.answered == answered => {
-                    reply.distinct_values.clone_from(&cached.reply.distinct_values);
-                    (cached.partial, cached.memory)
-                }
-                (true, _) => return Err(unreadable()),
-            };
-            let data = if partial.facts.ask_another_owner {
-                ReplyData::Incomplete { rows: partial.facts.rows_scanned }
-            } else {
-                ReplyData::Complete
-            };
-            let content = NodePartial { partial, memory, reply: Arc::new(reply) };
-            Ok(NodeReply { peer, answered, requested: shards, data, content })
-        }
-        .boxed()
     }
 
     fn request_census(
@@ -321,17 +297,14 @@ impl PartialCollector<'_> {
     }
 }
 
-/// Moves the steps of a node into the current step.
-fn record_plan(reply: &mut v1::PartialReply) {
-    let step = Step::current();
-    if !step.is_recorded() {
-        return;
-    }
-    if reply.plan.is_empty() {
-        Step::new("no plan").note("this node is older than 0.4.0; the sums lack its rows and bytes");
-    }
-    step.attach(std::mem::take(&mut reply.plan));
-    step.count("bytes of reply", reply.encoded_len() as u64);
+fn contents(collected: &CollectedPartials) -> Vec<&NodePartial> {
+    collected.replies.iter().map(|reply| &reply.content).collect()
+}
+
+/// Returns true if nodes took the rows of a URL for those of one shard, although a site is stored in several spellings.
+fn has_spread_urls(query: &Query, partials: &[&NodePartial]) -> bool {
+    query.has_shard_local_groups()
+        && PartialFacts::have_several_spellings(partials.iter().map(|content| &content.partial.facts))
 }
 
 /// Returns the node that answered for each shard.
@@ -350,4 +323,9 @@ fn collected(round: RoundResult<NodePartial>) -> Result<CollectedPartials, Answe
         Some(refusal) => Err(refusal),
         None => Ok(CollectedPartials { replies: round.replies, missing: round.missing }),
     }
+}
+
+fn collected_alone(round: &RoundResult<Vec<Outcome>>) -> Result<CollectedPartials, AnswerError> {
+    let Some(result) = round.for_question(0) else { unreachable!("a call for one query fails as a whole") };
+    collected(result)
 }

@@ -26,7 +26,7 @@ pub struct RefreshCache {
 }
 
 /// Partials of the last answer to a query, by node address and requested shards.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct PartialCache {
     /// Query of the cached partials. Its times are absolute, so it changes as time passes.
     query: Option<Query>,
@@ -35,7 +35,7 @@ pub(super) struct PartialCache {
 }
 
 /// Everything that determines an answer, apart from the query.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 struct AnswerInputs {
     /// Requested shards, address of the node, version of its reply, and the nodes that it reports as missing.
     versions: Vec<(Vec<u32>, String, u64, Vec<String>)>,

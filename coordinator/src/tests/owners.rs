@@ -379,3 +379,39 @@ async fn owners_are_reported_at_once_if_all_their_schemas_lack_a_measure() {
     assert_eq!((&answer["facts"]["shardsAnswered"], took), (&json!(0), Duration::ZERO));
     assert_eq!(answer["facts"]["complete"], json!(false));
 }
+
+/// Asks for a screen of the totals and of all pages. Returns the views in each of them.
+async fn views_of_screen(cluster: &PausedCluster) -> [u64; 2] {
+    let screen = json!({"queries": [totals(), {"site": "s.de", "groupBy": ["url"]}]});
+    let (_, body) = cluster.request(Method::POST, "/v1/screen", screen.to_string()).await;
+    let reply: Value = serde_json::from_slice(&body).unwrap();
+    [0, 1].map(|at: usize| {
+        let rows = reply["answers"][at]["rows"].as_array().unwrap();
+        rows.iter().map(|row| row[at].as_u64().unwrap()).sum()
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_screen_takes_one_call_per_node_and_single_calls_for_an_old_one() {
+    let cluster = PausedCluster::of(2).await;
+    cluster.ingest(traffic());
+    cluster.nodes[1].set_behavior(Behavior::AnswersSingleQueries);
+    assert_eq!(views_of_screen(&cluster).await, [1000; 2]);
+    assert_eq!(cluster.nodes[0].take_calls(), [NodeCall::Partials(2), NodeCall::Partial, NodeCall::Partial]);
+    assert_eq!(cluster.nodes[1].take_calls(), [NodeCall::Partial; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_queries_of_a_screen_move_to_the_next_owner_together() {
+    for behavior in
+        [Behavior::Slow(5 * HEDGE), Behavior::LacksHistory, Behavior::Fails(Status::internal("broken"))]
+    {
+        let cluster = PausedCluster::of(2).await;
+        cluster.ingest(traffic());
+        cluster.nodes[0].set_behavior(behavior);
+        assert_eq!(views_of_screen(&cluster).await, [1000; 2]);
+        let mut calls = cluster.nodes[1].take_calls();
+        calls.retain(|call| *call != NodeCall::Partial);
+        assert_eq!(calls, [NodeCall::Partials(2); 2]);
+    }
+}

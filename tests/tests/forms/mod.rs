@@ -7,4 +7,5 @@ pub(crate) mod months;
 mod old_days;
 mod runner;
 mod stories;
+mod shared_pass;
 pub(crate) mod support;

@@ -37,6 +37,8 @@ pub(crate) const HISTORY_GAP: &str = "history cannot be read";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NodeCall {
     Partial,
+    /// A call for this many partials.
+    Partials(usize),
     FoldedPartial,
     Census,
     Rows,
@@ -63,6 +65,8 @@ pub(crate) enum Behavior {
     ReportsMissing(Vec<String>),
     /// Ignores a derived order, like nodes up to 0.3.0.
     OrdersBySums,
+    /// Knows neither calls for several partials nor stamps, like nodes up to 0.4.0.
+    AnswersSingleQueries,
     /// Sends a partial that matches no query.
     SendsGarbage,
     RefusesRows(v1::RefusalReason),
@@ -168,6 +172,13 @@ impl FakeNodeState {
                 Ok(Behavior::Healthy)
             }
             behavior => Ok(behavior),
+        }
+    }
+
+    fn check_version(&self) -> Result<(), Status> {
+        match *self.behavior.lock().unwrap() {
+            Behavior::AnswersSingleQueries => Err(Status::unimplemented("")),
+            _ => Ok(()),
         }
     }
 
@@ -328,6 +339,39 @@ impl Cluster for FakeNodeState {
             _ => self.partial(&request, &[]),
         };
         Ok(Response::new(reply))
+    }
+
+    /// Each query counts as a call of its own, too.
+    async fn query_partials(
+        &self,
+        request: Request<v1::PartialsRequest>,
+    ) -> Result<Response<v1::PartialsReply>, Status> {
+        self.check_version()?;
+        let requests = request.into_inner().requests;
+        self.calls.lock().unwrap().push(NodeCall::Partials(requests.len()));
+        let calls: Vec<_> =
+            requests.into_iter().map(|request| self.query_partial(Request::new(request))).collect();
+        let mut outcomes = Vec::new();
+        for reply in future::try_join_all(calls).await? {
+            outcomes.push(v1::PartialOutcome { reply: Some(reply.into_inner()), over_limit: String::new() });
+        }
+        Ok(Response::new(v1::PartialsReply { outcomes }))
+    }
+
+    async fn stamp_ranges(
+        &self,
+        request: Request<v1::StampsRequest>,
+    ) -> Result<Response<v1::StampsReply>, Status> {
+        self.check_version()?;
+        let buckets: Vec<Arc<Frame>> =
+            (0..self.rules.shards.get()).flat_map(|shard| self.buckets(shard)).collect();
+        let mut stamps: Vec<u64> = Vec::new();
+        for range in request.into_inner().ranges {
+            let times = range.from_ms..range.to_ms;
+            let within = buckets.iter().filter(|bucket| times.contains(&bucket.start().time().as_unix_ms()));
+            stamps.push(within.map(|bucket| bucket.position(None).events()).sum());
+        }
+        Ok(Response::new(v1::StampsReply { stamps }))
     }
 
     type WatchChangesStream = BoxStream<'static, Result<v1::ChangesReply, Status>>;

@@ -1,0 +1,80 @@
+//! Gathers the queries of a job that can share their first round.
+//!
+//! Owns: the queries that wait, and the choice of those that go together.
+//! Does not own: the round (`collector`), its calls (`node_call`).
+//!
+//! Queries go together if they ask the same nodes about the same site from the same time on. Those read the same files, and only their numbers
+//! can add up. The last five minutes therefore never wait for a year.
+
+use super::node_call::Question;
+use crate::cluster::fanout::Deadline;
+use crate::cluster::routing::ReadRouting;
+use crate::query::node_partial::NodePartial;
+use crate::query::round::RoundResult;
+use prost::Message as _;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tidemark_proto::{MAX_MESSAGE_BYTES, MAX_QUERIES_PER_CALL};
+use tokio::sync::oneshot;
+
+/// Queries of a job that are about to ask the nodes.
+#[derive(Default)]
+pub(crate) struct Gathering(Mutex<Vec<WaitingQuery>>);
+
+pub(super) struct WaitingQuery {
+    pub(super) question: Arc<Question>,
+    /// Stands for the region.
+    pub(super) routing: Arc<ReadRouting>,
+    pub(super) deadline: Deadline,
+    /// Dropped if the query must ask alone.
+    pub(super) result: oneshot::Sender<RoundResult<NodePartial>>,
+}
+
+impl Gathering {
+    /// Waits for the queries that begin at the same moment. Returns those for which the caller runs the round: none if another query has taken it along.
+    pub(super) async fn join(&self, query: WaitingQuery) -> Vec<WaitingQuery> {
+        let question = Arc::clone(&query.question);
+        self.waiting().push(query);
+        loop {
+            let before = self.waiting().len();
+            tokio::task::yield_now().await;
+            if self.waiting().len() <= before {
+                return self.take_group(&question);
+            }
+        }
+    }
+
+    fn take_group(&self, question: &Arc<Question>) -> Vec<WaitingQuery> {
+        let mut waiting = self.waiting();
+        waiting.retain(|query| !query.result.is_closed());
+        let Some(at) = waiting.iter().position(|query| Arc::ptr_eq(&query.question, question)) else {
+            return Vec::new();
+        };
+        let mut group = vec![waiting.remove(at)];
+        let mut bytes = 0;
+        for other in std::mem::take(&mut *waiting) {
+            if group.len() < MAX_QUERIES_PER_CALL && bytes < MAX_MESSAGE_BYTES && group[0].goes_with(&other) {
+                bytes += other.question.request.encoded_len();
+                group.push(other);
+            } else {
+                waiting.push(other);
+            }
+        }
+        group
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Vec<WaitingQuery>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl WaitingQuery {
+    fn goes_with(&self, other: &Self) -> bool {
+        let ours = &self.question.query;
+        let theirs = &other.question.query;
+        // A round has one deadline. That of a lookup, for example, leaves half of the time to its query.
+        let time = self.deadline.remaining();
+        Arc::ptr_eq(&self.routing, &other.routing)
+            && (&ours.site, ours.from) == (&theirs.site, theirs.from)
+            && time.abs_diff(other.deadline.remaining()) <= time / 4
+    }
+}

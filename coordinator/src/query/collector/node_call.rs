@@ -1,0 +1,248 @@
+//! One call to a node, for the partials of one or more queries.
+//!
+//! Owns: the messages, checking and decoding the replies, and dividing the result of a round among its queries.
+//! Does not own: the choice of the queries (`gathering`), the choice of the node (`scheduler`).
+//!
+//! A reply counts for all of its queries or for none, so each shard comes from the same snapshot in all answers.
+
+use super::{PartialCollector, REPLY_FACTOR, unreadable};
+use crate::admission::Job;
+use crate::cluster::fanout::{Deadline, NodeFailure};
+use crate::query::AnswerError;
+use crate::query::node_partial::NodePartial;
+use crate::query::partial_cache::PartialCache;
+use crate::query::round::{NodeReply, ReplyData, RoundResult};
+use crate::query::scheduler::ShardRequest;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, try_join_all};
+use prost::Message as _;
+use std::sync::Arc;
+use tidemark_model::query::Query;
+use tidemark_model::query::answer::size::decoded_bytes;
+use tidemark_model::query::partial::Partial;
+use tidemark_proto::v1;
+use tidemark_proto::v1::cluster_client::ClusterClient;
+use tidemark_server::explain::Step;
+use tidemark_server::net::link::Link;
+use tonic::Code;
+
+/// A query as a round asks it.
+pub(super) struct Question {
+    pub(super) query: Arc<Query>,
+    /// Has the fields that are the same for all nodes.
+    pub(super) request: v1::PartialRequest,
+    cache: Option<PartialCache>,
+}
+
+/// Result of one query of a call. A call for a single query fails as a whole instead.
+pub(super) enum Outcome {
+    Answered(NodePartial),
+    OverLimit(String),
+    Failed,
+}
+
+impl Outcome {
+    pub(super) fn partial(&self) -> Option<&NodePartial> {
+        match self {
+            Self::Answered(partial) => Some(partial),
+            Self::OverLimit(_) | Self::Failed => None,
+        }
+    }
+}
+
+impl PartialCollector<'_> {
+    pub(super) fn question(&self, cutoffs: &[v1::Fold], shares_totals: bool) -> Arc<Question> {
+        let request = v1::PartialRequest {
+            query: Some(self.query.to_node_wire()),
+            shard_count: self.shard_count,
+            folds: cutoffs.to_vec(),
+            as_of_ms: self.query.as_of.as_unix_ms(),
+            live: self.cache.is_some(),
+            measures: self.measures.to_vec(),
+            shares_totals,
+            stored_urls: self.query.stored_urls.to_wire(),
+            derived_order: self.query.derived_order_to_wire(),
+            has_spread_urls: self.query.has_spread_urls,
+            explain: Step::current().is_recorded(),
+            is_for_link: self.job.is_for_link(),
+            ..v1::PartialRequest::default()
+        };
+        Arc::new(Question { query: Arc::clone(self.query), request, cache: self.cache.cloned() })
+    }
+
+    /// Asks a node. The reply has an outcome for each question.
+    pub(super) fn call_node(
+        &self,
+        request: &ShardRequest,
+        questions: &[Arc<Question>],
+    ) -> BoxFuture<'static, Result<NodeReply<Vec<Outcome>>, NodeFailure>> {
+        let job = self.job.clone();
+        let deadline = self.deadline;
+        let received = Arc::new(job.empty_lease());
+        let client = self.peers.metered_cluster(&request.peer.address, &received, REPLY_FACTOR);
+        let routing = self.peers.routing();
+        let mut messages = Vec::new();
+        let mut decoders = Vec::new();
+        for question in questions {
+            let cached =
+                question.cache.as_ref().and_then(|cache| cache.find(request, &question.request.folds));
+            messages.push(v1::PartialRequest {
+                shards: request.shards.clone(),
+                known_version: cached.as_ref().map_or(0, |cached| cached.reply.version),
+                nodes: routing.settled_nodes().to_vec(),
+                ..question.request.clone()
+            });
+            decoders.push(Decoder { query: Arc::clone(&question.query), cached });
+        }
+        let request = request.clone();
+        async move {
+            let mut outcomes = send(client?, messages, deadline).await?;
+            if outcomes.len() != decoders.len() {
+                return Err(unreadable());
+            }
+            for reply in outcomes.iter_mut().filter_map(|outcome| outcome.reply.as_mut()) {
+                record_plan(reply);
+                check_shards(reply, &request.shards)?;
+            }
+            let decoding = job.compute(4 * received.bytes(), move |job| {
+                let _received = received;
+                let decoded =
+                    decoders.into_iter().zip(outcomes).map(|(decoder, outcome)| decoder.decode(outcome, job));
+                decoded.collect::<Result<Vec<Outcome>, NodeFailure>>()
+            });
+            Ok(node_reply(request, decoding.await?))
+        }
+        .boxed()
+    }
+}
+
+async fn send(
+    mut client: ClusterClient<Link>,
+    mut requests: Vec<v1::PartialRequest>,
+    deadline: Deadline,
+) -> Result<Vec<v1::PartialOutcome>, NodeFailure> {
+    if requests.len() == 1 {
+        return Ok(vec![send_one(client, requests.remove(0), deadline).await?]);
+    }
+    // One query that takes too long must not cost the others their answers.
+    let patience_ms = deadline.remaining().as_millis() as u64 * 9 / 10;
+    let message = deadline.request(v1::PartialsRequest { requests: requests.clone(), patience_ms });
+    match client.query_partials(message).await {
+        Err(status) if status.code() == Code::Unimplemented => {}
+        reply => return Ok(reply?.into_inner().outcomes),
+    }
+    // The node is of 0.4.0 or earlier.
+    let mut calls = Vec::new();
+    for request in requests {
+        calls.push(send_one(client.clone(), request, deadline).map(|result| match result {
+            Err(failure) if failure.refusal.is_some() || failure.lacks_schema => {
+                Ok(v1::PartialOutcome::default())
+            }
+            result => result,
+        }));
+    }
+    try_join_all(calls).await
+}
+
+async fn send_one(
+    mut client: ClusterClient<Link>,
+    request: v1::PartialRequest,
+    deadline: Deadline,
+) -> Result<v1::PartialOutcome, NodeFailure> {
+    let reply = client.query_partial(deadline.request(request)).await?.into_inner();
+    Ok(v1::PartialOutcome { reply: Some(reply), over_limit: String::new() })
+}
+
+/// Moves the steps of a node into the current step.
+fn record_plan(reply: &mut v1::PartialReply) {
+    let step = Step::current();
+    if !step.is_recorded() {
+        return;
+    }
+    if reply.plan.is_empty() {
+        Step::new("no plan").note("this node is older than 0.4.0; the sums lack its rows and bytes");
+    }
+    step.attach(std::mem::take(&mut reply.plan));
+    step.count("bytes of reply", reply.encoded_len() as u64);
+}
+
+/// Shards that are included twice, or were not requested, cannot be taken out of a partial.
+fn check_shards(reply: &mut v1::PartialReply, requested: &[u32]) -> Result<(), NodeFailure> {
+    reply.answered.sort_unstable();
+    let is_unique = reply.answered.is_sorted_by(|a, b| a < b);
+    if is_unique && reply.answered.iter().all(|shard| requested.binary_search(shard).is_ok()) {
+        Ok(())
+    } else {
+        Err(NodeFailure::new("answered for shards that it was not asked for"))
+    }
+}
+
+struct Decoder {
+    query: Arc<Query>,
+    /// The node's last reply to the query.
+    cached: Option<NodePartial>,
+}
+
+impl Decoder {
+    fn decode(self, outcome: v1::PartialOutcome, job: &Job) -> Result<Outcome, NodeFailure> {
+        let mut reply = match outcome.reply {
+            Some(reply) => reply,
+            None if outcome.over_limit.is_empty() => return Ok(Outcome::Failed),
+            None => return Ok(Outcome::OverLimit(outcome.over_limit)),
+        };
+        if reply.unchanged {
+            let cached = self
+                .cached
+                .filter(|cached| cached.reply.answered == reply.answered)
+                .ok_or_else(unreadable)?;
+            reply.distinct_values.clone_from(&cached.reply.distinct_values);
+            return Ok(Outcome::Answered(NodePartial { reply: Arc::new(reply), ..cached }));
+        }
+        let wire = reply.partial.take().unwrap_or_default();
+        let memory = Arc::new(job.lease(decoded_bytes(&wire, &self.query) + 4 * reply.encoded_len())?);
+        let partial = Arc::new(Partial::from_wire(wire, &self.query).ok_or_else(unreadable)?);
+        Ok(Outcome::Answered(NodePartial { partial, memory, reply: Arc::new(reply) }))
+    }
+}
+
+/// Describes the outcomes of a call to its round.
+fn node_reply(
+    ShardRequest { peer, shards, .. }: ShardRequest,
+    outcomes: Vec<Outcome>,
+) -> NodeReply<Vec<Outcome>> {
+    let partials: Vec<&NodePartial> = outcomes.iter().filter_map(Outcome::partial).collect();
+    let answered = partials.first().map_or(&shards, |first| &first.reply.answered).clone();
+    let data = if partials.iter().any(|content| content.partial.facts.ask_another_owner) {
+        let rows = partials.iter().map(|content| content.partial.facts.rows_scanned);
+        ReplyData::Incomplete { rows: rows.fold(0, u64::saturating_add) }
+    } else {
+        ReplyData::Complete
+    };
+    NodeReply { peer, answered, requested: shards, data, content: outcomes }
+}
+
+impl RoundResult<Vec<Outcome>> {
+    /// Returns the result for the question at a position; `None` if a node has failed to answer it beside the others.
+    pub(super) fn for_question(&self, at: usize) -> Option<RoundResult<NodePartial>> {
+        let mut replies = Vec::new();
+        let mut refusal = self.refusal.clone();
+        for NodeReply { peer, answered, requested, data, content } in &self.replies {
+            match &content[at] {
+                Outcome::Answered(partial) if partial.reply.answered == *answered => {
+                    replies.push(NodeReply {
+                        peer: Arc::clone(peer),
+                        answered: answered.clone(),
+                        requested: requested.clone(),
+                        data: *data,
+                        content: partial.clone(),
+                    })
+                }
+                Outcome::OverLimit(message) => {
+                    refusal = Some(AnswerError::OverLimit { message: message.clone() })
+                }
+                Outcome::Answered(_) | Outcome::Failed => return None,
+            }
+        }
+        Some(RoundResult { replies, missing: self.missing.clone(), refusal, latencies: Vec::new() })
+    }
+}
