@@ -42,8 +42,8 @@ use node_call::{Outcome, Question};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::cardinality::BottomKSketch;
-use tidemark_model::query::Query;
 use tidemark_model::query::partial::PartialFacts;
+use tidemark_model::query::{Field, Filter, Predicate, Query, ValuePart};
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 use tokio::sync::oneshot;
@@ -179,7 +179,7 @@ impl PartialCollector<'_> {
             round.run_until(end.at()).await;
         }
         let result = round.finish(end);
-        if !self.query.is_part() {
+        if !is_export_page(self.query) {
             for &latency in &result.latencies {
                 self.latencies.record(self.query.site.name(), latency);
             }
@@ -259,7 +259,7 @@ impl PartialCollector<'_> {
 
     fn timing(&self, deadline: Deadline) -> FanoutTiming {
         // A page of an export takes long on any node, so the latencies of other queries say nothing about a slow one.
-        let hedge_delay = if self.query.is_part() {
+        let hedge_delay = if is_export_page(self.query) {
             deadline.remaining()
         } else {
             self.latencies.hedge_delay(self.query.site.name())
@@ -295,6 +295,12 @@ impl PartialCollector<'_> {
         }
         .boxed()
     }
+}
+
+/// Returns true for a page of an export. The part that has all sites only asks the nodes to drop no rows.
+pub(crate) fn is_export_page(query: &Query) -> bool {
+    let all_rows = Filter { field: Field::Site, predicate: Predicate::Part(ValuePart::ALL) };
+    query.is_part() && !query.filters.contains(&all_rows)
 }
 
 fn contents(collected: &CollectedPartials) -> Vec<&NodePartial> {

@@ -6,6 +6,6 @@ mod lists_and_minutes;
 pub(crate) mod months;
 mod old_days;
 mod runner;
-mod stories;
 mod shared_pass;
+mod stories;
 pub(crate) mod support;
