@@ -85,8 +85,8 @@ impl Reading<'_> {
         let counts = executor.count_cold_values(&file.segment, self.ctx, &late).await?;
         if let ReadPass::UrlSums(sums) = &self.pass {
             sums.note_salted_urls(&rows.salted_urls);
-            for (start, &most) in &rows.left_out {
-                sums.note_left_out(self.ctx.query.step_of(start.time()), most);
+            for (&start, &most) in &rows.left_out {
+                sums.note_left_out(&rows.frames, start, most, &self.ctx.query);
             }
         }
 

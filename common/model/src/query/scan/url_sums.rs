@@ -7,7 +7,7 @@
 //! several threads can add at once, and each of them works on data that fits into its caches.
 //!
 //! Distinct visitors cannot be added up, but their sum is an upper bound. So it selects more URLs than the limit, and the next pass shows if that was enough.
-//! The same holds if sources leave out their smallest sums.
+//! The same holds if sources leave out their smallest sums, unless the first URLs are in all of them, and far enough ahead.
 
 use super::part::{Part, Period, SelectedRows, note_facts, parts_of};
 use super::result::{ScanContext, ScanResult};
@@ -22,13 +22,15 @@ use crate::data::frames::frame::{Frame, SiteRows};
 use crate::data::frames::measure::NO_ROW;
 use crate::data::frames::rows::order_by;
 use crate::data::schema::Aggregate;
+use crate::data::time::BucketStart;
 use crate::data::web::canonical::site_name;
 use crate::query::partial::{ASK_FOR_LESS, Partial, select_top};
 use crate::query::scan::order_query;
 use crate::query::{Field, Query};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Most URLs, each counted once per time step. An entry takes about 40 bytes and the name.
 const MAX_URL_SUMS: usize = 5_000_000;
@@ -57,8 +59,33 @@ pub struct UrlSums {
     /// URLs that also have rows in other shards.
     salted: Mutex<BTreeSet<String>>,
     sites: Mutex<Dictionary>,
-    /// By time step: the most that the sum of any URL may lack, because sources have left out their smallest sums.
-    left_out: Mutex<BTreeMap<u32, u64>>,
+    /// By time step.
+    left_out: Mutex<BTreeMap<u32, LeftOut>>,
+}
+
+/// Sources that have left out their smallest sums of a time step.
+#[derive(Debug)]
+struct LeftOut {
+    /// The most that the sum of any URL may lack.
+    most: u64,
+    /// Hashes of the pages that none of these sources has left out, ascending.
+    complete: Vec<u64>,
+    _memory: MemoryMeter,
+}
+
+impl LeftOut {
+    /// Returns true if the first `limit` URLs lack nothing, and no other URL can reach them.
+    fn spares_first(&self, urls: &[Candidate<'_>], limit: usize) -> bool {
+        let mut urls = urls.to_vec();
+        if urls.len() <= limit {
+            return false;
+        }
+        let (first, next, _) = urls.select_nth_unstable_by_key(limit, |url| Reverse(url.sum));
+        let reach = next.sum.saturating_add(self.most);
+        first
+            .iter()
+            .all(|url| url.sum > reach && self.complete.binary_search(&page_hash(url.site, url.url)).is_ok())
+    }
 }
 
 /// URLs that a first pass leaves.
@@ -192,11 +219,28 @@ impl UrlSums {
         lock(&self.salted).extend(urls.iter().cloned());
     }
 
-    /// Notes that a source has left out URLs of a time step, each with a sum of at most `most`. It must not leave out salted pages.
-    pub fn note_left_out(&self, step: u32, most: u64) {
+    /// Notes that a source has left out URLs from its frame at `start`, each with a sum of at most `most`. It must not leave out salted pages.
+    pub fn note_left_out(&self, frames: &[Arc<Frame>], start: BucketStart, most: u64, query: &Query) {
+        let frames: Vec<&Frame> =
+            frames.iter().map(Arc::as_ref).filter(|frame| frame.start() == start).collect();
+        let mut pages = Vec::new();
+        for part in parts_of(&frames, query) {
+            for urls in part.sites(query).iter().map(SiteRows::urls) {
+                pages.extend((0..urls.len() as u32).map(|page| urls.hash_of(page)));
+            }
+        }
+        let step = query.step_of(start.time());
         let mut left_out = lock(&self.left_out);
-        let sum = left_out.entry(step).or_default();
-        *sum = sum.saturating_add(most);
+        let earlier = left_out.remove(&step);
+        if let Some(earlier) = &earlier {
+            pages.retain(|page| earlier.complete.binary_search(page).is_ok());
+        }
+        pages.shrink_to_fit();
+        pages.sort_unstable();
+        // A refusal stops the query.
+        let memory = self.allowance.reserve(size_of_val(pages.as_slice())).unwrap_or_default();
+        let most = most.saturating_add(earlier.map_or(0, |earlier| earlier.most));
+        left_out.insert(step, LeftOut { most, complete: pages, _memory: memory });
     }
 
     /// Checks that the sums contain all URLs that were added.
@@ -221,8 +265,8 @@ impl UrlSums {
         let salted = lock(&self.salted);
         let sites = lock(&self.sites);
         let left_out = lock(&self.left_out);
-        let has_bounds = ranks_urls_by_bounds(query) || !left_out.is_empty();
-        let limit = if has_bounds { query.limit.saturating_mul(CANDIDATES_PER_ROW) } else { query.limit };
+        let mut has_bounds = ranks_urls_by_bounds(query) || !left_out.is_empty();
+        let mut limit = if has_bounds { query.limit.saturating_mul(CANDIDATES_PER_ROW) } else { query.limit };
         // The top URLs of each partition, by time step.
         let mut steps: BTreeMap<u32, Vec<Candidate<'_>>> = BTreeMap::new();
         let mut memory = self.allowance.meter();
@@ -235,9 +279,16 @@ impl UrlSums {
                 steps.entry(step).or_default().extend(first.into_iter().chain(kept));
             }
         }
+        let spares_first = |(step, left_out): (&u32, &LeftOut)| {
+            steps.get(step).is_some_and(|urls| left_out.spares_first(urls, query.limit))
+        };
+        if !ranks_urls_by_bounds(query) && salted.is_empty() && left_out.iter().all(spares_first) {
+            has_bounds = false;
+            limit = query.limit;
+        }
         let mut ranked = RankedUrls {
             rows: Partial::within(&order_query(query), &self.allowance),
-            others: OtherUrls(left_out.clone()),
+            others: OtherUrls(left_out.iter().map(|(&step, left_out)| (step, left_out.most)).collect()),
             is_exact: !has_bounds,
         };
         for (step, urls) in steps {
@@ -448,6 +499,25 @@ mod tests {
         // Ties are broken by name.
         let expected = ["/page/1049", "/page/1099", "/page/1149"].map(|url| (url.to_owned(), 4 * 49));
         assert_eq!(names(&sums, 3), expected);
+    }
+
+    #[test]
+    fn first_urls_are_exact_if_no_source_left_them_out_and_no_other_can_reach_them() {
+        let is_exact = |sources: [&[(&str, u64)]; 2]| {
+            let sums = UrlSums::default();
+            for urls in sources {
+                let rows: Vec<_> =
+                    urls.iter().map(|&(url, views)| (url, page_hash("s", url), views)).collect();
+                let frames = [Arc::new(frame(&rows))];
+                sums.note_left_out(&frames, frames[0].start(), 2, &query(1));
+                sums.add(&[&frames[0]], &query(1), &ScanContext::default());
+            }
+            sums.winners(&query(1)).unwrap().is_exact
+        };
+        assert!(is_exact([&[("/a", 5), ("/b", 5)], &[("/a", 5)]]));
+        assert!(!is_exact([&[("/a", 5), ("/b", 6)], &[("/a", 5)]]));
+        assert!(!is_exact([&[("/a", 50), ("/b", 5)], &[("/b", 5)]]));
+        assert!(!is_exact([&[], &[("/a", 50), ("/b", 5)]]));
     }
 
     #[test]
