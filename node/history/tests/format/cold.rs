@@ -27,6 +27,7 @@ use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::faults::Faults;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::event::visitor_hash;
+use tidemark_model::data::list::ListDimension;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime, Granularity};
 use tidemark_model::query::Query;
 use tidemark_proto::v1;
@@ -207,6 +208,36 @@ async fn each_table_that_accepts_a_question_answers_like_a_plain_loop() {
         ["events", "totals", "totals by country", "totals by device", "totals by url"]
     );
     cold.assert_days().await;
+}
+
+#[tokio::test]
+async fn visitors_by_author_come_from_totals_unless_an_author_is_in_two_lists() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
+    cold.world.schema = crate::world::schema(&["author"], &crate::world::MEASURES[..2]);
+    let authors =
+        ["Ann".to_owned(), "Bo".to_owned(), ListDimension::from_name("author").unwrap().join(["Bo", "Cy"])];
+    cold.commit_day(0, 16_384, |at, event| {
+        event.site = SITES[0].to_owned();
+        event.visitor = Some(at as u32 % 10);
+        event.dimensions = BTreeMap::from([("author", authors[at % 3].clone())]);
+    })
+    .await;
+    cold.compact().await;
+    cold.expire_through(0).await;
+    let (table, days) = cold_tables(&cold.world).remove(0);
+    let bytes = cold.world.store.get(&table.path).await.unwrap();
+    for (group, filter, rows, events) in [
+        ("", "author=Ann", 1, 0),
+        ("", "author=Bo", 1, 16_384),
+        ("author", "author!=Cy", 2, 0),
+        ("author", "", 3, 16_384),
+    ] {
+        let query = summaries::question(&cold, group, filter, "visitors");
+        let visitors = ask(&cold.world, &query, Reading::Planned).await.0;
+        assert_eq!(Vec::from_iter(visitors.into_values()), vec![vec![Some(10)]; rows], "{filter}");
+        let scanned = read(&cold.world, &table, &bytes, ColdRequest::of_query(&query, &days)).unwrap();
+        assert_eq!(scanned.facts.rows_scanned, events, "{filter}");
+    }
 }
 
 #[tokio::test]

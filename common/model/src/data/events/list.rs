@@ -70,7 +70,7 @@ impl ListDimension {
     }
 
     /// Returns the rows in which a value counts.
-    pub(crate) fn groups(self, text: &str) -> Items<'_> {
+    pub fn groups(self, text: &str) -> Items<'_> {
         let mut items = self.split(text);
         if items.len() > MAX_GROUPED_ITEMS {
             items.truncate(MAX_GROUPED_ITEMS);

@@ -104,12 +104,17 @@ impl ColdPlan {
                 let mut columns: Vec<EventColumn> =
                     fields.iter().map(|&field| EventColumn::Key(field as u8)).collect();
                 columns.extend(self.only_span(slice).is_none().then_some(EventColumn::Bucket));
+                let at_best = SectionPlan { has_disjoint_keys: true, ..section_plan };
                 for measure in &self.measures {
                     if let Some((field, totals)) =
-                        self.totals_beside_events(slice, section_plan, measure).zip(measure.totals)
+                        self.totals_beside_events(slice, at_best, measure).zip(measure.totals)
                     {
                         chunks.insert(Chunk::Field(field as u8, FieldPart::Totals(totals as u8)));
-                    } else if measure.definition.aggregate == Aggregate::Unique {
+                    }
+                    if self.totals_beside_events(slice, section_plan, measure).is_some() {
+                        continue;
+                    }
+                    if measure.definition.aggregate == Aggregate::Unique {
                         columns.extend([EventColumn::List, EventColumn::Visitor]);
                     } else {
                         columns.extend(

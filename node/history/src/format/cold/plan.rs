@@ -58,6 +58,8 @@ pub(super) struct SectionPlan {
     pub(super) sums: Option<usize>,
     /// All visitors of a URL are known to be in one shard.
     pub(super) is_unsalted: bool,
+    /// No two keys of the current slice are in one row, although they are lists. Only a scan knows that.
+    pub(super) has_disjoint_keys: bool,
 }
 
 /// Field that a request filters or groups by.
@@ -152,7 +154,13 @@ impl ColdFooter {
 impl ColdPlan {
     pub(super) fn plan_section(&self, index: &SectionIndex) -> SectionPlan {
         let Some(summary) = &index.summary else {
-            return SectionPlan { names: PageNames::All, span: None, sums: None, is_unsalted: false };
+            return SectionPlan {
+                names: PageNames::All,
+                span: None,
+                sums: None,
+                is_unsalted: false,
+                has_disjoint_keys: false,
+            };
         };
         let span = only(index.slices.iter().map(|slice| self.only_span(slice)));
         let source =
@@ -180,6 +188,7 @@ impl ColdPlan {
             span,
             sums: whole.filter(|_| !summary.summed_keys.is_empty()),
             is_unsalted: !summary.has_salts,
+            has_disjoint_keys: false,
         }
     }
 
@@ -279,7 +288,7 @@ impl ColdPlan {
         };
         let mut with_totals = self.measures.iter().filter(|measure| measure.totals.is_some());
         with_totals
-            .all(|measure| self.adds_up(slice, named, &measure.definition.aggregate))
+            .all(|measure| self.adds_up(slice, named, &measure.definition.aggregate, false))
             .then_some(Source::KeyTotals(named.field))
     }
 
@@ -299,19 +308,27 @@ impl ColdPlan {
         (has_totals
             && has_all_events
             && is_whole
-            && self.adds_up(slice, named, &measure.definition.aggregate))
+            && self.adds_up(slice, named, &measure.definition.aggregate, section_plan.has_disjoint_keys))
         .then_some(named.field)
     }
 
     /// Returns true if the totals of a field's keys add up to the numbers of the rows.
-    fn adds_up(&self, slice: &IndexedSlice, named: &NamedField, aggregate: &Aggregate) -> bool {
+    fn adds_up(
+        &self,
+        slice: &IndexedSlice,
+        named: &NamedField,
+        aggregate: &Aggregate,
+        has_disjoint_keys: bool,
+    ) -> bool {
         // The visitors of several keys overlap, and so do those of slices that have a list.
         let has_one_key = named
             .predicates
             .iter()
             .any(|predicate| matches!(predicate.on_item(), Predicate::In(keys) if keys.len() == 1));
         // An item can be in the lists of several keys. Without events, the scan reports that.
-        let joins_keys = (named.name.list().is_some() || named.joins_forms()) && slice.events.is_some();
+        let joins_keys = (named.name.list().is_some() || named.joins_forms())
+            && slice.events.is_some()
+            && !has_disjoint_keys;
         let numbers_add_up = !joins_keys
             && (named.is_grouped || has_one_key)
             && matches!(slice.head.visitors, Visitors::Numbers(_));

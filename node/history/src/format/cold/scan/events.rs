@@ -9,7 +9,7 @@ use crate::format::cold::footer::IndexedSlice;
 use crate::format::cold::numbers::gather;
 use crate::format::cold::section::SharedList;
 use crate::format::cold::slice::KIND;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::{PendingHashes, Unique};
@@ -33,11 +33,13 @@ impl SiteScan<'_, '_> {
     /// Returns the number of events in the columns that it has read.
     pub(super) fn add_events(&mut self, slice: &IndexedSlice) -> Result<usize, SegmentError> {
         let plan = self.plan;
-        let section_plan = self.section_plan;
-        let (Some(place), Some(conditions)) = (plan.events(slice, section_plan), self.conditions(slice)?)
+        let (Some(place), Some(conditions)) =
+            (plan.events(slice, self.section_plan), self.conditions(slice)?)
         else {
             return Ok(0);
         };
+        self.section_plan.has_disjoint_keys = self.has_disjoint_keys(slice)?;
+        let section_plan = self.section_plan;
         let totals_field =
             plan.measures.iter().find_map(|measure| plan.totals_beside_events(slice, section_plan, measure));
         if let (Some(field), Some(totals)) = (totals_field, &slice.totals) {
@@ -61,6 +63,22 @@ impl SiteScan<'_, '_> {
             }
         }
         Ok(place.events.range.len())
+    }
+
+    /// Returns true if the request counts visitors by a list, and each row has one key of the slice, as on a day without co-authors.
+    fn has_disjoint_keys(&mut self, slice: &IndexedSlice) -> Result<bool, SegmentError> {
+        let plan = self.plan;
+        let [named] = &plan.fields[..] else { return Ok(false) };
+        let may_use_totals = slice.totals.is_some() && plan.has(|aggregate| *aggregate == Aggregate::Unique);
+        let Some(list) = named.name.list().filter(|_| may_use_totals) else { return Ok(false) };
+        let passing = self.passing_keys(slice, named.field)?;
+        if !named.is_grouped {
+            return Ok(passing.len() == 1);
+        }
+        let texts = self.section.texts(named.field)?;
+        let keys = gather(&self.section.keys(slice, named.field)?, &passing);
+        let mut rows = BTreeSet::new();
+        Ok(keys.into_iter().flat_map(|key| list.groups(texts.text(key))).all(|row| rows.insert(row)))
     }
 
     /// Groups the kinds that pass the filters, so that no measure has to test the kind of an event.
