@@ -8,6 +8,7 @@ use std::time::Duration;
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_proto::v1::plans_client::PlansClient;
+use tidemark_proto::v1::screens_client::ScreensClient;
 use tidemark_proto::v1::{self, Cause};
 use tidemark_server::net::link::{Dialer, Link};
 use tonic::transport::Endpoint;
@@ -18,6 +19,7 @@ pub struct QueryClient {
     address: String,
     client: AnalyticsClient<Link>,
     plans: PlansClient<Link>,
+    screens: ScreensClient<Link>,
 }
 
 impl QueryClient {
@@ -36,8 +38,9 @@ impl QueryClient {
     pub async fn connect_with(address: &str, dial: &Dialer) -> Result<Self, ClientError> {
         let link = open(address, dial).await?;
         let plans = PlansClient::new(link.clone()).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
+        let screens = ScreensClient::new(link.clone()).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
         let client = AnalyticsClient::new(link).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
-        Ok(Self { address: address.to_owned(), client, plans })
+        Ok(Self { address: address.to_owned(), client, plans, screens })
     }
 
     /// Runs a query.
@@ -59,6 +62,22 @@ impl QueryClient {
             Err(status) if Cause::from_status(&status) == Cause::QueryTooLarge => Ok(None),
             Err(status) => Err(ClientError::of(&self.address, &status)),
         }
+    }
+
+    /// Runs up to 64 queries together. They may refer to the rows of earlier ones, and each may fail alone.
+    ///
+    /// # Errors
+    /// If the coordinator refuses the whole request, cannot be reached, or is older than 0.5.0.
+    pub async fn screen(
+        &self,
+        queries: Vec<v1::Query>,
+    ) -> Result<Vec<Result<v1::Answer, v1::Failure>>, ClientError> {
+        let reply = self.screens.clone().ask(v1::Screen { queries, explain: false }).await;
+        let outcomes = reply.map_err(|status| ClientError::of(&self.address, &status))?.into_inner().outcomes;
+        Ok(outcomes
+            .into_iter()
+            .map(|outcome| outcome.answer.ok_or(outcome.failure.unwrap_or_default()))
+            .collect())
     }
 
     /// Runs a query. Returns its answer, and its plan with the cost of each step. Needs a token for all sites.

@@ -45,6 +45,8 @@ pub struct Subscription {
     random: StdRng,
     last_change: Option<v1::Change>,
     dial: Dialer,
+    is_screen: bool,
+    has_more: bool,
 }
 
 /// Event of a subscription.
@@ -64,7 +66,7 @@ pub enum SubscriptionEvent {
         /// Delay until the next coordinator is tried.
         retry_in: Duration,
     },
-    /// The answer to a query changed.
+    /// The answer to a query changed. In a screen, a [failure](Subscription::failure) may have replaced it.
     Answer {
         /// Position of the query.
         question: usize,
@@ -83,6 +85,7 @@ pub enum SubscriptionEvent {
 struct SubscribedQuery {
     query: v1::Query,
     answer: Option<v1::Answer>,
+    failure: Option<v1::Failure>,
     /// Resume token of the last update. Empty to start again.
     resume: String,
     /// The next update must be a complete answer, because there is none to which a change applies.
@@ -117,6 +120,11 @@ impl Subscription {
         Self { dial, ..self }
     }
 
+    /// Makes the queries a screen: up to 64, which may refer to the rows of earlier ones, and each of which may [fail](Self::failure) alone.
+    pub fn into_screen(self) -> Self {
+        Self { is_screen: true, ..self }
+    }
+
     /// Prepares a subscription to `questions` at the coordinators `at`, each `http://host:port`. The first one is tried first. A
     /// change is visible after `every` at the latest, 100 ms to 60 s; zero means one second. `seed` should be random, so that
     /// clients that lost a coordinator together do not reconnect together.
@@ -134,8 +142,13 @@ impl Subscription {
         for address in &at {
             queries::endpoint(address)?;
         }
-        let subscribed =
-            |query| SubscribedQuery { query, answer: None, resume: String::new(), needs_answer: true };
+        let subscribed = |query| SubscribedQuery {
+            query,
+            answer: None,
+            failure: None,
+            resume: String::new(),
+            needs_answer: true,
+        };
         Ok(Self {
             at,
             current: 0,
@@ -147,6 +160,8 @@ impl Subscription {
             random: StdRng::seed_from_u64(seed),
             last_change: None,
             dial: Dialer::default(),
+            is_screen: false,
+            has_more: false,
         })
     }
 
@@ -167,6 +182,16 @@ impl Subscription {
     /// Returns the current answer to a query. `None` before the first one, and for an invalid position.
     pub fn answer(&self, question: usize) -> Option<&v1::Answer> {
         self.queries.get(question)?.answer.as_ref()
+    }
+
+    /// Returns the error that a query of a screen has in place of its answer.
+    pub fn failure(&self, question: usize) -> Option<&v1::Failure> {
+        self.queries.get(question)?.failure.as_ref()
+    }
+
+    /// Returns `true` if the next update of a screen belongs to the same moment as the last one. Show them together.
+    pub fn has_more(&self) -> bool {
+        self.has_more
     }
 
     /// Returns the last change. `None` if the last update was a complete answer.
@@ -209,23 +234,38 @@ impl Subscription {
             query: Some(question.query.clone()),
             every_ms: self.every_ms,
             resume: question.resume.clone(),
+            fallback_for: None,
         };
-        v1::SubscribeRequest { subscriptions: self.queries.iter().map(subscription).collect(), screen: false }
+        v1::SubscribeRequest {
+            subscriptions: self.queries.iter().map(subscription).collect(),
+            screen: self.is_screen,
+        }
     }
 
     fn apply(&mut self, update: v1::Update) -> Result<SubscriptionEvent, StreamError> {
         let number = update.subscription as usize;
-        let (question, kind) =
-            self.queries.get_mut(number).zip(update.kind).ok_or(StreamError::UnknownQuery)?;
-        let event = match kind {
-            Kind::Answer(answer) => {
+        let question = self.queries.get_mut(number).ok_or(StreamError::UnknownQuery)?;
+        let event = match update.kind {
+            None if update.failure.is_none() => return Err(StreamError::UnknownQuery),
+            None => {
+                question.answer = None;
+                self.last_change = None;
+                SubscriptionEvent::Answer {
+                    question: number,
+                    is_change: false,
+                    added: 0,
+                    changed: 0,
+                    gone: 0,
+                }
+            }
+            Some(Kind::Answer(answer)) => {
                 let added = answer.rows.len();
                 question.answer = Some(answer);
                 question.needs_answer = false;
                 self.last_change = None;
                 SubscriptionEvent::Answer { question: number, is_change: false, added, changed: 0, gone: 0 }
             }
-            Kind::Change(change) => {
+            Some(Kind::Change(change)) => {
                 question
                     .change(change.clone())
                     .map_err(|error| StreamError::ChangeMismatch { question: number, error })?;
@@ -237,6 +277,8 @@ impl Subscription {
             }
         };
         question.resume = update.resume;
+        question.failure = update.failure;
+        self.has_more = update.more;
         self.failures = 0;
         Ok(event)
     }
@@ -249,6 +291,7 @@ impl Subscription {
             question.resume.clear();
             question.needs_answer = true;
         }
+        self.has_more = false;
         self.failures = self.failures.saturating_add(1);
         let retry_in = BACKOFF.delay(self.failures, self.random.random());
         self.state = StreamState::Pausing { until: Instant::now() + retry_in };

@@ -276,3 +276,20 @@ async fn an_invalid_address_is_an_error_at_once() {
         assert!(matches!(error, ClientError::Address { .. }), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_failure_in_a_screen_replaces_the_answer_until_the_next_one() {
+    let whole = || update(Kind::Answer(answer(&[("/a", 3)])), "one");
+    let failed = v1::Update { failure: Some(v1::Failure::default()), more: true, ..v1::Update::default() };
+    let script = Script { updates: vec![whole(), Ok(failed), whole()], stays_open: true };
+    let (coordinator, at) = Coordinator::start(vec![script]).await;
+    let mut screen = subscription(&[&at]).into_screen();
+    for has_failed in [false, true, false] {
+        next_answer(&mut screen).await;
+        assert_eq!(
+            [screen.answer(0).is_none(), screen.failure(0).is_some(), screen.has_more()],
+            [has_failed; 3]
+        );
+    }
+    assert!(coordinator.asked.lock().unwrap()[0].screen);
+}

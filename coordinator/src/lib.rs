@@ -6,9 +6,9 @@
 //! argument), connections (`tidemark_server`), time and randomness (arguments).
 //!
 //! ```text
-//! config --> api --+--> check --> live --+--> query --+--> cluster --> nodes
-//!                  +--> health ----------'            |
-//!                  +--> events -----------------------'
+//! config --> api --+--> check --> live --> screen --+--> query --+--> cluster --> nodes
+//!                  +--> health ---------------------'            |
+//!                  +--> events ----------------------------------'
 //!                  '--> output
 //! ```
 //!
@@ -36,6 +36,7 @@ mod output;
 
 mod live;
 pub mod query;
+mod screen;
 #[cfg(test)]
 mod tests;
 

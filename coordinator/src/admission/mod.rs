@@ -14,6 +14,7 @@ mod metered;
 mod permit;
 mod queue;
 mod reader;
+mod size;
 
 pub(crate) use job::{Held, Job, LARGE_BYTES, ReadResources, run_in_place};
 pub(crate) use lease::Lease;
@@ -22,3 +23,4 @@ pub(crate) use metered::{metered_link, metered_request};
 pub(crate) use permit::Permit;
 pub(crate) use queue::FairQueue;
 pub(crate) use reader::Reader;
+pub(crate) use size::rows_bytes;

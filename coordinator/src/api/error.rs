@@ -5,7 +5,7 @@
 
 use crate::admission::MemoryError;
 use crate::query::AnswerError;
-use tidemark_proto::v1::Cause;
+use tidemark_proto::v1::{self, Cause};
 use tidemark_server::http_error::ApiError;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -55,6 +55,18 @@ impl From<AnswerError> for ApiError {
             error => {
                 Self { cause: cause(&error), ..Self::of(grpc_code(&error), &error, error.retry_after()) }
             }
+        }
+    }
+}
+
+impl From<AnswerError> for v1::Failure {
+    fn from(error: AnswerError) -> Self {
+        let ApiError { code, message, field, cause, .. } = error.into();
+        Self {
+            code: code.into_owned(),
+            message,
+            field: field.unwrap_or_default(),
+            cause: cause.unwrap_or(Cause::Other).into(),
         }
     }
 }

@@ -58,7 +58,23 @@ impl CoordinatorApi {
         Box::pin(async move { Ok(self.0.queries.answer(query, caller, None).await?.value) })
     }
 
-    /// Answers a query that is repeated, for any site. Returns `None` if the answer is the same as the last one.
+    /// Answers the queries of a screen with the rights of a caller. Each may fail alone.
+    ///
+    /// # Errors
+    /// If the screen is refused as a whole.
+    pub fn screen<'a>(
+        &'a self,
+        queries: &'a [v1::Query],
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<Vec<Result<v1::Answer, AnswerError>>, AnswerError>> {
+        Box::pin(async move {
+            let outcomes = self.0.queries.answer_all(queries, caller, None).await?;
+            Ok(outcomes.into_iter().map(|outcome| outcome.map(|answer| answer.value)).collect())
+        })
+    }
+
+    /// Answers a query that is repeated, for any site. It must have no goals, facts of pages or usual ranges.
+    /// Returns `None` if the answer is the same as the last one.
     ///
     /// # Errors
     /// See [`AnswerError`].
@@ -69,8 +85,9 @@ impl CoordinatorApi {
     ) -> BoxFuture<'a, Result<Option<v1::Answer>, AnswerError>> {
         Box::pin(async move {
             let queries = &self.0.queries;
-            let job = queries.job(&Reader::new(queries.parse(query)?.site.name(), &Caller::Member));
-            Ok(queries.refresh(&job, query, cache).await?.map(|answer| answer.value))
+            let parsed = Arc::new(queries.parse(query)?);
+            let job = queries.job(&Reader::new(parsed.site.name(), &Caller::Member));
+            Ok(queries.refresh::<v1::Answer>(&job, query, parsed, cache).await?.map(|answer| answer.value))
         })
     }
 

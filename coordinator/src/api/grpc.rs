@@ -1,6 +1,6 @@
 //! gRPC interface.
 //!
-//! Owns: the services `Analytics` and `Plans`, and the routes of all services, with health and reflection.
+//! Owns: the services `Analytics`, `Screens` and `Plans`, and the routes of all services, with health and reflection.
 //! Does not own: answering (`query`, `live`, `flow`, `describe`, `sites`), the port (`tidemark_server`).
 
 mod budgeted;
@@ -29,6 +29,7 @@ use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_server::{Analytics, AnalyticsServer};
 use tidemark_proto::v1::plans_server::{Plans, PlansServer};
 use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
+use tidemark_proto::v1::screens_server::{Screens, ScreensServer};
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Access, Caller, Requirement};
 use tidemark_server::net::listener::RequestConnection;
@@ -44,7 +45,7 @@ use tower::ServiceBuilder;
 /// Part of the caller's timeout that is reserved for merging and for sending the answer.
 const RESERVE: Duration = Duration::from_millis(100);
 
-/// Implements `Analytics`.
+/// Implements `Analytics`, `Screens` and `Plans`.
 pub(crate) struct AnalyticsService {
     pub(crate) similar_sites: Arc<SimilarSites>,
     pub(crate) queries: Arc<QueryService>,
@@ -80,10 +81,9 @@ impl Analytics for AnalyticsService {
         let caller = Caller::of(request.extensions());
         let connection = request.extensions().get::<RequestConnection>().cloned();
         let outbox = Outbox::for_request(&request);
-        let subscriptions = request.into_inner().subscriptions;
-        let feeds = self.subscriptions.open(subscriptions, &caller, connection.as_ref())?;
-        let updates = feeds.into_iter().enumerate().map(|(at, feed)| updates(at as u32, feed));
-        Ok(outbox.stream(stream::select_all(updates)))
+        let feeds = self.subscriptions.open(request.get_ref(), &caller, connection.as_ref())?;
+        let moments = stream::select_all(feeds.into_iter().map(updates));
+        Ok(outbox.stream(moments.flat_map(stream::iter)))
     }
 
     async fn describe(
@@ -131,21 +131,32 @@ impl Analytics for AnalyticsService {
 }
 
 #[tonic::async_trait]
-impl Plans for QueryService {
+impl Plans for AnalyticsService {
     async fn explain(&self, request: Request<v1::Query>) -> Result<Response<v1::Explanation>, Status> {
         let timeout = caller_timeout(request.metadata());
         let caller = Caller::of(request.extensions());
-        Ok(Outbox::for_request(&request).reply(self.explain(request.get_ref(), &caller, timeout).await?))
+        Ok(Outbox::for_request(&request)
+            .reply(self.queries.explain(request.get_ref(), &caller, timeout).await?))
     }
 }
 
-/// Converts a feed to a stream that ends with the first error.
-fn updates(subscription: u32, feed: Feed) -> BoxStream<'static, Result<Held<v1::Update>, Status>> {
-    let updates = stream::unfold(Some(feed), move |feed| async move {
+#[tonic::async_trait]
+impl Screens for AnalyticsService {
+    async fn ask(&self, request: Request<v1::Screen>) -> Result<Response<v1::ScreenReply>, Status> {
+        let timeout = caller_timeout(request.metadata());
+        let caller = Caller::of(request.extensions());
+        let reply = self.queries.answer_screen(request.get_ref(), &caller, timeout).await?;
+        Ok(Outbox::for_request(&request).reply(reply))
+    }
+}
+
+/// Converts a feed to a stream that ends with the first error. Each item has the updates of one moment.
+fn updates(feed: Feed) -> BoxStream<'static, Vec<Result<Held<v1::Update>, Status>>> {
+    let updates = stream::unfold(Some(feed), |feed| async move {
         let mut feed = feed?;
-        Some(match feed.next_message(subscription).await {
-            Ok(update) => (Ok(update), Some(feed)),
-            Err(error) => (Err(error.into()), None),
+        Some(match feed.next_messages().await {
+            Ok(updates) => (updates.into_iter().map(Ok).collect(), Some(feed)),
+            Err(error) => (vec![Err(error.into())], None),
         })
     });
     updates.boxed()
@@ -203,7 +214,8 @@ impl From<SubscriptionError> for Status {
 /// Names of the services that health reports.
 const SERVICES: &[&str] = &[
     <AnalyticsServer<AnalyticsService> as NamedService>::NAME,
-    <PlansServer<QueryService> as NamedService>::NAME,
+    <ScreensServer<AnalyticsService> as NamedService>::NAME,
+    <PlansServer<AnalyticsService> as NamedService>::NAME,
     <RefusedEventsServer<RefusedEventsApi> as NamedService>::NAME,
 ];
 
@@ -217,6 +229,8 @@ const ANALYTICS_CALLS: &[Call] = &[
     Call::new("Describe", Requirement::SomeSite(&[Scope::Query, Scope::Events])),
     Call::stream("WatchFlow", Requirement::AllSites(Scope::Query)),
 ];
+
+const SCREENS_CALLS: &[Call] = &[Call::new("Ask", Requirement::QUERY)];
 
 const PLANS_CALLS: &[Call] = &[Call::new("Explain", Requirement::AllSites(Scope::Query))];
 
@@ -232,9 +246,11 @@ pub(crate) fn routes(
     };
     let queries = Arc::clone(&analytics.queries);
     let refused = RefusedEventsApi { refused, queries: Arc::clone(&queries) };
+    let analytics = Arc::new(analytics);
     let services = GrpcServices::new(access)
-        .service(Budgeted::new(PlansServer::from_arc(Arc::clone(&queries)), &queries), PLANS_CALLS)
-        .service(Budgeted::new(AnalyticsServer::new(analytics), &queries), ANALYTICS_CALLS)
+        .service(Budgeted::new(PlansServer::from_arc(Arc::clone(&analytics)), &queries), PLANS_CALLS)
+        .service(Budgeted::new(ScreensServer::from_arc(Arc::clone(&analytics)), &queries), SCREENS_CALLS)
+        .service(Budgeted::new(AnalyticsServer::from_arc(analytics), &queries), ANALYTICS_CALLS)
         .service(Budgeted::new(RefusedEventsServer::new(refused), &queries), tidemark_refused::CALLS);
     let routes = add_standard_services(services, SERVICES, is_ready)?.into_router();
     // Also serves gRPC-Web, for browsers. The layer uses tonic's body type, the router axum's.

@@ -20,6 +20,7 @@ mod proxy_path;
 pub(crate) mod query;
 mod receipts;
 mod routes;
+mod screen;
 mod site_records;
 mod typed;
 mod watch;

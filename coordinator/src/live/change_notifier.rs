@@ -17,7 +17,7 @@ use tidemark_model::data::canonical::site_spellings;
 use tidemark_model::query::SiteSelection;
 use tidemark_proto::v1;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status, Streaming};
 
@@ -27,6 +27,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// Follows the changes of all nodes. Dropping it closes the streams.
 pub(super) struct ChangeNotifier {
     listeners: Arc<ChangeListeners>,
+    pub(super) started_at: Instant,
     _following: AbortOnDropHandle<()>,
 }
 
@@ -35,7 +36,11 @@ impl ChangeNotifier {
     pub(super) fn start(peers: Arc<Peers>) -> Arc<Self> {
         let listeners = Arc::new(ChangeListeners::default());
         let following = tokio::spawn(follow(peers, Arc::clone(&listeners)));
-        Arc::new(Self { listeners, _following: AbortOnDropHandle::new(following) })
+        Arc::new(Self {
+            listeners,
+            started_at: Instant::now(),
+            _following: AbortOnDropHandle::new(following),
+        })
     }
 
     /// Registers a listener for changes of these sites.

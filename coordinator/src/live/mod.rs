@@ -1,21 +1,24 @@
 //! Live queries: subscriptions to answers that are kept up to date.
 //!
-//! Owns: the open subscriptions, one shared upstream for all subscribers of the same query, and the limits on both.
-//! Does not own: repeating a query (`live::upstream`), updates for one subscriber (`live::feed`), detecting changes
+//! Owns: the open subscriptions, one shared upstream for all subscribers of the same group of queries, and the limits on both.
+//! Does not own: the groups (`live::group`), repeating one (`live::upstream`), updates for one subscriber (`live::feed`), detecting changes
 //! (`live::change_notifier`), the wire formats (`grpc`, `http::watch`).
 //!
 //! ```text
-//! nodes -- changes --> change notifier --> upstream (one per query) ----> feed (one per subscriber) ----> gRPC, SSE
+//! nodes -- changes --> change notifier --> upstream (one per group) ----> feed (one per subscriber) ----> gRPC, SSE
 //!       <------- partials, if changed ---'  newest answer, and its         difference to the answer
 //!                                           change from the last one       that the subscriber has
 //! ```
 //!
 //! Nothing is queued. An upstream keeps only its newest answer, and a feed takes it when the subscriber is ready for more.
 
+mod card;
 mod change_notifier;
 mod error;
 pub(crate) mod event_feed;
+mod fallback;
 mod feed;
+mod group;
 mod upstream;
 mod version;
 
@@ -27,9 +30,12 @@ use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
 use crate::query::link_scope::LinkScope;
 use crate::query::{AnswerError, BUSY_RETRY, CheckedSearch, QueryService, request_bytes};
+use crate::screen::{self, CheckedQuery};
 use change_notifier::{ChangeListener, ChangeNotifier};
 use dashmap::mapref::entry::Entry;
-use prost::Message as _;
+use feed::Slot;
+use group::{Group, Source, belong_together};
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -40,7 +46,7 @@ use tidemark_server::net::listener::{OpenStream, RequestConnection};
 use tidemark_server::work::budget::{Budget, Reservation};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use upstream::{Upstream, UpstreamContext, UpstreamKey, UpstreamRegistration, UpstreamRegistry};
+use upstream::{Upstream, UpstreamContext, UpstreamRegistration, UpstreamRegistry};
 
 const MAX_PER_STREAM: usize = 32;
 /// Default of the time within which a change shows.
@@ -144,18 +150,18 @@ impl Subscriptions {
         })
     }
 
-    /// Opens a feed for each subscription, in their order. `connection` is the one that carries the updates, if the port limits
+    /// Opens a feed for each group of subscriptions. `connection` is the one that carries the updates, if the port limits
     /// connections.
     ///
     /// # Errors
-    /// If one of the subscriptions is refused. Then none is open.
+    /// If one of the subscriptions is refused. Then none is open. In a screen, an invalid query gets a feed with its error.
     pub(crate) fn open(
         &self,
-        subscriptions: Vec<v1::Subscription>,
+        request: &v1::SubscribeRequest,
         caller: &Caller,
         connection: Option<&RequestConnection>,
     ) -> Result<Vec<Feed>, SubscriptionError> {
-        let opened = self.open_all(subscriptions, caller, connection);
+        let opened = self.open_all(request, caller, connection);
         if let Err(
             SubscriptionError::Full { .. }
             | SubscriptionError::OverShare { .. }
@@ -170,50 +176,98 @@ impl Subscriptions {
 
     fn open_all(
         &self,
-        subscriptions: Vec<v1::Subscription>,
+        request: &v1::SubscribeRequest,
         caller: &Caller,
         connection: Option<&RequestConnection>,
     ) -> Result<Vec<Feed>, SubscriptionError> {
-        if !(1..=MAX_PER_STREAM).contains(&subscriptions.len()) {
-            return Err(SubscriptionError::Count { count: subscriptions.len(), max: MAX_PER_STREAM });
+        let count = request.subscriptions.len();
+        let max = if request.screen { screen::MAX_QUERIES } else { MAX_PER_STREAM };
+        if !(1..=max).contains(&count) {
+            return Err(SubscriptionError::Count { count, max });
         }
         connection.map_or(Ok(()), RequestConnection::check_room)?;
-        let subscriptions = subscriptions.into_iter().enumerate();
-        subscriptions.map(|(at, subscription)| self.open_one(at, subscription, caller, connection)).collect()
+        let mut feeds = Vec::new();
+        let mut groups: Vec<(Group, Vec<Slot>)> = Vec::new();
+        for (at, query) in self.check_all(request, caller)?.into_iter().enumerate() {
+            let subscription = &request.subscriptions[at];
+            let interval = interval(subscription.every_ms, caller)
+                .map_err(|error| SubscriptionError::Invalid { at, error })?;
+            let bytes = subscription.resume.len() + if at == 0 { STREAM_BYTES } else { 0 };
+            let query = match query {
+                Ok(query) => query,
+                Err(error) => {
+                    let seat = self.seat(&Reader::without_site(caller), bytes, connection)?;
+                    feeds.push(Feed::invalid(at, error, seat, &self.shutdown));
+                    continue;
+                }
+            };
+            let seat = self.seat(&Reader::new(query.site.name(), caller), bytes, connection)?;
+            let shared = groups.iter().position(|(_, slots)| {
+                request.screen && belong_together(&request.subscriptions[slots[0].position], subscription)
+            });
+            let number = shared.unwrap_or_else(|| {
+                let group = Group {
+                    queries: Vec::new(),
+                    sources: BTreeMap::new(),
+                    fallback_for: subscription.fallback_for.map(|position| position as usize),
+                    interval,
+                    is_in_screen: request.screen,
+                };
+                groups.push((group, Vec::new()));
+                groups.len() - 1
+            });
+            let (group, slots) = &mut groups[number];
+            slots.push(Slot::new(at, group.add(query), subscription.resume.clone(), seat));
+        }
+        feeds.extend(self.follow(groups, caller)?);
+        Ok(feeds)
     }
 
-    fn open_one(
+    fn check_all(
         &self,
-        at: usize,
-        subscription: v1::Subscription,
+        request: &v1::SubscribeRequest,
         caller: &Caller,
-        connection: Option<&RequestConnection>,
-    ) -> Result<Feed, SubscriptionError> {
-        let invalid = |error| SubscriptionError::Invalid { at, error };
-        let query = subscription.query.unwrap_or_default();
-        let query = self.context.queries.restrict(&query, caller)?;
-        let interval = interval(subscription.every_ms).map_err(invalid)?;
-        // A query that is valid now stays valid, apart from limits on its size.
-        let parsed = self.context.queries.parse(&query).map_err(invalid)?;
-        self.context.queries.authorize(&parsed, caller)?;
-        let link_scope = LinkScope::for_caller(caller);
-        let interval = if link_scope.is_some() { interval.max(MIN_LINK_INTERVAL) } else { interval };
-        let reader = Reader::new(parsed.site.name(), caller);
-        let stream_bytes = if at == 0 { STREAM_BYTES } else { 0 };
-        let seat = self.seat(&reader, stream_bytes + subscription.resume.len(), connection)?;
-        let upstream = self.upstream(query.into_owned(), interval, link_scope, reader)?;
-        Ok(Feed::new(upstream, subscription.resume, seat, &self.shutdown))
+    ) -> Result<Vec<Result<CheckedQuery, AnswerError>>, SubscriptionError> {
+        let absent = v1::Query::default();
+        let mut checked = Vec::new();
+        for (at, subscription) in request.subscriptions.iter().enumerate() {
+            let query = subscription.query.as_ref().unwrap_or(&absent);
+            let earlier = request.screen.then_some(checked.as_slice());
+            let outcome = fallback::check(subscription, earlier.unwrap_or_default())
+                .and_then(|()| self.context.queries.check(query, earlier, caller));
+            match outcome {
+                Err(error @ AnswerError::Forbidden(_)) => return Err(error.into()),
+                outcome if request.screen => checked.push(outcome),
+                Err(AnswerError::Invalid(error)) if LinkScope::for_caller(caller).is_none() => {
+                    return Err(SubscriptionError::Invalid { at, error });
+                }
+                outcome => checked.push(Ok(outcome?)),
+            }
+        }
+        Ok(checked)
     }
 
-    /// Returns the upstream of a query, and starts it if necessary.
-    fn upstream(
-        &self,
-        query: v1::Query,
-        interval: Duration,
-        link_scope: Option<LinkScope>,
-        reader: Reader,
-    ) -> Result<Arc<Upstream>, MemoryError> {
-        let key = UpstreamKey { query: query.encode_to_vec(), interval, link_scope };
+    /// Connects each group to the earlier ones that it refers to, and returns its feed.
+    fn follow(&self, groups: Vec<(Group, Vec<Slot>)>, caller: &Caller) -> Result<Vec<Feed>, MemoryError> {
+        let mut feeds = Vec::new();
+        let mut earlier: BTreeMap<usize, Source> = BTreeMap::new();
+        for (mut group, slots) in groups {
+            let referred = group.queries[0].references.iter().map(|reference| reference.source);
+            for position in referred.chain(group.fallback_for) {
+                group.sources.insert(position, earlier[&position].clone());
+            }
+            let upstream = self.upstream(group, caller)?;
+            for slot in &slots {
+                earlier.insert(slot.position, Source { upstream: Arc::clone(&upstream), card: slot.card });
+            }
+            feeds.push(Feed::new(upstream, slots, &self.shutdown));
+        }
+        Ok(feeds)
+    }
+
+    /// Returns the upstream of a group, and starts it if necessary.
+    fn upstream(&self, group: Group, caller: &Caller) -> Result<Arc<Upstream>, MemoryError> {
+        let key = group.key(caller);
         // Declared first, so that it outlives the lock of the entry: dropping the last reference to an upstream takes that lock.
         let existing;
         let entry = self.upstreams.entry(key.clone());
@@ -224,18 +278,12 @@ impl Subscriptions {
                 return Ok(Arc::clone(upstream));
             }
         }
-        let memory =
-            self.context.queries.job(&reader.subscribing()).lease(request_bytes(&query, &query.filters))?;
+        let reader = Reader::new(group.queries[0].site.name(), caller).subscribing();
+        let bytes = group.queries.iter().map(|query| request_bytes(&query.wire, &query.wire.filters)).sum();
+        let memory = self.context.queries.job(&reader).lease(bytes)?;
         let registration = UpstreamRegistration { key, registry: Arc::clone(&self.upstreams) };
-        let upstream = Upstream::start(
-            query,
-            interval,
-            Arc::clone(&self.context),
-            self.notifier(),
-            registration,
-            reader,
-            memory,
-        );
+        let upstream =
+            Upstream::start(group, caller, Arc::clone(&self.context), self.notifier(), registration, memory);
         entry.insert(Arc::downgrade(&upstream));
         Ok(upstream)
     }
@@ -278,20 +326,21 @@ where
     let started = Instant::now();
     loop {
         match step().await {
-            Err(MemoryError::Busy) if started.elapsed() < upstream::BUSY_PATIENCE => {}
+            Err(MemoryError::Busy) if started.elapsed() < card::BUSY_PATIENCE => {}
             outcome => return outcome,
         }
         sleep(BUSY_RETRY).await;
     }
 }
 
-fn interval(every_ms: u32) -> Result<Duration, QueryError> {
+fn interval(every_ms: u32, caller: &Caller) -> Result<Duration, QueryError> {
     let interval = match every_ms {
         0 => DEFAULT_INTERVAL,
         ms => Duration::from_millis(ms.into()),
     };
     let is_valid = (MIN_INTERVAL..=MAX_INTERVAL).contains(&interval);
-    is_valid.then_some(interval).ok_or_else(|| {
+    let least = if LinkScope::for_caller(caller).is_some() { MIN_LINK_INTERVAL } else { MIN_INTERVAL };
+    is_valid.then_some(interval.max(least)).ok_or_else(|| {
         let message = format!("{interval:?} is not between {MIN_INTERVAL:?} and {MAX_INTERVAL:?}");
         QueryError::new("every", message)
     })

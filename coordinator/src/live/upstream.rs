@@ -1,41 +1,43 @@
-//! Keeps the answer to one query up to date, for all its subscribers.
+//! Keeps the answers of a group of queries up to date, for all its subscribers.
 //!
-//! Owns: the times at which the query is repeated, and the newest answer with its change from the previous one.
-//! Does not own: answering (`query`), the answer that each subscriber has (`live::feed`).
+//! Owns: the times at which the queries are repeated, and publishing their answers together.
+//! Does not own: each query and its errors (`live::card`), the answer that each subscriber has (`live::feed`).
 //!
-//! The query is repeated when a node reports a change, when time alone changes the answer (a step begins, or visitors of five minutes
-//! ago no longer count as active), and regularly while data is missing or another region answers. The pause between two answers is
-//! four fifths of the interval that the subscriber asked for. So a change that just missed an answer shows within the interval.
+//! The queries are repeated when a node reports a change, when an answer that they refer to changes, when time alone changes theirs (a step
+//! begins, or visitors of five minutes ago no longer count as active), and regularly while data is missing or another region answers. The
+//! pause between two rounds is four fifths of the interval that the subscriber asked for. So a change that just missed a round shows within
+//! the interval.
 
+use super::card::{Card, CardState, Health, SourceStates};
 use super::change_notifier::{ChangeListener, ChangeNotifier};
-use super::error::SubscriptionError;
-use super::version::AnswerVersion;
-use crate::admission::{FairQueue, Held, Lease, Reader};
+use super::group::{Group, GroupKey, Source};
+use crate::admission::{FairQueue, Lease, Reader};
 use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
-use crate::query::link_scope::{LinkScope, redact_error};
-use crate::query::{
-    AnswerError, BUSY_RETRY, QueryService, RefreshCache, has_long_range, is_from_other_region,
-};
+use crate::query::{BUSY_RETRY, QueryService, link_scope};
+use crate::screen::Asker;
 use dashmap::DashMap;
+use futures::future::{BoxFuture, select_all};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::data::active::ACTIVE_INTERVAL;
 use tidemark_model::data::schema::ACTIVE;
 use tidemark_model::data::time::BUCKET_SECONDS;
-use tidemark_model::query::change::QueryFingerprint;
-use tidemark_model::query::{MINUTE_STEPS, SiteSelection};
+use tidemark_model::query::MINUTE_STEPS;
 use tidemark_proto::v1;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tidemark_server::access::Caller;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Minimum interval at which an incomplete answer is retried.
-const INCOMPLETE_RETRY: Duration = Duration::from_secs(1);
-/// Time for which a refused query is retried. Then the subscription ends, so that no subscriber takes an old answer for the current one.
-pub(super) const BUSY_PATIENCE: Duration = Duration::from_secs(10);
-/// The same for the memory of the first answer, for which the caller is waiting.
-const FIRST_PATIENCE: Duration = Duration::from_millis(200);
+/// Time for which an answer waits for the others of its round.
+const WAIT_FOR_OTHERS: Duration = Duration::from_millis(500);
+/// Time in which a new notifier usually has its streams open.
+const OPENING_STREAMS: Duration = Duration::from_millis(50);
 
 pub(super) struct UpstreamContext {
     pub(super) queries: Arc<QueryService>,
@@ -47,21 +49,11 @@ pub(super) struct UpstreamContext {
     pub(super) metrics: CoordinatorMetrics,
 }
 
-/// Identity of an upstream. Subscriptions with the same key share one.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct UpstreamKey {
-    /// Encoded query.
-    pub(super) query: Vec<u8>,
-    pub(super) interval: Duration,
-    /// Shared links get fewer facts than other subscribers of the same query.
-    pub(super) link_scope: Option<LinkScope>,
-}
-
-pub(super) type UpstreamRegistry = DashMap<UpstreamKey, Weak<Upstream>>;
+pub(super) type UpstreamRegistry = DashMap<GroupKey, Weak<Upstream>>;
 
 /// Registry entry of an upstream. Dropping it removes the entry.
 pub(super) struct UpstreamRegistration {
-    pub(super) key: UpstreamKey,
+    pub(super) key: GroupKey,
     pub(super) registry: Arc<UpstreamRegistry>,
 }
 
@@ -72,203 +64,284 @@ impl Drop for UpstreamRegistration {
     }
 }
 
-/// State of an upstream, as its feeds see it.
-#[derive(Clone)]
-pub(super) enum UpstreamState {
-    Pending,
-    /// Newest answer.
-    Answered(Arc<AnswerVersion>),
-    /// No further answers follow.
-    Ended(SubscriptionError),
-}
+/// State of each query of a group; `None` before its first answer.
+pub(super) type GroupState = Vec<Option<CardState>>;
 
-/// Upstream of one query. It ends when its last subscriber drops it.
+/// Upstream of one group. It ends when its last subscriber drops it, and outside of a screen with its first error.
 pub(super) struct Upstream {
-    pub(super) fingerprint: QueryFingerprint,
-    pub(super) state: watch::Receiver<UpstreamState>,
+    pub(super) state: watch::Receiver<GroupState>,
+    pub(super) is_in_screen: bool,
     _registration: UpstreamRegistration,
-    /// Memory of the query and the task.
+    _sources: BTreeMap<usize, Source>,
+    /// Memory of the queries and the task.
     _memory: Lease,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Upstream {
     pub(super) fn has_ended(&self) -> bool {
-        matches!(*self.state.borrow(), UpstreamState::Ended(_))
+        self.state.has_changed().is_err() || (!self.is_in_screen && has_failed(&self.state.borrow()))
     }
 
-    /// Starts an upstream. Its memory is charged to `reader`, the first subscriber.
+    /// Starts an upstream. Its memory is charged to `caller`, the first subscriber.
     pub(super) fn start(
-        query: v1::Query,
-        interval: Duration,
+        Group { queries, sources, fallback_for, interval, is_in_screen }: Group,
+        caller: &Caller,
         context: Arc<UpstreamContext>,
         notifier: Arc<ChangeNotifier>,
         registration: UpstreamRegistration,
-        reader: Reader,
         memory: Lease,
     ) -> Arc<Self> {
-        let (publisher, state) = watch::channel(UpstreamState::Pending);
-        let fingerprint = QueryFingerprint::of(&query);
-        // The query is valid, because it was parsed before.
-        let parsed = context.queries.parse(&query);
-        let has_long_range = parsed.as_ref().is_ok_and(has_long_range);
-        let sites = parsed.map_or(SiteSelection::All, |query| query.site);
-        let listener = notifier.listen(&sites);
-        let period_seconds = match query.granularity.as_str() {
-            _ if query.measures.iter().any(|measure| measure == ACTIVE) => ACTIVE_INTERVAL.as_secs(),
-            MINUTE_STEPS => 60,
-            _ => BUCKET_SECONDS.into(),
-        };
+        let (publisher, state) = watch::channel(vec![None; queries.len()]);
+        let (returns, returned) = mpsc::unbounded_channel();
+        let followed = sources.iter().map(|(&position, source)| FollowedSource {
+            position,
+            card: source.card,
+            state: source.upstream.state.clone(),
+            version: None,
+        });
         let task = UpstreamTask {
-            reader,
-            query,
-            fingerprint,
-            has_long_range,
-            link_scope: registration.key.link_scope,
-            needs_polling: false,
-            period_seconds,
-            min_pause: interval * 4 / 5,
+            reader: Reader::new(queries[0].site.name(), caller),
+            scope: link_scope::filter(caller),
+            listener: notifier.listen(&queries[0].site),
+            period_seconds: queries.iter().map(|query| period_seconds(&query.wire)).fold(u64::MAX, u64::min),
+            idle: queries
+                .into_iter()
+                .enumerate()
+                .map(|(at, query)| Card::new(at, query, fallback_for))
+                .collect(),
+            late_rounds: JoinSet::new(),
+            returns,
+            returned,
+            changes: 1,
+            next_step: Instant::now(),
+            sources: followed.collect(),
             interval,
+            is_in_screen,
             context,
-            listener,
-            cache: RefreshCache::default(),
             publisher,
-            _notifier: notifier,
+            notifier,
         };
         Arc::new(Self {
-            fingerprint,
             state,
+            is_in_screen,
             _registration: registration,
+            _sources: sources,
             _memory: memory,
             _task: AbortOnDropHandle::new(tokio::spawn(task.run())),
         })
     }
 }
 
+fn has_failed(state: &[Option<CardState>]) -> bool {
+    state.iter().flatten().any(Result::is_err)
+}
+
+/// Returns the interval in which an answer changes by time alone.
+fn period_seconds(query: &v1::Query) -> u64 {
+    match query.granularity.as_str() {
+        _ if query.measures.iter().any(|measure| measure == ACTIVE) => ACTIVE_INTERVAL.as_secs(),
+        MINUTE_STEPS => 60,
+        _ => BUCKET_SECONDS.into(),
+    }
+}
+
 /// Background task of an upstream.
 struct UpstreamTask {
     reader: Reader,
-    query: v1::Query,
-    fingerprint: QueryFingerprint,
-    has_long_range: bool,
-    link_scope: Option<LinkScope>,
-    /// True if the answer can change without a notification from the own nodes.
-    needs_polling: bool,
-    /// Interval in which the answer changes by time alone.
+    scope: Option<v1::Filter>,
+    /// Cards that are in no round.
+    idle: Vec<Card>,
+    /// Earlier rounds that still have slow cards. They return each card when it is done.
+    late_rounds: JoinSet<()>,
+    returns: mpsc::UnboundedSender<Vec<Card>>,
+    returned: mpsc::UnboundedReceiver<Vec<Card>>,
+    /// Number of reasons to repeat all queries. The start is the first.
+    changes: u64,
+    /// Time at which an answer changes even without new events.
+    next_step: Instant,
+    sources: Vec<FollowedSource>,
     period_seconds: u64,
     interval: Duration,
-    /// Minimum time between the starts of two answers.
-    min_pause: Duration,
+    is_in_screen: bool,
     context: Arc<UpstreamContext>,
     listener: Arc<ChangeListener>,
-    cache: RefreshCache,
-    publisher: watch::Sender<UpstreamState>,
-    _notifier: Arc<ChangeNotifier>,
+    publisher: watch::Sender<GroupState>,
+    notifier: Arc<ChangeNotifier>,
+}
+
+struct FollowedSource {
+    /// Position in the request.
+    position: usize,
+    card: usize,
+    /// Number of the version that the last round has seen.
+    version: Option<u64>,
+    state: watch::Receiver<GroupState>,
 }
 
 impl UpstreamTask {
     async fn run(mut self) {
-        let mut refused_at = None;
-        loop {
+        if self.is_in_screen && self.idle.iter().any(|card| card.query.is_slow()) {
+            // Each stream of a new notifier begins with a notification, which would repeat an expensive first round.
+            sleep_until(self.notifier.started_at + OPENING_STREAMS).await;
+        }
+        while let Some(sources) = self.source_states().await {
             let started = Instant::now();
-            match self.update(started).await {
-                Ok(has_changed) => {
-                    refused_at = None;
-                    let outcome = if has_changed { "changed" } else { "unchanged" };
-                    self.context.metrics.subscription_answers.with([outcome]).inc();
-                }
-                Err(error)
-                    if refused_at.get_or_insert_with(Instant::now).elapsed() < self.patience(&error) =>
-                {
-                    self.cache.clear();
-                    sleep(BUSY_RETRY).await;
-                    continue;
-                }
-                Err(error) => {
-                    self.context.metrics.subscriptions_refused.add(error.retry_after().is_some().into());
-                    self.publisher.send_replace(UpstreamState::Ended(error.into()));
-                    return;
+            let cards = self.take_due();
+            let pause = if cards.is_empty() { Duration::ZERO } else { self.interval * 4 / 5 };
+            self.run_round(cards, sources).await;
+            match self.idle.first().filter(|_| !self.is_in_screen).map(|card| card.health) {
+                Some(Health::Failed { .. }) => return,
+                Some(Health::Refused { .. }) => sleep(BUSY_RETRY).await,
+                _ => {
+                    self.wait_for_work().await;
+                    sleep_until(started + pause).await;
                 }
             }
+        }
+    }
+
+    /// Waits until each source has a state. Returns `None` if one has ended.
+    async fn source_states(&mut self) -> Option<SourceStates> {
+        let mut states = SourceStates::new();
+        for FollowedSource { position, card, state, version } in &mut self.sources {
+            let newest = state.wait_for(|group| group[*card].is_some()).await.ok()?[*card].clone()?;
+            let number = newest.as_ref().ok().map(|newest| newest.number);
+            self.changes += u64::from(std::mem::replace(version, number) != number);
+            states.insert(*position, newest);
+        }
+        Some(states)
+    }
+
+    fn take_due(&mut self) -> Vec<Card> {
+        while self.late_rounds.try_join_next().is_some() {}
+        while let Ok(cards) = self.returned.try_recv() {
+            self.idle.extend(cards);
+        }
+        // This round also covers the changes during the pause.
+        self.changes += u64::from(self.listener.changed().now_or_never().is_some());
+        if self.next_step <= Instant::now() {
+            self.changes += 1;
+        }
+        self.next_step = Instant::now() + self.until_next_step();
+        // An inner query that several cards ask keeps its partials with the first one.
+        self.idle.sort_unstable_by_key(|card| card.at);
+        self.idle.extract_if(.., |card| card.is_due(self.changes)).collect()
+    }
+
+    /// Repeats queries in one evaluation. Slow ones go on in the background, and miss the rounds until they are done.
+    async fn run_round(&mut self, cards: Vec<Card>, sources: SourceStates) {
+        if cards.is_empty() {
+            return;
+        }
+        let is_slow = cards.iter().any(|card| card.query.is_slow());
+        let queue = if is_slow { &self.context.long_ranges } else { &self.context.short_ranges };
+        let turn = queue.turn(&self.reader).await;
+        let mut round = self.start_round(cards, sources);
+        // Cards that are not in this round must not wait for its first answer.
+        if self.idle.is_empty() && self.late_rounds.is_empty() {
+            self.idle = round.publish_next().await;
+        }
+        if round.running.is_empty() {
+            return;
+        }
+        let returns = self.returns.clone();
+        self.late_rounds.spawn(async move {
+            let _turn = turn;
+            while !round.running.is_empty() {
+                // The receiver outlives this task.
+                let _ = returns.send(round.publish_next().await);
+            }
+        });
+    }
+
+    fn start_round(&self, cards: Vec<Card>, sources: SourceStates) -> Round {
+        let queries = &self.context.queries;
+        let has_answers = self.publisher.borrow().iter().flatten().any(Result::is_ok);
+        let job =
+            if has_answers { queries.job(&self.reader) } else { queries.job(&self.reader.subscribing()) };
+        let asker = Asker::new(queries, job, self.scope.clone(), None);
+        let running = cards.into_iter().map(|mut card| {
+            card.changes = self.changes;
+            let asker = asker.clone();
+            let sources = sources.clone();
+            let context = Arc::clone(&self.context);
+            let updating = async move {
+                let state = card.update(&asker, &sources, &context.metrics).await;
+                Updated { card, state }
+            };
+            updating.boxed()
+        });
+        Round { running: running.collect(), publisher: self.publisher.clone() }
+    }
+
+    async fn wait_for_work(&mut self) {
+        loop {
+            let retries = self.idle.iter().filter_map(|card| card.retry_at(self.interval));
+            let wake_at = retries.fold(self.next_step, Instant::min);
             tokio::select! {
                 biased;
-                () = self.listener.changed() => {}
-                () = sleep(self.until_next_step()) => {}
-                () = sleep(INCOMPLETE_RETRY.max(self.interval)), if self.needs_polling => {}
-            }
-            sleep_until(started + self.min_pause).await;
-        }
-    }
-
-    /// Returns the time for which a query is retried after this error.
-    fn patience(&self, error: &AnswerError) -> Duration {
-        match error {
-            _ if error.retry_after().is_none() => Duration::ZERO,
-            AnswerError::Memory(_) if self.newest().is_none() => FIRST_PATIENCE,
-            _ => BUSY_PATIENCE,
-        }
-    }
-
-    fn newest(&self) -> Option<Arc<AnswerVersion>> {
-        match &*self.publisher.borrow() {
-            UpstreamState::Answered(version) => Some(Arc::clone(version)),
-            UpstreamState::Pending | UpstreamState::Ended(_) => None,
-        }
-    }
-
-    /// Repeats the query. Returns `true` if it has published a new version.
-    async fn update(&mut self, started: Instant) -> Result<bool, AnswerError> {
-        let is_slow = self.has_long_range || self.cache.is_slow();
-        let queue = if is_slow { &self.context.long_ranges } else { &self.context.short_ranges };
-        let _turn = queue.turn(&self.reader).await;
-        let Some(answer) = self.answer().await? else { return Ok(false) };
-        let previous = self.newest();
-        let fingerprint = self.fingerprint;
-        let bytes =
-            answer.lease.bytes() + previous.as_ref().map_or(0, |previous| previous.answer_size.heap_bytes);
-        let job = answer.job.clone();
-        let comparing = job
-            .compute(bytes, move |_| AnswerVersion::after(previous.as_deref(), answer, fingerprint, started));
-        let Some(version) = comparing.await? else { return Ok(false) };
-        self.publisher.send_replace(UpstreamState::Answered(Arc::new(version)));
-        Ok(true)
-    }
-
-    async fn answer(&mut self) -> Result<Option<Held<v1::Answer>>, AnswerError> {
-        let job = if self.newest().is_some() {
-            self.context.queries.job(&self.reader)
-        } else {
-            self.context.queries.job(&self.reader.subscribing())
-        };
-        // Boxed, so that a waiting upstream does not keep the space for a running query.
-        let refreshed = match Box::pin(self.context.queries.refresh(&job, &self.query, &mut self.cache)).await
-        {
-            Ok(Some(answer)) if self.link_scope.is_some() => {
-                let viewed = self.context.queries.keep_viewed(&self.query, answer).await;
-                if !viewed
-                    .as_ref()
-                    .is_ok_and(|answer| answer.value.facts.as_ref().is_some_and(|facts| facts.complete))
-                {
-                    // The next attempt can give more rows from the same partials.
-                    self.cache.forget_answer();
+                () = self.listener.changed() => {
+                    self.changes += 1;
+                    return;
                 }
-                viewed.map(Some)
+                () = any_changed(&mut self.sources) => return,
+                () = sleep_until(wake_at) => return,
+                Some(cards) = self.returned.recv() => {
+                    let has_missed_a_change = cards.iter().any(|card| card.changes < self.changes);
+                    self.idle.extend(cards);
+                    if has_missed_a_change {
+                        return;
+                    }
+                }
             }
-            refreshed => refreshed,
-        };
-        if let Ok(Some(Held { value: answer, .. })) = &refreshed {
-            self.needs_polling =
-                is_from_other_region(answer) || answer.facts.as_ref().is_none_or(|facts| !facts.complete);
         }
-        let Some(scope) = self.link_scope else { return refreshed };
-        let Some(answer) = refreshed.map_err(redact_error)? else { return Ok(None) };
-        Ok(Some(Held { value: scope.redact_answer(answer.value), ..answer }))
     }
 
-    /// Returns the time until the answer changes even without new events.
     fn until_next_step(&self) -> Duration {
         let period_ms = self.period_seconds * 1000;
         let now_ms = self.context.queries.now().as_unix_ms().rem_euclid(period_ms as i64) as u64;
         Duration::from_millis(period_ms - now_ms)
+    }
+}
+
+async fn any_changed(sources: &mut [FollowedSource]) {
+    let mut changes = Vec::new();
+    for source in sources {
+        changes.push(source.state.changed().boxed());
+    }
+    // The feed of a source that has ended closes the stream.
+    if changes.is_empty() || select_all(changes).await.0.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Queries that have started together.
+struct Round {
+    running: FuturesUnordered<BoxFuture<'static, Updated>>,
+    publisher: watch::Sender<GroupState>,
+}
+
+struct Updated {
+    card: Card,
+    state: Option<CardState>,
+}
+
+impl Round {
+    /// Waits for the next query, and a moment for the others. Publishes their states at once, and returns their cards.
+    async fn publish_next(&mut self) -> Vec<Card> {
+        let mut done = Vec::from_iter(self.running.next().await);
+        let until = Instant::now() + WAIT_FOR_OTHERS;
+        while let Ok(Some(updated)) = timeout_at(until, self.running.next()).await {
+            done.push(updated);
+        }
+        if done.iter().any(|updated| updated.state.is_some()) {
+            self.publisher.send_modify(|group| {
+                for updated in done.iter_mut().filter(|updated| updated.state.is_some()) {
+                    group[updated.card.at] = updated.state.take();
+                }
+            });
+        }
+        done.into_iter().map(|updated| updated.card).collect()
     }
 }

@@ -3,14 +3,13 @@
 //! Owns: the memory of both, for as long as any subscriber has this version.
 //! Does not own: the sequence of versions (`live::upstream`).
 
-use crate::admission::{Held, Job, Lease, MemoryError};
+use crate::admission::{Held, Job, Lease, MemoryError, rows_bytes};
 use crate::output::answer_json::change_event;
 use bytes::Bytes;
 use prost::Message as _;
 use std::sync::OnceLock;
 use tidemark_model::query::change::{QueryFingerprint, diff, token};
 use tidemark_proto::v1;
-use tidemark_proto::v1::value::Kind;
 use tokio::time::Instant;
 
 /// Size of JSON and its buffers, in multiples of the same message in Protobuf.
@@ -25,33 +24,21 @@ pub(super) struct MessageSize {
 
 impl MessageSize {
     fn for_answer(answer: &v1::Answer) -> Self {
-        Self { heap_bytes: answer.rows.iter().map(row_bytes).sum(), encoded_bytes: answer.encoded_len() }
+        Self { heap_bytes: rows_bytes(&answer.rows), encoded_bytes: answer.encoded_len() }
     }
 
     pub(super) fn for_change(change: &v1::Change) -> Self {
         let placed = change.added.iter().chain(&change.changed).filter_map(|placed| placed.row.as_ref());
-        Self {
-            heap_bytes: placed.chain(&change.gone).map(row_bytes).sum(),
-            encoded_bytes: change.encoded_len(),
-        }
+        Self { heap_bytes: rows_bytes(placed.chain(&change.gone)), encoded_bytes: change.encoded_len() }
     }
-}
-
-fn row_bytes(row: &v1::Row) -> usize {
-    // The allocator rounds sizes up, by an eighth on average.
-    let mut bytes = size_of::<v1::PlacedRow>() + row.values.capacity() * size_of::<v1::Value>() * 9 / 8;
-    for value in &row.values {
-        if let Some(Kind::Text(text)) = &value.kind {
-            bytes += text.capacity().next_multiple_of(16);
-        }
-    }
-    bytes
 }
 
 /// One in the sequence of answers of an upstream.
 pub(super) struct AnswerVersion {
     /// Consecutive number.
     pub(super) number: u64,
+    /// A change leads only from a version with the same one.
+    pub(super) fingerprint: QueryFingerprint,
     pub(super) answer: v1::Answer,
     pub(super) answer_size: MessageSize,
     answered_at: Instant,
@@ -75,7 +62,7 @@ impl AnswerVersion {
     ) -> Result<Option<Self>, MemoryError> {
         let answer_size = MessageSize::for_answer(&answer);
         let mut change = v1::Change::default();
-        if let Some(previous) = previous {
+        if let Some(previous) = previous.filter(|previous| previous.fingerprint == fingerprint) {
             // Every row may have changed.
             lease.grow_to(2 * answer_size.heap_bytes)?;
             change = diff(&previous.answer, &answer);
@@ -93,6 +80,7 @@ impl AnswerVersion {
             answer,
             answer_size,
             answered_at,
+            fingerprint,
             change,
             change_size,
             change_event: OnceLock::new(),

@@ -19,7 +19,7 @@ pub(crate) struct ExplanationJson<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct StepJson<'a> {
+pub(super) struct StepJson<'a> {
     depth: u32,
     name: &'a str,
     note: &'a str,
@@ -31,7 +31,14 @@ struct StepJson<'a> {
 
 impl<'a> ExplanationJson<'a> {
     pub(crate) fn new(explanation: &'a v1::Explanation) -> Self {
-        let plan = explanation.plan.iter().map(|step| StepJson {
+        let plan = explanation.plan.iter().map(StepJson::new);
+        Self { answer: explanation.answer.as_ref().map(AnswerJson), plan: plan.collect() }
+    }
+}
+
+impl<'a> StepJson<'a> {
+    pub(super) fn new(step: &'a v1::PlanStep) -> Self {
+        Self {
             depth: step.depth,
             name: &step.name,
             note: &step.note,
@@ -39,7 +46,6 @@ impl<'a> ExplanationJson<'a> {
             bytes: step.bytes,
             time_us: step.time_us,
             counts: step.counts.iter().collect(),
-        });
-        Self { answer: explanation.answer.as_ref().map(AnswerJson), plan: plan.collect() }
+        }
     }
 }

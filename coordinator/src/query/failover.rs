@@ -5,30 +5,21 @@
 //!
 //! An answer always comes from one region. Merging shards of several would hide which events it may lack.
 
-use super::{AnswerError, QueryService};
+use super::{Form, QueryService};
 use crate::admission::Held;
 use crate::cluster::fanout::Deadline;
-use crate::cluster::peers::Peers;
 use crate::query::sites::list_sites;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::query::SiteSelection;
+use tidemark_model::query::{Query, SiteSelection};
 use tidemark_proto::v1;
-use tidemark_proto::v1::value::Kind;
 use tidemark_server::access::Caller;
 use tidemark_server::explain::Step;
 
-/// Returns true if the nodes of another region have answered. They report no changes to this coordinator.
-pub(crate) fn is_from_other_region(answer: &v1::Answer) -> bool {
-    answer.facts.as_ref().is_some_and(|facts| !facts.instead_of.is_empty())
-}
-
 /// Returns a key that is greater for a more complete answer. Counts decide between two partial ones: after an outage, each region lacks
 /// events of the other, and readers should keep the numbers of the one that has stayed.
-fn completeness(answer: &v1::Answer) -> (bool, u32, u64) {
-    let count = |value: &v1::Value| if let Some(Kind::Integer(count)) = value.kind { count } else { 0 };
-    let counts = answer.rows.iter().flat_map(|row| &row.values).map(count).fold(0, u64::saturating_add);
-    answer.facts.as_ref().map_or((false, 0, 0), |facts| (facts.complete, facts.shards_answered, counts))
+fn completeness(answer: &mut impl Form) -> (bool, u32, u64) {
+    (answer.facts().complete, answer.facts().shards_answered, answer.weight())
 }
 
 impl QueryService {
@@ -39,39 +30,38 @@ impl QueryService {
     }
 
     /// Returns the answer of the nearest region that is complete. Without one, it is the answer that lacks the least.
-    pub(super) async fn most_complete<F: Future<Output = Result<Held<v1::Answer>, AnswerError>>>(
+    pub(super) async fn most_complete<F: Form>(
         &self,
-        own: Held<v1::Answer>,
-        sites: &SiteSelection,
-        answer_from: impl Fn(Arc<Peers>) -> F,
-    ) -> Held<v1::Answer> {
+        own: Held<F>,
+        query: &Arc<Query>,
+        timeout: Duration,
+    ) -> Held<F> {
         let own_name = &self.regions.own.name;
         let mut best = own;
-        best.value.facts.get_or_insert_default().region.clone_from(own_name);
-        let is_complete = |answer: &v1::Answer| answer.facts.as_ref().is_some_and(|facts| facts.complete);
-        if is_complete(&best.value) {
+        best.value.facts().region.clone_from(own_name);
+        if best.value.facts().complete {
             return best;
         }
-        for region in self.regions.reachable_for(sites) {
+        for region in self.regions.reachable_for(&query.site) {
             let step = Step::new(format_args!("ask region {}", region.name));
-            let answer = step.run(answer_from(region.peers)).await;
+            let answer = step.run(self.answer_from::<F>(&region.peers, query, timeout, &best.job)).await;
             let Ok(mut answer) = answer.inspect_err(|error| step.note(format_args!("failed: {error}")))
             else {
                 continue;
             };
             step.note("not used: no more complete");
-            if completeness(&answer.value) > completeness(&best.value) {
-                let facts = answer.value.facts.get_or_insert_default();
+            if completeness(&mut answer.value) > completeness(&mut best.value) {
+                let facts = answer.value.facts();
                 facts.region = region.name;
                 facts.instead_of.clone_from(own_name);
                 step.note("replaces the partial answer above");
                 best = answer;
             }
-            if is_complete(&best.value) {
+            if best.value.facts().complete {
                 break;
             }
         }
-        self.metrics.queries_from_other_region.add(is_from_other_region(&best.value).into());
+        self.metrics.queries_from_other_region.add(u64::from(!best.value.facts().instead_of.is_empty()));
         best
     }
 
@@ -93,6 +83,7 @@ impl QueryService {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tidemark_proto::v1::value::Kind;
 
     #[test]
     fn a_complete_answer_goes_before_more_shards_and_these_go_before_higher_counts() {
@@ -102,6 +93,6 @@ mod tests {
             ..v1::Answer::default()
         };
         let ascending = [(false, 7, 900), (false, 8, 100), (false, 8, 101), (true, 8, 5)].map(answer);
-        assert!(ascending.is_sorted_by(|a, b| completeness(a) < completeness(b)));
+        assert!(ascending.map(|mut answer| completeness(&mut answer)).is_sorted_by(|a, b| a < b));
     }
 }

@@ -19,9 +19,8 @@ use tidemark_proto::v1::{self, Cause};
 const MAX_UNCOMMITTED_AGE: Duration = DEFAULT_ACCEPT_LATE;
 
 /// Makes an answer partial if there is a reason.
-pub(super) fn add(answer: &mut v1::Answer, missing: Option<v1::Missing>) {
+pub(super) fn add(facts: &mut v1::Facts, missing: Option<v1::Missing>) {
     if let Some(missing) = missing {
-        let facts = answer.facts.get_or_insert_default();
         facts.complete = false;
         facts.missing.push(missing);
     }

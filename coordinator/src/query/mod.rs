@@ -1,7 +1,8 @@
-//! Answers queries.
+//! Answers plain queries: those that nodes understand.
 //!
 //! Owns: the limit on concurrent queries, checking a query, merging its partials, and counting its outcome.
-//! Does not own: collecting partials (`collector`; one round: `round`; failover: `scheduler`), the limit on dimension values
+//! Does not own: the rest of the language, and requests as a whole (`crate::screen`),
+//! collecting partials (`collector`; one round: `round`; failover: `scheduler`), the limit on dimension values
 //! (`cardinality`), repeated queries (`refresh`), the entries for missing data (`missing`), asking other regions (`failover`).
 
 mod cardinality;
@@ -10,6 +11,7 @@ mod error;
 mod event_search;
 mod failover;
 pub mod field_access;
+mod form;
 mod latency;
 pub(crate) mod link_scope;
 mod missing;
@@ -25,28 +27,30 @@ pub(crate) mod similar_sites;
 pub(crate) mod sites;
 mod stored_urls;
 
+pub(crate) use collector::{Gathering, is_export_page};
 pub use error::AnswerError;
 pub(crate) use error::BUSY_RETRY;
 pub(crate) use event_search::{CheckedSearch, EVENT_FACTOR, place_of};
-pub(crate) use failover::is_from_other_region;
+pub(crate) use form::{Form, Merged};
 pub use partial_cache::RefreshCache;
 
-use crate::admission::{Held, Job, ReadResources, Reader, run_in_place};
+use crate::admission::{Held, Job, ReadResources, Reader};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::cluster::regions::Regions;
 use crate::metrics::{CoordinatorMetrics, query_outcome};
+use crate::screen::{self, FactsCache, PastCache};
 use collector::PartialCollector;
 use field_access::FieldAccess;
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use latency::LatencyTracker;
-use link_scope::{LinkQuery, LinkScope};
+use link_scope::LinkScope;
 use node_partial::CollectedPartials;
 use partial_cache::PartialCache;
 use quotas::{QuotaTracker, SiteQuotas};
 pub(crate) use refresh::has_long_range;
 use std::borrow::Cow;
-use std::future::poll_fn;
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -54,10 +58,10 @@ use std::time::Duration;
 use tidemark_model::data::calendar::{Calendar, SiteCalendars};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
-use tidemark_model::query::answer::{answer_within, size};
+use tidemark_model::query::answer::size;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::{Query, QueryError, SiteSelection, with_site_calendar};
+use tidemark_model::query::{Query, QueryError, with_site_calendar};
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Access, Caller, Forbidden};
@@ -66,9 +70,9 @@ use tidemark_server::log_throttle::LogThrottle;
 use tidemark_server::work::budget::{Budget, Reservation};
 use tokio::time::Instant;
 
-/// Default time limit for a page of an export, unless that of queries is longer. Nobody looks at a screen meanwhile, and a page that is given
-/// up would have to be computed again.
-const EXPORT_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time limit for a page of an export and for a long range of a screen or subscription, unless that of queries is longer. Their callers ask
+/// again anyway, so giving up early only repeats the work.
+pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Memory of an answer without rows.
 const FACTS_BYTES: usize = 2 << 10;
@@ -86,7 +90,7 @@ pub(crate) struct QuerySettings {
     pub(crate) field_access: FieldAccess,
 }
 
-/// Answers queries. Apart from quotas and the latencies of nodes, it keeps no state between queries.
+/// Answers queries. Apart from caches, quotas and the latencies of nodes, it keeps no state between queries.
 pub(crate) struct QueryService {
     settings: QuerySettings,
     regions: Arc<Regions>,
@@ -101,6 +105,8 @@ pub(crate) struct QueryService {
     latencies: LatencyTracker,
     metrics: CoordinatorMetrics,
     access: Access,
+    pub(crate) past: PastCache,
+    pub(crate) page_facts: FactsCache,
 }
 
 impl QueryService {
@@ -122,25 +128,40 @@ impl QueryService {
             resources: ReadResources::new(settings.memory_bytes),
             quotas: Arc::new(QuotaTracker::new(settings.site_quotas.clone())),
             latencies: LatencyTracker::default(),
+            past: PastCache::new((settings.memory_bytes / 8) as usize),
+            page_facts: FactsCache::default(),
             metrics,
             settings,
         }
     }
 
-    /// Answers a query. `caller_timeout` shortens the configured time limit.
-    pub(crate) async fn answer(
-        &self,
-        query: &v1::Query,
-        caller: &Caller,
-        caller_timeout: Option<Duration>,
-    ) -> Result<Held<v1::Answer>, AnswerError> {
-        let start = Instant::now();
-        let derived = DerivedQuery::of(query, &self.settings.schema);
-        let answer = match self.try_answer(query, caller, caller_timeout).await {
-            Ok(answer) => finish(derived, query, answer).await,
-            error => error,
-        };
-        let outcome = match &answer {
+    /// Answers a plain query, from another region if its answer is more complete. `query` is the parsed form of `wire`.
+    pub(crate) fn answer_plain<'a, F: Form>(
+        &'a self,
+        job: &'a Job,
+        wire: &'a v1::Query,
+        query: Arc<Query>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Held<F>, AnswerError>> {
+        Box::pin(async move {
+            let own =
+                self.answer_from(&self.peers, &query, self.own_timeout(&query.site, timeout), job).await?;
+            self.derive(wire, self.most_complete(own, &query, timeout).await).await
+        })
+    }
+
+    /// Computes the derived measures of `query` from the answer to their inputs.
+    async fn derive<F: Form>(&self, query: &v1::Query, answer: Held<F>) -> Result<Held<F>, AnswerError> {
+        let Some(derived) = DerivedQuery::of(query, &self.settings.schema) else { return Ok(answer) };
+        let ranges = if query.versus.is_empty() { 1 } else { 2 };
+        let added_columns = ranges * query.measures.len().saturating_sub(derived.inputs.measures.len());
+        answer.lease.grow(answer.value.row_count() * added_columns * size::VALUE_BYTES)?;
+        Ok(answer.map(move |answer| answer.with_derived(derived)).await)
+    }
+
+    /// Counts the outcome of a caller's query.
+    pub(crate) fn count(&self, answer: Result<&Held<v1::Answer>, &AnswerError>, start: Instant) {
+        let outcome = match answer {
             Ok(answer) if answer.value.facts.as_ref().is_some_and(|facts| facts.complete) => {
                 query_outcome::COMPLETE
             }
@@ -148,87 +169,16 @@ impl QueryService {
             Err(error) => error.outcome(),
         };
         self.metrics.query_ended(outcome, start.elapsed());
-        let Some(scope) = LinkScope::for_caller(caller) else { return answer };
-        let answer = answer.map_err(link_scope::redact_error)?;
-        let viewed = self.keep_viewed(&*self.restrict(query, caller)?, answer).await;
-        let viewed = viewed.map_err(link_scope::redact_error)?;
-        Ok(Held { value: scope.redact_answer(viewed.value), ..viewed })
-    }
-
-    /// See [`LinkQuery::keep_viewed`].
-    pub(crate) async fn keep_viewed(
-        &self,
-        query: &v1::Query,
-        answer: Held<v1::Answer>,
-    ) -> Result<Held<v1::Answer>, AnswerError> {
-        let Held { value, lease, job } = answer;
-        let ask = |further: v1::Query| {
-            let job = &job;
-            let lease = &lease;
-            async move {
-                let further = self
-                    .refresh(job, &further, &mut RefreshCache::default())
-                    .await?
-                    .ok_or(AnswerError::Failed)?;
-                lease.absorb(&further.lease);
-                Ok(further.value)
-            }
-        };
-        let link_query =
-            LinkQuery { wire: query, parsed: &self.parse(query)?, schema: &self.settings.schema, ask };
-        let viewed = {
-            let mut keeping = Box::pin(link_query.keep_viewed(value));
-            poll_fn(|context| run_in_place(lease.bytes(), || keeping.as_mut().poll(context))).await?
-        };
-        Ok(job.hold(viewed, lease))
-    }
-
-    /// Answers a query, and reports its steps. The route must require a token for all sites: sites share files, so the number and size of
-    /// files, and even the choice of a strategy, show the traffic of other sites.
-    pub(crate) async fn explain(
-        &self,
-        query: &v1::Query,
-        caller: &Caller,
-        caller_timeout: Option<Duration>,
-    ) -> Result<Held<v1::Explanation>, AnswerError> {
-        let root = Step::root();
-        let answering = Box::pin(self.answer(query, caller, caller_timeout));
-        let answer = root.run(async { Step::new("query").run(answering).await }).await?;
-        Ok(answer
-            .job
-            .hold(v1::Explanation { answer: Some(answer.value), plan: root.to_wire() }, answer.lease))
-    }
-
-    async fn try_answer(
-        &self,
-        query: &v1::Query,
-        caller: &Caller,
-        caller_timeout: Option<Duration>,
-    ) -> Result<Held<v1::Answer>, AnswerError> {
-        let bytes = request_bytes(query, &query.filters);
-        let query = Arc::new(self.parse(&*self.restrict(query, caller)?)?);
-        self.authorize(&query, caller)?;
-        let job = &self.admit_for(&Reader::new(query.site.name(), caller))?;
-        let _request = job.lease(bytes)?;
-        let timeout =
-            if query.is_part() { self.settings.timeout.max(EXPORT_TIMEOUT) } else { self.settings.timeout };
-        let timeout = caller_timeout.map_or(timeout, |caller| caller.min(timeout));
-        let own = self.answer_from(&self.peers, &query, self.own_timeout(&query.site, timeout), job).await?;
-        let elsewhere = |peers: Arc<Peers>| {
-            let query = &query;
-            async move { self.answer_from(&peers, query, timeout, job).await }
-        };
-        Ok(self.most_complete(own, &query.site, elsewhere).await)
     }
 
     /// Answers a query from the nodes of one region. Only a query with permits counts against its site's quota.
-    async fn answer_from(
+    async fn answer_from<F: Form>(
         &self,
         peers: &Peers,
         query: &Arc<Query>,
         timeout: Duration,
         job: &Job,
-    ) -> Result<Held<v1::Answer>, AnswerError> {
+    ) -> Result<Held<F>, AnswerError> {
         let measures = self.measure_definitions(query);
         let deadline = Deadline::after(timeout);
         let (query, unknown_urls) = self.with_stored_urls(job, peers, query, deadline, None).await?;
@@ -246,8 +196,8 @@ impl QueryService {
                 self.clock.now(),
             );
         }
-        let mut answer = self.merge(peers, collected, Arc::clone(query), job).await?;
-        missing::add(&mut answer.value, unknown_urls);
+        let mut answer = self.merge::<F>(peers, collected, Arc::clone(query), job).await?;
+        missing::add(answer.value.facts(), unknown_urls);
         self.with_probe(peers, answer, query, probe.zip(probed)).await
     }
 
@@ -281,13 +231,13 @@ impl QueryService {
     }
 
     /// Merges the partials into an answer.
-    async fn merge(
+    async fn merge<F: Form>(
         &self,
         peers: &Peers,
         collected: CollectedPartials,
         query: Arc<Query>,
         job: &Job,
-    ) -> Result<Held<v1::Answer>, AnswerError> {
+    ) -> Result<Held<F>, AnswerError> {
         self.metrics.query_shards_missing.add(collected.missing.len() as u64);
         let routing = peers.routing();
         let clock = Arc::clone(&self.clock);
@@ -296,7 +246,7 @@ impl QueryService {
         let merging = job.compute(bytes, move |job| {
             let partials: Vec<&Partial> =
                 collected.replies.iter().map(|reply| &*reply.content.partial).collect();
-            let _merged_memory = job.lease(collected.bytes() + size::growth_by_merging(&partials))?;
+            let memory = job.lease(collected.bytes() + size::growth_by_merging(&partials))?;
             let mut merged = Partial::new(&query);
             merged.merge_all(partials.into_iter().take_while(|_| !job.is_abandoned()));
             check_awaited(job)?;
@@ -304,11 +254,11 @@ impl QueryService {
             // Read after the nodes replied, because their newest event may be younger than the query.
             let now = clock.now();
             let lease = job.lease(FACTS_BYTES)?;
-            let mut answer = answer_within(merged.checked()?, &query, now, &|bytes| {
+            let mut answer = F::from_partial(merged.checked()?, &memory, &query, now, &|bytes| {
                 check_awaited(job)?;
                 lease.grow(bytes).map_err(AnswerError::from)
             })?;
-            missing::note_shards(answer.facts.get_or_insert_default(), &collected, &routing, query.to, now);
+            missing::note_shards(answer.facts(), &collected, &routing, query.to, now);
             Ok(job.hold(answer, lease))
         });
         // A panic must not close the connection, which other queries share.
@@ -337,12 +287,18 @@ impl QueryService {
         Ok(query)
     }
 
-    /// Checks a query against the schema, and resolves its relative times. Derived measures are replaced by their inputs.
+    /// Checks a query against the schema, and resolves its relative times. Derived measures are replaced by their inputs, and a
+    /// query that is not plain by its [stand-in](screen::stand_in).
     pub(crate) fn parse(&self, query: &v1::Query) -> Result<Query, QueryError> {
-        let query = with_site_calendar(query, &self.settings.calendars);
+        self.parse_at(query, self.clock.now())
+    }
+
+    pub(crate) fn parse_at(&self, query: &v1::Query, now: EventTime) -> Result<Query, QueryError> {
+        let stand_in = screen::stand_in(query, &self.settings.schema)?;
+        let query = with_site_calendar(stand_in.as_ref().unwrap_or(query), &self.settings.calendars);
         let derived = DerivedQuery::of(&query, &self.settings.schema);
         let inputs = derived.as_ref().map_or(&query, |derived| &derived.inputs);
-        let mut query = Query::parse(inputs, &self.settings.schema, self.clock.now())?;
+        let mut query = Query::parse(inputs, &self.settings.schema, now)?;
         query.derived_order = derived.and_then(|derived| derived.order);
         self.regions.check_site(&query.site)?;
         Ok(query)
@@ -350,16 +306,33 @@ impl QueryService {
 
     /// Checks that the caller may query these sites and names. Every query passes here before it can share an answer.
     pub(crate) fn authorize(&self, query: &Query, caller: &Caller) -> Result<(), AnswerError> {
-        let result = match &query.site {
-            SiteSelection::One(site) => caller.may(Scope::Query, site),
-            SiteSelection::All => caller.may_for_all_sites(Scope::Query),
-        };
-        result.inspect_err(|forbidden| self.access.refused(*forbidden))?;
+        self.authorize_sites(query.site.only(), caller)?;
         if !caller.sees_events(query.site.only()) {
             let checked = self.field_access().check(query, &self.settings.schema);
             checked.inspect_err(|_| self.access.refused(Forbidden::Scope(Scope::Events)))?;
         }
         Ok(())
+    }
+
+    /// Checks that the caller may query a site, or with `None` all sites.
+    pub(crate) fn authorize_sites(&self, site: Option<&str>, caller: &Caller) -> Result<(), Forbidden> {
+        let result = match site {
+            Some(site) => caller.may(Scope::Query, site),
+            None => caller.may_for_all_sites(Scope::Query),
+        };
+        result.inspect_err(|forbidden| self.access.refused(*forbidden))
+    }
+
+    pub(crate) fn schema(&self) -> &Schema {
+        &self.settings.schema
+    }
+
+    pub(crate) fn peers(&self) -> &Arc<Peers> {
+        &self.peers
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.settings.timeout
     }
 
     pub(crate) fn field_access(&self) -> &FieldAccess {
@@ -434,17 +407,4 @@ fn check_awaited(job: &Job) -> Result<(), AnswerError> {
 pub(crate) fn request_bytes(request: &impl prost::Message, filters: &[v1::Filter]) -> usize {
     let values: usize = filters.iter().map(|filter| filter.r#in.len() + filter.not_in.len()).sum();
     (24 << 10) + 8 * (request.encoded_len() + values * 2 * size_of::<String>())
-}
-
-/// Computes the derived measures of `query` from the answer to their inputs.
-async fn finish(
-    derived: Option<DerivedQuery>,
-    query: &v1::Query,
-    answer: Held<v1::Answer>,
-) -> Result<Held<v1::Answer>, AnswerError> {
-    let Some(derived) = derived else { return Ok(answer) };
-    let ranges = if query.versus.is_empty() { 1 } else { 2 };
-    let added_columns = ranges * query.measures.len().saturating_sub(derived.inputs.measures.len());
-    answer.lease.grow(answer.value.rows.len() * added_columns * size::VALUE_BYTES)?;
-    Ok(answer.map(move |answer| derived.finish(answer)).await)
 }

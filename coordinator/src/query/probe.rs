@@ -5,13 +5,11 @@
 
 use super::collector::PartialCollector;
 use super::node_partial::CollectedPartials;
-use super::{AnswerError, QueryService};
+use super::{AnswerError, Form, QueryService};
 use crate::admission::Held;
 use crate::cluster::peers::Peers;
 use std::sync::Arc;
 use tidemark_model::query::Query;
-use tidemark_model::query::versus::add_open_bucket;
-use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 
 /// Collects the partials of a probe, if the query has one.
@@ -24,15 +22,15 @@ pub(super) async fn collect_probe(
 
 impl QueryService {
     /// Adds the earlier numbers of the open bucket to an answer, if there are any.
-    pub(super) async fn with_probe(
+    pub(super) async fn with_probe<F: Form>(
         &self,
         peers: &Peers,
-        answer: Held<v1::Answer>,
+        answer: Held<F>,
         query: &Arc<Query>,
         probed: Option<(Arc<Query>, CollectedPartials)>,
-    ) -> Result<Held<v1::Answer>, AnswerError> {
+    ) -> Result<Held<F>, AnswerError> {
         let Some((probe, collected)) = probed else { return Ok(answer) };
-        let Held { value: probed, lease, .. } = self.merge(peers, collected, probe, &answer.job).await?;
+        let Held { value: probed, lease, .. } = self.merge::<F>(peers, collected, probe, &answer.job).await?;
         answer.lease.absorb(&lease);
         let query = Arc::clone(query);
         let adding = answer.map(move |mut answer| {
@@ -44,12 +42,12 @@ impl QueryService {
 }
 
 /// Adds the elapsed part of the open bucket to the earlier numbers of an answer. `probed` is the answer to the probe of `query`.
-fn add_probe(answer: &mut v1::Answer, probed: v1::Answer, query: &Query) {
-    add_open_bucket(answer, &probed, query);
-    let (Some(facts), Some(probed)) = (&mut answer.facts, probed.facts) else { return };
-    if facts.complete && !probed.complete {
+fn add_probe<F: Form>(answer: &mut F, mut probed: F, query: &Query) {
+    let facts = answer.facts();
+    if facts.complete && !probed.facts().complete {
         facts.complete = false;
-        facts.shards_answered = probed.shards_answered;
-        facts.missing = probed.missing;
+        facts.shards_answered = probed.facts().shards_answered;
+        facts.missing.clone_from(&probed.facts().missing);
     }
+    answer.add_probe(probed, query);
 }

@@ -5,21 +5,18 @@
 
 use super::partial_cache::{PartialCache, RefreshCache};
 use super::probe::collect_probe;
-use super::{AnswerError, QueryService, finish, is_from_other_region, missing};
+use super::{AnswerError, Form, LONG_TIMEOUT, QueryService, missing};
 use crate::admission::{Held, Job};
 use crate::cluster::fanout::Deadline;
-use crate::cluster::peers::Peers;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::query::Query;
-use tidemark_model::query::derived::DerivedQuery;
 use tidemark_proto::v1;
 use tokio::time::Instant;
 
 /// Length beyond which a range may take seconds until the nodes have its rows in their caches.
 const LONG_RANGE: Duration = Duration::from_secs(14 * 86_400);
-/// Time limit for such a range, unless that of queries is longer. A subscriber asks again anyway, so giving up early only repeats the work.
-const LONG_RANGE_TIMEOUT: Duration = Duration::from_secs(20);
 const MISSES_PER_LONG_ATTEMPT: u64 = 32;
 
 pub(crate) fn has_long_range(query: &Query) -> bool {
@@ -59,9 +56,9 @@ impl RefreshTimes {
     /// attempts wait long, so that the other shards stay up to date.
     fn needed(self) -> Duration {
         match self.slowest {
-            _ if self.misses % MISSES_PER_LONG_ATTEMPT == 1 => LONG_RANGE_TIMEOUT,
-            None if self.misses == 0 => LONG_RANGE_TIMEOUT,
-            slowest => LONG_RANGE_TIMEOUT.min(2 * slowest.unwrap_or_default()),
+            _ if self.misses % MISSES_PER_LONG_ATTEMPT == 1 => LONG_TIMEOUT,
+            None if self.misses == 0 => LONG_TIMEOUT,
+            slowest => LONG_TIMEOUT.min(2 * slowest.unwrap_or_default()),
         }
     }
 
@@ -72,26 +69,28 @@ impl RefreshTimes {
 }
 
 impl QueryService {
-    /// Answers a query that is repeated. Nodes without changes since the partials in `cache` do not send them again. Returns `None` if
+    /// Answers a plain query that is repeated. Nodes without changes since the partials in `cache` do not send them again. Returns `None` if
     /// the answer is the same as the last one.
-    pub(crate) async fn refresh(
-        &self,
-        job: &Job,
-        query: &v1::Query,
-        cache: &mut RefreshCache,
-    ) -> Result<Option<Held<v1::Answer>>, AnswerError> {
+    pub(crate) fn refresh<'a, F: Form>(
+        &'a self,
+        job: &'a Job,
+        wire: &'a v1::Query,
+        query: Arc<Query>,
+        cache: &'a mut RefreshCache,
+    ) -> BoxFuture<'a, Result<Option<Held<F>>, AnswerError>> {
         // The cache may already have the partials of an answer that then fails.
-        self.try_refresh(job, query, cache).await.inspect_err(|_| cache.clear())
+        Box::pin(
+            async move { self.try_refresh(job, wire, query, cache).await.inspect_err(|_| cache.clear()) },
+        )
     }
 
-    async fn try_refresh(
+    async fn try_refresh<F: Form>(
         &self,
         job: &Job,
         wire: &v1::Query,
+        asked: Arc<Query>,
         cache: &mut RefreshCache,
-    ) -> Result<Option<Held<v1::Answer>>, AnswerError> {
-        let derived = DerivedQuery::of(wire, &self.settings.schema);
-        let asked = Arc::new(self.parse(wire)?);
+    ) -> Result<Option<Held<F>>, AnswerError> {
         let started = Instant::now();
         let needed =
             if has_long_range(&asked) || cache.is_slow() { cache.times.needed() } else { Duration::ZERO };
@@ -125,24 +124,19 @@ impl QueryService {
         if !can_differ && probed.is_none() && unknown_urls.is_none() {
             return Ok(None);
         }
-        let mut own = self.merge(&self.peers, collected, Arc::clone(&query), job).await?;
-        missing::add(&mut own.value, unknown_urls);
+        let mut own = self.merge::<F>(&self.peers, collected, Arc::clone(&query), job).await?;
+        missing::add(own.value.facts(), unknown_urls);
         let own = self.with_probe(&self.peers, own, &query, probe.zip(probed)).await?;
-        let elsewhere = |peers: Arc<Peers>| {
-            let query = &asked;
-            async move { self.answer_from(&peers, query, timeout, job).await }
-        };
-        let answer = self.most_complete(own, &query.site, elsewhere).await;
+        let mut answer = self.most_complete(own, &asked, timeout).await;
         let is_first = cache.times.slowest.is_none() && cache.times.misses == 1;
         if is_first && started.elapsed() >= timeout {
-            cache.times.began_empty =
-                answer.value.facts.as_ref().is_some_and(|facts| facts.shards_answered == 0);
+            cache.times.began_empty = answer.value.facts().shards_answered == 0;
         }
-        if is_from_other_region(&answer.value) {
+        if !answer.value.facts().instead_of.is_empty() {
             // Unchanged partials of the own nodes say nothing about this answer.
             cache.clear();
         }
-        Ok(Some(finish(derived, wire, answer).await?))
+        Ok(Some(self.derive(wire, answer).await?))
     }
 }
 

@@ -15,6 +15,7 @@ mod pages;
 mod queries;
 mod random_faults;
 mod regions;
+mod screens;
 mod subscriptions;
 mod support;
 mod top_lists;

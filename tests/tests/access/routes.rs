@@ -186,6 +186,7 @@ async fn no_http_route_shows_or_changes_another_site() {
     for name in [
         "GET /v1/query",
         "POST /v1/query",
+        "POST /v1/screen",
         "GET /v1/events",
         "GET /v1/notes",
         "GET /v1/goals",
@@ -209,6 +210,9 @@ async fn a_token_for_one_site_gets_no_plan() {
         );
         assert_eq!(asked.send().await.unwrap().status(), 403);
     }
+    let screen = json!({"queries": [{"site": OURS}], "explain": true});
+    let asked = request(&tenants.coordinator, Method::POST, "/v1/screen", Some(&tenants.our_token));
+    assert_eq!(asked.json(&screen).send().await.unwrap().status(), 403);
     let mut plans =
         v1::plans_client::PlansClient::connect(format!("http://{}", tenants.coordinator)).await.unwrap();
     let mut call = tonic::Request::new(v1::Query { site: OURS.to_owned(), ..v1::Query::default() });
@@ -242,7 +246,7 @@ async fn no_grpc_call_shows_or_changes_another_site() {
     }
     assert_eq!(tenants.their_data().await, before);
 
-    for name in ["Analytics/Query", "Analytics/FindEvents", "RefusedEvents/List"] {
+    for name in ["Analytics/Query", "Screens/Ask", "Analytics/FindEvents", "RefusedEvents/List"] {
         let call = calls.iter().find(|call| call.path.ends_with(name)).unwrap();
         let (_, reply) = call.send(&tenants.coordinator, THEIRS, Some(&tenants.their_token)).await;
         assert!(reply.contains(SECRET), "{name} with the right token: {reply}");

@@ -1,6 +1,6 @@
 //! Limits on the texts and lists of queries and searches. They are checked before anything else reads a request.
 
-use super::{MAX_FILTER_VALUES, MAX_PARTS, MINUTE_STEPS, QueryError};
+use super::{MAX_FILTER_VALUES, MAX_PARTS, MINUTE_STEPS, Query, QueryError};
 use tidemark_proto::v1;
 
 /// Longest name, time or other setting, in bytes.
@@ -8,6 +8,13 @@ const MAX_NAME_BYTES: usize = 1 << 10;
 
 /// Longest value of a filter, and longest name of a visitor, in bytes. A URL as it is sent has a quarter of this at most.
 const MAX_VALUE_BYTES: usize = 64 << 10;
+
+impl Query {
+    /// Returns true if no text or list of a query is too long. Otherwise [`parse`](Self::parse) names it.
+    pub fn is_within_limits(wire: &v1::Query) -> bool {
+        check_query(wire).is_ok()
+    }
+}
 
 pub(super) fn check_query(wire: &v1::Query) -> Result<(), QueryError> {
     for (field, text) in [
@@ -101,7 +108,6 @@ mod tests {
     use super::*;
     use crate::data::schema::Schema;
     use crate::data::time::EventTime;
-    use crate::query::Query;
 
     #[test]
     fn a_text_past_its_limit_is_refused_without_an_echo() {

@@ -35,14 +35,16 @@ const RETRY: Duration = Duration::from_secs(1);
 const ENDED: &str = "the link has ended: ask for another one";
 
 /// The handlers of these paths apply `query::link_scope`.
-const SHARED_PATHS: [&str; 7] = [
+const SHARED_PATHS: [&str; 9] = [
     "/v1/query",
+    "/v1/screen",
     "/v1/watch",
     "/v1/describe",
     "/tidemark.v1.Analytics/Query",
     "/tidemark.v1.Analytics/Subscribe",
     "/tidemark.v1.Analytics/Describe",
     "/tidemark.v1.Analytics/Sites",
+    "/tidemark.v1.Screens/Ask",
 ];
 
 #[derive(Clone)]

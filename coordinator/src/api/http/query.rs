@@ -20,6 +20,7 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::{IntoResponse, IntoResponseParts, Response};
+use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tidemark_model::data::json::shortened;
 use tidemark_model::query::{Query, QueryError};
@@ -47,13 +48,13 @@ pub(super) async fn post(
     answer(&app, query, &caller, csv).await
 }
 
-/// Reads and parses the body. It takes memory as it arrives, so a slow sender holds up no other.
-pub(super) async fn read_query(
+/// Reads and parses the body of a query or screen. It takes memory as it arrives, so a slow sender holds up no other.
+pub(super) async fn read_query<T: DeserializeOwned + Send + 'static>(
     app: &AppState,
     caller: &Caller,
     headers: &HeaderMap,
     body: Body,
-) -> Result<(v1::Query, Arc<Lease>), ApiError> {
+) -> Result<(T, Arc<Lease>), ApiError> {
     let job = app.queries.job(&Reader::without_site(caller));
     let lease = Arc::new(job.empty_lease());
     let (body, refusal) = metered_request(body, &lease, |piece| 2 * piece.len());
@@ -67,10 +68,10 @@ pub(super) async fn read_query(
     parsing.await
 }
 
-/// Estimates the memory of a body and its query. Three bytes can become a whole filter.
+/// Estimates the memory of a body and its query. Three bytes can become a whole filter or query.
 fn parsed_bytes(body: &[u8]) -> usize {
     let costs = body.iter().map(|byte| match byte {
-        b'{' | b'[' => size_of::<v1::Filter>(),
+        b'{' | b'[' => size_of::<v1::Filter>().max(size_of::<v1::Query>()),
         b'"' => size_of::<String>(),
         _ => 2,
     });
@@ -192,9 +193,9 @@ fn headers_of(query: &Query, is_complete: bool, is_truncated: bool) -> impl Into
 }
 
 /// Parses a query in JSON. Errors name the field, and the position in the body.
-pub(crate) fn read(body: &[u8]) -> Result<v1::Query, ApiError> {
+pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     let mut deserializer = serde_json::Deserializer::from_slice(body);
-    let query: v1::Query = serde_path_to_error::deserialize(&mut deserializer).map_err(|error| {
+    let query: T = serde_path_to_error::deserialize(&mut deserializer).map_err(|error| {
         let path = shortened(&error.path().to_string()).into_owned();
         let named = error.inner().is_data() && path != ".";
         let message = match error.inner().to_string() {
@@ -225,17 +226,19 @@ mod tests {
 
     /// Parses and validates a query, which is possible without a cluster.
     fn read_and_check(body: &[u8]) {
-        if let Ok(query) = read(body) {
+        if let Ok(query) = read::<v1::Query>(body) {
             let _ = Query::parse(&query, &Schema::default(), EventTime::EPOCH);
         }
     }
 
     #[test]
     fn both_spellings_of_field_names_are_accepted_in_json() {
-        let camel =
-            read(br#"{"site":"s.de","groupBy":["url"],"filters":[{"dimension":"device","notIn":["tv"]}]}"#);
-        let snake =
-            read(br#"{"site":"s.de","group_by":["url"],"filters":[{"dimension":"device","not_in":["tv"]}]}"#);
+        let camel = read::<v1::Query>(
+            br#"{"site":"s.de","groupBy":["url"],"filters":[{"dimension":"device","notIn":["tv"]}]}"#,
+        );
+        let snake = read::<v1::Query>(
+            br#"{"site":"s.de","group_by":["url"],"filters":[{"dimension":"device","not_in":["tv"]}]}"#,
+        );
         assert_eq!(camel.unwrap(), snake.unwrap());
     }
 
@@ -253,7 +256,7 @@ mod tests {
             ("[]x", None, "trailing characters"),
             ("", None, "EOF"),
         ] {
-            let error = read(text.as_bytes()).expect_err(text);
+            let error = read::<v1::Query>(text.as_bytes()).expect_err(text);
             assert_eq!((error.field.as_deref(), error.code.as_ref()), (field, "invalid_argument"), "{text}");
             assert!(error.message.contains(hint), "{text}: {}", error.message);
         }

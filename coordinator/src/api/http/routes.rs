@@ -3,7 +3,7 @@
 mod replies;
 mod requests;
 
-use super::{AppState, check, events, explain, flow, pages, query, receipts, site_records, watch};
+use super::{AppState, check, events, explain, flow, pages, query, receipts, screen, site_records, watch};
 use crate::output::typed_file::FileFormat;
 use requests::{BOM, FILTER, FORMAT, FROM, PARTIAL, SITE, TO};
 use std::sync::Arc;
@@ -46,6 +46,14 @@ fn numbers() -> Routes<Arc<AppState>> {
                 .reply(200, &answer)
                 .asks_nodes(),
             query::post,
+        )
+        .route(
+            Route::post("/v1/screen", Requirement::QUERY, "Answer several queries together")
+                .manual("screens.md")
+                .body(&[Json(requests::SCREEN)])
+                .reply(200, &[Json(replies::SCREEN)])
+                .asks_nodes(),
+            screen::post,
         )
         .route(
             Route::get("/v1/watch", Requirement::QUERY, "Live answers, as server-sent events")

@@ -82,7 +82,8 @@ async fn open(
     if let Some(last) = headers.get(LAST_EVENT_ID).and_then(|last| last.to_str().ok()) {
         last.clone_into(&mut subscription.resume);
     }
-    let feeds = app.subscriptions.open(vec![subscription], caller, connection)?;
+    let request = v1::SubscribeRequest { subscriptions: vec![subscription], screen: false };
+    let feeds = app.subscriptions.open(&request, caller, connection)?;
     if let Some(feed) = feeds.first()
         && let Ok(Some(error)) = timeout(STATUS_WAIT, feed.memory_error()).await
     {
@@ -117,7 +118,7 @@ fn subscription(pairs: Pairs) -> Result<v1::Subscription, ApiError> {
         }
     }
     let query = params::parse_query(others)?;
-    Ok(v1::Subscription { query: Some(query), every_ms: every_ms(&every)?, resume })
+    Ok(v1::Subscription { query: Some(query), every_ms: every_ms(&every)?, resume, fallback_for: None })
 }
 
 fn every_ms(text: &str) -> Result<u32, ApiError> {

@@ -188,7 +188,7 @@ impl Life<'_> {
 
 /// Applies the updates of a subscription to `answer`, and subscribes again when the stream ends.
 async fn follow(coordinator: Link, query: v1::Query, answer: Arc<Mutex<Result<v1::Answer, String>>>) {
-    let subscription = v1::Subscription { query: Some(query), every_ms: 500, resume: String::new() };
+    let subscription = v1::Subscription { query: Some(query), every_ms: 500, ..v1::Subscription::default() };
     let request = v1::SubscribeRequest { subscriptions: vec![subscription], screen: false };
     loop {
         let ended: Result<(), tonic::Status> = async {

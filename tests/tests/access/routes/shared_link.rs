@@ -25,8 +25,10 @@ async fn share(tenants: &Tenants) -> String {
 
 fn assert_in_scope(name: &str, site: &str, reply: &str) {
     assert!(!reply.contains(SECRET) && !reply.contains(OURS), "{name} for {site:?}: {reply}");
-    let has_numbers =
-        site == THEIRS && ["/query", "/watch", "/Query", "/Subscribe"].iter().any(|end| name.ends_with(end));
+    let has_numbers = site == THEIRS
+        && ["/query", "/watch", "/Query", "/Subscribe", "/screen", "/Ask"]
+            .iter()
+            .any(|end| name.ends_with(end));
     assert_eq!(reply.contains(SHARED_PAGE), has_numbers, "{name} for {site:?}: {reply}");
 }
 
@@ -64,7 +66,8 @@ async fn a_link_reaches_only_its_numbers_over_http() {
             "GET /v1/describe",
             "GET /v1/query",
             "GET /v1/watch",
-            "POST /v1/query"
+            "POST /v1/query",
+            "POST /v1/screen"
         ]
     );
     assert_eq!(tenants.their_data().await, before);
@@ -90,5 +93,8 @@ async fn a_link_reaches_only_its_numbers_over_grpc() {
     }
     reached.sort_unstable();
     reached.dedup();
-    assert_eq!(reached, ["Analytics/Describe", "Analytics/Query", "Analytics/Sites", "Analytics/Subscribe"]);
+    assert_eq!(
+        reached,
+        ["Analytics/Describe", "Analytics/Query", "Analytics/Sites", "Analytics/Subscribe", "Screens/Ask"]
+    );
 }

@@ -60,6 +60,19 @@ const MISSING: Shape = Object(
 const OTHER_DAYS: Shape =
     Object("OtherDays", &[Field::required("timezone", Text), Field::required("until", Text)]);
 
+pub(super) const SCREEN: Shape = Object(
+    "ScreenReply",
+    &[
+        Field::required("answers", List(&Either(&[ANSWER, FAILURE]))).about("One for each query."),
+        Field::optional("plan", List(&PLAN_STEP)),
+    ],
+);
+
+const FAILURE: Shape = Object(
+    "Failure",
+    &[Field::required("error", Shape::ANY_OBJECT).about("As the error of a single query.")],
+);
+
 pub(super) const EXPLANATION: Shape = Object(
     "Explanation",
     &[

@@ -74,6 +74,25 @@ const CONDITION: Shape = Object(
         Field::optional("notPrefix", Text),
         Field::optional("notSuffix", Text),
         Field::optional("notContains", Text),
+        Field::optional("rowsOf", ROWS_OF)
+            .about("Like `in`, with the values that another query of the screen lists."),
+    ],
+);
+
+const ROWS_OF: Shape = Object(
+    "RowsOf",
+    &[
+        Field::optional("query", Integer).about("Position of an earlier query, from 0."),
+        Field::optional("column", Text).about("One of its groups. By default the dimension of the filter."),
+        Field::optional("first", Integer).about("Number of distinct values. By default all."),
+    ],
+);
+
+pub(super) const SCREEN: Shape = Object(
+    "Screen",
+    &[
+        Field::required("queries", List(&QUERY)).about("From 1 to 64."),
+        Field::optional("explain", Boolean).about("Adds the plan. Needs a token for all sites."),
     ],
 );
 

@@ -1,0 +1,358 @@
+//! The layers' access to the nodes, for one evaluation of a screen.
+//!
+//! Owns: the one time and job of the evaluation, asking equal queries once, and the choice among the caches.
+//! Does not own: the caches (`past`, `repeats`), putting the queries of a job into one call (`crate::query`).
+
+use super::past::{self, AnyValue, Key, Loaded, Owner};
+use super::repeats::Repeats;
+use super::stamps::Stamps;
+use super::{is_lasting, lock};
+use crate::admission::{Held, Job, Lease, rows_bytes, run_in_place};
+use crate::cluster::fanout::Deadline;
+use crate::cluster::peers::Peers;
+use crate::query::{
+    AnswerError, Form, LONG_TIMEOUT, Merged, QueryService, RefreshCache, has_long_range, is_export_page,
+    request_bytes,
+};
+use futures::TryFutureExt as _;
+use futures::future::BoxFuture;
+use prost::Message as _;
+use std::any::TypeId;
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tidemark_model::data::calendar::Calendar;
+use tidemark_model::data::canonical;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::query::{Query, QueryError};
+use tidemark_proto::v1;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+/// Time limit of an evaluation, in long queries one after another.
+const LONG_QUERIES: u32 = 3;
+
+type Results = HashMap<(TypeId, Vec<u8>), Arc<OnceCell<Result<AnyValue, AnswerError>>>>;
+
+/// Answers plain queries. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Asker {
+    evaluation: Arc<Evaluation>,
+    /// Set for a live query.
+    repeats: Option<Arc<Repeats>>,
+}
+
+struct Evaluation {
+    service: Arc<QueryService>,
+    job: Job,
+    scope: Option<v1::Filter>,
+    now: EventTime,
+    started: Instant,
+    time_limit: Duration,
+    memory: Lease,
+    results: Mutex<Results>,
+    stamps: Stamps,
+}
+
+/// Result of a plain query.
+struct Answered<F> {
+    value: Arc<F>,
+    at: EventTime,
+    /// `None` within the cache of the past, which counts its own memory.
+    _memory: Option<Lease>,
+}
+
+/// State of an inner query between two live answers.
+struct Repeat<F> {
+    cache: RefreshCache,
+    last: Option<Arc<Answered<F>>>,
+    _request: Lease,
+}
+
+impl Asker {
+    /// Starts an evaluation. `scope` is the filter of a shared link.
+    pub(crate) fn new(
+        service: &Arc<QueryService>,
+        job: Job,
+        scope: Option<v1::Filter>,
+        caller_timeout: Option<Duration>,
+    ) -> Self {
+        let time_limit = service.timeout().max(LONG_TIMEOUT).saturating_mul(LONG_QUERIES);
+        let evaluation = Evaluation {
+            service: Arc::clone(service),
+            now: service.now(),
+            started: Instant::now(),
+            time_limit: caller_timeout.map_or(time_limit, |timeout| timeout.min(time_limit)),
+            memory: job.empty_lease(),
+            job,
+            scope,
+            results: Mutex::default(),
+            stamps: Stamps::default(),
+        };
+        Self { evaluation: Arc::new(evaluation), repeats: None }
+    }
+
+    pub(super) fn repeating(&self, repeats: &Arc<Repeats>) -> Self {
+        Self { evaluation: Arc::clone(&self.evaluation), repeats: Some(Arc::clone(repeats)) }
+    }
+
+    pub(crate) fn service(&self) -> &QueryService {
+        &self.evaluation.service
+    }
+
+    pub(crate) fn job(&self) -> &Job {
+        &self.evaluation.job
+    }
+
+    pub(crate) fn scope(&self) -> Option<&v1::Filter> {
+        self.evaluation.scope.as_ref()
+    }
+
+    pub(crate) fn now(&self) -> EventTime {
+        self.evaluation.now
+    }
+
+    pub(crate) fn schema(&self) -> &Schema {
+        self.service().schema()
+    }
+
+    pub(crate) fn calendar(&self, site: &str) -> Calendar {
+        self.service().calendar(site)
+    }
+
+    pub(crate) fn peers(&self) -> &Arc<Peers> {
+        self.service().peers()
+    }
+
+    /// Returns the deadline for a call that starts now.
+    pub(crate) fn deadline(&self) -> Deadline {
+        Deadline::after(self.timeout())
+    }
+
+    pub(super) fn timeout(&self) -> Duration {
+        self.service().timeout().min(self.long_timeout())
+    }
+
+    pub(super) fn long_timeout(&self) -> Duration {
+        // In whole milliseconds, because the facts of an answer may quote the limit.
+        let elapsed = Duration::from_millis(self.evaluation.started.elapsed().as_millis() as u64);
+        self.service().timeout().max(LONG_TIMEOUT).min(self.evaluation.time_limit.saturating_sub(elapsed))
+    }
+
+    /// Like [`QueryService::parse`], at the time of the evaluation.
+    pub(crate) fn parse(&self, query: &v1::Query) -> Result<Query, QueryError> {
+        self.service().parse_at(query, self.now())
+    }
+
+    /// Reserves memory until the evaluation ends.
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<(), AnswerError> {
+        Ok(self.evaluation.memory.grow(bytes)?)
+    }
+
+    pub(crate) fn is_live(&self) -> bool {
+        self.repeats.is_some()
+    }
+
+    /// Makes a live query run again even without new events.
+    pub(crate) fn repeat_soon(&self) {
+        if let Some(repeats) = &self.repeats {
+            repeats.needs_polling.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Polls for missing data, and for the changes of another region, whose nodes report none to this coordinator.
+    pub(super) fn poll_unless_lasting(&self, facts: Option<&v1::Facts>) {
+        if !facts.is_some_and(is_lasting) {
+            self.repeat_soon();
+        }
+    }
+
+    /// Answers a plain query.
+    pub(crate) async fn ask(&self, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
+        let query = self.within_scope(query);
+        let answered = self.plain::<v1::Answer>(&query, Arc::new(self.parse(&query)?)).await?;
+        let bytes = rows_bytes(&answered.value.rows);
+        self.reserve(bytes)?;
+        let mut answer = run_in_place(bytes, || v1::Answer::clone(&answered.value));
+        if let Some(age_ms) = &mut answer.facts().freshness_ms {
+            *age_ms = age_ms.saturating_add(self.now().since(answered.at).as_millis() as u64);
+        }
+        self.poll_unless_lasting(answer.facts.as_ref());
+        Ok(answer)
+    }
+
+    /// Answers a plain query that will not be asked again. The answer has its own memory.
+    pub(crate) async fn ask_uncached(&self, query: &v1::Query) -> Result<Held<v1::Answer>, AnswerError> {
+        let query = self.within_scope(query);
+        let _request = self.job().lease(request_bytes(&query, &query.filters))?;
+        self.ask_nodes(&query, Arc::new(self.parse(&query)?)).await
+    }
+
+    /// Returns the rows of a plain query before they are ordered and cut.
+    pub(crate) async fn partial(&self, query: &v1::Query) -> Result<Arc<Merged>, AnswerError> {
+        let query = self.within_scope(query);
+        let mut parsed = self.parse(&query)?;
+        // Otherwise nodes send only the first URLs.
+        parsed.has_spread_urls = true;
+        let answered = self.plain::<Merged>(&query, Arc::new(parsed)).await?;
+        self.poll_unless_lasting(Some(&answered.value.facts));
+        Ok(Arc::clone(&answered.value))
+    }
+
+    /// Computes the value of a name once per evaluation.
+    pub(crate) async fn once<T: Send + Sync + 'static>(
+        &self,
+        name: &str,
+        compute: impl Future<Output = Result<T, AnswerError>> + Send,
+    ) -> Result<Arc<T>, AnswerError> {
+        self.memoized(name.into(), Box::pin(compute.map_ok(Arc::new))).await
+    }
+
+    /// Loads the value of a name once for all readers, until the events of the range change.
+    pub(crate) async fn shared<T: Send + Sync + 'static>(
+        &self,
+        name: String,
+        site: &str,
+        from: EventTime,
+        to: EventTime,
+        load: impl Future<Output = Result<Loaded<T>, AnswerError>> + Send,
+    ) -> Result<Arc<T>, AnswerError> {
+        let load: BoxFuture<'_, _> = Box::pin(load);
+        match self.stamp(site, from, to).await {
+            Some(stamp) => self.cached(name.into(), site, (from, to), stamp, load).await,
+            None => Ok(Arc::new(load.await?.value)),
+        }
+    }
+
+    /// Returns a number that stays the same as long as the events of a range; `None` if a node is old or silent.
+    pub(crate) async fn stamp(&self, site: &str, from: EventTime, to: EventTime) -> Option<u64> {
+        self.evaluation.stamps.get(self.peers(), &site_key(site), (from, to), self.deadline()).await
+    }
+
+    fn within_scope(&self, query: &v1::Query) -> v1::Query {
+        let mut scoped = query.clone();
+        scoped.filters.extend(self.scope().filter(|scope| !query.filters.contains(scope)).cloned());
+        scoped
+    }
+
+    async fn plain<F: Form>(
+        &self,
+        query: &v1::Query,
+        parsed: Arc<Query>,
+    ) -> Result<Arc<Answered<F>>, AnswerError> {
+        self.memoized(query.encode_to_vec(), Box::pin(self.fetch(query, parsed))).await
+    }
+
+    async fn fetch<F: Form>(
+        &self,
+        query: &v1::Query,
+        parsed: Arc<Query>,
+    ) -> Result<Arc<Answered<F>>, AnswerError> {
+        let request = self.job().lease(request_bytes(query, &query.filters))?;
+        if let Some((from, to)) = past::range(&parsed)
+            && let Some(stamp) = self.stamp(&query.site, from, to).await
+        {
+            let range = parsed.range();
+            let name =
+                v1::Query { from: range.start.to_string(), to: range.end.to_string(), ..query.clone() };
+            let load = Box::pin(self.load_past(query, parsed));
+            return self.cached(name.encode_to_vec(), &query.site, (from, to), stamp, load).await;
+        }
+        let Some(repeats) = &self.repeats else {
+            return Ok(self.keep(self.ask_nodes(query, parsed).await?));
+        };
+        let mut repeat: Repeat<F> = repeats.take(query.encode_to_vec()).unwrap_or_else(|| Repeat {
+            cache: RefreshCache::default(),
+            last: None,
+            _request: request,
+        });
+        if let Some(result) = self.service().refresh(self.job(), query, parsed, &mut repeat.cache).await? {
+            repeat.last = Some(self.keep(result));
+        }
+        let answered = repeat.last.clone().ok_or(AnswerError::Failed);
+        repeats.keep(query.encode_to_vec(), repeat);
+        answered
+    }
+
+    async fn ask_nodes<F: Form>(
+        &self,
+        query: &v1::Query,
+        parsed: Arc<Query>,
+    ) -> Result<Held<F>, AnswerError> {
+        let timeout = if is_export_page(&parsed) || has_long_range(&parsed) {
+            self.long_timeout()
+        } else {
+            self.timeout()
+        };
+        self.service().answer_plain(self.job(), query, parsed, timeout).await
+    }
+
+    async fn load_past<F: Form>(
+        &self,
+        query: &v1::Query,
+        parsed: Arc<Query>,
+    ) -> Result<Loaded<Answered<F>>, AnswerError> {
+        // All nodes have just sent their stamps, and giving up early would only make the next reader repeat the work.
+        let Held { mut value, lease, .. } =
+            self.service().answer_plain::<F>(self.job(), query, parsed, self.long_timeout()).await?;
+        let bytes = value.kept_bytes(&lease);
+        // The cache may refuse the value.
+        lease.shrink_to(bytes);
+        self.evaluation.memory.absorb(&lease);
+        let is_lasting = is_lasting(value.facts());
+        Ok(Loaded {
+            value: Answered { value: Arc::new(value), at: self.now(), _memory: None },
+            bytes,
+            is_lasting,
+        })
+    }
+
+    fn keep<F: Form>(&self, Held { value, lease, .. }: Held<F>) -> Arc<Answered<F>> {
+        lease.shrink_to(value.kept_bytes(&lease));
+        Arc::new(Answered { value: Arc::new(value), at: self.now(), _memory: Some(lease) })
+    }
+
+    async fn memoized<T: Send + Sync + 'static>(
+        &self,
+        name: Vec<u8>,
+        compute: BoxFuture<'_, Result<Arc<T>, AnswerError>>,
+    ) -> Result<Arc<T>, AnswerError> {
+        let cell = Arc::clone(lock(&self.evaluation.results).entry((TypeId::of::<T>(), name)).or_default());
+        let computing = cell.get_or_init(|| async move { Ok(compute.await? as AnyValue) });
+        downcast(computing.await.clone()?)
+    }
+
+    async fn cached<T: Send + Sync + 'static>(
+        &self,
+        name: Vec<u8>,
+        site: &str,
+        range: (EventTime, EventTime),
+        stamp: u64,
+        load: BoxFuture<'_, Result<Loaded<T>, AnswerError>>,
+    ) -> Result<Arc<T>, AnswerError> {
+        let key = Key {
+            owner: Owner { site: site_key(site), is_link: self.job().is_for_link() },
+            range,
+            scope: self.scope().map(v1::Filter::encode_to_vec).unwrap_or_default(),
+            kind: TypeId::of::<T>(),
+            name,
+        };
+        let load = Box::pin(async move {
+            let Loaded { value, bytes, is_lasting } = load.await?;
+            Ok(Loaded { value: Arc::new(value) as AnyValue, bytes, is_lasting })
+        });
+        downcast(self.service().past.get_or_load(key, stamp, load).await?)
+    }
+}
+
+/// Returns the same name for all spellings of a site, and `*` as it is.
+fn site_key(site: &str) -> String {
+    canonical::site(site).unwrap_or(site.into()).into_owned()
+}
+
+/// Never fails, because the type of a value is a part of its key.
+fn downcast<T: Send + Sync + 'static>(value: AnyValue) -> Result<Arc<T>, AnswerError> {
+    value.downcast().map_err(|_| AnswerError::Failed)
+}

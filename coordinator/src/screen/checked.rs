@@ -1,0 +1,231 @@
+//! One query of a screen, from its check to its answer.
+//!
+//! Owns: the steps before and after the layers: rights, references, hints, and the rules of shared links.
+//! Does not own: admission, and the order of the queries (`once`, `crate::live`).
+//!
+//! Invariant: references read finished answers, so a link passes on only the rows that it may see.
+
+use super::references::{self, Reference};
+use super::repeats::Repeats;
+use super::{Asker, add_gaps, goals, is_lasting, stand_in, usual};
+use crate::admission::{Held, rows_bytes, run_in_place};
+use crate::query::link_scope::{LinkQuery, LinkScope, redact_error};
+use crate::query::{AnswerError, QueryService, RefreshCache, has_long_range, request_bytes};
+use futures::future::BoxFuture;
+use prost::Message as _;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tidemark_model::query::SiteSelection;
+use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+
+/// Valid query that its caller may ask. It stays valid as time passes, apart from limits on its size.
+#[derive(Clone)]
+pub(crate) struct CheckedQuery {
+    /// With the filters of a link, and without references.
+    pub(crate) wire: v1::Query,
+    pub(crate) references: Vec<Reference>,
+    pub(crate) site: SiteSelection,
+    /// True if the first answer may take seconds.
+    pub(crate) is_long: bool,
+    /// True if the answer comes straight from the nodes, so that no copy of it is needed.
+    is_direct: bool,
+    is_in_screen: bool,
+    link_scope: Option<LinkScope>,
+}
+
+impl QueryService {
+    /// Checks a query. `earlier` has the queries before it, if it is a part of a screen.
+    pub(crate) fn check(
+        &self,
+        query: &v1::Query,
+        earlier: Option<&[Result<CheckedQuery, AnswerError>]>,
+        caller: &Caller,
+    ) -> Result<CheckedQuery, AnswerError> {
+        let mut query = query.clone();
+        let references = references::take(&mut query, earlier.unwrap_or_default())?;
+        let wire = self.restrict(&query, caller)?.into_owned();
+        let parsed = self.parse(&wire)?;
+        self.authorize(&parsed, caller)?;
+        let is_plain = stand_in(&wire, self.schema())?.is_none();
+        Ok(CheckedQuery {
+            is_long: has_long_range(&parsed),
+            is_direct: is_plain && references.is_empty(),
+            is_in_screen: earlier.is_some(),
+            link_scope: LinkScope::for_caller(caller),
+            site: parsed.site,
+            wire,
+            references,
+        })
+    }
+}
+
+impl CheckedQuery {
+    /// Answers once. `sources` has an answer for each reference.
+    pub(super) async fn answer(
+        &self,
+        asker: &Asker,
+        sources: &[&v1::Answer],
+    ) -> Result<Held<v1::Answer>, AnswerError> {
+        let answer = if self.is_direct {
+            self.answer_directly(asker).await
+        } else {
+            self.compose(asker, sources).await
+        };
+        answer.map_err(|error| self.redact(error))
+    }
+
+    async fn answer_directly(&self, asker: &Asker) -> Result<Held<v1::Answer>, AnswerError> {
+        let _request = asker.job().lease(request_bytes(&self.wire, &self.wire.filters))?;
+        let parsed = Arc::new(asker.parse(&self.wire)?);
+        let is_long = parsed.is_part() || (self.is_in_screen && self.is_long);
+        let timeout = if is_long { asker.long_timeout() } else { asker.timeout() };
+        let answer = asker.service().answer_plain(asker.job(), &self.wire, parsed, timeout).await?;
+        self.finish(asker, &self.wire, answer).await
+    }
+
+    /// Resolves the references, and asks the layers.
+    async fn compose(&self, asker: &Asker, sources: &[&v1::Answer]) -> Result<Held<v1::Answer>, AnswerError> {
+        debug_assert_eq!(self.references.len(), sources.len());
+        let mut query = self.wire.clone();
+        for (reference, source) in self.references.iter().zip(sources) {
+            reference.resolve(&mut query, source);
+        }
+        let _request = asker.job().lease(request_bytes(&query, &query.filters))?;
+        let answer = ask_layers(asker, &query).await?;
+        let lease = asker.job().lease(rows_bytes(&answer.rows) + 2 * answer.encoded_len())?;
+        let mut answer = self.finish(asker, &query, asker.job().hold(answer, lease)).await?;
+        for facts in sources.iter().filter_map(|source| source.facts.as_ref()) {
+            add_gaps(&mut answer.value, facts);
+        }
+        Ok(answer)
+    }
+
+    async fn finish(
+        &self,
+        asker: &Asker,
+        query: &v1::Query,
+        mut answer: Held<v1::Answer>,
+    ) -> Result<Held<v1::Answer>, AnswerError> {
+        if self.link_scope.is_some() {
+            answer = keep_viewed(asker, query, answer).await?;
+        }
+        if !query.versus.is_empty() {
+            Box::pin(usual::check_basis(asker, query, &mut answer.value)).await;
+        }
+        goals::add_hints(query, asker.schema(), &mut answer.value);
+        if let Some(scope) = self.link_scope {
+            answer.value = scope.redact_answer(answer.value);
+        }
+        Ok(answer)
+    }
+
+    fn redact(&self, error: AnswerError) -> AnswerError {
+        if self.link_scope.is_some() { redact_error(error) } else { error }
+    }
+}
+
+/// Query that is repeated, with the partials of its last answer.
+pub(crate) struct LiveQuery {
+    pub(crate) checked: CheckedQuery,
+    /// Partials of a direct query.
+    cache: RefreshCache,
+    /// Those of all inner queries.
+    repeats: Arc<Repeats>,
+}
+
+impl LiveQuery {
+    pub(crate) fn new(checked: CheckedQuery) -> Self {
+        Self { checked, cache: RefreshCache::default(), repeats: Arc::default() }
+    }
+
+    /// Answers again. Returns `None` if the answer is known to be the last one.
+    pub(crate) async fn refresh(
+        &mut self,
+        asker: &Asker,
+        sources: &[&v1::Answer],
+    ) -> Result<Option<Held<v1::Answer>>, AnswerError> {
+        let asker = asker.repeating(&self.repeats);
+        let answer = if self.checked.is_direct {
+            self.refresh_directly(&asker).await
+        } else {
+            self.checked.compose(&asker, sources).await.map(Some)
+        };
+        self.repeats.drop_unused();
+        answer.map_err(|error| self.checked.redact(error))
+    }
+
+    async fn refresh_directly(&mut self, asker: &Asker) -> Result<Option<Held<v1::Answer>>, AnswerError> {
+        let query = &self.checked.wire;
+        let parsed = Arc::new(asker.parse(query)?);
+        let refreshed =
+            asker.service().refresh::<v1::Answer>(asker.job(), query, parsed, &mut self.cache).await?;
+        let Some(answer) = refreshed else { return Ok(None) };
+        asker.poll_unless_lasting(answer.value.facts.as_ref());
+        let answer = self.checked.finish(asker, query, answer).await?;
+        if self.checked.link_scope.is_some()
+            && answer.value.facts.as_ref().is_none_or(|facts| !facts.complete)
+        {
+            // The next attempt can give more rows from the same partials.
+            self.cache.forget_answer();
+        }
+        Ok(Some(answer))
+    }
+
+    /// Drops all partials, so that the next refresh returns an answer.
+    pub(crate) fn clear(&mut self) {
+        self.cache.clear();
+        self.repeats = Arc::default();
+    }
+
+    /// Returns true if the answer that was just returned can change without a notification from the own nodes.
+    pub(crate) fn needs_polling(&self, answer: &v1::Answer) -> bool {
+        let is_final = answer
+            .facts
+            .as_ref()
+            .is_some_and(|facts| is_lasting(facts) && (facts.complete || self.checked.is_in_screen));
+        self.repeats.needs_polling.swap(false, Ordering::Relaxed) || !is_final
+    }
+
+    pub(crate) fn is_slow(&self) -> bool {
+        self.checked.is_long || self.cache.is_slow()
+    }
+}
+
+/// Boxed, so that direct queries need no space for the layers.
+fn ask_layers<'a>(asker: &'a Asker, query: &'a v1::Query) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
+    Box::pin(usual::answer(asker, query))
+}
+
+/// See [`LinkQuery::keep_viewed`].
+async fn keep_viewed(
+    asker: &Asker,
+    query: &v1::Query,
+    answer: Held<v1::Answer>,
+) -> Result<Held<v1::Answer>, AnswerError> {
+    let Held { value, lease, job } = answer;
+    let ask = |further: v1::Query| {
+        let lease = &lease;
+        async move {
+            if stand_in(&further, asker.schema())?.is_some() {
+                let answer = ask_layers(asker, &further).await?;
+                lease.grow(rows_bytes(&answer.rows))?;
+                return Ok(answer);
+            }
+            let parsed = Arc::new(asker.parse(&further)?);
+            let mut cache = RefreshCache::default();
+            let answer =
+                asker.service().refresh::<v1::Answer>(asker.job(), &further, parsed, &mut cache).await?;
+            let answer = answer.ok_or(AnswerError::Failed)?;
+            lease.absorb(&answer.lease);
+            Ok(answer.value)
+        }
+    };
+    let link_query = LinkQuery { wire: query, parsed: &asker.parse(query)?, schema: asker.schema(), ask };
+    let viewed = {
+        let mut keeping = Box::pin(link_query.keep_viewed(value));
+        poll_fn(|context| run_in_place(lease.bytes(), || keeping.as_mut().poll(context))).await?
+    };
+    Ok(job.hold(viewed, lease))
+}

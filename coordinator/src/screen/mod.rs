@@ -1,0 +1,80 @@
+//! Screens: the queries of one request, in the whole query language. A single query is a screen of one.
+//!
+//! Owns: the order of the layers, and the facts that pass from an inner answer to the outer one.
+//! Does not own: plain queries, which nodes understand (`crate::query`), the times at which a screen is repeated (`crate::live`).
+//!
+//! ```text
+//! once, live --> checked --> usual --> goals --> pages --> asker --> nodes
+//!                   '--> references                '--> facts  '--> past
+//! ```
+//!
+//! Each layer passes on the queries that do not concern it, and may ask the next one many times.
+
+mod asker;
+mod checked;
+mod facts;
+mod goals;
+mod once;
+mod pages;
+mod past;
+mod references;
+mod repeats;
+mod stamps;
+mod usual;
+
+pub(crate) use asker::Asker;
+pub(crate) use checked::{CheckedQuery, LiveQuery};
+pub(crate) use facts::FactsCache;
+pub(crate) use past::{Loaded, PastCache, is_lasting};
+pub(crate) use references::{Reference, source_failed};
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tidemark_model::data::schema::Schema;
+use tidemark_model::query::{Query, QueryError};
+use tidemark_proto::v1;
+
+/// Most queries of a screen.
+pub(crate) const MAX_QUERIES: usize = 64;
+
+/// Checks the syntax of all layers. Returns the plain query that stands for this one when it is parsed and authorized; `None` if it is
+/// plain itself.
+pub(crate) fn stand_in(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>, QueryError> {
+    if !Query::is_within_limits(query) {
+        // No layer has to read it: the parser refuses it.
+        return Ok(None);
+    }
+    let mut plain = None;
+    for layer in [usual::stand_in, goals::stand_in, pages::stand_in] {
+        plain = layer(plain.as_ref().unwrap_or(query), schema)?.or(plain);
+    }
+    Ok(plain)
+}
+
+/// Makes an answer as incomplete as one that it rests on.
+pub(crate) fn add_gaps(outer: &mut v1::Answer, inner: &v1::Facts) {
+    let facts = outer.facts.get_or_insert_default();
+    if facts.instead_of.is_empty() && !inner.instead_of.is_empty() {
+        facts.region.clone_from(&inner.region);
+        facts.instead_of.clone_from(&inner.instead_of);
+    }
+    if inner.complete {
+        return;
+    }
+    facts.complete = false;
+    if inner.shards_answered < inner.shards_asked {
+        facts.shards_answered = facts.shards_answered.min(inner.shards_answered);
+    }
+    for gap in &inner.missing {
+        // Shards that several queries miss are listed once, also if the time limits in the reasons differ.
+        let is_listed = facts.missing.iter().any(|listed| {
+            listed == gap || (gap.shards > 0 && listed.node == gap.node && listed.shards == gap.shards)
+        });
+        if !is_listed {
+            facts.missing.push(gap.clone());
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
