@@ -116,6 +116,11 @@ impl Formula {
         self.per.is_some()
     }
 
+    /// Returns the measure that is divided, and the one that divides it.
+    pub(crate) fn sides(&self) -> (&str, Option<&str>) {
+        (&self.sum, self.per.as_deref())
+    }
+
     fn inputs(&self) -> impl Iterator<Item = &str> {
         std::iter::once(&self.sum).chain(&self.minus).chain(&self.per).map(String::as_str)
     }

@@ -5,9 +5,12 @@ use super::*;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 use tidemark_model::data::list::SEPARATOR;
+use tidemark_model::data::time::BucketStart;
 use tidemark_model::data::visits::{
     self, VIEW_CONTINUED, VISIT_CONTINUED, VISIT_ENTRY, VISIT_SOURCE, VISIT_START, VISIT_STORY, VisitTracker,
 };
+use tidemark_model::usual::sample::{Sample, Story};
+use tidemark_model::usual::{Curve, Verdict};
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// Default of the demo.
@@ -267,4 +270,45 @@ fn one_of_many_young_stories_leads_at_any_hour_and_weekday() {
             views.len()
         );
     }
+}
+
+/// Returns the stories of a demo that starts at `now`, and its views by bucket.
+fn stories_and_traffic(from: EventTime, now: EventTime) -> (Vec<Story>, BTreeMap<EventTime, f64>) {
+    let mut newspaper = Newspaper::new(1, "demo.example", from, now, RATE);
+    let mut stories: BTreeMap<Vec<u8>, Story> = BTreeMap::new();
+    let mut traffic: BTreeMap<EventTime, f64> = BTreeMap::new();
+    while let Some(Hit { time_ms, page, action }) = newspaper.next_hit_before(now) {
+        let Action::View { .. } = action else { continue };
+        let time = EventTime::from_unix_ms(time_ms);
+        *traffic.entry(BucketStart::containing(time).time()).or_default() += 1.0;
+        let (Some(byline), Some(section)) = (&page.byline, &page.section) else { continue };
+        let story = stories.entry(page.url.to_vec()).or_insert_with(|| Story {
+            url: String::from_utf8_lossy(&page.url).into_owned(),
+            published: EventTime::parse_rfc3339(&String::from_utf8_lossy(&byline.published_at.value))
+                .unwrap(),
+            section: String::from_utf8_lossy(&section.value).into_owned(),
+            views: Curve::default(),
+        });
+        story.views.push(time..time, 1.0);
+    }
+    (stories.into_values().collect(), traffic)
+}
+
+#[test]
+fn the_top_story_is_better_than_usual_at_whatever_hour_the_demo_starts() {
+    let (stories, traffic) = stories_and_traffic(NOW.minus(7 * DAY), NOW);
+    let sample = Sample::new(stories, &traffic, NOW);
+    let hour = DAY / 24;
+    let mut others = Vec::new();
+    for hours in 0..24_u32 {
+        let now = NOW.plus(hour * hours + hour / 3);
+        let (stories, _) = stories_and_traffic(now.minus(2 * hour), now);
+        let top = stories.iter().max_by_key(|story| story.views.until(now) as u64).unwrap();
+        let age = now.since(top.published);
+        let judgement = sample.yardstick(top, age).judge(age);
+        if judgement.verdict != Ok(Verdict::Better) {
+            others.push(format!("{now}: {} has {} views, {judgement:?}", top.url, top.views_at(age)));
+        }
+    }
+    assert!(others.is_empty(), "{others:#?}");
 }

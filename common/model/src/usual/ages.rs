@@ -1,0 +1,387 @@
+//! Stories beside others at the same age.
+//!
+//! Owns: the pages that are judged by age, the queries for their views and for a sample, and their rows.
+//! Does not own: the comparison (`sample`), the facts of pages.
+//!
+//! Invariants:
+//! * The views of a story have no influence on its place in a sample.
+//! * Each query is about the stories of one day of UTC, and all but the last hour of it has ended. So most answers are reused for days.
+
+use super::columns::{integer_cell, is_truncated, number, text, text_cell, time};
+use super::measures::{JudgedMeasures, traffic_measure};
+use super::sample::{MAX_AGE, Sample, Story};
+use super::weeks::MAX_WEEKS;
+use super::{
+    BUCKET, Curve, DAY, HOUR, Judgement, LONGEST_TOTAL, Mode, Reason, STORY_COLUMNS, WEEK, elapsed, floor,
+    has_steps, url_filter, with_range,
+};
+use crate::data::canonical::{self, KeepParams};
+use crate::data::frames::dictionary::hash_text;
+use crate::data::schema::Schema;
+use crate::data::time::EventTime;
+use crate::pages::{Fact, PageFacts};
+use crate::query::stories::goal::has_goal;
+use crate::query::{MAX_LIMIT, Query};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+use tidemark_proto::v1;
+
+/// Most stories of a list that are judged.
+pub const MAX_STORIES: usize = 200;
+/// Most stories of one day in a sample.
+const PEERS_PER_DAY: usize = 40;
+/// Age from which a story is compared. It also covers clocks that differ a little.
+const MIN_AGE: Duration = Duration::from_secs(60);
+/// Steps of the curve of a story, at most.
+const CURVE_STEPS: u32 = 144;
+
+/// Returns true if each row of the answer is a page.
+pub fn lists_pages(query: &v1::Query) -> bool {
+    let groups = &query.group_by;
+    !has_steps(query)
+        && groups.iter().any(|field| field == "url")
+        && groups.iter().all(|field| field == "url" || field == "site" || field.starts_with("url."))
+}
+
+/// Returns the page of a query for the total or the curve of one page.
+pub(super) fn single_page(query: &v1::Query) -> Option<&str> {
+    let fits = query.group_by.is_empty() && (!has_steps(query) || query.granularity == "5m");
+    let filter = query.filters.iter().find(|filter| filter.dimension == "url" && filter.r#in.len() == 1)?;
+    fits.then(|| filter.r#in[0].as_str())
+}
+
+impl Story {
+    /// Returns a page as a story without views; `None` if it has no time of publication.
+    pub fn from_facts(url: &str, facts: &PageFacts) -> Option<Self> {
+        let section = facts.value(Fact::Section).to_owned();
+        Some(Self { url: url.to_owned(), published: facts.published()?, section, views: Curve::default() })
+    }
+
+    /// Returns the start of the day of publication, in UTC.
+    pub fn day(&self) -> EventTime {
+        floor(self.published, DAY)
+    }
+}
+
+/// Query for the views of stories in a part of their lives.
+#[derive(Debug)]
+pub struct ViewsQuery {
+    /// The query.
+    pub wire: v1::Query,
+    step: Duration,
+}
+
+/// Result for a page.
+#[derive(Clone, Debug)]
+pub struct Standing {
+    judgement: Judgement,
+    views: Option<f64>,
+    age: Option<Duration>,
+    time: Option<EventTime>,
+    section: Option<String>,
+}
+
+impl From<Reason> for Standing {
+    fn from(reason: Reason) -> Self {
+        Self { judgement: Judgement::none(reason), views: None, age: None, time: None, section: None }
+    }
+}
+
+/// Comparison of the stories of a query by their age.
+#[derive(Debug)]
+pub struct Ages<'a> {
+    mode: Mode,
+    wire: &'a v1::Query,
+    query: &'a Query,
+    measures: JudgedMeasures,
+    /// Query for the views that count on both sides, without a range.
+    views: v1::Query,
+    /// Reason for which no page of the query can be judged by age.
+    pub obstacle: Option<Reason>,
+    /// Time at which the stories are judged.
+    judged_at: EventTime,
+    /// End of the hours that hardly get further events.
+    settled: EventTime,
+}
+
+impl<'a> Ages<'a> {
+    /// Begins the comparison of a query. `query` is its parsed stand-in.
+    pub fn new(mode: Mode, wire: &'a v1::Query, query: &'a Query, schema: &Schema) -> Self {
+        let measures = JudgedMeasures::new(wire, schema);
+        let views = v1::Query {
+            site: query.site.name().to_owned(),
+            measures: vec![traffic_measure(schema).to_owned()],
+            filters: wire.filters.iter().filter(|filter| !selects_pages(filter)).cloned().collect(),
+            timezone: "UTC".to_owned(),
+            limit: MAX_LIMIT as u32,
+            ..v1::Query::default()
+        };
+        let obstacle = if query.site.only().is_none() || has_goal(wire, schema) {
+            Some(Reason::NotComparable)
+        } else if lists_pages(wire) && elapsed(query) > LONGEST_TOTAL {
+            Some(Reason::TooLong)
+        } else {
+            schema.dimension_index(Fact::PublishedAt.name()).is_none().then_some(Reason::NotAStory)
+        };
+        let judged_at = if lists_pages(wire) { query.to.min(query.as_of) } else { query.as_of };
+        let settled = floor(query.as_of.minus(BUCKET), HOUR);
+        Self { mode, wire, query, measures, views, obstacle, judged_at, settled }
+    }
+
+    /// Returns the site.
+    pub fn site(&self) -> &str {
+        &self.views.site
+    }
+
+    /// Returns the query for the rows of a list. For a single page it only provides the columns and the facts.
+    pub fn own_query(&self) -> v1::Query {
+        let own = v1::Query { measures: self.measures.names(), versus: String::new(), ..self.wire.clone() };
+        if lists_pages(self.wire) {
+            own
+        } else {
+            v1::Query { from: "-5m".to_owned(), to: String::new(), ..own }
+        }
+    }
+
+    /// Returns the page of each row of a list, or the single page.
+    pub fn pages(&self, own: &v1::Answer) -> Vec<String> {
+        match self.wire.group_by.iter().position(|field| field == "url") {
+            Some(column) => own.rows.iter().map(|row| text(row, column).to_owned()).collect(),
+            None => self.single_page().into_iter().collect(),
+        }
+    }
+
+    /// Returns the single page as rows spell it. People paste whole addresses.
+    fn single_page(&self) -> Option<String> {
+        let typed = single_page(self.wire)?;
+        let is_plain = typed.starts_with('/') && typed.is_ascii();
+        let canonical = canonical::url(self.site(), typed, &KeepParams::all()).ok().filter(|_| !is_plain);
+        Some(canonical.map_or_else(|| typed.to_owned(), |page| page.url.into_owned()))
+    }
+
+    /// Returns a page as a story to judge; `None` if it is not compared by age.
+    ///
+    /// # Errors
+    /// The reason for which the story has no verdict.
+    pub fn select(&self, url: &str, facts: &PageFacts) -> Result<Option<Story>, Reason> {
+        let Some(story) = Story::from_facts(url, facts) else { return Ok(None) };
+        let age_at_start = self.query.from.since(story.published);
+        if self.mode == Mode::Weeks && age_at_start > MAX_WEEKS as u32 * WEEK {
+            // By now it is a page like any other. Before, its earlier weeks would include its first days.
+            Ok(None)
+        } else if lists_pages(self.wire) && age_at_start > MAX_AGE {
+            Err(Reason::OldStory)
+        } else if story.published < EventTime::EPOCH.plus(WEEK) {
+            Err(Reason::BeforeCounting)
+        } else if self.age(&story) < MIN_AGE {
+            Err(Reason::TooYoung)
+        } else {
+            Ok(Some(story))
+        }
+    }
+
+    fn age(&self, story: &Story) -> Duration {
+        Duration::from_secs(self.judged_at.since(story.published).as_secs()).min(MAX_AGE)
+    }
+
+    /// Returns the days of the sample for the stories of a day: the last week, or else the week around it. The first day precedes the
+    /// week, and only proves that counting had begun.
+    pub fn sample_days(&self, day: EventTime) -> Vec<EventTime> {
+        let today = floor(self.settled, DAY);
+        let last = if today.since(day) < WEEK { today } else { day.plus(3 * DAY) };
+        (0..=7_u32).rev().map(|ago| last.minus(DAY * ago)).filter(|&day| day < self.settled).collect()
+    }
+
+    /// Returns the range of the events that the sample of these days depends on, and a name that only equal samples have.
+    pub fn sample_identity(&self, days: &[EventTime]) -> (Range<EventTime>, String) {
+        let start = days.first().copied().unwrap_or(self.settled);
+        let range = start..self.life_end(days.last().copied().unwrap_or(start));
+        let name = format!("stories of {} in {range:?} with {:?}", self.site(), self.views.filters);
+        (range, name)
+    }
+
+    fn life_end(&self, day: EventTime) -> EventTime {
+        day.plus(DAY + MAX_AGE).min(self.settled)
+    }
+
+    /// Returns the end of the first hours of a day's stories, in which minutes matter.
+    fn youth_end(&self, day: EventTime) -> EventTime {
+        day.plus(DAY + 2 * HOUR).min(self.settled)
+    }
+
+    /// Returns the query for the site's traffic on a day of a sample.
+    pub fn traffic_query(&self, day: EventTime) -> v1::Query {
+        v1::Query {
+            granularity: "5m".to_owned(),
+            ..with_range(&self.views, &(day..day.plus(DAY).min(self.settled)))
+        }
+    }
+
+    /// Returns queries for the stories of a day, each for a smaller part of them. The first one whose answer is not cut gives a fair sample.
+    pub fn candidate_queries(&self, day: EventTime) -> [v1::Query; 3] {
+        let date = day.to_string().split('T').next().map(str::to_owned);
+        let published = v1::Filter {
+            dimension: Fact::PublishedAt.name().to_owned(),
+            prefix: date,
+            ..v1::Filter::default()
+        };
+        [None, Some("0/64"), Some("0/4096")].map(|part| {
+            let part = part.map(|part| v1::Filter {
+                dimension: "url".to_owned(),
+                part: Some(part.to_owned()),
+                ..v1::Filter::default()
+            });
+            v1::Query {
+                group_by: vec!["url".to_owned()],
+                // A story that the selected readers did not open belongs to the sample, too.
+                filters: std::iter::once(published.clone()).chain(part).collect(),
+                ..with_range(&self.views, &(day..self.youth_end(day)))
+            }
+        })
+    }
+
+    /// Returns the queries for the views of the stories of a day in a sample, in the order of time.
+    pub fn peer_queries(&self, day: EventTime, stories: &[Story]) -> Vec<ViewsQuery> {
+        let youth_end = self.youth_end(day);
+        self.views_queries(stories, [(day..youth_end, BUCKET), (youth_end..self.life_end(day), HOUR)])
+    }
+
+    /// Returns the same for the judged stories of a day.
+    pub fn story_queries(&self, day: EventTime, stories: &[Story]) -> Vec<ViewsQuery> {
+        let step = if lists_pages(self.wire) { HOUR } else { BUCKET };
+        let start = stories.iter().map(|story| floor(story.published, HOUR)).min().unwrap_or(day);
+        let end = day.plus(DAY + MAX_AGE).min(floor(self.query.as_of, HOUR).plus(HOUR));
+        self.views_queries(stories, [(start..self.life_end(day), step), (self.settled..end, step)])
+    }
+
+    fn views_queries(&self, stories: &[Story], spans: [(Range<EventTime>, Duration); 2]) -> Vec<ViewsQuery> {
+        let mut queries = Vec::new();
+        for (range, step) in spans.into_iter().filter(|(range, _)| !range.is_empty() && !stories.is_empty()) {
+            let mut wire = with_range(&self.views, &range);
+            wire.granularity = if step == HOUR { "1h" } else { "5m" }.to_owned();
+            wire.group_by.push("url".to_owned());
+            wire.filters.push(url_filter(stories.iter().map(|story| story.url.clone())));
+            queries.push(ViewsQuery { wire, step });
+        }
+        queries
+    }
+
+    /// Appends the views of an answer to those of the stories.
+    pub fn add_views(&self, stories: &mut [Story], query: &ViewsQuery, answer: &v1::Answer) {
+        let mut by_url: BTreeMap<String, &mut Story> =
+            stories.iter_mut().map(|story| (story.url.clone(), story)).collect();
+        for row in &answer.rows {
+            let (Some(start), Some(story)) = (time(row), by_url.get_mut(text(row, 1))) else { continue };
+            // All views of the hour of publication count, so that steps of both lengths give the same sums.
+            if (floor(story.published, HOUR)..=self.query.as_of).contains(&start) {
+                let latest = story
+                    .published
+                    .plus(Duration::from_secs(self.query.as_of.since(story.published).as_secs()));
+                let [start, end] =
+                    [start, start.plus(query.step)].map(|time| time.clamp(story.published, latest));
+                story.views.push(start..end, number(row, 2).unwrap_or_default());
+            }
+        }
+    }
+
+    /// Judges a story at its age. For a curve, returns its standing at each step, too.
+    pub fn standings(&self, story: &Story, sample: &Sample) -> Vec<Standing> {
+        let current = self.age(story);
+        let yardstick = sample.yardstick(story, current);
+        let mut ages = vec![current];
+        if has_steps(self.wire) {
+            let step = BUCKET * yardstick.until.div_duration_f64(CURVE_STEPS * BUCKET).ceil() as u32;
+            ages.extend(
+                (0..=CURVE_STEPS).map(|count| step * count).take_while(|&age| age <= yardstick.until),
+            );
+            ages.sort_unstable();
+            ages.dedup();
+        }
+        let standings = ages.into_iter().map(|age| {
+            let judgement = yardstick.judge(age);
+            Standing {
+                judgement: if age > current { judgement.without_verdict(Reason::Running) } else { judgement },
+                views: (age <= current).then(|| story.views_at(age)),
+                age: Some(age),
+                time: Some(story.published.plus(age)),
+                section: Some(yardstick.section.to_owned()),
+            }
+        });
+        standings.collect()
+    }
+
+    /// Adds the standings of its pages to an answer. With [`Mode::Weeks`], the other rows keep the comparison that they have.
+    pub fn finish(&self, mut own: v1::Answer, standings: &BTreeMap<String, Vec<Standing>>) -> v1::Answer {
+        let keys = usize::from(has_steps(self.wire)) + self.wire.group_by.len();
+        let no_story = [Standing::from(self.obstacle.unwrap_or(Reason::NotAStory))];
+        if let Some(url) = self.single_page() {
+            let standings = standings.get(&url).map_or(&no_story[..], Vec::as_slice);
+            own.rows = standings.iter().map(|standing| self.single_row(standing)).collect();
+        } else {
+            for (url, row) in self.pages(&own).iter().zip(&mut own.rows) {
+                match standings.get(url).and_then(|standings| standings.first()) {
+                    Some(standing) => self.set_cells(row, keys, standing),
+                    None if self.mode == Mode::Age => self.set_cells(row, keys, &no_story[0]),
+                    None => row.values.extend(STORY_COLUMNS.map(|_| v1::Value::default())),
+                }
+            }
+        }
+        self.measures.set_columns(&mut own, keys);
+        own.columns.extend(STORY_COLUMNS.map(str::to_owned));
+        own
+    }
+
+    fn single_row(&self, standing: &Standing) -> v1::Row {
+        let mut row = v1::Row::default();
+        if has_steps(self.wire) {
+            let time = standing.time.unwrap_or(floor(self.query.as_of, BUCKET));
+            row.values.push(text_cell(Some(&self.query.calendar.format(time))));
+        }
+        let keys = row.values.len();
+        for measure in &self.measures.0 {
+            row.values
+                .push(integer_cell(standing.views.filter(|_| self.views.measures.contains(&measure.name))));
+        }
+        self.set_cells(&mut row, keys, standing);
+        row
+    }
+
+    fn set_cells(&self, row: &mut v1::Row, keys: usize, standing: &Standing) {
+        let judgements = self.measures.0.iter().map(|measure| {
+            if self.views.measures.contains(&measure.name) {
+                standing.judgement
+            } else {
+                Judgement::none(Reason::NotComparable)
+            }
+        });
+        self.measures.set_cells(row, keys, judgements);
+        let age = integer_cell(standing.age.map(|age| age.as_secs_f64()));
+        row.values.extend([integer_cell(standing.views), age, text_cell(standing.section.as_deref())]);
+    }
+}
+
+/// Returns true for a filter that other stories would not pass.
+fn selects_pages(filter: &v1::Filter) -> bool {
+    let field = filter.dimension.as_str();
+    field == "url" || field.starts_with("url.") || Fact::from_name(field).is_some()
+}
+
+/// Chooses the pages of a sample from the answer to one of the [`Ages::candidate_queries`]; `None` if the answer is cut.
+pub fn candidates(answer: &v1::Answer) -> Option<Vec<&str>> {
+    let viewed = answer.rows.iter().filter(|row| number(row, 1) > Some(0.0));
+    let mut urls: Vec<&str> = viewed.map(|row| text(row, 0)).collect();
+    urls.sort_by_cached_key(|url| hash_text(url));
+    urls.truncate(PEERS_PER_DAY);
+    (!is_truncated(answer)).then_some(urls)
+}
+
+/// Returns the buckets with views from the answer to a [`Ages::traffic_query`].
+pub fn traffic(answer: &v1::Answer) -> Vec<(EventTime, f64)> {
+    answer
+        .rows
+        .iter()
+        .filter_map(|row| time(row).zip(number(row, 1)))
+        .filter(|&(_, views)| views > 0.0)
+        .collect()
+}

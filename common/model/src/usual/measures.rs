@@ -1,0 +1,188 @@
+//! Measures as the rule sees them.
+//!
+//! Owns: the scale of each measure, its good direction, and the further measures that count the events behind it.
+
+use super::columns::number;
+use super::rule::{Observed, Scale, VALUE_VARIANCE};
+use crate::data::schema::{Aggregate, Measure, Schema};
+use crate::query::derived::Formula;
+use crate::query::stories::goal::{GoalMeasure, has_goal};
+use crate::query::{MAX_PARTS, split_ratio, split_statistic};
+use tidemark_proto::v1;
+
+/// Derived measures and values of which less is better.
+const LESS_IS_BETTER: [&str; 9] =
+    ["bounces", "bounce_rate", "exit_rate", "load_ms", "lcp_ms", "inp_ms", "fcp_ms", "ttfb_ms", "cls"];
+/// Values that are always 1, so that their sum is a count.
+const FLAGS: [&str; 2] = ["visit_start", "visit_view"];
+/// Values that come with most views. Stored totals have the number of views, but not that of the values.
+const VALUES_OF_VIEWS: [&str; 3] = ["engaged_ms", "visit_ms", "bytes"];
+const MEAN: Scale = Scale::Mean { variance: VALUE_VARIANCE };
+
+/// Returns the measure of a site's traffic.
+pub(super) fn traffic_measure(schema: &Schema) -> &str {
+    let mut candidates = schema.measure("views").into_iter().chain(schema.measures());
+    candidates
+        .find(|measure| measure.aggregate == Aggregate::Count)
+        .map_or("count(view)", |measure| measure.name.as_str())
+}
+
+/// Properties of a measure that can be compared.
+#[derive(Clone, Debug)]
+struct Nature {
+    scale: Scale,
+    /// Measure for [`Observed::events`].
+    evidence: String,
+    adds_up: bool,
+    is_less_better: bool,
+}
+
+impl Nature {
+    fn new(scale: Scale, evidence: &str) -> Self {
+        Self { scale, evidence: evidence.to_owned(), adds_up: scale.is_total(), is_less_better: false }
+    }
+
+    fn find(name: &str, schema: &Schema) -> Option<Self> {
+        if let Some(measure) = GoalMeasure::parse(name, schema) {
+            return Some(match measure {
+                GoalMeasure::Conversions => Self::new(Scale::Count, name),
+                GoalMeasure::Converting | GoalMeasure::Reached => Self::for_visitors(name),
+                GoalMeasure::Rate => Self::new(Scale::Fraction, "goal.reached_visitors"),
+                GoalMeasure::Revenue => Self::new(Scale::Amount, "goal.conversions"),
+            });
+        }
+        let formula = Formula::parse(name, schema);
+        // The sides of a ratio may be measures of a goal, too.
+        let ratio = split_ratio(name)
+            .filter(|(_, per)| split_ratio(per).is_none())
+            .map(|(sum, per)| (sum, Some(per)));
+        let Some(sides) = formula.as_ref().map(Formula::sides).or(ratio) else {
+            return Self::for_aggregate(name, schema);
+        };
+        let nature = match sides {
+            (_, None) => Self::new(Scale::Count, name),
+            (_, Some(per)) if matches!(name, "bounce_rate" | "exit_rate") => Self::new(Scale::Fraction, per),
+            (_, Some(per)) if name == "visit_duration_ms" => Self::new(MEAN, per),
+            (sum, Some(per)) => {
+                let sum = Self::find(sum, schema)?;
+                let has_counts = sum.scale == Scale::Count && Self::find(per, schema)?.scale == Scale::Count;
+                if has_counts { Self::new(Scale::Rate, per) } else { Self::new(MEAN, &sum.evidence) }
+            }
+        };
+        Some(Self { is_less_better: LESS_IS_BETTER.contains(&name), ..nature })
+    }
+
+    fn for_visitors(name: &str) -> Self {
+        Self { adds_up: false, ..Self::new(Scale::Count, name) }
+    }
+
+    fn for_aggregate(name: &str, schema: &Schema) -> Option<Self> {
+        let (column, statistic) = split_statistic(name);
+        let measure = schema.measure(column).cloned().or_else(|| Measure::from_definition(column))?;
+        Some(match (&measure.aggregate, statistic) {
+            (Aggregate::Active, _) | (_, Some("max")) => return None,
+            (Aggregate::Count, _) | (_, Some("count")) => Self::new(Scale::Count, name),
+            (Aggregate::Unique, _) => Self::for_visitors(name),
+            (Aggregate::Sum(value), _) if FLAGS.contains(&value.as_str()) => Self::new(Scale::Count, name),
+            (Aggregate::Sum(value), _) if VALUES_OF_VIEWS.contains(&value.as_str()) => {
+                Self::new(Scale::Amount, traffic_measure(schema))
+            }
+            (Aggregate::Sum(value), _) => {
+                let kinds = measure.event_kind.as_deref().unwrap_or("*");
+                Self::new(Scale::Amount, &format!("distribution({value}, {kinds}).count"))
+            }
+            (Aggregate::Distribution(value), _) => {
+                // An outer percentile rests on the few values beyond it.
+                let percent: f64 =
+                    statistic.and_then(|text| text.strip_prefix('p')?.parse().ok()).unwrap_or(50.0);
+                let variance = VALUE_VARIANCE.max(15.0 / percent.min(100.0 - percent));
+                let nature = Self::new(Scale::Mean { variance }, &format!("{column}.count"));
+                Self { is_less_better: LESS_IS_BETTER.contains(&value.as_str()), ..nature }
+            }
+        })
+    }
+}
+
+/// Measure of the user's query.
+#[derive(Clone, Debug)]
+pub(super) struct JudgedMeasure {
+    pub(super) name: String,
+    nature: Option<Nature>,
+}
+
+impl JudgedMeasure {
+    /// Returns `None` if the measure cannot be compared.
+    pub(super) fn scale(&self) -> Option<Scale> {
+        self.nature.as_ref().map(|nature| nature.scale)
+    }
+
+    pub(super) fn is_total(&self) -> bool {
+        self.scale().is_some_and(Scale::is_total)
+    }
+
+    pub(super) fn is_less_better(&self) -> bool {
+        self.nature.as_ref().is_some_and(|nature| nature.is_less_better)
+    }
+
+    /// Returns the number of a row without events.
+    pub(super) fn absent(&self) -> Option<Observed> {
+        self.is_total().then(Observed::default)
+    }
+
+    pub(super) fn read(&self, columns: &[String], row: &v1::Row) -> Option<Observed> {
+        let evidence = &self.nature.as_ref()?.evidence;
+        // A user's dimension may have the name of a derived measure.
+        let [value, events] = [&self.name, evidence]
+            .map(|name| number(row, columns.iter().rposition(|column| column == name)?));
+        Some(Observed { value: value?, events: events? })
+    }
+}
+
+/// Measures of the user's query, in its order. There is at least one.
+#[derive(Clone, Debug)]
+pub(super) struct JudgedMeasures(pub(super) Vec<JudgedMeasure>);
+
+impl JudgedMeasures {
+    pub(super) fn new(query: &v1::Query, schema: &Schema) -> Self {
+        // The check of the query refuses a longer list.
+        let mut names: Vec<String> = query.measures.iter().take(2 * MAX_PARTS).cloned().collect();
+        if names.is_empty() {
+            names.push(if has_goal(query, schema) {
+                GoalMeasure::Conversions.name_in(schema)
+            } else {
+                schema.measures()[0].name.clone()
+            });
+        }
+        Self(
+            names
+                .into_iter()
+                .map(|name| JudgedMeasure { nature: Nature::find(&name, schema), name })
+                .collect(),
+        )
+    }
+
+    pub(super) fn add_up(&self) -> bool {
+        self.0.iter().all(|measure| measure.nature.as_ref().is_some_and(|nature| nature.adds_up))
+    }
+
+    pub(super) fn begin_with_count(&self) -> bool {
+        self.0[0].scale() == Some(Scale::Count)
+    }
+
+    pub(super) fn names(&self) -> Vec<String> {
+        self.0.iter().map(|measure| measure.name.clone()).collect()
+    }
+
+    /// Appends the measures that a comparison reads, unless the list has them.
+    pub(super) fn with_inputs(&self, mut names: Vec<String>) -> Vec<String> {
+        for measure in &self.0 {
+            let Some(nature) = &measure.nature else { continue };
+            for input in [&measure.name, &nature.evidence] {
+                if !names.contains(input) {
+                    names.push(input.clone());
+                }
+            }
+        }
+        names
+    }
+}

@@ -1,0 +1,240 @@
+//! The rule that tells a difference from chance.
+//!
+//! Owns: the usual range of a number, and its verdict.
+//! Does not own: the choice of the numbers that it is compared with.
+//!
+//! A count of `n` events varies by `√n`, and its level drifts by some percent from day to day. The usual range covers both, and the error of the
+//! median. A few weeks are too few to measure that spread, so they only widen the range, if they clearly vary by more.
+//!
+//! Invariant: a verdict is `usual` exactly if the number lies in the range, as answers show both.
+
+use super::{Reason, Verdict};
+
+pub(super) const MIN_WEEKS: usize = 3;
+/// Events that a number or its usual must have for a verdict.
+const MIN_EVENTS: f64 = 10.0;
+/// Variance of the median of a few numbers, as a multiple of that of their mean.
+const MEDIAN_VARIANCE: f64 = 1.35;
+/// Variance of a sum of prices or times, as a multiple of that of equal values.
+pub(super) const VALUE_VARIANCE: f64 = 2.0;
+
+/// Differences that get no verdict.
+#[derive(Clone, Copy, Debug)]
+struct Tolerance {
+    /// Relative standard deviation of ordinary days, however many events they have.
+    drift: f64,
+    /// Half the width of the range, in standard deviations.
+    deviations: f64,
+    /// Smallest factor that matters.
+    factor: f64,
+}
+
+/// With 1.9 deviations, chance marks about one day in twenty, and three weeks of 300 views a day still reveal the loss of a third.
+const TOTALS: Tolerance = Tolerance { drift: 0.1, deviations: 1.9, factor: 1.25 };
+const RATES: Tolerance = Tolerance { drift: 0.05, deviations: 1.9, factor: 1.1 };
+/// Dozens of stories or links are judged side by side, so chance may mark only one in a hundred.
+const LISTS: Tolerance = Tolerance { drift: 0.1, deviations: 2.5, factor: 1.5 };
+
+/// Kind of a number, which determines how much it varies by chance.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Scale {
+    /// Events or visitors.
+    Count,
+    /// Sum of a value.
+    Amount,
+    /// One count per another.
+    Rate,
+    /// Rate that cannot exceed 1.
+    Fraction,
+    /// Mean or percentile. `variance` is the relative variance that one event contributes.
+    Mean { variance: f64 },
+}
+
+impl Scale {
+    /// Returns true for a whole number that grows with its range, and is 0 without events.
+    pub(super) fn is_total(self) -> bool {
+        matches!(self, Self::Count | Self::Amount)
+    }
+}
+
+/// Number with the evidence for it.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Observed {
+    pub(super) value: f64,
+    /// Events behind the value; for a rate, its denominator.
+    pub(super) events: f64,
+}
+
+/// Numbers that are usual, with both ends.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct UsualRange {
+    /// Lower end.
+    pub low: f64,
+    /// Median. Unlike a mean, it ignores a holiday or a viral story.
+    pub median: f64,
+    /// Upper end.
+    pub high: f64,
+}
+
+impl UsualRange {
+    fn rounded(self) -> Self {
+        Self { low: self.low.round(), median: self.median.round(), high: self.high.round() }
+    }
+
+    fn verdict(&self, value: f64, events: f64) -> Result<Verdict, Reason> {
+        if events < MIN_EVENTS {
+            Err(Reason::TooFewEvents)
+        } else if value > self.high {
+            Ok(Verdict::Better)
+        } else if value < self.low {
+            Ok(Verdict::Weaker)
+        } else {
+            Ok(Verdict::Usual)
+        }
+    }
+}
+
+/// Comparison of one number with the usual.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Judgement {
+    /// Usual range. A number without a verdict may have one, too.
+    pub range: Option<UsualRange>,
+    /// Verdict for a measure of which more is better.
+    pub verdict: Result<Verdict, Reason>,
+    /// Number of the periods or stories that were compared.
+    pub samples: usize,
+}
+
+impl Judgement {
+    pub(super) fn none(reason: Reason) -> Self {
+        Self { range: None, verdict: Err(reason), samples: 0 }
+    }
+
+    pub(super) fn without_verdict(self, reason: Reason) -> Self {
+        if self.range.is_some() { Self { verdict: Err(reason), ..self } } else { self }
+    }
+
+    fn for_count(count: f64, range: UsualRange, samples: usize) -> Self {
+        let range = range.rounded();
+        let count = count.round();
+        Self { range: Some(range), verdict: range.verdict(count, count.max(range.median)), samples }
+    }
+}
+
+/// Variation of a number by chance.
+struct Chance {
+    /// Amount by which one event changes the number.
+    unit: f64,
+    tolerance: Tolerance,
+}
+
+impl Chance {
+    /// Maps a number to a scale on which its standard deviation is 1 everywhere: a square root for few events, a logarithm for many.
+    fn stabilize(&self, value: f64) -> f64 {
+        let drift = self.tolerance.drift;
+        2.0 / drift * (drift * (value / self.unit).sqrt()).asinh()
+    }
+
+    fn restore(&self, stabilized: f64) -> f64 {
+        let drift = self.tolerance.drift;
+        ((stabilized.max(0.0) * drift / 2.0).sinh() / drift).powi(2) * self.unit
+    }
+
+    /// Returns the range for a difference from the median that has `spread` times the standard deviation of one number.
+    fn range(&self, median: f64, spread: f64) -> UsualRange {
+        let Tolerance { deviations, factor, .. } = self.tolerance;
+        let centre = self.stabilize(median);
+        UsualRange {
+            low: self.restore(centre - deviations * spread).min(median / factor),
+            median,
+            high: self.restore(centre + deviations * spread).max(median * factor),
+        }
+    }
+
+    /// Returns the factor by which the weeks vary more than ordinary ones do, at least 1.
+    fn excess(&self, weeks: &[Observed], usual: f64) -> f64 {
+        let centre = self.stabilize(usual);
+        let distances: Vec<f64> =
+            weeks.iter().map(|week| (self.stabilize(week.value) - centre).abs()).collect();
+        // One viral day must not hide all changes for eight weeks.
+        let cap = 3.0 * median(distances.iter().copied()).max(1.0);
+        let freedom = (weeks.len() - 1) as f64;
+        let measured =
+            (distances.iter().map(|distance| distance.min(cap).powi(2)).sum::<f64>() / freedom).sqrt();
+        // Ordinary weeks seldom exceed this. Beyond it the measurement takes over gradually, so that a band has no jumps.
+        let plausible = 1.0 + 2.5 / freedom;
+        (1.0 + 2.0 * (measured - plausible)).min(measured).max(1.0)
+    }
+}
+
+/// Compares a number with those of earlier weeks. Without a number there is only the range.
+pub(super) fn against_weeks(scale: Scale, own: Option<Observed>, weeks: &[Observed]) -> Judgement {
+    let samples = weeks.len();
+    if samples < MIN_WEEKS {
+        return Judgement { samples, ..Judgement::none(Reason::TooFewWeeks) };
+    }
+    let usual = Observed {
+        value: median(weeks.iter().map(|week| week.value)),
+        events: median(weeks.iter().map(|week| week.events)),
+    };
+    let current = own.unwrap_or(usual);
+    // A rate or a mean is as uncertain as the side with fewer events. For a total, their absence is evidence too.
+    let fewer = usual.events.min(current.events).max(1.0);
+    let more = usual.events.max(current.events);
+    let hits = usual.value.max(current.value).min(1.0) * fewer;
+    let priced = if usual.value > 0.0 { usual } else { current };
+    let (unit, events) = match scale {
+        Scale::Count => (1.0, more),
+        Scale::Amount => (VALUE_VARIANCE * priced.value / priced.events.max(1.0), more),
+        Scale::Rate => (usual.value.max(1.0) / fewer, hits),
+        Scale::Fraction => ((1.0 - usual.value).max(0.25) / fewer, hits),
+        Scale::Mean { variance } => (variance * priced.value / fewer, fewer),
+    };
+    let chance =
+        Chance { unit: unit.max(f64::EPSILON), tolerance: if scale.is_total() { TOTALS } else { RATES } };
+    let mut range = chance.range(usual.value, chance.excess(weeks, usual.value) * median_spread(samples));
+    if scale.is_total() {
+        range = range.rounded();
+    } else if scale == Scale::Fraction {
+        range.high = range.high.min(1.0);
+    }
+    let verdict = own.map_or(Err(Reason::TooFewEvents), |own| range.verdict(own.value, events));
+    Judgement { range: Some(range), verdict, samples }
+}
+
+/// Compares the views of a story with those of others. Stories differ by far more than chance, so their middle 80 % are usual, too.
+pub(super) fn against_stories(views: f64, mut others: Vec<f64>) -> Judgement {
+    others.sort_unstable_by(f64::total_cmp);
+    let chance = Chance { unit: 1.0, tolerance: LISTS };
+    let mut range = chance.range(quantile(&others, 0.5), median_spread(others.len()));
+    range.low = range.low.min(quantile(&others, 0.1));
+    range.high = range.high.max(quantile(&others, 0.9));
+    Judgement::for_count(views, range, others.len())
+}
+
+/// Compares a count with `growth` times an earlier one, which is random too.
+pub(super) fn against_share(count: f64, earlier: f64, growth: f64) -> Judgement {
+    let chance = Chance { unit: 1.0, tolerance: LISTS };
+    Judgement::for_count(count, chance.range(earlier * growth, (1.0 + growth).sqrt()), 1)
+}
+
+fn median_spread(samples: usize) -> f64 {
+    (1.0 + MEDIAN_VARIANCE / samples as f64).sqrt()
+}
+
+pub(super) fn median(values: impl Iterator<Item = f64>) -> f64 {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_unstable_by(f64::total_cmp);
+    quantile(&values, 0.5)
+}
+
+/// Interpolates between the two nearest values. Returns 0 if there are none.
+fn quantile(sorted: &[f64], share: f64) -> f64 {
+    let Some(last) = sorted.len().checked_sub(1) else { return 0.0 };
+    let rank = share * last as f64;
+    let below = sorted[rank.floor() as usize];
+    below + (sorted[rank.ceil() as usize] - below) * rank.fract()
+}
+
+#[cfg(test)]
+mod tests;

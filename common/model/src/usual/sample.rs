@@ -1,0 +1,212 @@
+//! The stories of a week, with which a story is compared.
+//!
+//! Owns: the choice of a story's peers, and the allowance for the hours in which each was out.
+//! Does not own: the queries and the answer (`ages`).
+//!
+//! A story's *exposure* is the site's ordinary traffic since its publication, weighted by the interest that stories have at each age. The views
+//! of each peer are scaled to the exposure of the judged story. Ordinary traffic is that of the hour of day over the whole week: the actual traffic
+//! would hold a story's own success against it.
+//!
+//! Invariant: each peer was counted from its publication until the end of the comparison, so all ages have the same peers.
+
+use super::rule::against_stories;
+use super::{BUCKET, Curve, HOUR, Judgement, Reason, floor};
+use crate::data::time::EventTime;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Age until which a story is compared.
+pub(super) const MAX_AGE: Duration = Duration::from_secs(48 * 3_600);
+const MIN_PEERS: usize = 10;
+/// Span of ages within which the interest is taken as constant.
+const SLICE: Duration = Duration::from_secs(1_800);
+const SLICES: u32 = (MAX_AGE.as_secs() / SLICE.as_secs()) as u32;
+/// Share of the mean traffic that each hour has at least. An hour without views would make any view remarkable.
+const QUIETEST_HOUR: f64 = 0.03;
+
+/// Page with a time of publication.
+#[derive(Clone, Debug)]
+pub struct Story {
+    /// Address of the page.
+    pub url: String,
+    /// Time of publication.
+    pub published: EventTime,
+    /// Empty if it has none.
+    pub section: String,
+    /// Views since the publication.
+    pub views: Curve,
+}
+
+impl Story {
+    /// Returns the views until an age.
+    pub fn views_at(&self, age: Duration) -> f64 {
+        self.views.until(self.published.plus(age))
+    }
+}
+
+#[derive(Debug)]
+struct Peer {
+    story: Story,
+    exposure: Curve,
+}
+
+/// Stories of a site, and its traffic by the hour of day.
+#[derive(Debug)]
+pub struct Sample {
+    peers: Vec<Peer>,
+    /// End of the first bucket with views.
+    counted_from: Option<EventTime>,
+    /// Time until which the views of the peers are known.
+    known_until: EventTime,
+    /// Mean views of each hour of UTC.
+    rhythm: [f64; 24],
+    /// Views of a story per unit of traffic, for each slice of ages.
+    interest: Vec<f64>,
+}
+
+impl Sample {
+    /// Makes a sample of stories whose views are known until a time. `traffic` has the site's views by bucket.
+    pub fn new(mut stories: Vec<Story>, traffic: &BTreeMap<EventTime, f64>, known_until: EventTime) -> Self {
+        let counted_from = traffic.keys().next().map(|first| first.plus(BUCKET));
+        stories.retain(|story| Some(story.published) >= counted_from);
+        let mut sample = Self {
+            peers: Vec::new(),
+            counted_from,
+            known_until,
+            rhythm: rhythm(traffic),
+            interest: Vec::new(),
+        };
+        sample.interest = (0..SLICES).map(|slice| sample.interest_at(&stories, slice * SLICE)).collect();
+        sample.peers = stories
+            .into_iter()
+            .map(|story| Peer { exposure: sample.exposure(story.published), story })
+            .collect();
+        sample
+    }
+
+    /// Estimates the memory of the sample.
+    pub fn bytes(&self) -> usize {
+        let peers = self.peers.iter().map(|Peer { story, exposure }| {
+            size_of::<Peer>() + story.url.len() + story.section.len() + story.views.bytes() + exposure.bytes()
+        });
+        size_of::<Self>() + size_of_val(self.interest.as_slice()) + peers.sum::<usize>()
+    }
+
+    fn traffic_in_slice(&self, start: EventTime) -> f64 {
+        let in_first_hour = floor(start, HOUR).plus(HOUR).since(start).min(SLICE).div_duration_f64(SLICE);
+        let hour = hour_of_day(start);
+        in_first_hour * self.rhythm[hour] + (1.0 - in_first_hour) * self.rhythm[(hour + 1) % 24]
+    }
+
+    fn interest_at(&self, stories: &[Story], age: Duration) -> f64 {
+        let mut views = 0.0;
+        let mut traffic = 0.0;
+        for story in stories.iter().filter(|story| story.published.plus(age) < self.known_until) {
+            views += story.views_at(age + SLICE) - story.views_at(age);
+            traffic += self.traffic_in_slice(story.published.plus(age));
+        }
+        // Exposures are divided by each other, so none may be 0.
+        if views > 0.0 { views / traffic } else { f64::EPSILON }
+    }
+
+    fn exposure(&self, published: EventTime) -> Curve {
+        let mut exposure = Curve::default();
+        let mut start = published;
+        for interest in &self.interest {
+            exposure.push(start..start.plus(SLICE), interest * self.traffic_in_slice(start));
+            start = start.plus(SLICE);
+        }
+        exposure
+    }
+
+    /// Chooses the peers of a story of this age: those of its section if there are enough, and for its whole curve if enough are that old.
+    pub fn yardstick<'a>(&'a self, story: &'a Story, age: Duration) -> Yardstick<'a> {
+        let mut yardstick = Yardstick {
+            story,
+            exposure: self.exposure(story.published),
+            is_counted: Some(story.published) >= self.counted_from,
+            peers: Vec::new(),
+            section: "",
+            until: horizon(age),
+        };
+        for section in [story.section.as_str(), ""] {
+            for until in [horizon(age), age] {
+                let peers = self.peers.iter().filter(|Peer { story: other, .. }| {
+                    other.published.plus(until) <= self.known_until
+                        && (section.is_empty() || other.section == section)
+                        && other.url != story.url
+                });
+                yardstick.peers = peers.collect();
+                if yardstick.peers.len() >= MIN_PEERS {
+                    return Yardstick { section, until, ..yardstick };
+                }
+            }
+        }
+        yardstick
+    }
+}
+
+/// Peers of one story.
+#[derive(Debug)]
+pub struct Yardstick<'a> {
+    story: &'a Story,
+    exposure: Curve,
+    is_counted: bool,
+    peers: Vec<&'a Peer>,
+    /// Empty for stories of the whole site.
+    pub(super) section: &'a str,
+    /// Age at which the curve of the story ends.
+    pub(super) until: Duration,
+}
+
+impl Yardstick<'_> {
+    /// Compares the views of the story until an age.
+    pub fn judge(&self, age: Duration) -> Judgement {
+        if !self.is_counted {
+            return Judgement::none(Reason::BeforeCounting);
+        }
+        if self.peers.len() < MIN_PEERS {
+            return Judgement { samples: self.peers.len(), ..Judgement::none(Reason::TooFewStories) };
+        }
+        let exposed = age.max(Duration::from_secs(1));
+        let own_exposure = self.exposure.until(self.story.published.plus(exposed));
+        let others = self.peers.iter().map(|Peer { story, exposure }| {
+            story.views_at(age) * own_exposure / exposure.until(story.published.plus(exposed))
+        });
+        against_stories(self.story.views_at(age), others.collect())
+    }
+}
+
+/// Returns a round age that leaves a story's curve some room to grow.
+fn horizon(age: Duration) -> Duration {
+    [3_u32, 6, 12, 24]
+        .map(|hours| HOUR * hours)
+        .into_iter()
+        .find(|&horizon| horizon >= age + age / 4)
+        .unwrap_or(MAX_AGE)
+}
+
+fn hour_of_day(time: EventTime) -> usize {
+    time.as_unix_ms().div_euclid(HOUR.as_millis() as i64).rem_euclid(24) as usize
+}
+
+/// Returns the mean views of each hour of the day. Without a whole day of traffic, all hours are equal.
+fn rhythm(traffic: &BTreeMap<EventTime, f64>) -> [f64; 24] {
+    let mut views = [0.0; 24];
+    let mut days = [0.0; 24];
+    for (&bucket, count) in traffic {
+        views[hour_of_day(bucket)] += count;
+    }
+    if let Some((&first, &last)) = traffic.keys().next().zip(traffic.keys().next_back()) {
+        let hours = std::iter::successors(Some(floor(first, HOUR)), |hour| Some(hour.plus(HOUR)));
+        for hour in hours.take_while(|&hour| hour <= last) {
+            days[hour_of_day(hour)] += 1.0;
+        }
+    }
+    if days.contains(&0.0) {
+        return [1.0; 24];
+    }
+    let quietest = QUIETEST_HOUR * views.iter().sum::<f64>() / days.iter().sum::<f64>();
+    // One more view evens out the hours of a small site.
+    std::array::from_fn(|hour| f64::max((views[hour] + 1.0) / days[hour], quietest))
+}

@@ -1,0 +1,102 @@
+//! Time steps that are added up, beside the same sums of earlier weeks.
+//!
+//! The usual range of a sum is narrower than the sum of the ranges of its steps, so a client cannot compute it.
+
+use super::columns::{integer_cell, number, text_cell, time};
+use super::period::Period;
+use super::rule::Observed;
+use super::weeks::EarlierWeeks;
+use super::{Curve, DAY, Judgement, Reason};
+use crate::data::time::{BucketStart, EventTime, Granularity};
+use std::collections::BTreeMap;
+use tidemark_proto::v1;
+
+/// Running sum of a measure in an earlier week.
+struct EarlierSum {
+    weeks_ago: i64,
+    values: Curve,
+    events: Curve,
+    /// Time of that week which the comparison has reached. It waits while the clocks repeat an hour.
+    reached: EventTime,
+}
+
+impl Period<'_> {
+    pub(super) fn steps(&self) -> impl Iterator<Item = EventTime> {
+        let starts = std::iter::successors(Some(self.query.from), |&start| {
+            Some(self.step_end(start)).filter(|&end| end > start)
+        });
+        starts.take_while(|&start| start < self.query.to)
+    }
+
+    /// Returns the steps of the earlier weeks. They are short, because the running step is compared only until now.
+    pub(super) fn sum_granularity(&self) -> Granularity {
+        let is_short = self.query.to.since(self.query.from) <= 2 * DAY;
+        if is_short || self.query.granularity == Granularity::FiveMinutes {
+            Granularity::FiveMinutes
+        } else {
+            Granularity::Hour
+        }
+    }
+
+    /// Returns a row for each step of the range, also for those that lie ahead.
+    pub(super) fn added_up(
+        &self,
+        own: &v1::Answer,
+        earlier: &EarlierWeeks,
+        obstacle: Option<Reason>,
+    ) -> Vec<v1::Row> {
+        let now = self.query.as_of;
+        let measures = &self.measures.0;
+        let own_rows: BTreeMap<EventTime, &v1::Row> =
+            own.rows.iter().filter_map(|row| Some((time(row)?, row))).collect();
+        let mut sums = vec![Observed::default(); measures.len()];
+        let mut earlier_sums: Vec<_> = (0..measures.len()).map(|at| self.earlier_sums(earlier, at)).collect();
+        let mut rows = Vec::new();
+        for start in self.steps() {
+            let has_begun = start <= now;
+            let end = if has_begun { self.step_end(start).min(now) } else { self.step_end(start) };
+            let mut row = v1::Row { values: vec![text_cell(Some(&self.query.calendar.format(start)))] };
+            let mut judgements = Vec::new();
+            for (at, (measure, sum)) in measures.iter().zip(&mut sums).enumerate() {
+                if let Some(step) = own_rows.get(&start) {
+                    sum.value += number(step, 1 + at).unwrap_or_default();
+                    sum.events += measure.read(&own.columns, step).unwrap_or_default().events;
+                }
+                row.values.push(integer_cell(has_begun.then_some(sum.value)));
+                let weeks: Vec<Observed> =
+                    earlier_sums[at].iter_mut().map(|week| self.advance(week, end)).collect();
+                judgements.push(match obstacle {
+                    Some(reason) => Judgement::none(reason),
+                    None if has_begun => self.judge(at, Some(*sum), &weeks),
+                    None => self.judge(at, None, &weeks).without_verdict(Reason::Running),
+                });
+            }
+            self.measures.set_cells(&mut row, 1, judgements);
+            rows.push(row);
+        }
+        rows
+    }
+
+    fn earlier_sums(&self, earlier: &EarlierWeeks, at: usize) -> Vec<EarlierSum> {
+        let series = earlier.series(&[], at);
+        let silence = self.silence(&self.measures.0[at].name);
+        let mut sums = Vec::new();
+        for week in earlier.weeks.iter().filter(|week| week.counts_for(series, silence)) {
+            let mut values = Curve::default();
+            let mut events = Curve::default();
+            for (&start, step) in series.iter().flat_map(|series| series.numbers.range(week.range.clone())) {
+                let end =
+                    self.query.calendar.step_end(self.sum_granularity(), BucketStart::containing(start));
+                values.push(start..end, step.value);
+                events.push(start..end, step.events);
+            }
+            sums.push(EarlierSum { weeks_ago: week.weeks_ago, values, events, reached: week.range.start });
+        }
+        sums
+    }
+
+    fn advance(&self, week: &mut EarlierSum, until: EventTime) -> Observed {
+        week.reached = week.reached.max(self.shift(until, week.weeks_ago));
+        Observed { value: week.values.until(week.reached), events: week.events.until(week.reached) }
+    }
+}
