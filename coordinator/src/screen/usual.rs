@@ -1,0 +1,110 @@
+//! Layer that compares with the usual.
+//!
+//! Owns: the order of the inner queries, and their gaps.
+//! Does not own: these queries and the verdicts (`tidemark_model::usual`), keeping the answers about earlier weeks (`past`).
+
+mod stories;
+
+pub(super) use tidemark_model::usual::stand_in;
+
+use super::{Asker, add_gaps, goals};
+use crate::admission::{rows_bytes, run_in_place};
+use crate::query::AnswerError;
+use futures::future::{BoxFuture, try_join, try_join_all};
+use tidemark_model::query::Query;
+use tidemark_model::query::answer::size::VALUE_BYTES;
+use tidemark_model::usual::ages::{Ages, lists_pages};
+use tidemark_model::usual::counted::Doubt;
+use tidemark_model::usual::period::{Period, Plan};
+use tidemark_model::usual::shares::Shares;
+use tidemark_model::usual::{Completeness, Mode, Part};
+use tidemark_proto::v1;
+
+pub(super) async fn answer(asker: &Asker, wire: &v1::Query) -> Result<v1::Answer, AnswerError> {
+    let Some(mode) = Mode::parse(&wire.versus)? else { return ask(asker, wire).await };
+    let query = asker.parse(wire)?;
+    match mode {
+        Mode::Weeks | Mode::Sum => {
+            let period = Period::new(mode, wire, &query, asker.schema())?;
+            let answer = compare_weeks(asker, &period).await?;
+            if !lists_pages(wire) {
+                return Ok(answer);
+            }
+            stories::judge(asker, &Ages::new(mode, wire, &query, asker.schema()), answer).await
+        }
+        Mode::Age => {
+            let ages = Ages::new(mode, wire, &query, asker.schema());
+            let own = ask(asker, &ages.own_query()).await?;
+            reserve_columns(asker, &own, own.rows.len())?;
+            stories::judge(asker, &ages, own).await
+        }
+        Mode::Share(_) | Mode::Previous => compare_shares(asker, mode, wire, &query).await,
+    }
+}
+
+/// Notes in the facts of a plain `versus` if the earlier range was hardly counted. The numbers are right anyway, so no error is passed on.
+pub(super) async fn check_basis(asker: &Asker, wire: &v1::Query, answer: &mut v1::Answer) {
+    let Ok(query) = asker.parse(wire) else { return };
+    let Some(doubt) = Doubt::raise(wire, &query, asker.schema(), answer) else { return };
+    if let Ok(days) = asker.ask(&doubt.days_query).await
+        && Completeness::from(&days) != Completeness::Unavailable
+    {
+        answer.facts.get_or_insert_default().versus_hardly_counted = doubt.is_confirmed_by(&days);
+    }
+}
+
+async fn compare_weeks(asker: &Asker, period: &Period<'_>) -> Result<v1::Answer, AnswerError> {
+    let own_query = period.own_query();
+    let days_query = period.days_query();
+    let (mut own, days) = try_join(ask(asker, &own_query), ask_all(asker, days_query.as_slice())).await?;
+    add_temporary_gaps(&mut own, &days);
+    let plan = match days.first() {
+        Some(days) if Completeness::from(&own) == Completeness::Complete => period.plan(&own, days),
+        _ => Plan::default(),
+    };
+    let earlier = ask_all(asker, &plan.queries()).await?;
+    add_temporary_gaps(&mut own, &earlier);
+    let index_bytes = 2 * rows_bytes(earlier.iter().flat_map(|answer| &answer.rows));
+    let _index = asker.job().lease(index_bytes)?;
+    let bytes = reserve_columns(asker, &own, period.row_count(&own))?;
+    Ok(run_in_place(bytes + index_bytes, || period.finish(own, &plan, &earlier)))
+}
+
+async fn compare_shares(
+    asker: &Asker,
+    mode: Mode,
+    wire: &v1::Query,
+    query: &Query,
+) -> Result<v1::Answer, AnswerError> {
+    let shares = Shares::new(mode, wire, query, asker.schema());
+    let (mut own, earlier) =
+        try_join(ask(asker, &shares.own_query), ask(asker, &shares.earlier_query)).await?;
+    add_temporary_gaps(&mut own, std::slice::from_ref(&earlier));
+    let bytes = reserve_columns(asker, &own, own.rows.len())? + rows_bytes(&earlier.rows);
+    Ok(run_in_place(bytes, || shares.finish(own, &earlier)))
+}
+
+fn ask<'a>(asker: &'a Asker, query: &'a v1::Query) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
+    Box::pin(goals::answer(asker, query))
+}
+
+async fn ask_all(asker: &Asker, queries: &[v1::Query]) -> Result<Vec<v1::Answer>, AnswerError> {
+    let asking: Vec<_> = queries.iter().map(|query| ask(asker, query)).collect();
+    try_join_all(asking).await
+}
+
+/// Passes on the gaps that keep a comparison from its basis. A week that is no longer stored is no gap: the usual does without it.
+fn add_temporary_gaps(outer: &mut v1::Answer, inner: &[v1::Answer]) {
+    for answer in inner.iter().filter(|&answer| Completeness::from(answer) != Completeness::Gone) {
+        if let Some(facts) = &answer.facts {
+            add_gaps(outer, facts);
+        }
+    }
+}
+
+/// Reserves the memory of the columns that a comparison adds, and returns its size.
+fn reserve_columns(asker: &Asker, own: &v1::Answer, rows: usize) -> Result<usize, AnswerError> {
+    let bytes = rows * own.columns.len() * Part::ALL.len() * VALUE_BYTES;
+    asker.reserve(bytes)?;
+    Ok(bytes)
+}

@@ -1,0 +1,168 @@
+//! Loads the views of stories, and the sample that they are compared with.
+//!
+//! All readers share a sample for an hour. A live answer reads only the last hour of its own stories again.
+
+use super::ask_all;
+use crate::query::AnswerError;
+use crate::screen::{Asker, Loaded, add_gaps, facts, is_lasting};
+use futures::future::{try_join, try_join_all};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::usual::ages::{self, Ages, MAX_STORIES, Standing, ViewsQuery};
+use tidemark_model::usual::sample::{Sample, Story};
+use tidemark_model::usual::{Completeness, Reason};
+use tidemark_proto::v1;
+
+/// Result of several queries, with the facts of the incomplete ones.
+#[derive(Default)]
+struct WithGaps<T> {
+    value: T,
+    gaps: Vec<v1::Facts>,
+}
+
+type Standings = BTreeMap<String, Vec<Standing>>;
+
+/// Judges the stories among the pages of an answer.
+pub(super) async fn judge(
+    asker: &Asker,
+    ages: &Ages<'_>,
+    mut own: v1::Answer,
+) -> Result<v1::Answer, AnswerError> {
+    let mut standings = Standings::new();
+    if ages.obstacle.is_some() {
+        return Ok(ages.finish(own, &standings));
+    }
+    let urls = ages.pages(&own);
+    let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
+    let pages = facts::lookup(asker, ages.site(), &urls).await?;
+    pages.add_gaps_to(&mut own);
+    let is_complete = Completeness::from(&own) == Completeness::Complete;
+    let mut by_day: BTreeMap<EventTime, Vec<Story>> = BTreeMap::new();
+    let mut room = MAX_STORIES;
+    for url in urls {
+        let reason = match ages.select(url, pages.get(url)) {
+            _ if !is_complete => Reason::Incomplete,
+            Ok(None) => continue,
+            Ok(Some(_)) if room == 0 => Reason::TooManyRows,
+            Ok(Some(story)) => {
+                room -= 1;
+                by_day.entry(story.day()).or_default().push(story);
+                continue;
+            }
+            Err(reason) => reason,
+        };
+        standings.insert(url.to_owned(), vec![reason.into()]);
+    }
+    let judging: Vec<_> =
+        by_day.into_iter().map(|(day, stories)| judge_day(asker, ages, day, stories)).collect();
+    for judged in try_join_all(judging).await? {
+        standings.extend(judged.value);
+        for gap in &judged.gaps {
+            add_gaps(&mut own, gap);
+        }
+    }
+    Ok(ages.finish(own, &standings))
+}
+
+async fn judge_day(
+    asker: &Asker,
+    ages: &Ages<'_>,
+    day: EventTime,
+    stories: Vec<Story>,
+) -> Result<WithGaps<Standings>, AnswerError> {
+    let queries = ages.story_queries(day, &stories);
+    let (stories, sample) =
+        try_join(load_views(asker, ages, stories, queries), shared_sample(asker, ages, day)).await?;
+    let mut judged = WithGaps { value: Standings::new(), gaps: [stories.gaps, sample.gaps.clone()].concat() };
+    for story in stories.value {
+        let standings = if judged.gaps.is_empty() {
+            ages.standings(&story, &sample.value)
+        } else {
+            vec![Reason::Incomplete.into()]
+        };
+        judged.value.insert(story.url, standings);
+    }
+    Ok(judged)
+}
+
+async fn shared_sample(
+    asker: &Asker,
+    ages: &Ages<'_>,
+    day: EventTime,
+) -> Result<Arc<WithGaps<Sample>>, AnswerError> {
+    let days = ages.sample_days(day);
+    let (range, name) = ages.sample_identity(&days);
+    asker.shared(name, ages.site(), range.start, range.end, load_sample(asker, ages, &days, range.end)).await
+}
+
+async fn load_sample(
+    asker: &Asker,
+    ages: &Ages<'_>,
+    days: &[EventTime],
+    end: EventTime,
+) -> Result<Loaded<WithGaps<Sample>>, AnswerError> {
+    let traffic_queries: Vec<v1::Query> = days.iter().map(|&day| ages.traffic_query(day)).collect();
+    let loading: Vec<_> = days.iter().skip(1).map(|&day| load_peers(asker, ages, day)).collect();
+    let (traffic, peers_by_day) = try_join(ask_all(asker, &traffic_queries), try_join_all(loading)).await?;
+    let buckets = traffic.iter().flat_map(ages::traffic).collect();
+    let mut gaps = incomplete_facts(&traffic);
+    let mut stories = Vec::new();
+    for peers in peers_by_day {
+        if peers.gaps.is_empty() {
+            stories.extend(peers.value);
+        }
+        gaps.extend(peers.gaps);
+    }
+    // The sample does without the days that are no longer stored.
+    gaps.retain(|facts| !is_lasting(facts));
+    let sample = Sample::new(stories, &buckets, end);
+    Ok(Loaded { bytes: sample.bytes(), is_lasting: gaps.is_empty(), value: WithGaps { value: sample, gaps } })
+}
+
+/// Loads the stories of one day of a sample.
+async fn load_peers(
+    asker: &Asker,
+    ages: &Ages<'_>,
+    day: EventTime,
+) -> Result<WithGaps<Vec<Story>>, AnswerError> {
+    for query in ages.candidate_queries(day) {
+        let candidates = asker.ask(&query).await?;
+        let Some(urls) = ages::candidates(&candidates) else { continue };
+        let pages = facts::lookup(asker, ages.site(), &urls).await?;
+        let stories: Vec<Story> = urls
+            .iter()
+            .filter_map(|url| Story::from_facts(url, pages.get(url)))
+            .filter(|story| story.day() == day)
+            .collect();
+        let queries = ages.peer_queries(day, &stories);
+        let mut peers = load_views(asker, ages, stories, queries).await?;
+        peers.gaps.extend(incomplete_facts(std::slice::from_ref(&candidates)));
+        peers.gaps.extend(pages.gaps);
+        return Ok(peers);
+    }
+    Ok(WithGaps::default())
+}
+
+async fn load_views(
+    asker: &Asker,
+    ages: &Ages<'_>,
+    mut stories: Vec<Story>,
+    queries: Vec<ViewsQuery>,
+) -> Result<WithGaps<Vec<Story>>, AnswerError> {
+    let asking: Vec<_> = queries.iter().map(|query| asker.ask(&query.wire)).collect();
+    let answers = try_join_all(asking).await?;
+    for (query, answer) in queries.iter().zip(&answers) {
+        ages.add_views(&mut stories, query, answer);
+    }
+    Ok(WithGaps { value: stories, gaps: incomplete_facts(&answers) })
+}
+
+fn incomplete_facts(answers: &[v1::Answer]) -> Vec<v1::Facts> {
+    answers
+        .iter()
+        .filter_map(|answer| answer.facts.as_ref())
+        .filter(|facts| !facts.complete)
+        .cloned()
+        .collect()
+}
