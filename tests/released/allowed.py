@@ -70,6 +70,7 @@ DIFFERENCES = [
         "names outside the schema",
         fields("field *more.@ for *: revealed", "plan with query", "product_name with query", "* with query,events"),
     ),
+    ("0.4.0", "screens", ["access POST /v1/screen with a shared link: status"]),
     # The rest restores the behaviour of 0.3.0, whose comparison checks the new values.
     ("0.4.0", "personal names", fields("field *more.@* with query for *: revealed", *PERSONAL)),
     ("0.4.0", "more than four own dimensions", fields("1* own dimensions: @", "displaced", "advises the given flag")),

@@ -143,6 +143,7 @@ QUERY_BODIES: list[dict] = [
 ROUTE_BODIES = {
     "POST /v1/events?": '{"site":"a.example","url":"/"}',
     **dict.fromkeys(["POST /v1/query?", "POST /v1/explain"], '{"site":"a.example"}'),
+    "POST /v1/screen": '{"queries":[{"site":"a.example"}]}',
     "POST /v1/notes?site=a.example": json.dumps({"text": "Sent", "time": at(0)}),
     "POST /v1/goals?site=a.example": '{"name":"Orders","kind":"order"}',
     "POST /v1/shared-links?site=a.example": '{"name":"Desk","expires":"2100-01-01"}',
