@@ -20,14 +20,13 @@ use tidemark_model::data::time::EventTime;
 /// A record or a bucket, with the times of its events.
 struct Piece {
     times: Range<EventTime>,
-    /// Not set if its events are unknown.
-    hash: Option<u64>,
+    hash: u64,
 }
 
 impl Piece {
     fn new(times: Range<EventTime>, identity: &[u64]) -> Self {
         let parts = [times.start, times.end].map(|time| time.as_unix_ms() as u64);
-        Self { times, hash: Some(parts.iter().chain(identity).fold(0, |hash, part| mix(hash ^ part))) }
+        Self { times, hash: parts.iter().chain(identity).fold(0, |hash, part| mix(hash ^ part)) }
     }
 }
 
@@ -47,14 +46,15 @@ impl QueryExecutor {
         drop(self.history.hand_over.pause().await);
         let after = self.loaded_history()?;
         let site = site.map(str::to_owned);
+        let unique = self.partial_cache.next_version();
         let stamps = job.run(move || {
-            let mut pieces = uncommitted_pieces(&watermark);
+            let mut pieces = uncommitted_pieces(&watermark, unique);
             for history in [before, after] {
                 pieces.extend(committed_pieces(&history, site.as_deref(), from));
             }
-            ranges.iter().map(|range| stamp(&pieces, range)).collect::<Option<Vec<u64>>>()
+            ranges.iter().map(|range| stamp(&pieces, range)).collect::<Vec<u64>>()
         });
-        stamps.await?.ok_or_else(|| QueryRefused::Unavailable("only the journal has some events".to_owned()))
+        stamps.await
     }
 
     fn loaded_history(&self) -> Result<Arc<History>, QueryRefused> {
@@ -63,13 +63,13 @@ impl QueryExecutor {
     }
 }
 
-fn stamp(pieces: &[Piece], range: &Range<EventTime>) -> Option<u64> {
-    let mut within =
-        pieces.iter().filter(|piece| piece.times.start < range.end && range.start < piece.times.end);
-    within.try_fold(0_u64, |sum, piece| Some(sum.wrapping_add(piece.hash?)))
+fn stamp(pieces: &[Piece], range: &Range<EventTime>) -> u64 {
+    let within = pieces.iter().filter(|piece| piece.times.start < range.end && range.start < piece.times.end);
+    within.map(|piece| piece.hash).fold(0, u64::wrapping_add)
 }
 
-fn uncommitted_pieces(watermark: &Watermark) -> Vec<Piece> {
+/// `unique` stands for the unknown size of a bucket that only the journal has, so that its stamp never repeats.
+fn uncommitted_pieces(watermark: &Watermark, unique: u64) -> Vec<Piece> {
     let mut pieces = Vec::new();
     for (shard, mark) in &watermark.shards {
         let shard = u64::from(shard.get());
@@ -80,7 +80,7 @@ fn uncommitted_pieces(watermark: &Watermark) -> Vec<Piece> {
             match position {
                 Some(position) if position.events() == 0 => {}
                 Some(position) => pieces.push(Piece::new(times, &[shard, position.events()])),
-                None => pieces.push(Piece { times, hash: None }),
+                None => pieces.push(Piece::new(times, &[shard, unique])),
             }
         }
     }
