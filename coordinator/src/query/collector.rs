@@ -41,6 +41,7 @@ use gathering::WaitingQuery;
 use node_call::{Outcome, Question};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::query::partial::PartialFacts;
 use tidemark_model::query::{Field, Filter, Predicate, Query, ValuePart};
@@ -132,18 +133,25 @@ impl PartialCollector<'_> {
     /// Asks for partials of all shards, together with the job's other queries of this moment.
     async fn first_round(&self) -> Result<CollectedPartials, AnswerError> {
         let question = self.question(&[], self.shares_totals());
-        let (result, shared) = oneshot::channel();
-        let waiting = WaitingQuery {
-            question: Arc::clone(&question),
-            routing: self.peers.routing(),
-            deadline: self.deadline,
-            result,
-        };
-        self.ask_for_group(self.job.gathering().join(waiting).await).await;
-        match shared.await {
-            Ok(result) => collected(result),
-            Err(_) => collected_alone(&self.ask_all_shards(&[question]).await),
+        let is_overdue = self.cache.is_some_and(|cache| cache.is_overdue.load(Ordering::Relaxed));
+        let half = self.deadline.half();
+        if !is_overdue && let Some(result) = self.ask_with_others(Arc::clone(&question)).await {
+            return collected(result);
         }
+        let round = self.ask_all_shards(&[question]).await;
+        if let Some(cache) = self.cache {
+            cache.is_overdue.store(half.remaining().is_zero(), Ordering::Relaxed);
+        }
+        collected_alone(&round)
+    }
+
+    /// Returns `None` if the query must ask alone.
+    async fn ask_with_others(&self, question: Arc<Question>) -> Option<RoundResult<NodePartial>> {
+        let (result, shared) = oneshot::channel();
+        let waiting =
+            WaitingQuery { question, routing: self.peers.routing(), deadline: self.deadline, result };
+        self.ask_for_group(self.job.gathering().join(waiting).await).await;
+        shared.await.ok()
     }
 
     /// Runs one round for several queries. Each that gets no result from it asks alone.

@@ -9,6 +9,7 @@ use super::scheduler::ShardRequest;
 use crate::cluster::routing::ReadRouting;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tidemark_model::cluster::member::View;
 use tidemark_model::query::Query;
 use tidemark_proto::v1;
@@ -32,6 +33,8 @@ pub(super) struct PartialCache {
     query: Option<Query>,
     partials: HashMap<(String, Vec<u32>), NodePartial>,
     last_inputs: Option<AnswerInputs>,
+    /// Set while the query takes too long. It then asks alone, so that it does not delay each update of its screen.
+    pub(super) is_overdue: Arc<AtomicBool>,
 }
 
 /// Everything that determines an answer, apart from the query.
@@ -50,7 +53,7 @@ impl PartialCache {
         let mut query = query.clone();
         query.as_of = query.last_tick();
         if self.query.as_ref() != Some(&query) {
-            *self = Self { query: Some(query), ..Self::default() };
+            *self = Self { query: Some(query), is_overdue: Arc::clone(&self.is_overdue), ..Self::default() };
         }
     }
 
