@@ -1,0 +1,245 @@
+//! Looks up the facts of pages.
+//!
+//! Owns: the choice between cached facts and a search, and the gaps of a lookup.
+//! Does not own: the rule and its queries (`tidemark_model::pages`), asking them (`searcher`), keeping the results (`cache`).
+//!
+//! Today and the days before it are searched apart. So a new event costs a look at today, and history is read again only if it has changed.
+
+mod cache;
+mod searcher;
+
+pub(crate) use cache::FactsCache;
+
+use super::{Asker, add_gaps};
+use crate::query::AnswerError;
+use cache::{Entry, SiteKey, Stamps};
+use searcher::Searcher;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_model::pages::{Days, Fact, FactSource, Finding, PageFacts, is_name};
+use tidemark_model::query::{Field, Predicate, QueryError};
+use tidemark_proto::v1::{self, Cause};
+use tokio::time::{Instant, timeout_at};
+
+/// Pages of one search. Each search reads the files of its months again.
+const PAGES_AT_ONCE: usize = 19_000;
+/// Live answers use facts for this multiple of the time that their search took, within these bounds.
+const REUSE_FACTOR: u32 = 50;
+const MIN_REUSE: Duration = Duration::from_secs(1);
+const MAX_REUSE: Duration = Duration::from_secs(30);
+
+/// Facts of some pages of a site.
+#[derive(Default)]
+pub(super) struct Pages {
+    pub(super) by_url: BTreeMap<String, Arc<PageFacts>>,
+    /// Facts of the incomplete answers that the lookup rests on.
+    pub(super) gaps: Vec<v1::Facts>,
+    /// Set if only totals are left of some page. That changes no number unless facts group or filter.
+    pub(super) lost: Option<v1::Facts>,
+}
+
+impl Pages {
+    pub(super) fn get(&self, url: &str) -> &PageFacts {
+        self.by_url.get(url).map_or(PageFacts::none(), Arc::as_ref)
+    }
+
+    pub(super) fn add_gaps_to(&self, answer: &mut v1::Answer) {
+        for gap in &self.gaps {
+            add_gaps(answer, gap);
+        }
+    }
+
+    fn add(&mut self, url: &str, entry: &Entry) {
+        self.by_url.insert(url.to_owned(), Arc::clone(&entry.finding.facts));
+        if self.gaps.is_empty() {
+            self.gaps.extend(entry.gap.as_deref().cloned());
+        }
+        if entry.finding.is_lost() {
+            self.lost.get_or_insert_with(lost_facts);
+        }
+    }
+}
+
+/// Returns the facts of pages, whose URLs are spelled as in the rows of answers.
+pub(super) async fn lookup(asker: &Asker, site: &str, urls: &[&str]) -> Result<Pages, AnswerError> {
+    let mut urls = urls.to_vec();
+    urls.retain(|url| is_name(url));
+    urls.sort_unstable();
+    urls.dedup();
+    let lookup = Lookup::new(asker, site);
+    let mut pages = Pages::default();
+    for batch in urls.chunks(PAGES_AT_ONCE) {
+        Box::pin(lookup.add_pages(batch.to_vec(), &mut pages)).await?;
+        asker.reserve(batch.iter().map(|url| url.len() + pages.get(url).bytes()).sum())?;
+    }
+    Ok(pages)
+}
+
+/// Returns the pages of a site that pass filters on facts, like `author`. It looks up only those with a view that passes one of them.
+/// Returns `None` if these are too many, or if a page without facts would pass.
+pub(super) async fn matching(
+    asker: &Asker,
+    site: &str,
+    filters: &[v1::Filter],
+) -> Result<Option<Pages>, AnswerError> {
+    let mut conditions = Vec::new();
+    for filter in filters {
+        let Some(fact) = Fact::from_name(&filter.dimension) else { return Ok(None) };
+        let predicate = Predicate::parse(filter).map_err(|message| QueryError::new("filters", message))?;
+        conditions.push((fact, predicate.for_field(&Field::Dimension(filter.dimension.clone()))));
+    }
+    let Some(narrowing) = conditions.iter().position(|(_, predicate)| !predicate.passes_on(site, "")) else {
+        return Ok(None);
+    };
+    let query = Lookup::new(asker, site).source.candidates_query(&filters[narrowing]);
+    let v1::Answer { rows, facts, .. } = match asker.ask(&query).await {
+        Err(error) if error.is_too_large() => return Ok(None),
+        answer => answer?,
+    };
+    let facts = facts.unwrap_or_default();
+    // Days that keep only totals may hide further candidates.
+    if facts.truncated || facts.missing.iter().any(|missing| missing.cause() != Cause::NotKept) {
+        return Ok(None);
+    }
+    let mut urls = Vec::new();
+    for row in &rows {
+        if let Some(v1::Value { kind: Some(v1::value::Kind::Text(url)) }) = row.values.first() {
+            urls.push(url.as_str());
+        }
+    }
+    let mut pages = lookup(asker, site, &urls).await?;
+    pages
+        .by_url
+        .retain(|_, facts| conditions.iter().all(|(fact, predicate)| facts.passes(site, *fact, predicate)));
+    Ok(Some(pages))
+}
+
+struct Lookup<'a> {
+    asker: &'a Asker,
+    cache: &'a FactsCache,
+    key: SiteKey,
+    source: FactSource,
+}
+
+impl<'a> Lookup<'a> {
+    fn new(asker: &'a Asker, site: &str) -> Self {
+        Self {
+            asker,
+            cache: &asker.service().page_facts,
+            key: SiteKey::new(site, asker.scope()),
+            source: FactSource::new(site, asker.schema(), asker.calendar(site), asker.now()),
+        }
+    }
+
+    async fn add_pages(&self, mut urls: Vec<&str>, pages: &mut Pages) -> Result<(), AnswerError> {
+        self.move_cached(&mut urls, Stamps::default(), pages);
+        if urls.is_empty() {
+            return Ok(());
+        }
+        let stamps = self.stamps().await;
+        self.move_cached(&mut urls, stamps, pages);
+        if urls.is_empty() {
+            return Ok(());
+        }
+
+        // The search ahead of this one may be for the same pages. If it hangs, half of the time is left.
+        let queue = self.cache.queue(&self.key, urls.len());
+        let _turn = timeout_at(self.asker.deadline().half().at(), queue.lock()).await;
+        self.move_cached(&mut urls, stamps, pages);
+        let entries = self.search(&urls, stamps).await?;
+        for (url, entry) in urls.iter().zip(&entries) {
+            pages.add(url, entry);
+        }
+        self.cache.insert(&self.key, &urls, entries, self.asker.service().memory().total());
+        Ok(())
+    }
+
+    async fn stamps(&self) -> Stamps {
+        let past = self.source.past();
+        let today = self.source.today();
+        let (past, today) = futures::join!(
+            self.asker.stamp(&self.key.site, past.start, past.end),
+            self.asker.stamp(&self.key.site, today.start, today.end),
+        );
+        Stamps { past, today }
+    }
+
+    /// Moves the pages with usable entries from `urls` to `pages`.
+    fn move_cached(&self, urls: &mut Vec<&str>, stamps: Stamps, pages: &mut Pages) {
+        let now = Instant::now();
+        let entries = self.cache.get(&self.key, urls);
+        for (url, entry) in std::mem::take(urls).into_iter().zip(entries) {
+            match entry {
+                Some(entry) if entry.is_current(stamps) => pages.add(url, &entry),
+                Some(entry) if self.asker.is_live() && now < entry.reused_until => {
+                    self.asker.repeat_soon();
+                    pages.add(url, &entry);
+                }
+                _ => urls.push(url),
+            }
+        }
+    }
+
+    /// Returns a new entry for each URL. The stamps must be older than the search.
+    async fn search(&self, urls: &[&str], stamps: Stamps) -> Result<Vec<Entry>, AnswerError> {
+        let started = Instant::now();
+        let mut searcher = Searcher::new(self.asker, &self.source);
+        let mut findings = searcher.run(urls, Days::Today).await?;
+
+        let cached = self.cache.get(&self.key, urls);
+        let mut pasts: Vec<Option<Finding>> =
+            cached.into_iter().map(|entry| entry?.into_past(stamps)).collect();
+        let unknown: Vec<usize> =
+            (0..urls.len()).filter(|&at| !findings[at].is_final && pasts[at].is_none()).collect();
+        let found = searcher.run(&pick(urls, &unknown), Days::Past).await?;
+        for (at, past) in unknown.into_iter().zip(found) {
+            pasts[at] = Some(past);
+        }
+
+        let mut disputed = Vec::new();
+        for (at, (finding, past)) in findings.iter_mut().zip(&pasts).enumerate() {
+            let Some(past) = past else { continue };
+            match finding.with_past(past).cloned() {
+                Some(joined) => *finding = joined,
+                None => disputed.push(at),
+            }
+        }
+        let found = searcher.run(&pick(urls, &disputed), Days::All).await?;
+        for (at, finding) in disputed.into_iter().zip(found) {
+            findings[at] = finding;
+        }
+
+        let gap = searcher.gap.map(Arc::new);
+        // Stamps describe all events of the own region.
+        let is_exact = gap.is_none() && !searcher.has_asked_other_region;
+        let stamps = if is_exact { stamps } else { Stamps::default() };
+        let reuse = if is_exact { REUSE_FACTOR * started.elapsed() } else { Duration::ZERO };
+        let reused_until = Instant::now() + reuse.clamp(MIN_REUSE, MAX_REUSE);
+        let entries = findings.into_iter().zip(pasts);
+        Ok(entries
+            .map(|(finding, past)| Entry { finding, past, stamps, gap: gap.clone(), reused_until })
+            .collect())
+    }
+}
+
+fn pick<'a>(urls: &[&'a str], positions: &[usize]) -> Vec<&'a str> {
+    positions.iter().map(|&at| urls[at]).collect()
+}
+
+fn lost_facts() -> v1::Facts {
+    gap(
+        Cause::NotKept,
+        "only totals are left of some pages, so they count as pages without facts: ask for later days",
+    )
+}
+
+fn gap(cause: Cause, reason: &str) -> v1::Facts {
+    let missing = v1::Missing {
+        node: "facts of pages".to_owned(),
+        reason: reason.to_owned(),
+        cause: cause.into(),
+        ..v1::Missing::default()
+    };
+    v1::Facts { missing: vec![missing], ..v1::Facts::default() }
+}

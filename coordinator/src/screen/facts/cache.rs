@@ -1,0 +1,208 @@
+//! Facts of pages, for all readers of a coordinator.
+//!
+//! Owns: the entries, their eviction, and the queues that make searches single-flight.
+//! Does not own: the choice between an entry and a search (`facts`).
+//!
+//! A full cache evicts from its largest site, so no site displaces a smaller one.
+
+use prost::Message as _;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use tidemark_model::pages::Finding;
+use tidemark_proto::v1;
+use tokio::time::Instant;
+
+/// The cache takes up to this fraction of the readers' memory budget.
+const BUDGET_DIVISOR: u64 = 16;
+/// Searches for up to this many pages have a queue of their own, so that a top list does not wait for the stories of a year.
+const FEW_PAGES: usize = 500;
+
+/// Views that facts come from: those of a site, within the scope of a shared link.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SiteKey {
+    pub(super) site: String,
+    scope: Vec<u8>,
+}
+
+impl SiteKey {
+    pub(super) fn new(site: &str, scope: Option<&v1::Filter>) -> Self {
+        Self { site: site.to_owned(), scope: scope.map(v1::Filter::encode_to_vec).unwrap_or_default() }
+    }
+}
+
+/// Versions of a site's events, if they are known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Stamps {
+    pub(super) past: Option<u64>,
+    pub(super) today: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    pub(super) finding: Finding,
+    /// Finding of the days before today, if it was needed.
+    pub(super) past: Option<Finding>,
+    pub(super) stamps: Stamps,
+    pub(super) gap: Option<Arc<v1::Facts>>,
+    /// End of the time in which live answers use the entry without a check.
+    pub(super) reused_until: Instant,
+}
+
+impl Entry {
+    pub(super) fn is_current(&self, stamps: Stamps) -> bool {
+        stamps.past.is_some() && stamps.today.is_some() && self.stamps == stamps
+    }
+
+    pub(super) fn into_past(self, stamps: Stamps) -> Option<Finding> {
+        self.past.filter(|_| stamps.past.is_some() && self.stamps.past == stamps.past)
+    }
+
+    fn bytes(&self, url: &str) -> u64 {
+        let past = self.past.as_ref().filter(|past| !Arc::ptr_eq(&past.facts, &self.finding.facts));
+        let facts = self.finding.facts.bytes() + past.map_or(0, |past| past.facts.bytes());
+        // A hash table can be half empty.
+        (2 * size_of::<(String, Slot)>() + url.len() + facts) as u64
+    }
+}
+
+type Queue = tokio::sync::Mutex<()>;
+
+#[derive(Default)]
+pub(crate) struct FactsCache {
+    sites: Mutex<BTreeMap<SiteKey, SitePages>>,
+    /// The flag marks the queue for many pages.
+    queues: Mutex<BTreeMap<(SiteKey, bool), Weak<Queue>>>,
+}
+
+#[derive(Default)]
+struct SitePages {
+    slots: HashMap<String, Slot>,
+    bytes: u64,
+    /// Number of reads and writes, which orders the slots by their last use.
+    uses: u64,
+}
+
+struct Slot {
+    entry: Entry,
+    last_use: u64,
+}
+
+impl FactsCache {
+    pub(super) fn get(&self, key: &SiteKey, urls: &[&str]) -> Vec<Option<Entry>> {
+        match self.sites.lock().unwrap_or_else(PoisonError::into_inner).get_mut(key) {
+            Some(site) => urls.iter().map(|url| site.get(url)).collect(),
+            None => vec![None; urls.len()],
+        }
+    }
+
+    pub(super) fn insert(&self, key: &SiteKey, urls: &[&str], entries: Vec<Entry>, budget_bytes: u64) {
+        let mut sites = self.sites.lock().unwrap_or_else(PoisonError::into_inner);
+        let site = sites.entry(key.clone()).or_default();
+        for (url, entry) in urls.iter().zip(entries) {
+            site.insert(url, entry);
+        }
+        while sites.values().map(|site| site.bytes).sum::<u64>() > budget_bytes / BUDGET_DIVISOR
+            && let Some(largest) = sites.values_mut().max_by_key(|site| site.bytes)
+        {
+            largest.evict_oldest_quarter();
+        }
+        sites.retain(|_, site| !site.slots.is_empty());
+    }
+
+    /// Returns the queue for a search of this many pages.
+    pub(super) fn queue(&self, key: &SiteKey, pages: usize) -> Arc<Queue> {
+        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        queues.retain(|_, queue| queue.strong_count() > 0);
+        let shared = queues.entry((key.clone(), pages > FEW_PAGES)).or_default();
+        let queue = shared.upgrade().unwrap_or_default();
+        *shared = Arc::downgrade(&queue);
+        queue
+    }
+}
+
+impl SitePages {
+    fn get(&mut self, url: &str) -> Option<Entry> {
+        let slot = self.slots.get_mut(url)?;
+        self.uses += 1;
+        slot.last_use = self.uses;
+        Some(slot.entry.clone())
+    }
+
+    fn insert(&mut self, url: &str, entry: Entry) {
+        self.uses += 1;
+        self.bytes += entry.bytes(url);
+        if let Some(replaced) = self.slots.insert(url.to_owned(), Slot { entry, last_use: self.uses }) {
+            self.bytes -= replaced.entry.bytes(url);
+        }
+    }
+
+    fn evict_oldest_quarter(&mut self) {
+        let mut uses: Vec<u64> = self.slots.values().map(|slot| slot.last_use).collect();
+        let (_, &mut newest_evicted, _) = uses.select_nth_unstable(self.slots.len() / 4);
+        for (url, slot) in self.slots.extract_if(|_, slot| slot.last_use <= newest_evicted) {
+            self.bytes -= slot.entry.bytes(&url);
+        }
+        self.slots.shrink_to_fit();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidemark_model::data::calendar::Calendar;
+    use tidemark_model::data::schema::Schema;
+    use tidemark_model::data::time::EventTime;
+    use tidemark_model::pages::{Days, FactSource, Search};
+
+    fn entry(stamps: Stamps) -> Entry {
+        let now = EventTime::from_unix_ms(1_700_000_000_000);
+        let source = FactSource::new("a.example", &Schema::default(), Calendar::default(), now);
+        let finding = Search::new(&source, &["/"], Days::Today).finish().remove(0);
+        Entry { past: Some(finding.clone()), finding, stamps, gap: None, reused_until: Instant::now() }
+    }
+
+    #[test]
+    fn one_page_too_many_evicts_the_least_used_page_of_the_largest_site() {
+        let cache = FactsCache::default();
+        let entry = entry(Stamps::default());
+        let budget = 3 * entry.bytes("/a") * BUDGET_DIVISOR;
+        let [small, large] = ["small.example", "large.example"].map(|site| SiteKey::new(site, None));
+        for (site, url) in [(&small, "/a"), (&large, "/a"), (&large, "/b"), (&large, "/b")] {
+            cache.insert(site, &[url], vec![entry.clone()], budget);
+        }
+        assert!(cache.get(&large, &["/b", "/a"]).iter().all(Option::is_some));
+        cache.insert(&large, &["/c"], vec![entry], budget);
+        assert_eq!(["/a", "/b", "/c"].map(|url| cache.get(&large, &[url])[0].is_some()), [true, false, true]);
+        assert!(cache.get(&small, &["/a"])[0].is_some());
+
+        let scope = v1::Filter { dimension: "author".to_owned(), ..v1::Filter::default() };
+        assert!(cache.get(&SiteKey::new("small.example", Some(&scope)), &["/a"])[0].is_none());
+    }
+
+    #[test]
+    fn the_past_outlasts_new_events_but_not_an_unknown_stamp() {
+        let known = Stamps { past: Some(1), today: Some(2) };
+        for (then, now, is_current, has_past) in [
+            (known, known, true, true),
+            (known, Stamps { today: Some(3), ..known }, false, true),
+            (known, Stamps { past: Some(3), ..known }, false, false),
+            (Stamps::default(), Stamps::default(), false, false),
+        ] {
+            assert_eq!(
+                (entry(then).is_current(now), entry(then).into_past(now).is_some()),
+                (is_current, has_past)
+            );
+        }
+    }
+
+    #[test]
+    fn a_search_waits_only_for_those_of_its_site_and_size() {
+        let cache = FactsCache::default();
+        let site = SiteKey::new("a.example", None);
+        let queue = cache.queue(&site, 1);
+        let _turn = queue.try_lock().unwrap();
+        assert!(cache.queue(&site, FEW_PAGES).try_lock().is_err());
+        assert!(cache.queue(&site, FEW_PAGES + 1).try_lock().is_ok());
+        assert!(cache.queue(&SiteKey::new("b.example", None), 1).try_lock().is_ok());
+    }
+}
