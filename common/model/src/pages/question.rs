@@ -17,6 +17,8 @@ use v1::value::Kind;
 
 /// Start of all history: a day after the epoch, which is a whole day in every time zone.
 const FIRST_DAY: EventTime = EventTime::from_unix_ms(86_400_000);
+/// Longer lists are asked like the page of an export, which gets more rows and time, and is not ranked in a pass of its own.
+const FEW_PAGES: usize = 256;
 
 /// Views of a site, up to the end of today.
 #[derive(Debug)]
@@ -100,10 +102,7 @@ impl FactSource {
 
     /// Returns the query for the pages that have an event which passes a filter.
     pub fn candidates_query(&self, filter: &v1::Filter) -> v1::Query {
-        v1::Query {
-            limit: MAX_LIMIT as u32,
-            ..self.views_by_url(&(FIRST_DAY..self.today().end), filter.clone())
-        }
+        self.views_by_url(&(FIRST_DAY..self.today().end), filter.clone())
     }
 
     pub(super) fn step(&self, granularity: Granularity, time: EventTime) -> Range<EventTime> {
@@ -124,6 +123,11 @@ impl FactSource {
         if matches!(question.topic, Topic::Readers | Topic::Votes(_)) {
             query.measures.push(self.visitors.clone());
             query.order_by.clone_from(&self.visitors);
+        }
+        if question.pages.len() > FEW_PAGES {
+            let part = Some("0/1".to_owned());
+            query.filters.push(v1::Filter { dimension: "site".to_owned(), part, ..v1::Filter::default() });
+            query.limit = MAX_PART_LIMIT as u32;
         }
         query
     }
@@ -160,12 +164,6 @@ impl FactSource {
     }
 
     fn views_by_url(&self, range: &Range<EventTime>, filter: v1::Filter) -> v1::Query {
-        // Nodes do not rank the rows of a part, which would take a second pass.
-        let whole = v1::Filter {
-            dimension: "site".to_owned(),
-            part: Some("0/1".to_owned()),
-            ..v1::Filter::default()
-        };
         v1::Query {
             site: self.site.clone(),
             from: range.start.to_string(),
@@ -173,8 +171,8 @@ impl FactSource {
             timezone: self.calendar.timezone.to_string(),
             measures: vec![self.views.clone()],
             group_by: vec!["url".to_owned()],
-            filters: vec![filter, whole],
-            limit: MAX_PART_LIMIT as u32,
+            filters: vec![filter],
+            limit: MAX_LIMIT as u32,
             ..v1::Query::default()
         }
     }
