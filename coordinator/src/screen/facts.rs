@@ -20,7 +20,7 @@ use std::time::Duration;
 use tidemark_model::pages::{Days, Fact, FactSource, Finding, PageFacts, is_name};
 use tidemark_model::query::{Field, Predicate, QueryError};
 use tidemark_proto::v1::{self, Cause};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 /// Pages of one search. Each search reads the files of its months again.
 const PAGES_AT_ONCE: usize = 19_000;
@@ -55,7 +55,7 @@ impl Pages {
         if self.gaps.is_empty() {
             self.gaps.extend(entry.gap.as_deref().cloned());
         }
-        if entry.finding.is_lost() {
+        if entry.gap.is_none() && entry.finding.is_lost() {
             self.lost.get_or_insert_with(lost_facts);
         }
     }
@@ -143,9 +143,9 @@ impl<'a> Lookup<'a> {
             return Ok(());
         }
 
-        // The search ahead of this one may be for the same pages. If it hangs, half of the time is left.
+        // The search ahead of this one may be for the same pages.
         let queue = self.cache.queue(&self.key, urls.len());
-        let _turn = timeout_at(self.asker.deadline().half().at(), queue.lock()).await;
+        let _turn = timeout(self.asker.long_timeout() / 2, queue.lock()).await;
         self.move_cached(&mut urls, stamps, pages);
         let entries = self.search(&urls, stamps).await?;
         for (url, entry) in urls.iter().zip(&entries) {
@@ -213,6 +213,9 @@ impl<'a> Lookup<'a> {
         let gap = searcher.gap.map(Arc::new);
         // Stamps describe all events of the own region.
         let is_exact = gap.is_none() && !searcher.has_asked_other_region;
+        if !is_exact {
+            self.asker.repeat_soon();
+        }
         let stamps = if is_exact { stamps } else { Stamps::default() };
         let reuse = if is_exact { REUSE_FACTOR * started.elapsed() } else { Duration::ZERO };
         let reused_until = Instant::now() + reuse.clamp(MIN_REUSE, MAX_REUSE);

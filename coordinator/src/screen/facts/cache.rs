@@ -5,9 +5,10 @@
 //!
 //! A full cache evicts from its largest site, so no site displaces a smaller one.
 
+use crate::screen::lock;
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use tidemark_model::pages::Finding;
 use tidemark_proto::v1;
 use tokio::time::Instant;
@@ -89,14 +90,14 @@ struct Slot {
 
 impl FactsCache {
     pub(super) fn get(&self, key: &SiteKey, urls: &[&str]) -> Vec<Option<Entry>> {
-        match self.sites.lock().unwrap_or_else(PoisonError::into_inner).get_mut(key) {
+        match lock(&self.sites).get_mut(key) {
             Some(site) => urls.iter().map(|url| site.get(url)).collect(),
             None => vec![None; urls.len()],
         }
     }
 
     pub(super) fn insert(&self, key: &SiteKey, urls: &[&str], entries: Vec<Entry>, budget_bytes: u64) {
-        let mut sites = self.sites.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sites = lock(&self.sites);
         let site = sites.entry(key.clone()).or_default();
         for (url, entry) in urls.iter().zip(entries) {
             site.insert(url, entry);
@@ -111,7 +112,7 @@ impl FactsCache {
 
     /// Returns the queue for a search of this many pages.
     pub(super) fn queue(&self, key: &SiteKey, pages: usize) -> Arc<Queue> {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = lock(&self.queues);
         queues.retain(|_, queue| queue.strong_count() > 0);
         let shared = queues.entry((key.clone(), pages > FEW_PAGES)).or_default();
         let queue = shared.upgrade().unwrap_or_default();

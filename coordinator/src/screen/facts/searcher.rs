@@ -5,7 +5,7 @@
 
 use super::gap;
 use crate::admission::{Held, run_in_place};
-use crate::query::{AnswerError, is_from_other_region};
+use crate::query::AnswerError;
 use crate::screen::Asker;
 use futures::StreamExt as _;
 use futures::stream::FuturesOrdered;
@@ -22,11 +22,13 @@ pub(super) struct Searcher<'a> {
     /// Facts of the first incomplete answer.
     pub(super) gap: Option<v1::Facts>,
     pub(super) has_asked_other_region: bool,
+    /// Ends all searches, because each further round would wait as long.
+    has_timed_out: bool,
 }
 
 impl<'a> Searcher<'a> {
     pub(super) fn new(asker: &'a Asker, source: &'a FactSource) -> Self {
-        Self { asker, source, gap: None, has_asked_other_region: false }
+        Self { asker, source, gap: None, has_asked_other_region: false, has_timed_out: false }
     }
 
     /// Returns a finding for each URL.
@@ -36,7 +38,8 @@ impl<'a> Searcher<'a> {
         while let Some(mut waiting) = search.next_round() {
             let mut running = FuturesOrdered::new();
             loop {
-                while running.len() < CONCURRENT_QUESTIONS
+                while !self.has_timed_out
+                    && running.len() < CONCURRENT_QUESTIONS
                     && let Some(question) = waiting.pop()
                 {
                     running.push_back(ask(self.asker, search.query(&question), question));
@@ -83,8 +86,9 @@ impl<'a> Searcher<'a> {
     }
 
     fn note_gaps(&mut self, answer: &v1::Answer) {
-        self.has_asked_other_region |= is_from_other_region(answer);
         let mut facts = answer.facts.clone().unwrap_or_default();
+        self.has_asked_other_region |= !facts.instead_of.is_empty();
+        self.has_timed_out |= facts.missing.iter().any(|missing| missing.cause() == Cause::TimedOut);
         // The rule is about the views that are still stored.
         facts.missing.retain(|missing| !matches!(missing.cause(), Cause::NotKept | Cause::WholeDaysOnly));
         if !facts.missing.is_empty() {
