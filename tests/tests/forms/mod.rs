@@ -5,6 +5,7 @@ mod history;
 mod lists_and_minutes;
 pub(crate) mod months;
 mod old_days;
+mod page_facts;
 mod runner;
 mod shared_pass;
 mod stories;
