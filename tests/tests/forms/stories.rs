@@ -163,6 +163,7 @@ async fn check_hints(http: &Http, range: &str) {
         ("filter=goal=Paid&filter=source=Google", Some("visit_source")),
         ("filter=goal=Paid&measures=views", Some("conversions")),
         ("filter=author=Ann Lee&measures=count(subscribe)", Some("visit_story.author")),
+        ("groupBy=author&measures=revenue_cents", Some("visit_story.author")),
         ("filter=kind=subscribe&groupBy=author", Some("visit_story.author")),
         ("groupBy=url.author&measures=views,count(subscribe)", Some("visit_story.author")),
         ("filter=goal=Paid&groupBy=visit_story.author", None),

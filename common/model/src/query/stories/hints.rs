@@ -73,7 +73,10 @@ fn counts_conversions(name: &str, schema: &Schema) -> bool {
     let name = split_ratio(name).map_or(name, |(sum, _)| sum);
     let defined = Measure::from_definition(name);
     let Some(measure) = defined.as_ref().or_else(|| schema.measure(name)) else { return false };
-    measure.event_kind.as_ref().is_some_and(|kinds| kinds.split('|').map(str::trim).all(is_conversion))
+    match &measure.event_kind {
+        Some(kinds) => kinds.split('|').map(str::trim).all(is_conversion),
+        None => measure.aggregate.value() == Some("revenue_cents"),
+    }
 }
 
 /// Returns the field that describes the visit as this one describes the event's own page.
