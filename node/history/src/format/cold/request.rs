@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use tidemark_model::data::schema::{Measure, Schema};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
 use tidemark_model::query::scan::ranges_of;
-use tidemark_model::query::{Field, Filter, Query};
+use tidemark_model::query::{Field, Filter, Predicate, Query};
 
 /// Buckets whose events are added up, as rows of the first one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -190,10 +190,16 @@ impl ColdRequest {
         Self { purpose: Purpose::Events, spans, ..Self::of_facts(None, std::iter::empty()) }
     }
 
-    /// Estimates the size on the heap. Filters are small.
+    /// Estimates the size on the heap.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let pages = self.pages.iter().flatten().map(|page| page.len() + size_of::<String>());
-        pages.sum::<usize>() + size_of_val(self.spans.as_slice()) + 512
+        let lists = self.filters.iter().filter_map(|filter| match filter.predicate.on_item() {
+            Predicate::In(values) | Predicate::NotIn(values) => Some(values),
+            _ => None,
+        });
+        let texts = self.pages.iter().flatten().chain(lists.flatten());
+        texts.map(|text| text.len() + size_of::<String>()).sum::<usize>()
+            + size_of_val(self.spans.as_slice())
+            + 512
     }
 }
 
@@ -217,5 +223,18 @@ fn divide(query: &Query, span: Span, spans: &mut Vec<Span>) {
             }
             _ => spans.push(span),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_of_a_request_includes_its_listed_values() {
+        let mut request = ColdRequest::of_facts(None, std::iter::empty());
+        let urls = (0..100).map(|page| format!("/{page:099}")).collect();
+        request.filters.push(Filter { field: Field::Url, predicate: Predicate::In(urls) });
+        assert!(request.heap_bytes() > 100 * 100);
     }
 }
