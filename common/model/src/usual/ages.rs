@@ -155,7 +155,7 @@ impl<'a> Ages<'a> {
     /// Returns the single page as rows spell it. People paste whole addresses.
     fn single_page(&self) -> Option<String> {
         let typed = single_page(self.wire)?;
-        let is_plain = typed.starts_with('/') && typed.is_ascii();
+        let is_plain = typed.starts_with('/') && typed.is_ascii() && !typed.contains('?');
         let canonical = canonical::url(self.site(), typed, &KeepParams::all()).ok().filter(|_| !is_plain);
         Some(canonical.map_or_else(|| typed.to_owned(), |page| page.url.into_owned()))
     }

@@ -108,9 +108,17 @@ impl Nature {
 pub(super) struct JudgedMeasure {
     pub(super) name: String,
     nature: Option<Nature>,
+    is_conversion_rate: bool,
 }
 
 impl JudgedMeasure {
+    fn new(name: String, query: &v1::Query, schema: &Schema) -> Self {
+        // A group without conversions has no row. Its rate is 0, but its visitors are unknown.
+        let in_list = GoalMeasure::parse(&name, schema).filter(|_| !query.group_by.is_empty());
+        let nature = Nature::find(&name, schema).filter(|_| in_list != Some(GoalMeasure::Reached));
+        Self { name, nature, is_conversion_rate: in_list == Some(GoalMeasure::Rate) }
+    }
+
     /// Returns `None` if the measure cannot be compared.
     pub(super) fn scale(&self) -> Option<Scale> {
         self.nature.as_ref().map(|nature| nature.scale)
@@ -126,7 +134,7 @@ impl JudgedMeasure {
 
     /// Returns the number of a row without events.
     pub(super) fn absent(&self) -> Option<Observed> {
-        self.is_total().then(Observed::default)
+        (self.is_total() || self.is_conversion_rate).then(Observed::default)
     }
 
     pub(super) fn read(&self, columns: &[String], row: &v1::Row) -> Option<Observed> {
@@ -153,12 +161,7 @@ impl JudgedMeasures {
                 schema.measures()[0].name.clone()
             });
         }
-        Self(
-            names
-                .into_iter()
-                .map(|name| JudgedMeasure { nature: Nature::find(&name, schema), name })
-                .collect(),
-        )
+        Self(names.into_iter().map(|name| JudgedMeasure::new(name, query, schema)).collect())
     }
 
     pub(super) fn add_up(&self) -> bool {

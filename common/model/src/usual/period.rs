@@ -17,6 +17,8 @@ use super::{
 use crate::data::cardinality::OTHER;
 use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime, Granularity};
+use crate::query::stories::fields::PAGE_FIELDS;
+use crate::query::stories::goal::has_goal;
 use crate::query::{MAX_LIMIT, Query, QueryError};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -143,7 +145,9 @@ impl<'a> Period<'a> {
             measures: self.measures.with_inputs(Vec::new()),
             order_by: String::new(),
             limit: MAX_LIMIT as u32,
-            fill: None,
+            // A step without conversions still has visitors, and a rate.
+            fill: (self.has_steps() && self.wire.group_by.is_empty() && has_goal(self.wire, self.schema))
+                .then_some(true),
             ..self.own_query()
         };
         if self.is_sum {
@@ -247,7 +251,9 @@ impl<'a> Period<'a> {
         let groups = &self.wire.group_by;
         if groups.is_empty() && self.wire.filters.is_empty() && measure == traffic_measure(self.schema) {
             Silence::Zero
-        } else if groups.is_empty() || groups.iter().any(|field| field == "url" || field == "site") {
+        } else if groups.is_empty()
+            || groups.iter().any(|field| PAGE_FIELDS.contains(&field.as_str()) || field == "site")
+        {
             Silence::Unborn
         } else {
             Silence::News
