@@ -6,6 +6,7 @@ use crate::cluster::{PATIENCE, link};
 use crate::comparison::{compare, texts};
 use crate::life::Life;
 use crate::question::Question;
+use crate::traffic::SITES;
 use std::sync::{Arc, Mutex};
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_proto::v1::{self, update};
@@ -34,7 +35,8 @@ impl Life<'_> {
     pub(crate) fn draw_question(&mut self) -> Question {
         let now = self.cluster.now();
         let among = self.dice.pick(&[10, 40, usize::MAX]);
-        let times = self.model.events.iter().rev().map(|counted| counted.event.time);
+        let events = self.model.events.iter().rev().map(|counted| &counted.event);
+        let times = events.filter(|event| SITES.contains(&event.site.as_str())).map(|event| event.time);
         let times: Vec<i64> =
             times.filter(|&time| among > 40 || time >= self.expired_before).take(among).collect();
         let focus = if times.is_empty() { now } else { self.dice.pick(&times) };
@@ -81,6 +83,20 @@ impl Life<'_> {
         }
     }
 
+    /// Returns the complete answer to a question with `versus=usual`.
+    pub(crate) fn ask_versus_usual(&mut self, question: &Question) -> Checked<v1::Answer> {
+        let deadline = self.cluster.now() + PATIENCE;
+        loop {
+            match self.send_query(v1::Query { versus: "usual".to_owned(), ..question.to_wire() }) {
+                Ok(answer) if answer.facts.as_ref().is_some_and(|facts| facts.complete) => return Ok(answer),
+                other if self.cluster.now() > deadline => {
+                    return Err(self.describe(question, &format!("{other:?}")));
+                }
+                _ => self.cluster.wait(SECOND),
+            }
+        }
+    }
+
     pub(crate) fn subscribe(&mut self, question: Question) -> LiveAnswer {
         let coordinator = self.any_coordinator();
         let query = question.to_wire();
@@ -109,8 +125,11 @@ impl Life<'_> {
         if second >= 57 {
             self.cluster.wait(3 * SECOND);
         }
+        self.send_query(question.to_wire())
+    }
+
+    fn send_query(&mut self, query: v1::Query) -> Result<v1::Answer, String> {
         let coordinator = self.any_coordinator();
-        let query = question.to_wire();
         let reply = self.cluster.world.call(self.cluster.reader, duration(MINUTE), |host| async move {
             AnalyticsClient::new(link(&host, &coordinator)).query(query).await
         });
@@ -162,8 +181,13 @@ impl Life<'_> {
                 Verdict::Partial(format!("{:?}", facts.missing))
             };
         }
-        let Some(rows) = self.model.answer(question, &ranges, self.cluster.shared.dimension_values, now)
-        else {
+        let Some(rows) = self.model.answer(
+            question,
+            &ranges,
+            self.cluster.shared.dimension_values,
+            self.expired_before,
+            now,
+        ) else {
             return Verdict::Fine;
         };
         match compare(question, &ranges, &rows, &answer, now) {

@@ -11,7 +11,7 @@ use crate::schedule::{Operation, Schedule, Shape};
 use crate::sending::SentPost;
 use tidemark_history::store::faults::Faults;
 
-/// Random questions after each operation, beside the census and the live one.
+/// Random questions after each operation, beside the census, the live one and that about stories.
 const QUESTIONS: usize = 3;
 
 pub(crate) struct Life<'a> {
@@ -54,10 +54,15 @@ impl<'a> Life<'a> {
         self.cluster.restart_edge();
         self.cluster.start_nodes()?;
         self.note_ages();
+        self.add_goal()?;
         for &(operation, seed) in &self.schedule.steps {
             self.dice = Dice::new(seed);
             self.cluster.note(format!("{operation:?}"));
-            let question = self.draw_question();
+            let question = if operation == Operation::Publish {
+                self.draw_story_question()
+            } else {
+                self.draw_question()
+            };
             let live = self.subscribe(question);
             self.perform(operation)?;
             self.note_ages();
@@ -66,6 +71,8 @@ impl<'a> Life<'a> {
                 let question = self.draw_question();
                 self.ask(&question)?;
             }
+            let question = self.draw_story_question();
+            self.ask(&question)?;
             self.check_live(&live)?;
         }
         self.cluster.commit()?;
@@ -91,6 +98,8 @@ impl<'a> Life<'a> {
         match operation {
             Operation::Pass(time) => self.pass(time),
             Operation::Post => self.post()?,
+            Operation::Publish => self.publish()?,
+            Operation::UsualWeeks => self.live_usual_weeks()?,
             Operation::InterruptPost => self.interrupt_post()?,
             Operation::RepeatPost => self.repeat_posts(),
             Operation::ManyValues => self.post_many_values()?,

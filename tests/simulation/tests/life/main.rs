@@ -19,6 +19,7 @@ mod question;
 mod schedule;
 mod sending;
 mod settings;
+mod stories;
 mod traffic;
 
 use life::Life;

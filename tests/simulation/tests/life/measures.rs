@@ -42,6 +42,8 @@ pub(crate) fn compute(measure: &str, events: &[&Counted], partly: &[&Counted], n
     let all = [events, partly].concat();
     match measure {
         "visitors" => Number::Between(fewest_visitors(events, i64::MIN), most_visitors(&all, i64::MIN, now)),
+        "conversions" => compute("count()", events, partly, now),
+        "converting_visitors" => compute("visitors", events, partly, now),
         "unique(visitor, share)" => compute("visitors", &shares(events), &shares(partly), now),
         "distribution(load_ms, *).p75" => distribution("load_ms.p75", events),
         "active" => {

@@ -5,6 +5,7 @@ use crate::calendar::{BUCKET, DAY, MINUTE, floor};
 use crate::measures::{self, Number};
 use crate::question::{Question, Ranges};
 use crate::settings::FEW_VALUES;
+use crate::stories::GOAL;
 use crate::traffic::Event;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -85,8 +86,19 @@ impl Model {
     }
 
     /// Returns the rows of an answer at `now`; `None` if the documentation leaves them open.
-    pub(crate) fn answer(&self, question: &Question, ranges: &Ranges, limit: u32, now: i64) -> Option<Rows> {
+    pub(crate) fn answer(
+        &self,
+        question: &Question,
+        ranges: &Ranges,
+        limit: u32,
+        expired_before: i64,
+        now: i64,
+    ) -> Option<Rows> {
         let values = ValuesByBucket::collect(&self.events, question);
+        let field = |counted: &Counted, name: &str| match name.split_once('.') {
+            Some((page, fact)) => self.fact(&values.field(counted, page, limit)?, fact, expired_before),
+            None => values.field(counted, name, limit),
+        };
         let mut groups: BTreeMap<RowKey, Group<'_>> = BTreeMap::new();
         for counted in &self.events {
             let bucket =
@@ -98,12 +110,12 @@ impl Model {
             }
             let mut passes = true;
             for filter in &question.filters {
-                passes &= filter.passes(&values.field(counted, filter.field, limit)?);
+                passes &= filter.passes(&field(counted, filter.field)?);
             }
             if !passes {
                 continue;
             }
-            let names = question.group_by.iter().map(|field| values.field(counted, field, limit));
+            let names = question.group_by.iter().map(|name| field(counted, name));
             for names in combinations(&names.collect::<Option<Vec<_>>>()?) {
                 if is_current {
                     groups.entry((ranges.step(bucket), names.clone())).or_default().current.push(counted);
@@ -185,6 +197,7 @@ impl<'a> ValuesByBucket<'a> {
             ("site", _) => return Some(event.site.clone()),
             ("url", _) => return Some(event.url.clone()),
             ("kind", _) => return Some(event.kind.to_owned()),
+            ("goal", _) if event.kind == GOAL.1 => return Some(GOAL.0.to_owned()),
             (_, None) => return Some(String::new()),
             (_, Some(value)) => value,
         };

@@ -159,9 +159,10 @@ impl Question {
         }
     }
 
-    /// Returns true if the question groups or filters by a field.
+    /// Returns true if the question groups or filters by a field, or by one of its facts.
     pub(crate) fn names(&self, field: &str) -> bool {
-        self.group_by.contains(&field) || self.filters.iter().any(|filter| filter.field == field)
+        let mut names = self.group_by.iter().chain(self.filters.iter().map(|filter| &filter.field));
+        names.any(|name| name.split('.').next() == Some(field))
     }
 
     fn calendar(&self, default_zone: &str) -> Calendar {

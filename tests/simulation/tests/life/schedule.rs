@@ -22,6 +22,10 @@ pub(crate) enum Operation {
     /// Time passes. Nodes commit, compact and expire by themselves.
     Pass(i64),
     Post,
+    /// A story is published or corrected, and wins subscribers.
+    Publish,
+    /// Five weeks of steady traffic, and a verdict.
+    UsualWeeks,
     /// The sender gets no reply, and perhaps a member is killed.
     InterruptPost,
     RepeatPost,
@@ -141,6 +145,11 @@ impl Schedule {
             }
         }
         let mut steps: Vec<_> = operations.into_iter().map(|operation| (operation, dice.seed())).collect();
+
+        for operation in [Operation::Publish, Operation::Publish, Operation::Publish, Operation::UsualWeeks] {
+            steps.insert(dice.index(steps.len()), (operation, dice.seed()));
+        }
+        steps.insert(0, (Operation::Publish, dice.seed()));
 
         let is_wanted = |name: String| without.split(',').all(|unwanted| unwanted != name);
         steps.retain(|(operation, _)| is_wanted(format!("{operation:?}")));

@@ -178,7 +178,7 @@ impl Life<'_> {
         self.seal(door, events)
     }
 
-    fn seal(&mut self, door: Door, events: Vec<Event>) -> Post {
+    pub(crate) fn seal(&mut self, door: Door, events: Vec<Event>) -> Post {
         self.sealed_posts += 1;
         let number = self.sealed_posts;
         let shown = events.iter().take(12).map(|event| format!("{} {:.0}", event.url, timestamp(event.time)));
@@ -212,7 +212,7 @@ impl Life<'_> {
     }
 
     /// Sends a post, and waits until complete answers must have it.
-    fn deliver(&mut self, post: Post) -> Checked {
+    pub(crate) fn deliver(&mut self, post: Post) -> Checked {
         let door = post.door;
         self.send(post)?;
         if door == Door::Edge {

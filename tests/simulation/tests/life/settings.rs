@@ -16,7 +16,8 @@ use tidemark_model::data::sharding::ShardCount;
 /// Smallest limit on the values of a dimension.
 pub(crate) const FEW_VALUES: u32 = 4;
 
-const DIMENSIONS: [&str; 5] = ["tag", "country", "device", "topic", "previous_url"];
+const DIMENSIONS: [&str; 8] =
+    ["tag", "country", "device", "topic", "previous_url", "title", "author", "visit_story"];
 /// The measures of visits count plain events here. So the model can compute derived measures without knowing what a visit is.
 const MEASURES: [&str; 11] = [
     "views=count(view)",
