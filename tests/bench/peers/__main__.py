@@ -22,7 +22,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python3 tests/bench/peers", description="Compares Tidemark with ClickHouse and DuckDB (Linux).")
     parser.add_argument("--events", type=positive, metavar="N", help="events of the hour (default: 2000000) or of the year (12000000)")
     parser.add_argument("--year", action="store_true", help="ask about 30 days and a year of one site, not about an hour of 50 sites")
-    parser.add_argument("--views", action="store_true", help="open the views of the dashboard for such a year, without the other systems")
+    parser.add_argument("--views", action="store_true", help="open the views of the dashboard for such a year, beside ClickHouse")
     parser.add_argument("--program", type=program, default=str(PROGRAM), metavar="PATH", help="default: target/release/tidemark")
     parser.add_argument("--beside", type=program, metavar="PATH", help="another version of the program, as a further system")
     parser.add_argument("--only", choices=["in-service", "bulk"], help="run one of the two parts")
@@ -31,8 +31,8 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--rounds", type=positive, default=20, metavar="N", help="repetitions of each question in a run (default: 20)")
     options = parser.parse_args()
     options.year |= options.views
-    if options.year and ((options.beside and options.views) or options.only or options.runs or options.seconds):
-        parser.error("--views takes only --events and --program, and --year also --beside")
+    if options.year and (options.only or options.runs or options.seconds):
+        parser.error("--views and --year take only --events, --program and --beside")
     options.events = options.events or (12_000_000 if options.year else 2_000_000)
     options.runs = options.runs or (5 if options.events >= FULL_EVENTS else 1)
     options.seconds = options.seconds or (15 if options.events >= FULL_EVENTS else 1)
@@ -47,7 +47,7 @@ def main() -> None:
     # A terminated comparison stops its processes and removes its files, too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     if options.views:
-        views.measure(options.events, options.program, FOLDER)
+        views.measure(options.events, options.program, options.beside, FOLDER)
         return
     if options.year:
         year.compare(options.events, options.program, options.beside, FOLDER)

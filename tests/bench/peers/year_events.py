@@ -18,6 +18,8 @@ DAYS, DAY_SECONDS = 365, 86_400
 STORIES_A_DAY, STORY_DAYS, ARCHIVE_URLS = 60, 1.5, 200_000
 REFERRERS, VISITORS_PER_VIEW = 2_000, 0.45
 AUTHORS, SECTIONS, SOURCES, INTERNAL_SHARE = 120, 12, 40, 0.4
+SUBSCRIPTION_SHARE = 0.001
+READERS = {"anonymous": 0.8, "registered": 0.1, "subscriber": 0.1}
 SITE = events.site_name(0)
 
 
@@ -113,3 +115,16 @@ def generate(count: int, start: int, with_pages: bool = False) -> Iterator[pa.Re
         return pa.record_batch(columns)
 
     return map(batch, range(DAYS))
+
+
+def newspaper(count: int, start: int) -> Iterator[pa.RecordBatch]:
+    """Yields the days with pages, and with subscriptions. The stories and first pages of visits are as popular as pages."""
+    random = np.random.default_rng(1)
+    for day in generate(count, start, with_pages=True):
+        columns, rows = dict(zip(day.schema.names, day.columns, strict=True)), len(day)
+        columns["kind"] = pa.array(["view", "subscribe"]).take((random.random(rows) < SUBSCRIPTION_SHARE).astype(np.int32))
+        columns["visit_story"] = columns["url"].take(random.permutation(rows))
+        columns["visit_entry"] = columns["url"].take(random.permutation(rows))
+        columns["visit_source"] = columns["source"]
+        columns["reader"] = pa.array(list(READERS)).take(random.choice(len(READERS), rows, p=list(READERS.values())))
+        yield pa.record_batch(columns)
