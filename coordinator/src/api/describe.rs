@@ -7,6 +7,9 @@ use crate::query::link_scope::LinkScope;
 use serde::Serialize;
 use tidemark_model::data::schema::{ACTIVE, Aggregate, Schema};
 use tidemark_model::query::derived::DerivedMeasure;
+use tidemark_model::query::stories::counts::PageCount;
+use tidemark_model::query::stories::fields::fact_fields;
+use tidemark_model::query::stories::goal::GoalMeasure;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 
@@ -19,18 +22,34 @@ pub(crate) fn describe_for(schema: &Schema, caller: &Caller) -> v1::Description 
     description
 }
 
-/// Describes the schema, the measures derived from it, and the measure `active` that every schema has.
+/// Describes the schema, the measures derived from it, and the names that need no setting.
 fn describe(schema: &Schema) -> v1::Description {
     let measures = schema.measures().iter().map(|measure| (measure.name.as_str(), kind(&measure.aggregate)));
     let derived = DerivedMeasure::all_of(schema)
         .map(|derived| (derived.name, if derived.is_ratio() { "ratio" } else { "difference" }));
     let measures = measures.chain(derived).chain([(ACTIVE, kind(&Aggregate::Active))]);
-    let describe =
-        |(name, kind): (&str, &str)| v1::MeasureDescription { name: name.to_owned(), kind: kind.to_owned() };
     v1::Description {
         dimensions: schema.dimensions().to_vec(),
-        measures: measures.map(describe).collect(),
+        measures: measures.map(|(name, kind)| describe_measure(name, kind)).collect(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        page_facts: fact_fields(schema),
+        page_measures: PageCount::ALL.map(|count| describe_measure(count.name(), "pages")).into(),
+        goal_measures: GoalMeasure::ALL
+            .map(|measure| describe_measure(&measure.name_in(schema), goal_kind(measure)))
+            .into(),
+    }
+}
+
+fn describe_measure(name: &str, kind: &str) -> v1::MeasureDescription {
+    v1::MeasureDescription { name: name.to_owned(), kind: kind.to_owned() }
+}
+
+fn goal_kind(measure: GoalMeasure) -> &'static str {
+    match measure {
+        GoalMeasure::Conversions => "count",
+        GoalMeasure::Converting | GoalMeasure::Reached => "unique",
+        GoalMeasure::Rate => "ratio",
+        GoalMeasure::Revenue => "sum",
     }
 }
 
@@ -45,10 +64,15 @@ fn kind(aggregate: &Aggregate) -> &'static str {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct DescriptionJson {
     dimensions: Vec<String>,
     measures: Vec<MeasureJson>,
     version: String,
+    page_facts: Vec<String>,
+    page_measures: Vec<MeasureJson>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    goal_measures: Vec<MeasureJson>,
 }
 
 #[derive(Serialize)]
@@ -59,11 +83,19 @@ struct MeasureJson {
 
 impl From<v1::Description> for DescriptionJson {
     fn from(description: v1::Description) -> Self {
-        let v1::Description { dimensions, measures, version } = description;
-        let measures =
-            measures.into_iter().map(|v1::MeasureDescription { name, kind }| MeasureJson { name, kind });
-        Self { dimensions, measures: measures.collect(), version }
+        Self {
+            dimensions: description.dimensions,
+            measures: measures_json(description.measures),
+            version: description.version,
+            page_facts: description.page_facts,
+            page_measures: measures_json(description.page_measures),
+            goal_measures: measures_json(description.goal_measures),
+        }
     }
+}
+
+fn measures_json(measures: Vec<v1::MeasureDescription>) -> Vec<MeasureJson> {
+    measures.into_iter().map(|v1::MeasureDescription { name, kind }| MeasureJson { name, kind }).collect()
 }
 
 #[cfg(test)]

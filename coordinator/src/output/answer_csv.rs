@@ -8,11 +8,12 @@
 //! (`csv_writer`). Numbers are unchanged, and missing ones are empty fields.
 
 use crate::output::csv_writer::{CsvCell, CsvWriter};
+use tidemark_model::query::stories::fields::FactField;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
 /// Names of a missing value, by dimension.
-const EMPTY: [(&str, &str); 11] = [
+const EMPTY: [(&str, &str); 12] = [
     ("referrer", "Direct, or from this site"),
     ("referrer_url", "Direct, or from this site"),
     ("source", "Direct or unknown"),
@@ -23,6 +24,7 @@ const EMPTY: [(&str, &str); 11] = [
     ("visit_story", "No story, or visit not known"),
     ("loyalty", "Other readers"),
     ("section", "No section"),
+    ("story.section", "Whole site"),
     ("url", "(none)"),
 ];
 /// Name of a missing value of all other dimensions.
@@ -53,6 +55,7 @@ fn to_csv(answer: &v1::Answer, has_header: bool) -> Vec<u8> {
 }
 
 fn name_of_empty(column: &str) -> &'static str {
+    let column = FactField::parse(column).map_or(column, |field| field.fact.name());
     EMPTY.iter().find(|(name, _)| *name == column).map_or(UNKNOWN, |(_, name)| name)
 }
 

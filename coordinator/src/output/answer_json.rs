@@ -164,6 +164,10 @@ struct FactsJson {
     region: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     instead_of: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    hints: Vec<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    versus_hardly_counted: bool,
 }
 
 #[derive(Serialize)]
@@ -220,6 +224,8 @@ impl FactsJson {
                 .collect(),
             similar_sites: facts.similar_sites.clone(),
             ignored: facts.ignored.clone(),
+            hints: facts.hints.clone(),
+            versus_hardly_counted: facts.versus_hardly_counted,
         }
     }
 }

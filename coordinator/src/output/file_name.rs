@@ -13,16 +13,23 @@ use tidemark_model::data::text::is_mark;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::event_search::{EventField, EventSearch};
 use tidemark_model::query::{Predicate, Query, SiteSelection};
+use tidemark_proto::v1;
 use url::form_urlencoded::byte_serialize;
 
 /// Longest part of a name, in bytes. Systems allow 255 for all parts together.
 const MAX_PART_BYTES: usize = 60;
 
-/// Returns the header for the answer to a query.
-pub(crate) fn of_query(query: &Query) -> HeaderValue {
-    let groups: Vec<&str> = query.group_by.iter().map(|field| field.name()).collect();
-    let by = if groups.is_empty() { String::new() } else { format!("by {}", groups.join(" ")) };
-    let filters = query.filters.iter().map(|filter| condition(filter.field.name(), &filter.predicate));
+/// Returns the header for the answer to a query. Its parsed form has stand-ins for goals and the facts of pages.
+pub(crate) fn of_query(wire: &v1::Query, query: &Query) -> HeaderValue {
+    let by = if wire.group_by.is_empty() { String::new() } else { format!("by {}", wire.group_by.join(" ")) };
+    let filters = query.filters.iter().enumerate().map(|(at, filter)| {
+        if let Some(written) = wire.filters.get(at).filter(|written| written.dimension != filter.field.name())
+            && let Ok(predicate) = Predicate::parse(written)
+        {
+            return condition(&written.dimension, &predicate);
+        }
+        condition(filter.field.name(), &filter.predicate)
+    });
     let range = range(&query.calendar, query.range().start, query.range().end);
     header(query.site.name(), &[&by, &conditions(filters), &range])
 }
@@ -126,7 +133,6 @@ mod tests {
     use super::*;
     use tidemark_model::data::schema::Schema;
     use tidemark_model::query::condition::parse_filter;
-    use tidemark_proto::v1;
 
     fn name(site: &str, from: &str, groups: &[&str], filters: &[&str]) -> String {
         let wire = v1::Query {
@@ -137,7 +143,7 @@ mod tests {
             ..v1::Query::default()
         };
         let now = EventTime::parse_rfc3339("2026-12-21T10:05:00Z").unwrap();
-        let header = of_query(&Query::parse(&wire, &Schema::default(), now).unwrap());
+        let header = of_query(&wire, &Query::parse(&wire, &Schema::default(), now).unwrap());
         header.to_str().unwrap().strip_prefix("attachment; filename=").unwrap().to_owned()
     }
 

@@ -17,7 +17,9 @@ use std::sync::Arc;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{EventTime, Granularity};
 use tidemark_model::query::derived::Formula;
-use tidemark_model::query::{Query, Statistic};
+use tidemark_model::query::stories::goal::GoalMeasure;
+use tidemark_model::query::{Query, split_ratio, split_statistic};
+use tidemark_model::usual::{Part, STORY_COLUMNS};
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -27,27 +29,75 @@ const UTC: &str = "UTC";
 
 type Columns = Vec<(String, ArrayRef)>;
 
-/// Converts the answer to `query`. Returns at least one batch, like the other conversions.
+/// Parts of a query that determine the types of its answer's columns.
+#[derive(Debug)]
+pub(crate) struct AnswerLayout {
+    has_time: bool,
+    groups: usize,
+    measures: usize,
+    timezone: String,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum ColumnType {
+    Time,
+    Text,
+    Integer,
+    Float,
+}
+
+impl AnswerLayout {
+    /// Takes a query as it was written, and its parsed form, which has other groups and measures.
+    pub(crate) fn new(wire: &v1::Query, parsed: &Query) -> Self {
+        Self {
+            has_time: parsed.granularity != Granularity::All,
+            groups: wire.group_by.len(),
+            measures: wire.measures.len().max(1),
+            timezone: parsed.calendar.timezone.name().to_owned(),
+        }
+    }
+
+    fn column_type(&self, at: usize, name: &str, schema: &Schema) -> ColumnType {
+        let keys = usize::from(self.has_time) + self.groups;
+        if at < keys {
+            return if self.has_time && at == 0 { ColumnType::Time } else { ColumnType::Text };
+        }
+        let [.., story_section] = STORY_COLUMNS;
+        // The position decides, because a schema may have a measure like `low.p95`.
+        let is_float = match Part::parse(name).filter(|_| at >= keys + self.measures) {
+            Some((Part::Verdict | Part::Reason, _)) => return ColumnType::Text,
+            Some((Part::Samples, _)) => false,
+            Some((Part::Usual | Part::Low | Part::High, measure)) => {
+                has_fractions(measure, schema) || is_percentile(measure)
+            }
+            None if name == story_section => return ColumnType::Text,
+            None => has_fractions(name.strip_prefix("versus.").unwrap_or(name), schema),
+        };
+        if is_float { ColumnType::Float } else { ColumnType::Integer }
+    }
+}
+
+/// Converts an answer. Returns at least one batch, like the other conversions.
 pub(crate) fn of_answer(
     answer: &v1::Answer,
-    query: &Query,
+    layout: &AnswerLayout,
     schema: &Schema,
 ) -> Result<Vec<RecordBatch>, EncodeError> {
-    let times = usize::from(query.granularity != Granularity::All);
-    let keys = times + query.group_by.len();
     in_batches(&answer.rows, |rows| {
         let mut columns = Columns::new();
         for (at, name) in answer.columns.iter().enumerate() {
-            let array = if at < times {
-                let time = |cell: &Kind| Some(EventTime::parse_rfc3339(text_of(cell)?).ok()?.as_unix_ms());
-                cells(rows, at, time).map(|times| timestamps(times, query.calendar.timezone.name()))
-            } else if at < keys {
-                cells(rows, at, text_of)
-                    .map(|groups| texts(groups.into_iter().map(Option::unwrap_or_default)))
-            } else if has_fractions(name, query, schema) {
-                cells(rows, at, float_of).map(|numbers| Arc::new(Float64Array::from(numbers)) as ArrayRef)
-            } else {
-                cells(rows, at, integer_of).map(integers)
+            let array = match layout.column_type(at, name, schema) {
+                ColumnType::Time => {
+                    let time =
+                        |cell: &Kind| Some(EventTime::parse_rfc3339(text_of(cell)?).ok()?.as_unix_ms());
+                    cells(rows, at, time).map(|times| timestamps(times, &layout.timezone))
+                }
+                ColumnType::Text => cells(rows, at, text_of)
+                    .map(|groups| texts(groups.into_iter().map(Option::unwrap_or_default))),
+                ColumnType::Integer => cells(rows, at, integer_of).map(integers),
+                ColumnType::Float => {
+                    cells(rows, at, float_of).map(|numbers| Arc::new(Float64Array::from(numbers)) as ArrayRef)
+                }
             };
             columns.push((name.clone(), array.ok_or_else(|| EncodeError::Column(name.clone()))?));
         }
@@ -80,10 +130,15 @@ fn float_of(cell: &Kind) -> Option<f64> {
     if let Kind::Number(number) = cell { Some(*number) } else { None }
 }
 
-fn has_fractions(column: &str, query: &Query, schema: &Schema) -> bool {
-    let name = column.strip_prefix("versus.").unwrap_or(column);
-    query.measures.iter().any(|measure| measure.name == name && measure.statistic == Statistic::Mean)
-        || Formula::parse(name, schema).is_some_and(|formula| formula.is_ratio())
+fn has_fractions(measure: &str, schema: &Schema) -> bool {
+    split_ratio(measure).is_some()
+        || split_statistic(measure).1 == Some("mean")
+        || Formula::parse(measure, schema).is_some_and(|formula| formula.is_ratio())
+        || GoalMeasure::parse(measure, schema) == Some(GoalMeasure::Rate)
+}
+
+fn is_percentile(measure: &str) -> bool {
+    split_statistic(measure).1.is_some_and(|statistic| statistic.starts_with('p'))
 }
 
 /// Converts events to the columns of the table `raw`, followed by their ids.

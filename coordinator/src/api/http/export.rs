@@ -13,7 +13,7 @@ use super::typed::{Page, PageStream, first_reason};
 use crate::admission::Held;
 use crate::output::answer_csv::{answer_to_csv, rows_to_csv};
 use crate::output::answer_json::facts_to_json;
-use crate::output::record_batches;
+use crate::output::record_batches::{self, AnswerLayout};
 use crate::query::AnswerError;
 use axum::body::Body;
 use bytes::Bytes;
@@ -21,7 +21,6 @@ use futures::{StreamExt as _, stream};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::query::Query;
 use tidemark_model::query::export::{PageOutcome, PageTooLarge, Pages};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -71,23 +70,23 @@ pub(super) async fn export(
 pub(super) fn all_pages(
     app: Arc<AppState>,
     query: v1::Query,
-    parsed: Arc<Query>,
+    layout: Arc<AnswerLayout>,
     caller: Caller,
 ) -> PageStream {
     let export = Export { app, caller, pages: Pages::of(query), is_complete: None };
-    stream::try_unfold(export, move |export| export.next_typed_page(Arc::clone(&parsed))).boxed()
+    stream::try_unfold(export, move |export| export.next_typed_page(Arc::clone(&layout))).boxed()
 }
 
 /// Returns the answer to a query with a limit as the only page.
 pub(super) fn single_page(
     app: Arc<AppState>,
     query: v1::Query,
-    parsed: Arc<Query>,
+    layout: Arc<AnswerLayout>,
     caller: Caller,
 ) -> PageStream {
     let page = async move {
         let answer = app.queries.answer(&query, &caller, None).await?;
-        typed_page(&app, answer, parsed).await
+        typed_page(&app, answer, layout).await
     };
     stream::once(page).boxed()
 }
@@ -95,11 +94,11 @@ pub(super) fn single_page(
 async fn typed_page(
     app: &AppState,
     mut answer: Held<v1::Answer>,
-    parsed: Arc<Query>,
+    layout: Arc<AnswerLayout>,
 ) -> Result<Page, ApiError> {
     let facts = answer.value.facts.take().unwrap_or_default();
     let schema = Arc::clone(&app.schema);
-    let batches = answer.map(move |answer| record_batches::of_answer(&answer, &parsed, &schema)).await;
+    let batches = answer.map(move |answer| record_batches::of_answer(&answer, &layout, &schema)).await;
     Ok(Page {
         batches: batches.value?,
         memory: vec![batches.lease],
@@ -115,10 +114,10 @@ impl Export {
         Ok(Some(answer.render(|answer| rows_to_csv(&answer)).await?))
     }
 
-    async fn next_typed_page(mut self, parsed: Arc<Query>) -> Result<Option<(Page, Self)>, ApiError> {
+    async fn next_typed_page(mut self, layout: Arc<AnswerLayout>) -> Result<Option<(Page, Self)>, ApiError> {
         let is_first = self.is_complete.is_none();
         let Some(answer) = self.next_answer().await? else { return Ok(None) };
-        let mut page = typed_page(&self.app, answer, parsed).await?;
+        let mut page = typed_page(&self.app, answer, layout).await?;
         if !is_first || self.pages.next_query().is_some() {
             page.facts = None;
         }

@@ -14,6 +14,7 @@ use crate::admission::{Held, Lease, Reader, metered_request};
 use crate::output::answer_csv::answer_to_csv;
 use crate::output::answer_json::AnswerJson;
 use crate::output::file_name;
+use crate::output::record_batches::AnswerLayout;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
@@ -109,17 +110,16 @@ pub(super) async fn get(
     };
     query.fill = query.fill.or(Some(true));
     let parsed = parse(&app, &query, &caller)?;
-    let (body, is_complete) = export(app, with_fixed_range(query, &parsed), caller, csv).await?;
+    let (body, is_complete) = export(app, with_fixed_range(query.clone(), &parsed), caller, csv).await?;
     let is_truncated = false;
-    Ok((headers_of(&parsed, is_complete, is_truncated), body).into_response())
+    Ok((headers_of(&query, &parsed, is_complete, is_truncated), body).into_response())
 }
 
 /// Returns the query with absolute times, so that all pages of an export have the same range.
 fn with_fixed_range(query: v1::Query, parsed: &Query) -> v1::Query {
     // `active` refers to the current time, so its range has to end now.
-    let to = if parsed.active_from().is_some() { query.to } else { parsed.range().end.to_string() };
-    // The parsed query has the inputs of derived measures instead.
-    v1::Query { to, measures: query.measures, order_by: query.order_by, ..parsed.to_wire() }
+    let to = if parsed.active_from().is_some() { query.to.clone() } else { parsed.range().end.to_string() };
+    v1::Query { from: parsed.range().start.to_string(), to, ..query }
 }
 
 /// Answers in Arrow or Parquet. A query without a limit gets all rows.
@@ -137,13 +137,14 @@ async fn answer_typed(
             "a shared link has no Arrow or Parquet: give csv or json",
         ));
     }
-    let parsed = Arc::new(parse(&app, &query, &caller)?);
+    let parsed = parse(&app, &query, &caller)?;
     app.queries.authorize(&parsed, &caller)?;
     let reader = Reader::new(parsed.site.name(), &caller);
+    let layout = Arc::new(AnswerLayout::new(&query, &parsed));
     let pages = if query.limit == 0 {
-        all_pages(Arc::clone(&app), with_fixed_range(query, &parsed), Arc::clone(&parsed), caller)
+        all_pages(Arc::clone(&app), with_fixed_range(query, &parsed), layout, caller)
     } else {
-        single_page(Arc::clone(&app), query, Arc::clone(&parsed), caller)
+        single_page(Arc::clone(&app), query, layout, caller)
     };
     typed.respond(&app, &reader, method, parsed.calendar.timezone.name(), pages).await
 }
@@ -167,7 +168,7 @@ async fn answer(
     if let Some(csv) = csv {
         let facts = answer.value.facts.as_ref();
         let (complete, truncated) = facts.map_or((false, false), |facts| (facts.complete, facts.truncated));
-        let headers = headers_of(&parse(app, &query, caller)?, complete, truncated);
+        let headers = headers_of(&query, &parse(app, &query, caller)?, complete, truncated);
         let csv = answer.render(move |answer| csv.begin(answer_to_csv(&answer))).await?;
         return Ok((headers, csv).into_response());
     }
@@ -185,11 +186,16 @@ pub(super) async fn json_response<T: Send + 'static>(
     }
 }
 
-fn headers_of(query: &Query, is_complete: bool, is_truncated: bool) -> impl IntoResponseParts + use<> {
+fn headers_of(
+    wire: &v1::Query,
+    query: &Query,
+    is_complete: bool,
+    is_truncated: bool,
+) -> impl IntoResponseParts + use<> {
     let timezone = HeaderValue::from_str(query.calendar.timezone.name());
     let others =
         [(TRUNCATED, flag(is_truncated)), (TIMEZONE, timezone.unwrap_or(HeaderValue::from_static("UTC")))];
-    (csv_headers(file_name::of_query(query), is_complete), others)
+    (csv_headers(file_name::of_query(wire, query), is_complete), others)
 }
 
 /// Parses a query in JSON. Errors name the field, and the position in the body.

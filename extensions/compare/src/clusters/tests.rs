@@ -79,7 +79,7 @@ impl ComparedCluster for Fake {
         let mut dimensions = vec!["device".to_owned()];
         dimensions.extend((!self.is_old).then(|| "channel".to_owned()));
         let measures = vec![measure("views", "count"), measure("bounces", "difference")];
-        Ok(v1::Description { dimensions, measures, version: "1".into() })
+        Ok(v1::Description { dimensions, measures, version: "1".into(), ..v1::Description::default() })
     }
 
     /// Returns one event per page, as a slow search does.

@@ -43,6 +43,9 @@ const FACTS: Shape = Object(
         Field::optional("fromTables", Shape::TEXTS),
         Field::optional("region", Text),
         Field::optional("insteadOf", Text),
+        Field::optional("hints", Shape::TEXTS).about("Advice for people, if the numbers may mislead."),
+        Field::optional("versusHardlyCounted", Boolean)
+            .about("True if the earlier period is no basis for a comparison."),
     ],
 );
 
@@ -100,6 +103,9 @@ pub(super) const DESCRIPTION: Shape = Object(
         Field::required("dimensions", Shape::TEXTS),
         Field::required("measures", List(&MEASURE)),
         Field::required("version", Text),
+        Field::required("pageFacts", Shape::TEXTS).about("Further fields to group and filter by."),
+        Field::required("pageMeasures", List(&MEASURE)).about("Measures that count pages."),
+        Field::optional("goalMeasures", List(&MEASURE)).about("Measures that need a filter on a goal."),
     ],
 );
 

@@ -13,11 +13,12 @@ const GRANULARITY: Field =
         .about("Width of a time step.");
 const MEASURES: Field =
     Field::optional("measures", Shape::TEXTS).about("Numbers to return.").example("views");
-const GROUP_BY: Field =
-    Field::optional("groupBy", Shape::TEXTS).about("`url`, `site` or dimensions.").example("url");
+const GROUP_BY: Field = Field::optional("groupBy", Shape::TEXTS)
+    .about("`url`, `site`, dimensions, or facts of pages like `url.title`.")
+    .example("url");
 const ORDER_BY: Field = Field::optional("orderBy", Text).about("Measure to sort by, largest first.");
-const VERSUS: Field =
-    Field::optional("versus", Text).about("Earlier period: like `7d`, or `week`, `month`, `year`.");
+const VERSUS: Field = Field::optional("versus", Text)
+    .about("Earlier period: like `7d`, or `week`, `month`, `year`. `usual` adds usual ranges and verdicts.");
 const TIMEZONE: Field =
     Field::optional("timezone", Text).about("By default that of the site.").example("Europe/Berlin");
 const WEEK_START: Field = Field::optional("weekStart", Text).about("First day of weeks, like `monday`.");
@@ -65,7 +66,9 @@ pub(super) const QUERY: Shape = Object(
 const CONDITION: Shape = Object(
     "Filter",
     &[
-        Field::required("dimension", Text).about("`url`, `site` or a dimension.").example("url"),
+        Field::required("dimension", Text)
+            .about("`url`, `site`, a dimension, a fact of a page, or `goal`.")
+            .example("url"),
         Field::optional("in", Shape::TEXTS),
         Field::optional("notIn", Shape::TEXTS),
         Field::optional("prefix", Text).example("/"),
