@@ -20,7 +20,8 @@ mod weeks;
 
 pub use columns::{Completeness, Part, STORY_COLUMNS};
 pub use curve::Curve;
-pub use rule::{Judgement, UsualRange};
+pub use rule::{Judgement, MIN_WEEKS, UsualRange};
+pub use weeks::MAX_WEEKS;
 
 use crate::data::excerpt::quoted;
 use crate::data::schema::Schema;

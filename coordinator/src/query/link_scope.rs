@@ -21,7 +21,10 @@ use tidemark_model::data::time::Granularity;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::export::TIMED_OUT;
 use tidemark_model::query::partial::TooManyRows;
-use tidemark_model::query::{DEFAULT_LIMIT, Field, Query, QueryError, split_ratio, split_statistic};
+use tidemark_model::query::stories::counts::PageCount;
+use tidemark_model::query::stories::fields::FactField;
+use tidemark_model::query::{DEFAULT_LIMIT, Query, QueryError, split_ratio, split_statistic};
+use tidemark_model::usual::Mode;
 use tidemark_proto::v1::{self, Cause};
 use tidemark_server::access::caller::LinkFilter;
 use tidemark_server::access::token::Scope;
@@ -83,6 +86,13 @@ pub(crate) enum LinkScope {
     Filtered,
 }
 
+/// Returns the filter of a link to one author or section. It also applies to the queries for the facts of pages and for the usual.
+pub(crate) fn filter(caller: &Caller) -> Option<v1::Filter> {
+    let Caller::Link(link) = caller else { return None };
+    let LinkFilter { dimension, value } = link.filter.as_ref()?;
+    Some(v1::Filter { dimension: dimension.clone(), r#in: vec![value.clone()], ..v1::Filter::default() })
+}
+
 /// Returns the query of a link with the link's filter, and that of any other caller as it is. Idempotent.
 ///
 /// Call it before parsing: the parser's errors list the whole schema.
@@ -91,17 +101,15 @@ pub(crate) fn restrict<'a>(
     caller: &Caller,
     schema: &Schema,
 ) -> Result<Cow<'a, v1::Query>, AnswerError> {
-    let (Caller::Link(link), Some(scope)) = (caller, LinkScope::for_caller(caller)) else {
+    let Some(scope) = LinkScope::for_caller(caller) else {
         return Ok(Cow::Borrowed(query));
     };
     caller.may(Scope::Query, &canonical::site(&query.site).map_err(|_| Forbidden::Site)?)?;
     let mut query = query.clone();
-    if let Some(LinkFilter { dimension, value }) = &link.filter {
-        let filter =
-            v1::Filter { dimension: dimension.clone(), r#in: vec![value.clone()], ..v1::Filter::default() };
-        if !query.filters.contains(&filter) {
-            query.filters.push(filter);
-        }
+    if let Some(filter) = filter(caller)
+        && !query.filters.contains(&filter)
+    {
+        query.filters.push(filter);
     }
     if query.measures.is_empty() {
         query.measures.extend(schema.measures().first().map(|default| default.name.clone()));
@@ -114,10 +122,13 @@ pub(crate) fn restrict<'a>(
 }
 
 /// Refuses a query that could tell which page one reader opened at which moment.
-pub(crate) fn check_steps(query: &Query) -> Result<(), QueryError> {
-    let mut fields: Vec<&str> = query.group_by.iter().map(Field::name).collect();
-    let filtered = query.filters.iter().map(|filter| filter.field.name());
-    let range = query.to.since(query.from);
+pub(crate) fn check_steps(wire: &v1::Query, query: &Query) -> Result<(), QueryError> {
+    let mut fields: Vec<&str> = wire.group_by.iter().map(|name| event_field(name)).collect();
+    let filtered = wire.filters.iter().map(|filter| event_field(&filter.dimension));
+    let mut range = query.to.since(query.from);
+    if let Some(Mode::Share(earlier)) = Mode::parse(&wire.versus)? {
+        range = range.min(earlier);
+    }
     // A range without steps is one step. The dashboard's lists of active readers and of half an hour keep their filters.
     match query.granularity {
         Granularity::FiveMinutes => fields.extend(filtered),
@@ -137,6 +148,11 @@ pub(crate) fn check_steps(query: &Query) -> Result<(), QueryError> {
     }
 }
 
+/// Returns the field of events behind a name: `url` for `url.title`.
+fn event_field(name: &str) -> &str {
+    FactField::parse(name).map_or(name, |field| field.page)
+}
+
 /// Returns true for a condition on a part of the text.
 fn is_search(filter: &v1::Filter) -> bool {
     filter.r#in.is_empty() && filter.not_in.is_empty() && filter.part.is_none()
@@ -154,11 +170,17 @@ impl LinkScope {
         DIMENSIONS.contains(&name) || (name == PREVIOUS_URL && self == Self::WholeSite)
     }
 
+    fn shows_field(self, name: &str, schema: &Schema) -> bool {
+        let name = event_field(name);
+        name == "url"
+            || name == "site"
+            || (self.shows_dimension(name) && schema.dimension_index(name).is_some())
+    }
+
     fn check_names(self, query: &v1::Query, schema: &Schema) -> Result<(), QueryError> {
         let groups = query.group_by.iter().map(|name| ("groupBy", name));
         for (field, name) in groups.chain(query.filters.iter().map(|filter| ("filters", &filter.dimension))) {
-            let is_shown = self.shows_dimension(name) && schema.dimension_index(name).is_some();
-            if !is_shown && name != "url" && name != "site" {
+            if !self.shows_field(name, schema) {
                 return Err(not_shared(field, name));
             }
         }
@@ -173,7 +195,7 @@ impl LinkScope {
         let has_few_rows = (1..DEFAULT_LIMIT).contains(&(query.limit as usize));
         let mut parts = query.filters.iter().filter(|filter| filter.part.is_some());
         if parts.any(|part| {
-            guesses::can_be_secret(&part.dimension)
+            guesses::can_be_secret(event_field(&part.dimension))
                 && (has_few_rows || !query.group_by.contains(&part.dimension))
         }) {
             return Err(QueryError::new(
@@ -192,9 +214,11 @@ impl LinkScope {
     pub(crate) fn redact_description(self, description: &mut v1::Description, schema: &Schema) {
         description.dimensions.retain(|name| self.shows_dimension(name));
         description.measures.retain(|measure| shows_measure(&measure.name, schema));
+        description.page_facts.retain(|name| self.shows_field(name, schema));
+        description.goal_measures.clear();
     }
 
-    /// Removes the facts about the cluster and about events outside the scope.
+    /// Removes the facts about the cluster and about events outside the scope, and the hints, which are about goals.
     pub(crate) fn redact_answer(self, mut answer: v1::Answer) -> v1::Answer {
         answer.facts = answer.facts.map(|facts| v1::Facts {
             complete: facts.complete,
@@ -206,6 +230,7 @@ impl LinkScope {
             capped: facts.capped.into_iter().filter(|name| self.shows_dimension(name)).collect(),
             running_from: facts.running_from,
             versus_until: facts.versus_until,
+            versus_hardly_counted: facts.versus_hardly_counted,
             truncated: facts.truncated,
             limit: facts.limit,
             timezone: facts.timezone,
@@ -217,16 +242,22 @@ impl LinkScope {
     }
 }
 
-/// Accepts a listed measure, a statistic like `load_ms.p95`, and a ratio like `engaged_ms/views`.
+/// Accepts a listed measure, a count of pages, a statistic like `load_ms.p95`, and a ratio like `engaged_ms/views`.
 fn shows_measure(name: &str, schema: &Schema) -> bool {
     let query = v1::Query { measures: vec![name.to_owned()], ..v1::Query::default() };
-    let is_ratio = split_ratio(name).is_some();
     match DerivedQuery::of(&query, schema) {
         Some(derived) => {
-            (is_ratio || MEASURES.contains(&name))
+            (split_ratio(name).is_some() || MEASURES.contains(&name))
                 && derived.inputs.measures.iter().all(|input| is_listed_default(input, schema))
         }
-        None => name == ACTIVE || (!is_ratio && is_listed_default(split_statistic(name).0, schema)),
+        None => match split_ratio(name) {
+            Some((sum, per)) => is_listed_default(sum, schema) && PageCount::parse(per).is_some(),
+            None => {
+                name == ACTIVE
+                    || PageCount::parse(name).is_some()
+                    || is_listed_default(split_statistic(name).0, schema)
+            }
+        },
     }
 }
 

@@ -282,7 +282,7 @@ impl QueryService {
     ) -> Result<Cow<'a, v1::Query>, AnswerError> {
         let query = link_scope::restrict(query, caller, &self.settings.schema)?;
         if LinkScope::for_caller(caller).is_some() {
-            link_scope::check_steps(&self.parse(&query)?)?;
+            link_scope::check_steps(&query, &self.parse(&query)?)?;
         }
         Ok(query)
     }

@@ -10,7 +10,8 @@
 
 use super::{Reason, Verdict};
 
-pub(super) const MIN_WEEKS: usize = 3;
+/// Fewest earlier weeks that give a usual.
+pub const MIN_WEEKS: usize = 3;
 /// Events that a number or its usual must have for a verdict.
 const MIN_EVENTS: f64 = 10.0;
 /// Variance of the median of a few numbers, as a multiple of that of their mean.

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use tidemark_proto::v1;
 
-pub(super) const MAX_WEEKS: i64 = 8;
+/// Most earlier weeks that a period is compared with.
+pub const MAX_WEEKS: i64 = 8;
 
 /// Earlier period that has complete answers.
 #[derive(Debug)]

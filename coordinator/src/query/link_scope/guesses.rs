@@ -6,7 +6,7 @@
 //! A sum can include events with a hidden name, such as the view that follows a draft. `previous_url=/draft` would select that view, and
 //! `previous_url!=/draft` would lower the sum.
 
-use super::viewed::{LOOKBACKS, LinkQuery, NAMES_PER_LOOKUP, gaps_in_history};
+use super::viewed::{LinkQuery, NAMES_PER_LOOKUP, gaps_in_history};
 use super::{AnswerError, OF_FEW_READERS, is_search};
 use std::collections::BTreeSet;
 use tidemark_model::data::cardinality::OTHER;
@@ -80,7 +80,8 @@ where
         if wanted.r#in.is_empty() && !is_search(filter) {
             return Ok(None);
         }
-        let lookbacks = if is_search(filter) { &LOOKBACKS[1..] } else { &LOOKBACKS[..] };
+        let lookbacks = self.filter_lookbacks();
+        let lookbacks = if is_search(filter) { &lookbacks[lookbacks.len() - 1..] } else { &lookbacks[..] };
         let mut missing = Vec::new();
         for lookback in lookbacks {
             let lookup = v1::Query {
@@ -108,7 +109,7 @@ where
             }
             missing = views.facts.unwrap_or_default().missing;
         }
-        gaps.extend(missing);
+        gaps.extend(self.relevant_gaps(missing));
         Ok(Some(names))
     }
 }

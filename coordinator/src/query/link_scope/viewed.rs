@@ -14,7 +14,10 @@ use tidemark_model::data::schema::{PREVIOUS_URL, Schema};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::VISIT_MS;
 use tidemark_model::query::derived::DerivedQuery;
-use tidemark_model::query::{MAX_LIMIT, MAX_PARTS, Query, kind_filter_name, split_statistic};
+use tidemark_model::query::stories::counts::PageCount;
+use tidemark_model::query::stories::fields::FactField;
+use tidemark_model::query::{MAX_LIMIT, MAX_PARTS, Query, kind_filter_name, split_ratio, split_statistic};
+use tidemark_model::usual::{MAX_WEEKS, Mode, Part, USUAL};
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;
 
@@ -23,7 +26,7 @@ const VIEWS: &str = "views";
 /// Only clicks have this dimension.
 const LINK_PLACE: &str = "link_place";
 /// Times by which a view may precede the range: a reader can stay long on a page. The first one is cheap, and finds most views.
-pub(super) const LOOKBACKS: [Duration; 2] = [Duration::from_secs(1_800), Duration::from_secs(86_400)];
+const LOOKBACKS: [Duration; 2] = [Duration::from_secs(1_800), Duration::from_secs(86_400)];
 /// Leaves room for the rows of other items in the lists of authors and tags.
 pub(super) const NAMES_PER_LOOKUP: usize = MAX_LIMIT / 5;
 
@@ -49,10 +52,13 @@ fn needed_kinds<'a>(query: &v1::Query, schema: &'a Schema) -> BTreeSet<&'a str> 
     let derived = DerivedQuery::of(query, schema);
     let mut kinds = BTreeSet::from([VIEW]);
     for name in &derived.as_ref().map_or(query, |derived| &derived.inputs).measures {
+        // The only ratios that remain divide by a count of pages.
+        let name = split_ratio(name).map_or(name.as_str(), |(sum, _)| sum);
         match schema.measure(split_statistic(name).0).and_then(|measure| measure.event_kind.as_deref()) {
             Some(counted) => kinds.extend(counted.split('|')),
             // Each event of a visit has the time since the previous one.
             None if name == VISIT_MS => kinds.extend(["engage", "link_click", "share"]),
+            None if PageCount::parse(name).is_some() => {}
             None => kinds.extend(["engage"]),
         }
     }
@@ -111,7 +117,8 @@ where
         {
             answer = from_sums;
         }
-        for field in &self.wire.group_by {
+        // The facts of a page come from its views.
+        for field in self.wire.group_by.iter().filter(|field| FactField::parse(field).is_none()) {
             if field == PREVIOUS_URL || (has_other_events && field != LINK_PLACE) {
                 self.remove_unviewed(&mut answer, field).await?;
             }
@@ -130,7 +137,7 @@ where
             return Ok(None);
         }
         let mut gaps = Vec::new();
-        for lookback in LOOKBACKS {
+        for lookback in self.filter_lookbacks() {
             let views =
                 (self.ask)(v1::Query { filters: given.clone(), ..self.views_since(lookback) }).await?;
             if self.has_any_view(&views) {
@@ -138,7 +145,26 @@ where
             }
             gaps = views.facts.unwrap_or_default().missing;
         }
-        Ok(Some(gaps))
+        Ok(Some(self.relevant_gaps(gaps)))
+    }
+
+    /// Returns the lookbacks for the names in filters. A name that was viewed only in earlier weeks still counts in the usual.
+    pub(super) fn filter_lookbacks(&self) -> Vec<Duration> {
+        let [short, day] = LOOKBACKS;
+        match Mode::parse(&self.wire.versus) {
+            Ok(Some(Mode::Weeks | Mode::Sum)) => vec![short, day, day * (7 * MAX_WEEKS as u32 + 1)],
+            Ok(Some(Mode::Share(earlier))) => vec![short, day + earlier],
+            Ok(Some(Mode::Previous)) => vec![short, day + self.parsed.to.since(self.parsed.from)],
+            _ => vec![short, day],
+        }
+    }
+
+    /// Drops the gaps of a lookback that the usual does without.
+    pub(super) fn relevant_gaps(&self, mut gaps: Vec<v1::Missing>) -> Vec<v1::Missing> {
+        if self.wire.versus.starts_with(USUAL) {
+            gaps.retain(|gap| !matches!(gap.cause(), v1::Cause::NotKept | v1::Cause::WholeDaysOnly));
+        }
+        gaps
     }
 
     fn has_any_view(&self, answer: &v1::Answer) -> bool {
@@ -167,7 +193,9 @@ where
         let viewed = answer.rows.iter().filter(|row| has_views(row, &counts));
         let viewed: HashSet<Vec<String>> = viewed.map(|row| texts_at(row, &groups)).collect();
         answer.rows.retain(|row| viewed.contains(&texts_at(row, &groups)));
-        for &at in counts.iter().rev().filter(|_| adds_views) {
+        let mut added = BTreeSet::from_iter(counts);
+        added.extend(positions(&answer, &Part::ALL.map(|part| part.column(views))));
+        for &at in added.iter().rev().filter(|_| adds_views) {
             answer.columns.remove(at);
             for row in &mut answer.rows {
                 row.values.remove(at);
@@ -241,7 +269,7 @@ where
 
     fn view_columns(&self, answer: &v1::Answer) -> Vec<usize> {
         let views = self.views_measure();
-        positions(answer, &[views.to_owned(), format!("versus.{views}")])
+        positions(answer, &[views.to_owned(), format!("versus.{views}"), Part::Usual.column(views)])
     }
 }
 
