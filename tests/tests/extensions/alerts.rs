@@ -123,12 +123,12 @@ async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiv
     })
     .await;
     let days_ago = |days: u32| clock.now().minus(days * DAY);
-    let mut events = views("/storm", 150, days_ago(1));
+    let mut events = views("/storm", 180, days_ago(1));
     for event in &mut events {
         event["dimensions"] = json!({ "title": "Storm", "source": "Google" });
     }
     // The views of two days ago are those of another weekday. Counting began 36 days ago, in the middle of the day.
-    for (days, count) in [(1, 90), (2, 500), (8, 100), (15, 200), (29, 120), (36, 5)] {
+    for (days, count) in [(1, 60), (2, 500), (8, 110), (15, 130), (29, 120), (36, 40)] {
         for mut event in views("/", count, days_ago(days)) {
             event["dimensions"] = json!({ "source": "Bing" });
             events.push(event);
@@ -148,14 +148,18 @@ async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiv
     let message = messages.recv().await.unwrap();
     let title = "Test: example.com, Monday, 9 March: 240 views, better than usual (+100%)\n";
     assert!(message["text"].as_str().unwrap().starts_with(title), "{message}");
-    assert_eq!(message["totals"]["views"], json!({ "value": 240, "aWeekEarlier": 100, "usual": 120 }));
+    assert_eq!(
+        message["totals"]["views"],
+        json!({ "value": 240, "aWeekEarlier": 110, "usual": 120, "verdict": "better" })
+    );
     let storm = json!({
-        "url": "/storm", "views": 150, "aWeekEarlier": 0, "usual": null, "title": "Storm", "link": "https://example.com/storm",
+        "url": "/storm", "views": 180, "aWeekEarlier": 0, "usual": null, "verdict": null,
+        "title": "Storm", "link": "https://example.com/storm",
     });
     assert_eq!((&message["top"][0], &message["top"][1]["usual"]), (&storm, &json!(120)));
     let changes = json!([
-        { "dimension": "source", "subject": "Google", "views": 150, "usual": 0 },
-        { "dimension": "source", "subject": "Bing", "views": 90, "usual": 120 },
+        { "dimension": "source", "subject": "Google", "views": 180, "usual": 0, "verdict": "better" },
+        { "dimension": "source", "subject": "Bing", "views": 60, "usual": 120, "verdict": "weaker" },
     ]);
     assert_eq!((&message["changes"], &message["earlierWeeks"]), (&changes, &json!(3)));
     assert_eq!(message["link"], "https://stats.example.com/?site=example.com&range=2026-03-09..2026-03-09");

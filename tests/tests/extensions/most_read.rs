@@ -70,6 +70,23 @@ async fn made_up_events_of_a_few_senders_do_not_reach_the_list_and_it_outlasts_t
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_headline_is_listed_once_it_has_the_minimum_of_readers() {
+    let clock = noon();
+    let cluster = Cluster::start(1, 2, clock.clone(), quick).await;
+    cluster.until_history_is_read().await;
+    for (title, count) in [("Strom", 40), ("Storm", 12)] {
+        let views = readers("news.example", "/storm", count, &story(title));
+        assert_eq!(cluster.http.post("/v1/events", json!(views).to_string()).await.0, 200);
+        advance(&clock, 60 * MINUTE);
+    }
+    for (minimum, expected) in [(12, "Storm"), (13, "Strom")] {
+        let (_, list) =
+            cluster.http.get(&format!("/v1/most-read?site=news.example&since=3h&minimum={minimum}")).await;
+        assert_eq!(titles(&serde_json::from_str(&list).unwrap()), [expected]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_token_of_a_list_allows_only_its_question_until_it_is_revoked() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("tokens");

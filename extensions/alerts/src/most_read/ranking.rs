@@ -1,7 +1,7 @@
 //! Choice of the most read pages.
 //!
 //! Owns: the queries, the pages that are left out, and the JSON of a list.
-//! Does not own: headlines and links (`pages`).
+//! Does not own: links (`pages`), the headline of a page (the coordinator).
 //!
 //! Any sender can make up events. So each decision counts distinct readers, and a few of them change nothing. With feeds, events decide
 //! only the order: pages and headlines come from the site.
@@ -11,12 +11,14 @@ use super::feed::FeedCache;
 use super::question::MostReadQuestion;
 use crate::config::VISITORS;
 use crate::delivery::message::printable;
-use crate::reading::pages::{self, Headlines};
-use crate::reading::rows::{Rows, has_value};
+use crate::reading::pages::{self, HEADLINE, Headlines, TITLE};
+use crate::reading::rows::{Rows, has_value, one_of};
 use reqwest::Url;
 use serde_json::json;
+use std::collections::HashMap;
 use std::time::Duration;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
+use tidemark_model::query::MAX_LIMIT;
 use tidemark_proto::v1;
 
 const PUBLISHED_AT: &str = "published_at";
@@ -64,20 +66,20 @@ pub(super) async fn read(
     let ranked = Rows::read(api, &query).await?;
     let minimum = u64::from(question.minimum);
     let mut candidates = Vec::new();
-    for row in ranked.rows.iter().filter(|row| row.count(0) >= minimum) {
-        if let Some(link) = pages::link(&question.site, row.group(0)).filter(|link| !is_homepage(link)) {
+    for row in ranked.iter().filter(|row| row.count(VISITORS) >= minimum) {
+        if let Some(link) = pages::link(&question.site, row.text("url")).filter(|link| !is_homepage(link)) {
             candidates.push((row, link));
         }
     }
-    let urls: Vec<_> = candidates.iter().map(|(row, _)| row.group(0).to_owned()).collect();
+    let urls: Vec<_> = candidates.iter().map(|(row, _)| row.text("url").to_owned()).collect();
     let headlines = match &published {
         Some(published) => published.headlines(&urls, question.limit as usize, now).await,
-        None => Headlines::read(api, &query, urls, minimum).await?,
+        None => confirmed_headlines(api, &query, urls, minimum).await?,
     };
-    let has_titles = api.schema().dimension_index("title").is_some();
+    let has_titles = api.schema().dimension_index(TITLE).is_some();
     let mut listed = Vec::new();
     for (row, link) in candidates {
-        let path = row.group(0);
+        let path = row.text("url");
         let title = match headlines.of(path) {
             Some(headline) => headline,
             None if published.is_some() || (has_stories && has_titles) => continue,
@@ -85,15 +87,47 @@ pub(super) async fn read(
         };
         let mut page = json!({ "title": title, "url": link.as_str(), "path": path });
         if question.shows_numbers {
-            page["readers"] = row.count(0).into();
+            page["readers"] = row.count(VISITORS).into();
         }
         listed.push(page);
     }
     listed.truncate(question.limit as usize);
-    let is_complete = ranked.is_complete && headlines.is_complete;
+    let is_complete = ranked.is_complete() && headlines.is_complete;
     let list =
         json!({ "site": question.site, "time": now.to_string(), "complete": is_complete, "pages": listed });
     Ok(Ranking { json: list.to_string().into(), time: now, is_complete, is_empty: listed.is_empty() })
+}
+
+/// Returns headlines that at least `minimum` readers have seen in the range of a query.
+///
+/// Fewer readers can rename a page, but must neither get their words published nor remove the page from the list. So until its headline has
+/// that many, a page keeps the one that most have seen.
+async fn confirmed_headlines(
+    api: &CoordinatorApi,
+    range: &v1::Query,
+    urls: Vec<String>,
+    minimum: u64,
+) -> Result<Headlines, AnswerError> {
+    let mut by_url = HashMap::new();
+    if urls.is_empty() || api.schema().dimension_index(TITLE).is_none() {
+        return Ok(Headlines { by_url, is_complete: true });
+    }
+    let query = v1::Query {
+        group_by: ["url", HEADLINE, TITLE].map(str::to_owned).to_vec(),
+        filters: vec![one_of("url", urls), has_value(TITLE)],
+        limit: MAX_LIMIT as u32,
+        ..range.clone()
+    };
+    let seen = Rows::read(api, &query).await?;
+    for row in seen.iter().filter(|row| row.count(VISITORS) >= minimum) {
+        let url = row.text("url");
+        if (row.text(TITLE) == row.text(HEADLINE) || !by_url.contains_key(url))
+            && let Some(headline) = pages::headline(row.text(TITLE))
+        {
+            by_url.insert(url.to_owned(), headline);
+        }
+    }
+    Ok(Headlines { by_url, is_complete: seen.is_complete() })
 }
 
 /// Returns true if `published_at` tells stories from other pages. A share is also right in a partial answer.
@@ -101,9 +135,9 @@ async fn has_stories(api: &CoordinatorApi, mut readers: v1::Query) -> Result<boo
     if api.schema().dimension_index(PUBLISHED_AT).is_none() {
         return Ok(false);
     }
-    let all = Rows::read(api, &readers).await?.total(0);
+    let all = Rows::read(api, &readers).await?.total(VISITORS);
     readers.filters.push(has_value(PUBLISHED_AT));
-    let of_stories = Rows::read(api, &readers).await?.total(0);
+    let of_stories = Rows::read(api, &readers).await?.total(VISITORS);
     Ok(of_stories.saturating_mul(READERS_PER_STORY_READER) >= all)
 }
 

@@ -1,7 +1,7 @@
-//! Queries whose rows are some texts and then some counts.
+//! Answers whose cells are read by the names of their columns.
 //!
 //! Owns: repeating a query while the coordinator is busy, and reading its rows.
-//! Does not own: the queries (`summary`, `most_read`, `pages`).
+//! Does not own: the queries (`summary`, `most_read`).
 
 use std::time::Duration;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
@@ -14,72 +14,67 @@ const ATTEMPTS: u32 = 3;
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// Rows of an answer, the largest first.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Rows {
-    pub(crate) rows: Vec<Row>,
-    pub(crate) is_complete: bool,
-    /// True if shards did not answer. Other gaps, such as days that are no longer kept, stay.
-    pub(crate) lacks_shards: bool,
-}
+#[derive(Debug)]
+pub(crate) struct Rows(pub(crate) v1::Answer);
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Row {
-    pub(crate) groups: Vec<String>,
-    /// In the order of the query's measures.
-    pub(crate) counts: Vec<u64>,
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Row<'a> {
+    columns: &'a [String],
+    values: &'a [v1::Value],
 }
 
 impl Rows {
     pub(crate) async fn read(api: &CoordinatorApi, query: &v1::Query) -> Result<Self, AnswerError> {
         let mut attempt = 1;
-        let answer = loop {
+        loop {
             match api.answer(query, &Caller::Member).await {
-                Ok(answer) => break answer,
+                Ok(answer) => return Ok(Self(answer)),
                 Err(error) => match error.retry_after() {
                     Some(pause) if attempt < ATTEMPTS => sleep(pause.min(MAX_PAUSE)).await,
                     _ => return Err(error),
                 },
             }
             attempt += 1;
-        };
-        let facts = answer.facts.unwrap_or_default();
-        let lacks_shards = facts.missing.iter().any(|missing| missing.shards > 0);
-        let rows = answer.rows.into_iter().map(|row| Row::new(row, query.group_by.len())).collect();
-        Ok(Self { rows, is_complete: facts.complete, lacks_shards })
+        }
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.0.facts.as_ref().is_some_and(|facts| facts.complete)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Row<'_>> {
+        self.0.rows.iter().map(|row| Row { columns: &self.0.columns, values: &row.values })
     }
 
     /// Returns a count of an answer without groups.
-    pub(crate) fn total(&self, measure: usize) -> u64 {
-        self.rows.first().map_or(0, |row| row.count(measure))
+    pub(crate) fn total(&self, column: &str) -> u64 {
+        self.iter().next().map_or(0, |row| row.count(column))
     }
 
-    /// Returns the first count of the row with this first group, or 0.
-    pub(crate) fn count_of(&self, group: &str) -> u64 {
-        self.rows.iter().find(|row| row.group(0) == group).map_or(0, |row| row.count(0))
+    pub(crate) fn find(&self, group: &str, value: &str) -> Option<Row<'_>> {
+        self.iter().find(|row| row.text(group) == value)
     }
 }
 
-impl Row {
-    fn new(row: v1::Row, groups: usize) -> Self {
-        let mut parsed = Self::default();
-        for (column, value) in row.values.into_iter().enumerate() {
-            match value.kind {
-                Some(Kind::Text(text)) => parsed.groups.push(text),
-                Some(Kind::Integer(count)) => parsed.counts.push(count),
-                Some(Kind::Number(count)) => parsed.counts.push(count.round() as u64),
-                None if column < groups => parsed.groups.push(String::new()),
-                None => parsed.counts.push(0),
-            }
+impl<'a> Row<'a> {
+    pub(crate) fn text(self, column: &str) -> &'a str {
+        if let Some(Kind::Text(text)) = self.cell(column) { text } else { "" }
+    }
+
+    pub(crate) fn number(self, column: &str) -> Option<u64> {
+        match self.cell(column)? {
+            Kind::Integer(integer) => Some(*integer),
+            Kind::Number(number) => Some(number.round() as u64),
+            Kind::Text(_) => None,
         }
-        parsed
     }
 
-    pub(crate) fn group(&self, at: usize) -> &str {
-        self.groups.get(at).map_or("", String::as_str)
+    pub(crate) fn count(self, column: &str) -> u64 {
+        self.number(column).unwrap_or(0)
     }
 
-    pub(crate) fn count(&self, measure: usize) -> u64 {
-        self.counts.get(measure).copied().unwrap_or(0)
+    fn cell(self, column: &str) -> Option<&'a Kind> {
+        self.values.get(self.columns.iter().position(|name| name == column)?)?.kind.as_ref()
     }
 }
 

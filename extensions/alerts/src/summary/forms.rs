@@ -5,9 +5,9 @@
 //!
 //! Mail programs drop style sheets and block images, so the HTML has only tables and inline styles.
 
-use super::usual::Verdict;
 use super::wording::{Comparison, Line, Wording};
 use serde_json::{Value, json};
+use tidemark_model::usual::Verdict;
 
 const MUTED: &str = "color:#5f6b76";
 const ACCENT: &str = "#0b62a4";
@@ -87,7 +87,7 @@ fn html_comparison(line: &Line) -> String {
     let colour = match verdict {
         Some(Verdict::Better) => "color:#17753c",
         Some(Verdict::Weaker) => "color:#b3261e",
-        Some(Verdict::AsUsual) | None => MUTED,
+        Some(Verdict::Usual) | None => MUTED,
     };
     format!("<div style=\"font-size:13px;{colour}\">{}</div>", escaped(words))
 }

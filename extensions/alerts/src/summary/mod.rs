@@ -5,14 +5,13 @@
 //!
 //! ```text
 //! read --> Summary --> wording --> forms: text, HTML, Slack
-//!   '- usual  '------> JSON
+//!             '------> JSON
 //! ```
 
 mod forms;
 mod read;
 #[cfg(test)]
 mod tests;
-mod usual;
 mod wording;
 
 use crate::config::AlertConfig;
@@ -23,7 +22,7 @@ use reqwest::Url;
 use serde_json::{Map, Value, json};
 use tidemark_model::data::calendar::{ALL_SITES, Calendar};
 use tidemark_model::data::time::EventTime;
-use usual::Usual;
+use tidemark_model::usual::Verdict;
 use wording::Wording;
 
 #[derive(Clone, Debug)]
@@ -39,7 +38,8 @@ pub(crate) struct Summary {
     /// Sources and sections with unusual views, by dimension.
     changes: Vec<(&'static str, Compared)>,
     /// Earlier weeks whose period was counted in full; `None` if they were not compared, because data is missing.
-    weeks: Option<usize>,
+    weeks: Option<u64>,
+    is_last_week_counted: bool,
     is_complete: bool,
 }
 
@@ -51,6 +51,25 @@ struct Compared {
     value: u64,
     week_earlier: Option<u64>,
     usual: Option<Usual>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Usual {
+    median: u64,
+    verdict: Option<Verdict>,
+    /// Views since publication, if a story is compared with others at its age. The median and the verdict are about these then.
+    story_views: Option<u64>,
+}
+
+impl Compared {
+    /// Returns the median of earlier weeks.
+    fn median(&self) -> Option<u64> {
+        self.usual.filter(|usual| usual.story_views.is_none()).map(|usual| usual.median)
+    }
+
+    fn verdict(&self) -> Option<&'static str> {
+        self.usual?.verdict.map(Verdict::name)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -95,21 +114,27 @@ impl Summary {
     }
 
     fn details(&self, dashboard: Option<&Url>, occasion: Occasion) -> Value {
-        let median = |number: &Compared| number.usual.map(|usual| usual.median);
         let mut totals = Map::new();
         for total in &self.totals {
-            let numbers =
-                json!({ "value": total.value, "aWeekEarlier": total.week_earlier, "usual": median(total) });
+            let numbers = json!({
+                "value": total.value, "aWeekEarlier": total.week_earlier,
+                "usual": total.median(), "verdict": total.verdict(),
+            });
             totals.insert(total.name.clone(), numbers);
         }
         let entry = |TopEntry { views, headline }: &TopEntry| {
             json!({
                 group(&self.site): views.name, "views": views.value, "aWeekEarlier": views.week_earlier,
-                "usual": median(views), "title": headline,
+                "usual": views.median(), "verdict": views.verdict(), "title": headline,
                 "link": self.entry_link(&views.name, dashboard).map(String::from),
             })
         };
-        let change = |(dimension, views): &(&str, Compared)| json!({ "dimension": dimension, "subject": views.name, "views": views.value, "usual": median(views) });
+        let change = |(dimension, views): &(&str, Compared)| {
+            json!({
+                "dimension": dimension, "subject": views.name, "views": views.value,
+                "usual": views.median(), "verdict": views.verdict(),
+            })
+        };
         json!({
             "interval": self.interval.name(),
             "from": self.calendar.format(self.period.from),
@@ -126,7 +151,7 @@ impl Summary {
 
     /// Returns the local date of a moment: `2026-12-21`.
     fn date(&self, time: EventTime) -> String {
-        date_part(&self.calendar.format(time))
+        self.calendar.format(time).chars().take("2026-12-21".len()).collect()
     }
 
     fn last_day(&self) -> EventTime {
@@ -150,10 +175,6 @@ impl Summary {
             pages::link(&self.site, name)
         }
     }
-}
-
-fn date_part(rfc3339: &str) -> String {
-    rfc3339.chars().take("2026-12-21".len()).collect()
 }
 
 /// Returns the dimension of the list in a summary.

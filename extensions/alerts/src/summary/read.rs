@@ -1,34 +1,31 @@
 //! Queries of a summary.
 //!
-//! Owns: the numbers of the period, and those of the same period in earlier weeks.
-//! Does not own: their comparison (`usual`).
+//! Owns: the questions, and the choice of the changes that are worth a line.
+//! Does not own: headlines, the usual and verdicts (the coordinator).
 //!
-//! Incomplete numbers are never compared, because missing views would look like fewer views.
+//! The period is asked for by itself first, so that a summary has its numbers even if earlier weeks cannot be read.
 
-use super::usual::{self, MAX_WEEKS, Usual};
-use super::{Compared, Summary, TopEntry, date_part, group};
+use super::{Compared, Summary, TopEntry, Usual, group};
 use crate::config::{VIEWS, VISITORS};
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
-use crate::reading::pages::Headlines;
-use crate::reading::rows::{Rows, one_of};
+use crate::reading::pages::{self, HEADLINE, TITLE};
+use crate::reading::rows::{Row, Rows, one_of};
 use crate::reading::views::ReadError;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::data::calendar::ALL_SITES;
+use tidemark_model::query::MAX_LIMIT;
+use tidemark_model::usual::{Part, STORY_COLUMNS, USUAL, Verdict};
 use tidemark_proto::v1;
 
 /// Pages or sites in a summary.
 const TOP: u32 = 10;
 /// Dimensions whose changes are told, if the schema has them.
 const DIMENSIONS: [&str; 2] = ["source", "section"];
-/// Values of such a dimension in a period. Any further one has less than a thousandth of the views.
-const VALUES: u32 = 1_000;
-
-struct SummaryReader<'a> {
-    api: &'a CoordinatorApi,
-    site: &'a str,
-    period: SummaryPeriod,
-}
+/// Changes of one dimension.
+const MAX_CHANGES: usize = 3;
+/// Smallest change that gets a line, as a share of the site's views.
+const MIN_SHARE_OF_SITE: f64 = 0.02;
 
 impl Summary {
     /// Reads the numbers of a period, and compares them with earlier weeks as far as possible.
@@ -38,36 +35,40 @@ impl Summary {
         interval: SummaryInterval,
         period: SummaryPeriod,
     ) -> Result<Self, AnswerError> {
-        let reader = SummaryReader { api, site, period };
-        let query = reader.totals(0);
-        let totals = Rows::read(api, &query).await?;
-        let top = Rows::read(api, &reader.grouped(0, group(site), TOP)).await?;
-        let mut urls = Vec::new();
-        if site != ALL_SITES {
-            urls.extend(top.rows.iter().map(|row| row.group(0).to_owned()));
+        let measures = [VIEWS, VISITORS].into_iter().filter(|name| api.schema().measure(name).is_some());
+        let query = v1::Query {
+            site: site.to_owned(),
+            from: period.from.to_string(),
+            to: period.to.to_string(),
+            measures: measures.map(str::to_owned).collect(),
+            ..v1::Query::default()
+        };
+        let mut list = views_by(&query, group(site), TOP);
+        if site != ALL_SITES && api.schema().dimension_index(TITLE).is_some() {
+            list.group_by.push(HEADLINE.to_owned());
         }
-        let headlines = Headlines::read(api, &query, urls, 0).await?;
-        let alone =
-            |name: &str, value| Compared { name: name.to_owned(), value, week_earlier: None, usual: None };
-        let entries = top.rows.iter().map(|row| TopEntry {
-            views: alone(row.group(0), row.count(0)),
-            headline: headlines.of(row.group(0)),
+        let totals = Rows::read(api, &query).await?;
+        let top = Rows::read(api, &list).await?;
+        let entries = top.iter().map(|row| TopEntry {
+            views: Compared::new(row.text(group(site)), row.count(VIEWS)),
+            headline: pages::headline(row.text(HEADLINE)),
         });
         let summary = Self {
             site: site.to_owned(),
             calendar: api.calendar(site),
             interval,
             period,
-            totals: query.measures.iter().zip(0..).map(|(name, at)| alone(name, totals.total(at))).collect(),
+            totals: query.measures.iter().map(|name| Compared::new(name, totals.total(name))).collect(),
             top: entries.collect(),
             changes: Vec::new(),
             weeks: None,
-            is_complete: totals.is_complete && top.is_complete && headlines.is_complete,
+            is_last_week_counted: false,
+            is_complete: totals.is_complete() && top.is_complete(),
         };
         if !summary.is_complete {
             return Ok(summary);
         }
-        match reader.compare(summary.clone()).await {
+        match summary.clone().compare(api, &query).await {
             Ok(compared) => Ok(compared),
             Err(error) => {
                 tracing::warn!(site, %error, "cannot read earlier weeks for a summary");
@@ -75,132 +76,85 @@ impl Summary {
             }
         }
     }
-}
 
-impl SummaryReader<'_> {
-    fn totals(&self, weeks_ago: i64) -> v1::Query {
-        let calendar = self.api.calendar(self.site);
-        let measures = [VIEWS, VISITORS].into_iter().filter(|name| self.api.schema().measure(name).is_some());
-        v1::Query {
-            site: self.site.to_owned(),
-            from: calendar.add_days(self.period.from, -7 * weeks_ago).to_string(),
-            to: calendar.add_days(self.period.to, -7 * weeks_ago).to_string(),
-            measures: measures.map(str::to_owned).collect(),
-            ..v1::Query::default()
+    async fn compare(mut self, api: &CoordinatorApi, totals: &v1::Query) -> Result<Self, ReadError> {
+        let usual = ask_versus(api, totals, USUAL).await?;
+        let last_week = ask_versus(api, totals, "week").await?;
+        for total in &mut self.totals {
+            total.week_earlier = Some(last_week.total(&format!("versus.{}", total.name)));
+            total.usual = usual.iter().next().and_then(|row| Usual::read(row, &total.name));
         }
-    }
-
-    fn grouped(&self, weeks_ago: i64, dimension: &str, limit: u32) -> v1::Query {
-        let group_by = vec![dimension.to_owned()];
-        v1::Query { measures: vec![VIEWS.to_owned()], group_by, limit, ..self.totals(weeks_ago) }
-    }
-
-    async fn complete(&self, query: v1::Query) -> Result<Rows, ReadError> {
-        let rows = Rows::read(self.api, &query).await?;
-        if rows.is_complete { Ok(rows) } else { Err(ReadError::Incomplete) }
-    }
-
-    fn dates(&self, weeks_ago: i64) -> Vec<String> {
-        let calendar = self.api.calendar(self.site);
-        let mut dates = Vec::new();
-        let mut day = self.period.from;
-        while day < self.period.to {
-            dates.push(date_part(&calendar.format(calendar.add_days(day, -7 * weeks_ago))));
-            day = calendar.add_days(day, 1);
-        }
-        dates
-    }
-
-    /// Returns the numbers of the earlier weeks whose period was counted in full, from 1 for the last week.
-    async fn counted_weeks(&self, filters: &[v1::Filter]) -> Result<Vec<i64>, ReadError> {
-        let calendar = self.api.calendar(self.site);
-        let mut counted_dates = BTreeSet::new();
-        for weeks_ago in 1..=MAX_WEEKS {
-            let days = v1::Query {
-                // Views on the day before the period prove that counting had begun.
-                from: calendar.add_days(self.period.from, -7 * weeks_ago - 1).to_string(),
-                granularity: "1d".to_owned(),
-                measures: vec![VIEWS.to_owned()],
-                filters: filters.to_vec(),
-                ..self.totals(weeks_ago)
-            };
-            let days = Rows::read(self.api, &days).await?;
-            if days.lacks_shards {
-                return Err(ReadError::Incomplete);
-            }
-            for day in days.rows {
-                if days.is_complete && day.count(0) > 0 {
-                    counted_dates.insert(date_part(day.group(0)));
-                }
+        self.weeks = Some(usual.total(&Part::Samples.column(VIEWS)));
+        self.is_last_week_counted = last_week.0.facts.is_some_and(|facts| !facts.versus_hardly_counted);
+        self.compare_top(api, totals).await?;
+        let site_views = usual.total(VIEWS);
+        for dimension in DIMENSIONS {
+            if site_views > 0 && api.schema().dimension_index(dimension).is_some() {
+                let rows = ask_versus(api, &views_by(totals, dimension, MAX_LIMIT as u32), USUAL).await?;
+                self.changes.extend(
+                    changes(&rows, dimension, site_views).into_iter().map(|change| (dimension, change)),
+                );
             }
         }
-        Ok((1..=MAX_WEEKS)
-            .filter(|&week| usual::is_counted_in_full(&self.dates(week), &counted_dates))
-            .collect())
+        Ok(self)
     }
 
-    /// Repeats a query for the last week, and for the counted ones.
-    async fn earlier_weeks(
-        &self,
-        query: v1::Query,
-        counted: &[i64],
-    ) -> Result<BTreeMap<i64, Rows>, ReadError> {
-        let mut weeks = BTreeMap::new();
-        for weeks_ago in (1..=MAX_WEEKS).filter(|week| *week == 1 || counted.contains(week)) {
-            let v1::Query { from, to, .. } = self.totals(weeks_ago);
-            weeks.insert(weeks_ago, self.complete(v1::Query { from, to, ..query.clone() }).await?);
-        }
-        Ok(weeks)
-    }
-
-    async fn compare_top(&self, top: &mut [TopEntry], counted_weeks: &[i64]) -> Result<(), ReadError> {
-        if top.is_empty() {
+    async fn compare_top(&mut self, api: &CoordinatorApi, totals: &v1::Query) -> Result<(), ReadError> {
+        if self.top.is_empty() {
             return Ok(());
         }
-        let dimension = group(self.site);
-        let filters = vec![one_of(dimension, top.iter().map(|entry| entry.views.name.clone()).collect())];
-        let weeks = self
-            .earlier_weeks(v1::Query { filters, ..self.grouped(0, dimension, TOP) }, counted_weeks)
-            .await?;
-        for TopEntry { views, .. } in top {
-            let name = &views.name;
-            let counted = if self.site == ALL_SITES {
-                // Each site has its own first day.
-                self.counted_weeks(&[one_of(dimension, vec![name.clone()])]).await?
-            } else {
-                counted_weeks.to_vec()
-            };
-            views.week_earlier = Some(weeks[&1].count_of(name));
-            views.usual = Usual::since_first_count(
-                counted.iter().filter_map(|week| Some(weeks.get(week)?.count_of(name))),
-            );
+        let field = group(&self.site);
+        let mut list = views_by(totals, field, MAX_LIMIT as u32);
+        list.filters.push(one_of(field, self.top.iter().map(|entry| entry.views.name.clone()).collect()));
+        let usual = ask_versus(api, &list, USUAL).await?;
+        let last_week = ask_versus(api, &list, "week").await?;
+        for TopEntry { views, .. } in &mut self.top {
+            views.week_earlier = last_week.find(field, &views.name).map(|row| row.count("versus.views"));
+            views.usual = usual.find(field, &views.name).and_then(|row| Usual::read(row, VIEWS));
         }
         Ok(())
     }
+}
 
-    async fn compare(&self, mut summary: Summary) -> Result<Summary, ReadError> {
-        let counted_weeks = self.counted_weeks(&[]).await?;
-        let weeks = self.earlier_weeks(self.totals(0), &counted_weeks).await?;
-        for (at, total) in summary.totals.iter_mut().enumerate() {
-            total.week_earlier = Some(weeks[&1].total(at));
-            total.usual = Usual::since_first_count(counted_weeks.iter().map(|week| weeks[week].total(at)));
-        }
-        self.compare_top(&mut summary.top, &counted_weeks).await?;
-        let site_views = summary.totals.first().map_or(0, |views| views.value);
-        for dimension in DIMENSIONS {
-            if site_views == 0 || self.api.schema().dimension_index(dimension).is_none() {
-                continue;
-            }
-            let current = self.complete(self.grouped(0, dimension, VALUES)).await?;
-            let mut earlier = Vec::new();
-            for &weeks_ago in &counted_weeks {
-                earlier.push(self.complete(self.grouped(weeks_ago, dimension, VALUES)).await?);
-            }
-            for change in usual::changes(&current, &earlier, site_views) {
-                summary.changes.push((dimension, change));
-            }
-        }
-        summary.weeks = Some(counted_weeks.len());
-        Ok(summary)
+impl Compared {
+    fn new(name: &str, value: u64) -> Self {
+        Self { name: name.to_owned(), value, week_earlier: None, usual: None }
     }
+}
+
+impl Usual {
+    fn read(row: Row<'_>, measure: &str) -> Option<Self> {
+        let [story_views, ..] = STORY_COLUMNS;
+        Some(Self {
+            median: row.number(&Part::Usual.column(measure))?,
+            verdict: Verdict::from_name(row.text(&Part::Verdict.column(measure))),
+            story_views: row.number(story_views),
+        })
+    }
+}
+
+fn views_by(totals: &v1::Query, field: &str, limit: u32) -> v1::Query {
+    v1::Query { measures: vec![VIEWS.to_owned()], group_by: vec![field.to_owned()], limit, ..totals.clone() }
+}
+
+async fn ask_versus(api: &CoordinatorApi, query: &v1::Query, versus: &str) -> Result<Rows, ReadError> {
+    let rows = Rows::read(api, &v1::Query { versus: versus.to_owned(), ..query.clone() }).await?;
+    if rows.is_complete() { Ok(rows) } else { Err(ReadError::Incomplete) }
+}
+
+/// Returns the values of a dimension that did better or weaker than usual, the largest change first.
+pub(super) fn changes(rows: &Rows, dimension: &str, site_views: u64) -> Vec<Compared> {
+    let mut changes = Vec::new();
+    for row in rows.iter().filter(|row| !row.text(dimension).is_empty()) {
+        let Some(usual) = Usual::read(row, VIEWS) else { continue };
+        let views = Compared { usual: Some(usual), ..Compared::new(row.text(dimension), row.count(VIEWS)) };
+        let difference = views.value.abs_diff(usual.median);
+        if matches!(usual.verdict, Some(Verdict::Better | Verdict::Weaker))
+            && difference as f64 >= site_views as f64 * MIN_SHARE_OF_SITE
+        {
+            changes.push((difference, views));
+        }
+    }
+    changes.sort_by_key(|&(difference, _)| Reverse(difference));
+    changes.into_iter().take(MAX_CHANGES).map(|(_, change)| change).collect()
 }

@@ -1,31 +1,36 @@
-//! Words, forms and statistics of summaries.
+//! Words and forms of summaries.
 
-use super::usual::Verdict;
 use super::*;
-use crate::reading::rows::{Row, Rows};
+use crate::reading::rows::Rows;
+use tidemark_proto::v1;
+use v1::value::Kind;
 
 fn at(text: &str) -> EventTime {
     EventTime::parse_rfc3339(text).unwrap()
 }
 
-fn compared(name: &str, value: u64, weeks: &[u64]) -> Compared {
-    let usual = Usual::from_weeks(weeks.iter().copied());
-    Compared { name: name.to_owned(), value, week_earlier: weeks.first().copied(), usual }
+fn compared(name: &str, value: u64, usual: Option<Usual>) -> Compared {
+    Compared { name: name.to_owned(), value, week_earlier: Some(1_500), usual }
 }
 
-/// Returns a Monday with 1,200 views, after Mondays with these views.
-fn monday(weeks: &[u64]) -> Summary {
+fn usual(median: u64, verdict: &str) -> Usual {
+    Usual { median, verdict: Verdict::from_name(verdict), story_views: None }
+}
+
+/// Returns a Monday with 1,200 views.
+fn monday(usual: Option<Usual>) -> Summary {
     let entry =
-        |url, headline: &str| TopEntry { views: compared(url, 1, &[]), headline: Some(headline.into()) };
+        |url, headline: &str| TopEntry { views: compared(url, 1, None), headline: Some(headline.into()) };
     Summary {
         site: "example.com".to_owned(),
         calendar: Calendar::default(),
         interval: SummaryInterval::Daily,
         period: SummaryPeriod { from: at("2026-12-21T00:00:00Z"), to: at("2026-12-22T00:00:00Z") },
-        totals: vec![compared("views", 1_200, weeks)],
+        totals: vec![compared("views", 1_200, usual)],
         top: vec![entry("/a?b=1&c=2", "<b>Storm</b> & <!channel>"), entry("//other.example/", "Elsewhere")],
         changes: Vec::new(),
-        weeks: Some(weeks.len()),
+        weeks: Some(if usual.is_some() { 4 } else { 2 }),
+        is_last_week_counted: usual.is_some(),
         is_complete: true,
     }
 }
@@ -37,68 +42,56 @@ fn message_of(summary: &Summary, occasion: Occasion) -> AlertMessage {
 
 #[test]
 fn a_day_is_compared_with_the_usual_and_says_if_there_are_too_few_weeks() {
-    for (weeks, title, remark) in [
-        (&[1_000, 1_100, 900][..], ", better than usual (+20%)", "middle half of 3 earlier Mondays."),
-        (&[1_540, 1_600, 700], ", as usual", "Percentages refer to their median."),
-        (&[1_000, 1_400, 1_100, 1_300], ", as usual", "middle half of 4 earlier Mondays."),
-        (&[1_240, 1_250, 1_260], ", weaker than usual (−4%)", "No source or section stood out."),
-        (&[100, 100, 100], ", better than usual (× 12)", "No source or section stood out."),
+    for (summary, title, remark) in [
         (
-            &[1_500, 100],
+            monday(Some(usual(800, "better"))),
+            ", better than usual (+50%)",
+            "what 4 earlier Mondays and chance",
+        ),
+        (monday(Some(usual(1_300, "usual"))), ", as usual", "Percentages refer to their median."),
+        (
+            monday(Some(usual(2_000, "weaker"))),
+            ", weaker than usual (−40%)",
+            "No source or section stood out.",
+        ),
+        (monday(Some(usual(100, "better"))), ", better than usual (× 12)", "No source or section stood out."),
+        (monday(Some(usual(100, ""))), "", "4 earlier Mondays"),
+        (
+            Summary { is_last_week_counted: true, ..monday(None) },
             ", after 1,500 a week before",
             "3 earlier Mondays that were counted in full (2 so far).",
         ),
-        (&[], "", "(0 so far)."),
+        (monday(None), "", "There is no usual yet."),
     ] {
-        let message = message_of(&monday(weeks), Occasion::Due);
+        let message = message_of(&summary, Occasion::Due);
         assert_eq!(message.title, format!("example.com, Monday, 21 December: 1,200 views{title}"));
         assert!(message.text().contains(remark), "{}", message.text());
         let html = message.html.unwrap();
         assert_eq!(html.contains("#17753c"), title.contains("better"), "green: {title}");
         assert_eq!(html.contains("#b3261e"), title.contains("weaker"), "red: {title}");
     }
-    let partial = Summary { is_complete: false, weeks: None, ..monday(&[]) };
+    let partial = Summary { is_complete: false, weeks: None, ..monday(None) };
     let message = message_of(&partial, Occasion::Due);
     assert!(message.title.ends_with("(incomplete)") && message.text().contains("Some data is missing"));
 }
 
 #[test]
-fn the_verdict_changes_one_past_the_rounded_quartiles() {
-    // A spreadsheet gives 107.5, 115.5 and 123.25.
-    let usual = Usual::from_weeks([130, 100, 121, 110].into_iter()).unwrap();
-    assert_eq!(usual.median, 116);
-    let verdicts = [107, 108, 123, 124].map(|views| usual.verdict(views).unwrap());
-    assert_eq!(verdicts, [Verdict::Weaker, Verdict::AsUsual, Verdict::AsUsual, Verdict::Better]);
-}
-
-#[test]
-fn fewer_than_ten_views_are_not_compared() {
-    for (views, end) in [(9, ": 9 views"), (10, ": 10 views, better than usual (+100%)")] {
-        let summary = Summary { totals: vec![compared("views", views, &[5; 3])], ..monday(&[5; 3]) };
-        let title = message_of(&summary, Occasion::Due).title;
-        assert!(title.ends_with(end), "{title}");
-    }
-}
-
-#[test]
-fn the_first_day_of_counting_and_days_without_views_are_not_usual() {
-    let counted = ["12-01", "12-02", "12-03", "12-05"].map(str::to_owned).into();
-    for (dates, expected) in
-        [(["12-01", "12-02"], false), (["12-02", "12-03"], true), (["12-03", "12-04"], false)]
-    {
-        assert_eq!(usual::is_counted_in_full(&dates.map(str::to_owned), &counted), expected, "{dates:?}");
-    }
-}
-
-#[test]
-fn weeks_before_the_first_view_of_a_page_are_not_usual() {
-    assert_eq!(Usual::since_first_count([30, 0, 20, 0, 0].into_iter()).unwrap().median, 20);
-    assert_eq!(Usual::since_first_count([30, 20, 0, 0, 0].into_iter()), None);
+fn a_story_is_compared_by_its_views_since_publication() {
+    let by_age = Usual { story_views: Some(900), ..usual(300, "better") };
+    let top = vec![TopEntry { views: compared("/storm", 200, Some(by_age)), headline: None }];
+    let message = message_of(&Summary { top, ..monday(None) }, Occasion::Due);
+    assert!(
+        message.text().contains("200 views, better than usual for its age (+200%)"),
+        "{}",
+        message.text()
+    );
+    let story = &message.json["top"][0];
+    assert!(story["verdict"] == "better" && story["usual"].is_null(), "{story}");
 }
 
 #[test]
 fn headlines_stay_text_and_links_stay_on_the_site() {
-    let message = message_of(&monday(&[]), Occasion::Due);
+    let message = message_of(&monday(None), Occasion::Due);
     let html = message.html.as_deref().unwrap();
     assert!(html.contains(">&lt;b&gt;Storm&lt;/b&gt; &amp; &lt;!channel&gt;</a>"), "{html}");
     let links: Vec<&str> = html.split("href=\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
@@ -112,7 +105,7 @@ fn headlines_stay_text_and_links_stay_on_the_site() {
 
 #[test]
 fn a_test_does_not_use_up_the_id_of_the_real_summary() {
-    let [due, test] = [Occasion::Due, Occasion::Test].map(|occasion| message_of(&monday(&[]), occasion));
+    let [due, test] = [Occasion::Due, Occasion::Test].map(|occasion| message_of(&monday(None), occasion));
     assert_eq!(due.id, "editors-daily-2026-12-21");
     assert!(test.id != due.id && test.title.starts_with("Test: "));
 }
@@ -123,8 +116,8 @@ fn a_week_of_all_sites_links_to_the_numbers_of_each() {
         site: ALL_SITES.to_owned(),
         interval: SummaryInterval::Weekly,
         period: SummaryPeriod { from: at("2026-12-14T00:00:00Z"), to: at("2026-12-21T00:00:00Z") },
-        top: vec![TopEntry { views: compared("a.example", 5, &[]), headline: None }],
-        ..monday(&[])
+        top: vec![TopEntry { views: compared("a.example", 5, None), headline: None }],
+        ..monday(None)
     };
     let message = message_of(&week, Occasion::Due);
     assert_eq!(message.title, "All sites, 14 December to 20 December: 1,200 views");
@@ -134,16 +127,29 @@ fn a_week_of_all_sites_links_to_the_numbers_of_each() {
 }
 
 #[test]
-fn only_large_changes_beyond_all_earlier_weeks_are_told() {
-    let rows = |values: &[(&str, u64)]| {
-        let row = |&(name, views): &(&str, u64)| Row { groups: vec![name.to_owned()], counts: vec![views] };
-        Rows { rows: values.iter().map(row).collect(), is_complete: true, lacks_shards: false }
-    };
-    let week = |jumpy| rows(&[("steady", 5_000), ("jumpy", jumpy), ("lost", 400), ("tiny", 10), ("", 1)]);
-    let today = rows(&[("steady", 5_500), ("jumpy", 2_000), ("new", 900), ("tiny", 60), ("", 3_000)]);
-    let names = |earlier: &[Rows]| -> Vec<String> {
-        usual::changes(&today, earlier, 10_000).into_iter().map(|change| change.name).collect()
-    };
-    assert_eq!(names(&[week(100), week(3_000), week(200)]), ["new", "lost"]);
-    assert!(names(&[week(100), week(100), rows(&[("", 9_000)])]).is_empty(), "two weeks have the dimension");
+fn only_the_three_largest_changes_with_a_verdict_are_told() {
+    let sources = [
+        ("", 3_000, 1, "better"),
+        ("steady", 5_500, 5_000, "usual"),
+        ("fourth", 310, 10, "better"),
+        ("third", 360, 10, "better"),
+        ("new", 900, 0, "better"),
+        ("lost", 0, 400, "weaker"),
+    ];
+    let rows = sources.map(|(name, views, median, verdict)| {
+        let cells = [
+            Kind::Text(name.into()),
+            Kind::Integer(views),
+            Kind::Integer(median),
+            Kind::Text(verdict.into()),
+        ];
+        v1::Row { values: cells.map(|kind| v1::Value { kind: Some(kind) }).to_vec() }
+    });
+    let columns = ["source", "views", "usual.views", "verdict.views"].map(str::to_owned).to_vec();
+    let rows = Rows(v1::Answer { columns, rows: rows.to_vec(), facts: None });
+    for (site_views, expected) in [(10_000, "new lost third"), (20_000, "new lost"), (20_001, "new")] {
+        let names: Vec<_> =
+            read::changes(&rows, "source", site_views).into_iter().map(|change| change.name).collect();
+        assert_eq!(names.join(" "), expected);
+    }
 }

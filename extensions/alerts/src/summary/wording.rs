@@ -3,7 +3,6 @@
 //! Owns: sentences, numbers and dates as people read them.
 //! Does not own: markup and escaping (`forms`).
 
-use super::usual::{MIN_WEEKS, Verdict};
 use super::{Compared, Summary, group};
 use crate::delivery::message::{printable, site_name};
 use crate::detection::summary::SummaryInterval;
@@ -12,6 +11,7 @@ use reqwest::Url;
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::digits::thousands;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::usual::{MIN_WEEKS, Verdict};
 
 /// From this relative change on, a percentage is hard to read.
 const MIN_CHANGE_AS_FACTOR: f64 = 10.0;
@@ -72,7 +72,11 @@ impl Wording {
             label: String::new(),
             link: None,
             amount: amount(total.value, &total.name),
-            comparison: if total.usual.is_some() { against_usual(total) } else { against_last_week(total) },
+            comparison: if total.usual.is_some() {
+                against_usual(total)
+            } else {
+                against_last_week(total).filter(|_| summary.is_last_week_counted)
+            },
         };
         let totals: Vec<Line> = summary.totals.iter().map(total).collect();
         let caveat = if summary.is_complete { "" } else { " (incomplete)" };
@@ -122,7 +126,8 @@ fn remarks(summary: &Summary) -> Vec<String> {
         SummaryInterval::Weekly => "week".to_owned(),
     };
     let mut remarks = Vec::new();
-    if summary.weeks.is_some_and(|weeks| weeks >= MIN_WEEKS) && summary.changes.is_empty() {
+    let has_usual = summary.totals.iter().any(|total| total.usual.is_some());
+    if has_usual && summary.changes.is_empty() {
         remarks.push("No source or section stood out.".to_owned());
     }
     remarks.push(match summary.weeks {
@@ -130,10 +135,12 @@ fn remarks(summary: &Summary) -> Vec<String> {
             "Some data is missing in these numbers, so they are not compared with earlier weeks.".to_owned()
         }
         None => "Earlier weeks could not be read, so nothing is compared with them.".to_owned(),
-        Some(weeks) if weeks < MIN_WEEKS => {
+        Some(weeks) if !has_usual => {
             format!("There is no usual yet. It takes {MIN_WEEKS} earlier {unit}s that were counted in full ({weeks} so far).")
         }
-        Some(weeks) => format!("Usual is the middle half of {weeks} earlier {unit}s. Percentages refer to their median."),
+        Some(weeks) => {
+            format!("Usual is what {weeks} earlier {unit}s and chance explain. Percentages refer to their median.")
+        }
     });
     remarks
 }
@@ -151,15 +158,16 @@ fn amount(value: u64, plural: &str) -> String {
 
 fn against_usual(number: &Compared) -> Option<Comparison> {
     let usual = number.usual?;
-    let verdict = usual.verdict(number.value)?;
+    let verdict = usual.verdict?;
     let name = match verdict {
         Verdict::Better => "better than usual",
-        Verdict::AsUsual => "as usual",
+        Verdict::Usual => "as usual",
         Verdict::Weaker => "weaker than usual",
     };
-    let words = match change(number.value, usual.median) {
-        Some(change) if verdict != Verdict::AsUsual => format!("{name} ({change})"),
-        _ => name.to_owned(),
+    let basis = if usual.story_views.is_some() { " for its age" } else { "" };
+    let words = match change(usual.story_views.unwrap_or(number.value), usual.median) {
+        Some(change) if verdict != Verdict::Usual => format!("{name}{basis} ({change})"),
+        _ => format!("{name}{basis}"),
     };
     Some(Comparison { verdict: Some(verdict), words })
 }
