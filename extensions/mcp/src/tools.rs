@@ -10,6 +10,7 @@ mod facts;
 mod query;
 mod schema;
 mod sites;
+mod verdicts;
 
 use crate::coordinator::CoordinatorClient;
 use crate::error::ToolError;
@@ -51,7 +52,7 @@ impl ToolKind {
         let note = empty_fields::remove(&mut arguments);
         let mut report = match self {
             Self::Sites => sites::call(coordinator, only_argument(&arguments, "contains")?).await,
-            Self::Schema => schema::call(coordinator).await,
+            Self::Schema => schema::call(coordinator, arguments.get("site").and_then(Value::as_str)).await,
             Self::Query => query::call(coordinator, arguments).await,
             Self::Compare => query::compare(coordinator, arguments).await,
             Self::Alerts => alerts::call(coordinator, only_argument(&arguments, "site")?).await,

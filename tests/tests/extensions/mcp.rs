@@ -118,7 +118,8 @@ async fn the_tools_describe_every_field_of_a_query_and_every_default_measure() {
     let expected = &names(&filter) - &BTreeSet::from(["part"]);
     assert_eq!(names(&fields["filters"]["items"]["properties"]), expected);
     let schema = mcp.call(&[], "schema", json!({})).await;
-    for measure in schema["structuredContent"]["measures"].as_array().unwrap() {
+    let lists = ["measures", "pageMeasures", "goalMeasures"].map(|list| &schema["structuredContent"][list]);
+    for measure in lists.into_iter().flat_map(|list| list.as_array().unwrap()) {
         assert!(measure["meaning"].is_string(), "{measure}");
     }
 }

@@ -13,19 +13,24 @@ use std::sync::Arc;
 const SITES: &str = "Lists the sites that have events and that you may see.";
 
 const SCHEMA: &str = "\
-Lists the dimensions to group and filter by, and the measures to ask for, with their meanings. They are the same for all sites.";
+Lists the dimensions to group and filter by, and the measures to ask for, with their meanings. They are the same for all sites. \
+With a site, also lists its goals, such as subscriptions.";
 
 const QUERY: &str = "\
 Returns numbers of a site for a period, up to the last second: totals, top lists (groupBy) and series (granularity). Top pages today: \
-{\"site\": \"example.com\", \"from\": \"today\", \"groupBy\": [\"url\"], \"measures\": [\"views\", \"visitors\"]}. Readers right now: \
+{\"site\": \"example.com\", \"from\": \"today\", \"groupBy\": [\"url\", \"url.title\"], \"measures\": [\"views\", \"visitors\"]}. Readers right now: \
 {\"site\": \"example.com\", \"measures\": [\"active\"]}. For a total, ask without groupBy and granularity: lists may be truncated, and \
-visitors, ratios and percentiles cannot be added over rows.";
+visitors, ratios and percentiles cannot be added over rows. The authors whose stories won most conversions of a goal from `schema`: \
+{\"site\": \"example.com\", \"from\": \"-7d\", \"filters\": [{\"dimension\": \"goal\", \"in\": [\"Subscriptions\"]}], \
+\"groupBy\": [\"visit_story.author\"], \"measures\": [\"conversions\", \"conversion_rate\"]}.";
 
 const COMPARE: &str = "\
 Compares a period with an earlier one of the same length. It takes the arguments of `query`, and the distance `versus`. Each measure has \
 three columns: its value, `versus.NAME` for the earlier period, and `change_percent.NAME`. If the period has not ended, the earlier one \
 ends at the same point, so use this tool instead of two queries. Today against the same weekday last week: {\"site\": \"example.com\", \
-\"from\": \"today\", \"versus\": \"week\"}. Rows are chosen and ordered by the later period.";
+\"from\": \"today\", \"versus\": \"week\"}. Rows are chosen and ordered by the later period. To tell if a number is good, give \
+\"versus\": \"usual\": each measure then has its usual range, and the verdict better, usual or weaker, or the reason for none. Prefer that \
+to a change in percent, which may be chance. It judges totals of up to a week, and new stories (groupBy url) by their age.";
 
 const ALERTS: &str = "\
 Tells what is unusual now or was lately: pages, sections and sites with far more or far fewer views than usual, as found by the \
@@ -46,12 +51,16 @@ impl ToolKind {
                 json!({ "sites": list("string", "Names of sites.") }),
             ),
             Self::Schema => (
-                "List dimensions and measures",
+                "List dimensions, measures and goals",
                 SCHEMA.to_owned(),
-                arguments(json!({}), &[]),
+                arguments(json!({ "site": text("A site whose goals to list. Default: no goals.") }), &[]),
                 json!({
                     "dimensions": list("object", "Each has a name, and a meaning if it is built in."),
                     "measures": list("object", "Each has a name, a kind, and a meaning if it is built in."),
+                    "pageFacts": list("string", "Further fields to group and filter by."),
+                    "pageMeasures": list("object", "Measures that count pages."),
+                    "goalMeasures": list("object", "Measures that need the filter of a goal."),
+                    "goals": list("object", "Each has a name, a kind of events or a url, and its filter."),
                     "kinds": { "type": "object", "description": "Use of each kind of measure." },
                 }),
             ),
@@ -62,7 +71,7 @@ impl ToolKind {
                 answer_fields(),
             ),
             Self::Compare => (
-                "Compare two periods",
+                "Compare with the usual or an earlier period",
                 format!("{COMPARE} {QUALITY} {UNTRUSTED}"),
                 arguments(compare_fields(), &["site", "versus"]),
                 answer_fields(),
@@ -110,7 +119,7 @@ fn arguments(fields: Value, required: &[&str]) -> JsonObject {
 
 fn query_fields() -> Value {
     let filter = json!({
-        "dimension": text("url, site or a dimension."),
+        "dimension": text("url, site, a dimension, a fact of a page like url.author, or goal with one name in `in`."),
         "in": list("string", "One of these values. [\"\"] means no value."),
         "notIn": list("string", "None of these values."),
         "prefix": text("Start of the value, like /news/."),
@@ -137,12 +146,13 @@ fn query_fields() -> Value {
         "measures": list(
             "string",
             "Measures from `schema`, like views, visitors, load_ms.p95. Or define them: count(KIND), count() for all kinds, \
-             unique(visitor, KIND), sum(VALUE, KIND), distribution(VALUE, KIND).p95, or a ratio like count(signup)/visitors. Default: views.",
+             unique(visitor, KIND), sum(VALUE, KIND), distribution(VALUE, KIND).p95, or a ratio like count(signup)/visitors. Default: views, \
+             and with a goal conversions.",
         ),
         "groupBy": list(
             "string",
             "url, site, kind or dimensions from `schema`: one row for each combination. kind with count() lists the kinds of events. \
-             more.NAME is a dimension that events have and the schema lacks.",
+             more.NAME is a dimension that events have and the schema lacks. Facts of pages: url.title, visit_story.author.",
         ),
         "filters": {
             "type": "array",
@@ -166,7 +176,8 @@ fn compare_fields() -> Value {
     let mut fields = query_fields();
     fields["versus"] = text(
         "Distance to the earlier period: a length like 1h, 1d or 14d, or week (7 days), month (28 days) or year (364 days), which keep \
-         the weekday. With the granularity 1month, month and year are calendar months and years.",
+         the weekday. With the granularity 1month, month and year are calendar months and years. Or usual: the same times of the last \
+         eight weeks. usual:age judges one story of any age (a filter on its url), and usual:sum adds up the time steps.",
     );
     fields
 }

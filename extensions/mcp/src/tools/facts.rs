@@ -25,6 +25,8 @@ pub(super) struct Facts {
     capped: Vec<String>,
     running_from: Option<String>,
     versus_until: Option<String>,
+    versus_hardly_counted: bool,
+    hints: Vec<String>,
     rejected: u64,
     timezone: String,
     other_days: Vec<IgnoredAny>,
@@ -51,6 +53,13 @@ impl Facts {
     /// Returns the notes. The first one is about completeness.
     pub(super) fn notes(&self, has_rows: bool) -> Vec<String> {
         let mut notes = vec![self.completeness()];
+        notes.extend(self.hints.iter().map(|hint| format!("HINT: {hint}")));
+        if self.versus_hardly_counted {
+            notes.push(
+                "NO BASIS: the site was hardly counted in the earlier period. Do not report a change."
+                    .to_owned(),
+            );
+        }
         if !self.similar_sites.is_empty() {
             notes
                 .push("UNKNOWN SITE: it has no events at all. Ask for one of facts.similarSites.".to_owned());

@@ -4,6 +4,7 @@
 //! Does not own: the fields of a query and their errors (the coordinator), the words for facts (`facts`).
 
 use super::facts::Facts;
+use super::verdicts;
 use crate::coordinator::CoordinatorClient;
 use crate::error::ToolError;
 use crate::report::{MAX_ROWS, Report, fitting};
@@ -28,7 +29,8 @@ pub(super) async fn call(coordinator: &CoordinatorClient, query: JsonObject) -> 
 
 pub(super) async fn compare(coordinator: &CoordinatorClient, query: JsonObject) -> Result<Report, ToolError> {
     if !query.contains_key("versus") {
-        let message = "is missing: give the distance to the earlier period, like 1d, week, month or year";
+        let message =
+            "is missing: give usual, or the distance to the earlier period, like 1d, week, month or year";
         return Err(ToolError::invalid("versus", message));
     }
     let mut answer = ask(coordinator, query).await?;
@@ -81,6 +83,7 @@ fn report(mut answer: Answer) -> Result<Report, ToolError> {
             "COMPLETE BUT TRUNCATED: each number has all its events, but rows are left out.".to_owned();
     }
     let Answer { columns, rows, facts } = answer;
+    notes.extend(verdicts::notes(&columns, &rows));
     Ok(Report { notes, quality, data: object(json!({ "columns": columns, "rows": rows, "facts": facts })) })
 }
 
@@ -178,6 +181,19 @@ mod tests {
         assert_eq!(headings(&without_rows(json!({}))), ["PARTIAL"]);
         let misspelled = without_rows(json!({"complete": true, "similarSites": ["example.com"]}));
         assert_eq!(headings(&misspelled), ["COMPLETE", "UNKNOWN SITE"]);
+    }
+
+    #[test]
+    fn hints_and_verdicts_are_explained_in_notes() {
+        let facts =
+            json!({"complete": true, "hints": ["Use visit_story.author."], "versusHardlyCounted": true});
+        let hinted = report(answer(&["views"], json!([[0]]), facts)).unwrap();
+        assert_eq!(headings(&hinted), ["COMPLETE", "HINT", "NO BASIS"]);
+        let columns = ["views", "verdict.views", "reason.views", "story.views"];
+        let rows = json!([[90, "better", null, 900], [3, null, "too_few_events", null]]);
+        let judged = report(answer(&columns, rows, json!({"complete": true}))).unwrap();
+        assert_eq!(headings(&judged), ["COMPLETE", "USUAL", "STORIES", "NO VERDICT"]);
+        assert!(judged.notes[3].contains("too_few_events (too few to tell)"), "{:?}", judged.notes);
     }
 
     #[test]

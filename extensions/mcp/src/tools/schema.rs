@@ -1,19 +1,19 @@
 //! Tool `schema`.
 //!
 //! Owns: the meanings of built-in names and of the kinds of measures.
-//! Does not own: the list of names (the coordinator).
+//! Does not own: the lists of names and goals (the coordinator).
 
 use crate::coordinator::CoordinatorClient;
 use crate::error::ToolError;
 use crate::report::{Quality, Report};
-use rmcp::model::object;
+use rmcp::model::{JsonObject, object};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 const DIMENSIONS: &[(&str, &str)] = &[
     ("url", "path of the page, like /news/storm"),
     ("site", "name of the site, for queries about all sites"),
-    ("title", "headline of the page"),
+    ("title", "headline that the reader saw; url.title is the one headline of a page"),
     ("author", "author of the story; each co-author gets all its views"),
     ("tag", "topic of the story; each of its tags gets all its views"),
     ("subdivision", "state or province by ISO 3166-2, like US-CA"),
@@ -67,14 +67,46 @@ const MEASURES: &[(&str, &str)] = &[
     ("visit_duration_ms", "mean duration of a visit in milliseconds"),
 ];
 
+/// Apart from the others, because a schema may have its own `conversions` or `revenue`.
+const GOAL_MEASURES: &[(&str, &str)] = &[
+    ("conversions", "events of the goal's kind, or views of its page"),
+    ("converting_visitors", "distinct people with a conversion"),
+    ("reached_visitors", "distinct people who could have converted; by visit_story: readers of the story"),
+    ("conversion_rate", "converting per reached visitors, from 0 to 1"),
+    ("revenue", "revenue in the smallest unit of its currency; needs a group or filter by currency"),
+];
+
+const PAGE_MEASURES: &[(&str, &str)] = &[
+    ("url.count", "distinct pages with views"),
+    ("url.stories", "those with a time of publication"),
+    ("url.new_stories", "those published within the period"),
+];
+
+const PAGES_NOTE: &str = "\
+PAGES: pageFacts describe the page that a field names. Group by url and url.title for headlines. A conversion happens on a page like \
+/thanks, so its author is visit_story.author, and its source visit_source.";
+
 const NOTE: &str = "\
 COMPLETE: these are all names of the cluster. A site that does not send a dimension has an empty text there, and one that does not send \
 a measure has 0. Names without a meaning are the cluster's own.";
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Description {
     dimensions: Vec<String>,
     measures: Vec<MeasureDescription>,
+    // Coordinators up to 0.4.0 have none of these.
+    #[serde(default)]
+    page_facts: Vec<String>,
+    #[serde(default)]
+    page_measures: Vec<MeasureDescription>,
+    #[serde(default)]
+    goal_measures: Vec<MeasureDescription>,
+}
+
+#[derive(Deserialize)]
+struct GoalList {
+    goals: Vec<JsonObject>,
 }
 
 #[derive(Deserialize)]
@@ -83,34 +115,66 @@ struct MeasureDescription {
     kind: String,
 }
 
-pub(super) async fn call(coordinator: &CoordinatorClient) -> Result<Report, ToolError> {
+pub(super) async fn call(coordinator: &CoordinatorClient, site: Option<&str>) -> Result<Report, ToolError> {
     let description: Description = coordinator.get("/v1/describe", None).await?;
     let names = ["url", "site"].into_iter().chain(description.dimensions.iter().map(String::as_str));
     let dimensions: Vec<Value> = names.map(|name| entry(name, DIMENSIONS)).collect();
-    let mut measures = Vec::new();
-    for MeasureDescription { name, kind } in description.measures {
-        let mut measure = entry(&name, MEASURES);
-        measure["kind"] = kind.into();
-        measures.push(measure);
-    }
     let kinds = json!({
         "count": "exact; can be added over rows",
         "sum": "exact; can be added over rows",
         "difference": "difference of two sums",
         "unique": "distinct visitors, estimated if there are thousands; cannot be added over rows",
+        "pages": "exact; cannot be added over rows, and has no `versus`",
         "ratio": "cannot be added or averaged over rows",
         "distribution": "ask for NAME.p50, NAME.p95, NAME.p99, NAME.max, NAME.mean or NAME.count",
         "active": "has no history: ask without `to` and `granularity`",
     });
-    Ok(Report {
-        notes: vec![NOTE.to_owned()],
-        quality: Quality { complete: true, ..Quality::default() },
-        data: object(json!({ "dimensions": dimensions, "measures": measures, "kinds": kinds })),
-    })
+    let mut data = object(json!({
+        "dimensions": dimensions,
+        "measures": measures(&description.measures, MEASURES),
+        "pageFacts": description.page_facts,
+        "pageMeasures": measures(&description.page_measures, PAGE_MEASURES),
+        "goalMeasures": measures(&description.goal_measures, GOAL_MEASURES),
+        "kinds": kinds,
+    }));
+    let mut notes = vec![NOTE.to_owned()];
+    if !description.page_facts.is_empty() {
+        notes.push(PAGES_NOTE.to_owned());
+    }
+    match site {
+        _ if description.goal_measures.is_empty() => {}
+        None | Some("*") => notes.push("GOALS: each site has its own. Give a site to list them.".to_owned()),
+        Some(site) => match goals(coordinator, site).await {
+            Ok(goals) => _ = data.insert("goals".to_owned(), json!(goals)),
+            Err(error) => notes.push(format!("GOALS UNKNOWN: {error}")),
+        },
+    }
+    Ok(Report { notes, quality: Quality { complete: true, ..Quality::default() }, data })
+}
+
+/// Returns the goals of a site, each with its filter. That has the id, because a name may be ambiguous.
+async fn goals(coordinator: &CoordinatorClient, site: &str) -> Result<Vec<JsonObject>, ToolError> {
+    coordinator.may_query(site)?;
+    let mut list: GoalList = coordinator.get("/v1/goals", Some(site)).await?;
+    for goal in &mut list.goals {
+        let id = goal.remove("id");
+        goal.insert("filter".to_owned(), json!({ "dimension": "goal.id", "in": [id] }));
+    }
+    Ok(list.goals)
+}
+
+fn measures(described: &[MeasureDescription], meanings: &[(&str, &str)]) -> Vec<Value> {
+    let mut measures = Vec::new();
+    for MeasureDescription { name, kind } in described {
+        let mut measure = entry(name, meanings);
+        measure["kind"] = kind.as_str().into();
+        measures.push(measure);
+    }
+    measures
 }
 
 fn entry(name: &str, meanings: &[(&str, &str)]) -> Value {
-    match meanings.iter().find(|(built_in, _)| *built_in == name) {
+    match meanings.iter().find(|(built_in, _)| *built_in == name.trim_start_matches("goal.")) {
         Some((_, meaning)) => json!({ "name": name, "meaning": meaning }),
         None => json!({ "name": name }),
     }
