@@ -1,6 +1,6 @@
 //! Tables of answers.
 //!
-//! Owns: the columns of the table, the format of each kind of value, and the comparison of two ranges.
+//! Owns: the columns of the table, the format of each kind of value, and comparisons with an earlier range or the usual.
 //! Does not own: the meaning of the numbers, the facts under the table (`facts`).
 
 use super::grid::clean;
@@ -8,6 +8,8 @@ use super::grid::{Align, Grid};
 use super::number::{self, MeasureUnit};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_coordinator::readable_url;
+use tidemark_model::query::stories::fields::PAGE_FIELDS;
+use tidemark_model::usual::{Part, Reason, STORY_COLUMNS, USUAL};
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -22,7 +24,7 @@ pub(crate) struct QueryShape {
     pub(crate) groups: usize,
     /// Length of the time steps, if there are any.
     pub(crate) granularity: String,
-    /// Distance to the compared range.
+    /// Distance to the compared range, or a form of the usual.
     pub(crate) versus: String,
 }
 
@@ -49,8 +51,7 @@ pub(crate) struct TableCells {
 }
 
 pub(crate) fn cells(answer: &v1::Answer, shape: &QueryShape) -> TableCells {
-    let timezone = answer.facts.as_ref().map_or("", |facts| facts.timezone.as_str());
-    let columns = columns(&answer.columns, shape, if timezone.is_empty() { "UTC" } else { timezone });
+    let columns = columns(answer, shape);
     let texts = |row: &v1::Row| columns.iter().map(|column| column.text(&row.values)).collect();
     let mut rows: Vec<Vec<String>> = answer.rows.iter().map(texts).collect();
     if matches!(columns.first(), Some(TableColumn { content: ColumnContent::Time { is_day: false, .. }, .. }))
@@ -90,48 +91,88 @@ enum ColumnContent {
     Group { at: usize, is_url: bool },
     Number { at: usize, unit: MeasureUnit },
     Change { now: usize, then: usize },
+    Range { low: usize, high: usize, unit: MeasureUnit },
+    Verdict { at: usize, reason: usize },
+    Age { at: usize },
 }
 
-fn columns(names: &[String], shape: &QueryShape, timezone: &str) -> Vec<TableColumn> {
-    let has_time = names.first().is_some_and(|name| name == "time");
+fn columns(answer: &v1::Answer, shape: &QueryShape) -> Vec<TableColumn> {
+    let timezone = answer.facts.as_ref().map_or("", |facts| facts.timezone.as_str());
+    let timezone = if timezone.is_empty() { "UTC" } else { timezone };
+    let has_time = answer.columns.first().is_some_and(|name| name == "time");
     let first_number = usize::from(has_time) + shape.groups;
     let mut columns = Vec::new();
-    for (at, name) in names.iter().enumerate() {
-        let column = |content| TableColumn { title: name.clone(), content };
-        match at {
-            0 if has_time => {
-                let is_day = matches!(shape.granularity.as_str(), "1d" | "1w" | "1month");
-                let time = ColumnContent::Time { at, is_day };
-                columns.push(TableColumn { title: format!("time ({timezone})"), content: time });
-            }
-            at if at < first_number => {
-                let is_url = name == "url" || name.ends_with("_url");
-                columns.push(column(ColumnContent::Group { at, is_url }));
-            }
-            _ if name.starts_with(VERSUS) => {}
-            at => {
-                let unit = MeasureUnit::of(name);
-                columns.push(column(ColumnContent::Number { at, unit }));
-                let versus = format!("{VERSUS}{name}");
-                if let Some(then) = names.iter().position(|name| *name == versus) {
-                    let before = ColumnContent::Number { at: then, unit };
-                    columns.push(TableColumn { title: format!("{} before", shape.versus), content: before });
-                    columns.push(TableColumn {
-                        title: "change".to_owned(),
-                        content: ColumnContent::Change { now: at, then },
-                    });
-                }
-            }
+    for (at, name) in answer.columns.iter().enumerate() {
+        if has_time && at == 0 {
+            let is_day = matches!(shape.granularity.as_str(), "1d" | "1w" | "1month");
+            columns.push(TableColumn::new(&format!("time ({timezone})"), ColumnContent::Time { at, is_day }));
+        } else if at < first_number {
+            let is_url = PAGE_FIELDS.contains(&name.as_str()) || name.ends_with("_url");
+            columns.push(TableColumn::new(name, ColumnContent::Group { at, is_url }));
+        } else if shape.versus.starts_with(USUAL) {
+            columns.extend(beside_usual(answer, at).unwrap_or_default());
+        } else if !name.starts_with(VERSUS) {
+            columns.extend(beside_earlier(answer, at, &shape.versus));
         }
     }
     columns
 }
 
+/// Returns the column of a measure, and those of the earlier range if the answer has one.
+fn beside_earlier(answer: &v1::Answer, at: usize, distance: &str) -> Vec<TableColumn> {
+    let name = &answer.columns[at];
+    let unit = MeasureUnit::of(name);
+    let mut columns = vec![TableColumn::new(name, ColumnContent::Number { at, unit })];
+    if let Some(then) = position(answer, &format!("{VERSUS}{name}")) {
+        columns
+            .push(TableColumn::new(&format!("{distance} before"), ColumnContent::Number { at: then, unit }));
+        if answer.facts.as_ref().is_none_or(|facts| !facts.versus_hardly_counted) {
+            columns.push(TableColumn::new("change", ColumnContent::Change { now: at, then }));
+        }
+    }
+    columns
+}
+
+/// Returns the columns of a measure and its comparison with the usual; `None` for a column of that comparison itself.
+fn beside_usual(answer: &v1::Answer, at: usize) -> Option<Vec<TableColumn>> {
+    let name = &answer.columns[at];
+    let unit = MeasureUnit::of(name);
+    let [median, low, high, verdict, reason, _] = Part::ALL.map(|part| position(answer, &part.column(name)));
+    let mut columns = vec![TableColumn::new(name, ColumnContent::Number { at, unit })];
+    // The usual of a story is that of its views since publication, so these stand before it.
+    if name == "views"
+        && let [Some(views), Some(age), _] = STORY_COLUMNS.map(|column| position(answer, column))
+        && answer.rows.iter().filter_map(|row| row.values.get(age)).any(|value| value.kind.is_some())
+    {
+        columns.push(TableColumn::new("age", ColumnContent::Age { at: age }));
+        columns.push(TableColumn::new("since published", ColumnContent::Number { at: views, unit }));
+    }
+    columns.extend([
+        TableColumn::new("usual", ColumnContent::Number { at: median?, unit }),
+        TableColumn::new("range", ColumnContent::Range { low: low?, high: high?, unit }),
+        TableColumn::new("verdict", ColumnContent::Verdict { at: verdict?, reason: reason? }),
+    ]);
+    Some(columns)
+}
+
+fn position(answer: &v1::Answer, column: &str) -> Option<usize> {
+    answer.columns.iter().position(|name| name == column)
+}
+
 impl TableColumn {
+    fn new(title: &str, content: ColumnContent) -> Self {
+        Self { title: title.to_owned(), content }
+    }
+
     fn align(&self) -> Align {
         match self.content {
-            ColumnContent::Time { .. } | ColumnContent::Group { .. } => Align::Left,
-            ColumnContent::Number { .. } | ColumnContent::Change { .. } => Align::Right,
+            ColumnContent::Time { .. } | ColumnContent::Group { .. } | ColumnContent::Verdict { .. } => {
+                Align::Left
+            }
+            ColumnContent::Number { .. }
+            | ColumnContent::Change { .. }
+            | ColumnContent::Range { .. }
+            | ColumnContent::Age { .. } => Align::Right,
         }
     }
 
@@ -150,6 +191,20 @@ impl TableColumn {
                 (Some(now), Some(then)) => number::change(now, then),
                 // Without an earlier number nothing is compared.
                 (_, None) | (None, _) => NO_NUMBER.to_owned(),
+            },
+            ColumnContent::Range { low, .. } if value(low).is_none() => NO_NUMBER.to_owned(),
+            ColumnContent::Range { low, high, unit } => {
+                format!("{} to {}", number(value(low), unit), number(value(high), unit))
+            }
+            ColumnContent::Verdict { at, reason } => match value(reason) {
+                Some(Kind::Text(code)) => {
+                    format!("({})", Reason::from_name(code).map_or(code.as_str(), |reason| reason.text()))
+                }
+                _ => group(value(at)),
+            },
+            ColumnContent::Age { at } => match as_float(value(at)) {
+                Some(seconds) => number::long_time(seconds * 1_000.0),
+                None => NO_NUMBER.to_owned(),
             },
         }
     }
@@ -247,6 +302,36 @@ mod tests {
  2015-05-17 10:10  /ü       3          0     new            -          -       -
 ";
         assert_eq!(table(&answer, &shape, None), expected[1..]);
+    }
+
+    #[test]
+    fn a_range_that_was_hardly_counted_gives_no_change() {
+        let facts = Some(v1::Facts { versus_hardly_counted: true, ..v1::Facts::default() });
+        let answer = v1::Answer { facts, ..answer(&["views", "versus.views"], vec![vec![int(900), int(2)]]) };
+        assert_eq!(cells(&answer, &QueryShape::default()).rows, [["900", "2"]]);
+    }
+
+    #[test]
+    fn the_usual_has_a_range_and_a_verdict_or_its_reason() {
+        let story = [text("/a"), int(50), int(300), int(150), int(600), text("better"), None, int(40)];
+        let page = [text("/b"), int(3), None, None, None, None, text("too_few_weeks"), int(2)];
+        let rows = vec![
+            [&story[..], &[int(900), int(5_400), text("")]].concat(),
+            [&page[..], &[None, None, None]].concat(),
+        ];
+        let mut answer = answer(&["url", "views"], rows);
+        answer.columns.extend(Part::ALL.map(|part| part.column("views")));
+        answer.columns.extend(STORY_COLUMNS.map(str::to_owned));
+        let shape = QueryShape { groups: 1, versus: USUAL.into(), ..QueryShape::default() };
+        let expected = "
+ url  views         age  since published  usual       range  verdict
+─────────────────────────────────────────────────────────────────────────────────────────────
+ /a      50  1 h 30 min              900    300  150 to 600  better
+ /b       3           -                -      -           -  (fewer than three earlier weeks)
+";
+        assert_eq!(table(&answer, &shape, None), expected[1..]);
+        answer.rows.remove(0);
+        assert!(!table(&answer, &shape, None).contains("published"));
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use super::grid::clean;
 use super::number::{age, percentage};
 use tidemark_model::data::digits::thousands;
+use tidemark_model::data::text::one_line;
 use tidemark_proto::v1;
 
 /// Formats the facts in one line, without a line feed.
@@ -22,6 +23,9 @@ pub(crate) fn line(facts: &v1::Facts) -> String {
     }
     if !facts.similar_sites.is_empty() {
         parts.push(format!("no such site: did you mean {}?", facts.similar_sites.join(" or ")));
+    }
+    if facts.versus_hardly_counted {
+        parts.push("the earlier range was hardly counted".to_owned());
     }
     if !matches!(facts.timezone.as_str(), "" | "UTC") {
         parts.push(format!("days of {}", facts.timezone));
@@ -42,6 +46,11 @@ pub(crate) fn line(facts: &v1::Facts) -> String {
     let mut line = parts.join(" · ");
     clean(&mut line);
     line
+}
+
+/// Formats each hint in one line.
+pub(crate) fn hints(facts: &v1::Facts) -> Vec<String> {
+    facts.hints.iter().map(|hint| format!("hint: {}", one_line(hint, " "))).collect()
 }
 
 /// Formats completeness. Partial answers are in capitals.

@@ -29,7 +29,7 @@ impl MeasureUnit {
                 _ => Self::Ratio,
             };
         }
-        let (name, reading) = split_statistic(measure);
+        let (name, reading) = split_statistic(measure.strip_prefix("goal.").unwrap_or(measure));
         let reading = reading.unwrap_or_default();
         let definition = Measure::from_definition(name);
         match definition.as_ref().and_then(|measure| measure.aggregate.value()).unwrap_or(name) {
@@ -61,6 +61,10 @@ pub(crate) fn decimal(number: f64, unit: MeasureUnit) -> String {
             format!("{number:.places$}", places = (2.0 - number.log10().floor()) as usize)
         }
         MeasureUnit::Count | MeasureUnit::Ratio => tenths(number),
+        // Two significant digits, because a conversion rate is often below a tenth of a percent.
+        MeasureUnit::Share if number > 0.0 && number < 0.01 => {
+            format!("{:.places$} %", number * 100.0, places = (-1.0 - number.log10().floor()) as usize)
+        }
         MeasureUnit::Share => format!("{} %", tenths(number * 100.0)),
         MeasureUnit::Milliseconds if number >= LONG_TIME_MS as f64 => long_time(number),
         MeasureUnit::Milliseconds => format!("{} ms", tenths(number)),
@@ -69,7 +73,7 @@ pub(crate) fn decimal(number: f64, unit: MeasureUnit) -> String {
 }
 
 /// Formats a time as the dashboard does: `46 s`, `1 min 34 s`, `2 h 5 min`.
-fn long_time(ms: f64) -> String {
+pub(crate) fn long_time(ms: f64) -> String {
     let seconds = (ms / 1_000.0).round() as u64;
     if seconds < 60 {
         return format!("{seconds} s");
@@ -195,6 +199,7 @@ mod tests {
             ["0.000412", "2.50", "1,250.0"]
         );
         assert_eq!(decimal(0.5499, MeasureUnit::Share), "55.0 %");
+        assert_eq!(decimal(0.000_412, MeasureUnit::of("goal.conversion_rate")), "0.041 %");
         for (number, text) in [
             (0, "0 B"),
             (1_023, "1023 B"),

@@ -19,6 +19,7 @@ use tidemark_model::data::time::{Clock as _, EventTime, Granularity};
 use tidemark_model::query::MINUTE_STEPS;
 use tidemark_model::query::export::{PageOutcome, Pages};
 use tidemark_model::query::split_measures;
+use tidemark_model::usual::Mode;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 
@@ -37,6 +38,8 @@ Examples:
   tidemark query --site example.com --by country --where device=mobile,tablet --versus 7d
   tidemark query --site example.com --granularity 1h --where 'url^=/news/' --since yesterday
   tidemark query --site example.com --by source --measure 'count(signup),count(signup)/visitors'
+  tidemark query --site example.com --by url,url.title --since today --versus usual --top 10
+  tidemark query --site example.com --where goal=Subscriptions --by visit_story.author --since 7d
   tidemark query --site example.com --by url --since 7d --csv --all > pages.csv")]
 pub(crate) struct QueryCommand {
     #[command(flatten)]
@@ -57,13 +60,16 @@ pub(crate) struct QueryOptions {
     site: String,
 
     /// Group the answer by url, site, kind or dimensions, separated by commas [default: one row for everything]
+    ///
+    /// A page has the facts url.title, url.author, url.section, url.tag and url.published_at. So have visit_story, visit_entry and previous_url.
     #[arg(long, value_name = "FIELD", value_delimiter = ',')]
     by: Vec<String>,
 
     /// Measures, separated by commas [default: views]
     ///
     /// A distribution needs one of .p50 .p95 .p99 .max .mean .count, like load_ms.p95. Define your own with count(KIND),
-    /// unique(visitor, KIND), sum(VALUE, KIND) or distribution(VALUE, KIND).p95, and divide two with /.
+    /// unique(visitor, KIND), sum(VALUE, KIND) or distribution(VALUE, KIND).p95, and divide two with /. A goal has conversions, which is its
+    /// default, converting_visitors, reached_visitors, conversion_rate and revenue.
     #[arg(long, value_name = "MEASURE")]
     measure: Vec<String>,
 
@@ -87,6 +93,7 @@ pub(crate) struct QueryOptions {
     ///
     /// A value with a comma needs quotes: 'title="Berlin, Germany"'. url$=.html selects an end, url*=sport a part of the value, and !^=, !$=
     /// and !*= the opposite. Repeat the flag for several conditions, which must all hold. campaign= selects events without a campaign.
+    /// goal=NAME selects the conversions of a goal.
     #[arg(long = "where", value_name = "CONDITION", value_parser = condition::parse)]
     conditions: Vec<v1::Filter>,
 
@@ -102,9 +109,10 @@ pub(crate) struct QueryOptions {
     #[arg(long, requires = "csv", conflicts_with = "top")]
     pub(crate) all: bool,
 
-    /// Compare with an earlier range: 7d and the like, or week, month (28d), year (364d)
+    /// Compare with usual, or an earlier range: 7d and the like, week, month (28d), year (364d)
     ///
-    /// The named lengths keep the weekday. Of a period that has not ended yet, only the elapsed part is compared.
+    /// The named lengths keep the weekday. Of a period that has not ended yet, only the elapsed part is compared. usual gives each number
+    /// its usual range and a verdict. usual:age compares stories by their age. For further forms, see docs/usual.md.
     #[arg(long, value_name = "LENGTH", value_parser = versus)]
     versus: Option<String>,
 
@@ -139,9 +147,11 @@ fn granularity(text: &str) -> Result<String, String> {
 }
 
 fn versus(text: &str) -> Result<String, String> {
-    match text {
-        "week" | "month" | "year" => Ok(text.to_owned()),
-        text => values::offset(text),
+    let usual = Mode::parse(text).map_err(|error| error.message)?;
+    if usual.is_some() || matches!(text, "week" | "month" | "year") {
+        Ok(text.to_owned())
+    } else {
+        values::offset(text)
     }
 }
 
@@ -196,15 +206,26 @@ pub(crate) fn as_table(answer: &v1::Answer, shape: &QueryShape) -> String {
     let line = facts::line(&facts);
     // Bold red, if the terminal supports it.
     let line = if facts.complete { line } else { console::style(line).red().bold().to_string() };
-    format!("{table}\n{line}\n")
+    let mut text = format!("{table}\n{line}\n");
+    for hint in facts::hints(&facts) {
+        text += &format!("{}\n", console::style(hint).yellow());
+    }
+    text
 }
 
 /// Prints an answer as CSV, and its facts to standard error, so that a partial answer never looks complete.
 ///
 /// Returns `false` once the reader has closed the pipe.
 pub(crate) fn print_csv(answer: &v1::Answer) -> anyhow::Result<bool> {
-    output::note(&facts::line(&answer.facts.clone().unwrap_or_default()));
+    note_facts(&answer.facts.clone().unwrap_or_default());
     Ok(output::print_csv(&answer_to_csv(answer))?)
+}
+
+fn note_facts(facts: &v1::Facts) {
+    output::note(&facts::line(facts));
+    for hint in facts::hints(facts) {
+        output::note(&hint);
+    }
 }
 
 /// Prints all rows as CSV, page by page.
@@ -246,7 +267,7 @@ async fn print_all(options: &QueryOptions) -> anyhow::Result<()> {
             }
         }
         if is_first || !facts.complete {
-            output::note(&facts::line(&facts));
+            note_facts(&facts);
         }
         let csv = if is_first { answer_to_csv(&answer) } else { rows_to_csv(&answer) };
         if !output::print_csv(&csv)? {
@@ -396,6 +417,14 @@ mod tests {
             fill: None,
         };
         assert_eq!(query, expected);
+    }
+
+    #[test]
+    fn versus_takes_the_forms_of_the_usual() {
+        for form in ["usual", "usual:age", "usual:share:1h"] {
+            assert_eq!(versus(form).unwrap(), form);
+        }
+        assert!(versus("usually").unwrap_err().contains("usual:sum"));
     }
 
     #[test]

@@ -14,6 +14,7 @@ use ratatui::layout::{Alignment, Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style, Stylize as _};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Cell, Clear, Paragraph, Row, Sparkline, Table, TableState, Wrap};
+use tidemark_model::usual::Verdict;
 use tidemark_proto::v1;
 
 const KEYS: &str = "? help  q quit  Enter filter  ⌫ back  / condition  g group  s sort  +- range  p pause";
@@ -42,10 +43,18 @@ const HIDDEN: u16 = 3;
 
 pub(super) fn draw(frame: &mut Frame<'_>, model: &WatchModel, shape: &QueryShape) {
     let big = model.query.group_by.is_empty() && !model.trends.is_empty();
-    let [title, body, chart, below, keys] = Layout::vertical([
+    let hints = model
+        .answer
+        .as_ref()
+        .and_then(|answer| answer.facts.as_ref())
+        .map(facts::hints)
+        .unwrap_or_default()
+        .join(" ");
+    let [title, body, chart, advice, below, keys] = Layout::vertical([
         Constraint::Length(1),
         Constraint::Min(3),
         Constraint::Length(if big { 8 } else { 0 }),
+        Constraint::Length(if hints.is_empty() { 0 } else { 2 }),
         Constraint::Length(1),
         Constraint::Length(1),
     ])
@@ -61,6 +70,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, model: &WatchModel, shape: &QueryShape
     if big {
         draw_chart(frame, chart, model);
     }
+    frame.render_widget(Paragraph::new(hints).wrap(Wrap { trim: true }).yellow(), advice);
     frame.render_widget(Paragraph::new(facts_line(model)), below);
     frame.render_widget(Paragraph::new(keys_line(model)), keys);
     if model.shows_help {
@@ -180,11 +190,13 @@ fn fitting(widths: &[Constraint], has_trends: bool, room: u16) -> (usize, bool) 
     ((1..widths.len()).rev().find(fits).unwrap_or(1), false)
 }
 
-/// Colours increases green and decreases red. The sign has the same information.
+/// Colours changes and verdicts green or red. The text has the same information.
 fn trend_style(title: &str, text: &str) -> Style {
     match (title, text.chars().next()) {
         ("change", Some('+')) => Style::new().green(),
         ("change", Some('-' | '−')) if text.len() > 1 => Style::new().red(),
+        ("verdict", _) if text == Verdict::Better.name() => Style::new().green(),
+        ("verdict", _) if text == Verdict::Weaker.name() => Style::new().red(),
         _ => Style::new(),
     }
 }
@@ -293,6 +305,14 @@ mod tests {
         };
         model.set_answer(&answer, std::iter::empty());
         model
+    }
+
+    #[test]
+    fn a_hint_stands_below_the_table() {
+        let mut model = model(true);
+        model.answer.as_mut().unwrap().facts.as_mut().unwrap().hints.push("Use visit_story.author.".into());
+        let screen = screen(&model, 80, 10);
+        assert_eq!(screen.lines().nth(6), Some("hint: Use visit_story.author."), "{screen}");
     }
 
     #[test]

@@ -32,6 +32,7 @@ const KEYS: usize = 64;
 #[command(after_help = "\
 Examples:
   tidemark watch --site example.com --by url --measure views,visitors --top 20 --versus week
+  tidemark watch --site example.com --by url,url.title --top 20 --versus usual:age
   tidemark watch --site example.com --measure active --since 5m --every 200ms
   tidemark watch --site example.com --by url --json | jq .
 
@@ -131,9 +132,6 @@ impl WatchSession<'_> {
 
     async fn on_screen(&self) -> anyhow::Result<()> {
         let mut model = WatchModel::new(self.options.query.query());
-        if model.query.measures.is_empty() {
-            model.query.measures = vec!["views".to_owned()];
-        }
         let mut subscription = self.subscribe(model.queries())?;
         // From here on the screen belongs to ratatui, which restores it also after a panic.
         let mut terminal = ratatui::try_init()?;

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::list::ListDimension;
 use tidemark_model::data::schema::ACTIVE;
 use tidemark_model::query::MAX_LIMIT;
+use tidemark_model::query::stories::fields::FactField;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -104,7 +105,7 @@ impl WatchModel {
     fn trend_query(&self) -> Option<v1::Query> {
         let measure = self.order_measure();
         let has_steps = !matches!(self.query.granularity.as_str(), "" | "all");
-        if has_steps || measure == ACTIVE || self.query.group_by.len() > 1 {
+        if has_steps || measure.is_some_and(|name| name == ACTIVE) || self.query.group_by.len() > 1 {
             return None;
         }
         let mut filters = self.query.filters.clone();
@@ -116,13 +117,16 @@ impl WatchModel {
             filters.push(v1::Filter { dimension: group.clone(), r#in, ..v1::Filter::default() });
         }
         // A filter on a list also returns the other items of its events.
-        let has_lists = self.query.group_by.iter().any(|group| ListDimension::from_name(group).is_some());
+        let has_lists = self.query.group_by.iter().any(|group| {
+            let dimension = FactField::parse(group).map_or(group.as_str(), |field| field.fact.name());
+            ListDimension::from_name(dimension).is_some()
+        });
         Some(v1::Query {
             limit: if has_lists { MAX_LIMIT as u32 } else { self.query.limit },
             from: "-1h".into(),
             to: String::new(),
             granularity: "5m".into(),
-            measures: vec![measure],
+            measures: measure.cloned().into_iter().collect(),
             filters,
             order_by: String::new(),
             versus: String::new(),
@@ -130,9 +134,9 @@ impl WatchModel {
         })
     }
 
-    fn order_measure(&self) -> String {
-        let first = || self.query.measures.first().cloned().unwrap_or_else(|| "views".to_owned());
-        if self.query.order_by.is_empty() { first() } else { self.query.order_by.clone() }
+    /// Returns `None` for the default measure, which the coordinator chooses: a goal has another one.
+    fn order_measure(&self) -> Option<&String> {
+        if self.query.order_by.is_empty() { self.query.measures.first() } else { Some(&self.query.order_by) }
     }
 
     /// Sets a new answer. `changed` are its new and changed rows. Returns [`Effect::Subscribe`] if sparklines of other rows are needed.
@@ -285,7 +289,7 @@ impl WatchModel {
 
     fn order_by(&mut self, at: usize) -> Effect {
         let Some(measure) = self.query.measures.get(at) else {
-            self.message = Some(format!("there is no measure {}", at + 1));
+            self.message = (at > 0).then(|| format!("there is no measure {}", at + 1));
             return Effect::Draw;
         };
         self.query.order_by.clone_from(measure);
@@ -294,7 +298,7 @@ impl WatchModel {
 
     fn order_by_next(&mut self) -> Effect {
         let now = self.order_measure();
-        let at = self.query.measures.iter().position(|measure| *measure == now).unwrap_or(0);
+        let at = self.query.measures.iter().position(|measure| Some(measure) == now).unwrap_or(0);
         self.order_by((at + 1) % self.query.measures.len().max(1))
     }
 

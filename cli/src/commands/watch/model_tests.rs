@@ -156,3 +156,16 @@ fn the_selection_follows_its_row() {
     assert_eq!(model.key(Key::Enter), Effect::Subscribe);
     assert_eq!(model.queries()[0].filters[0].r#in, ["/b"]);
 }
+
+#[test]
+fn a_typed_goal_gets_its_default_measure_in_the_table_and_the_trend() {
+    let mut model = WatchModel::new(v1::Query::default());
+    keys(&mut model, "s/goal=Subscriptions");
+    assert_eq!(model.key(Key::Enter), Effect::Subscribe);
+    let queries = model.queries();
+    assert_eq!(queries.len(), 2);
+    assert!(
+        queries.iter().all(|query| query.measures.is_empty() && query.order_by.is_empty()),
+        "{queries:?}"
+    );
+}
