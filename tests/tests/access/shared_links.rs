@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod only_views;
+mod stories;
 
 use super::tenants::until;
 use crate::answers::notes::{delete, listed};
@@ -112,6 +113,14 @@ async fn a_link_shows_only_the_traffic_of_its_author() {
         "visit_story",
         "referrer_url",
         "previous_url",
+        "previous_url.title",
+        "visit_story.author",
+        "visit_entry.title",
+        "url.plan",
+        "goal",
+        "goal.name",
+        "goal.id",
+        "goal.position",
         "typo",
     ];
     let measures = [
@@ -122,6 +131,10 @@ async fn a_link_shows_only_the_traffic_of_its_author() {
         "views/revenue_cents",
         "sum(revenue_cents)/views",
         "bounce_rate.p95",
+        "conversions",
+        "goal.conversion_rate",
+        "views/goal.revenue",
+        "revenue_cents/url.count",
         "typo",
     ];
     let mut hidden = measures.map(|name| format!("measures={name}")).to_vec();
@@ -140,6 +153,8 @@ async fn a_link_shows_only_the_traffic_of_its_author() {
     let (_, description) = cluster.http.get(&format!("{link}v1/describe")).await;
     assert!(description.contains("bounce_rate") && description.contains("country"), "{description}");
     assert!(!description.contains("revenue") && !description.contains("_url"), "{description}");
+    assert!(description.contains("url.title") && !description.contains("visit_story"), "{description}");
+    assert!(!description.contains("goal") && !description.contains("conver"), "{description}");
     let (whole_site, _) = share(&cluster, json!({})).await;
     assert_eq!(
         listed(&cluster, &format!("{whole_site}{QUERY}&groupBy=previous_url")).await["rows"],

@@ -3,6 +3,7 @@
 mod conversions;
 mod goals;
 mod large_values;
+pub(crate) mod newsroom;
 pub(crate) mod notes;
 mod site_names;
 mod stored_events;

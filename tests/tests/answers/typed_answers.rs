@@ -1,6 +1,8 @@
 //! Answers in Arrow and Parquet: their types, their facts, and that a part of an answer never passes for all of it.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
+use super::newsroom::{self, YESTERDAY};
+use super::notes::listed;
 use arrow_array::cast::AsArray as _;
 use arrow_array::types::{Float64Type, Int64Type, TimestampMicrosecondType, UInt64Type};
 use arrow_array::{Array, RecordBatch};
@@ -258,4 +260,29 @@ async fn missing_shards_are_an_error_unless_the_caller_accepts_them() {
     let early = tokio::time::timeout(WAIT_TIMEOUT, refusal(&cluster, &many));
     let (early, ..) = tokio::join!(early, check("query"), check("events"), check("receipts"));
     assert_eq!(early.unwrap().0, 503);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn facts_goals_and_verdicts_have_the_values_of_json() {
+    let cluster = newsroom::start().await;
+    for parameters in [
+        "groupBy=visit_story.author&filter=goal=Subscriptions&measures=conversions,conversion_rate&versus=7d",
+        "filter=goal=Subscriptions&measures=goal.conversions,goal.conversion_rate&versus=usual",
+        "groupBy=url,url.title&filter=kind=view&versus=usual",
+        "measures=visitors,views/visitors,load_ms.p95,load_ms.mean,load_ms.max,load_ms.count&versus=usual",
+        "granularity=1h&versus=usual:sum",
+        "measures=url.count,views/url.count",
+    ] {
+        let path = format!("/v1/query?{YESTERDAY}&{parameters}");
+        let answer = listed(&cluster, &path).await;
+        assert!(answer["rows"][0].is_array(), "{parameters}: {answer}");
+        for format in FORMATS {
+            let file = file(&cluster, &path, format).await;
+            assert_eq!(
+                json!([file.columns, file.rows]),
+                json!([answer["columns"], answer["rows"]]),
+                "{parameters}"
+            );
+        }
+    }
 }

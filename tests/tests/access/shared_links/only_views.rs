@@ -47,7 +47,7 @@ async fn site_with_secrets(schema: &Schema, time: EventTime) -> Cluster {
 }
 
 /// Returns the rows of a complete answer, and checks the live answer, too.
-async fn rows(cluster: &Cluster, link: &str, parameters: &str) -> Value {
+pub(super) async fn rows(cluster: &Cluster, link: &str, parameters: &str) -> Value {
     let live = next_event(&mut open(cluster, link, &format!("{WATCH}&{parameters}")).await).await;
     let answer = listed(cluster, &format!("{link}{QUERY}&{parameters}")).await;
     assert_eq!(answer["facts"]["complete"], true, "{parameters}: {answer}");
@@ -81,6 +81,7 @@ async fn a_previous_page_needs_a_view_of_its_own() {
     let cluster = site_with_secrets(&Schema::default(), noon().now().minus(MINUTE)).await;
     let (link, _) = share(&cluster, json!({})).await;
     assert_eq!(rows(&cluster, &link, "groupBy=previous_url").await, json!([["/story", 1]]));
+    assert_eq!(rows(&cluster, &link, "groupBy=previous_url.title").await, json!([["", 1], ["/story", 1]]));
     assert_eq!(open(&cluster, &link, &format!("{QUERY}&filter=previous_url^=/se")).await.status(), 400);
 }
 
@@ -97,6 +98,9 @@ async fn a_right_guess_gets_the_answer_of_a_wrong_one() {
         ("measures=visitors&filter=url=/story,/secret-404", json!([[1]])),
         ("measures=visitors&filter=referrer=/story,/secret-404", json!([[1]])),
         ("measures=visitors&filter=tag=/story,/secret-404", json!([[1]])),
+        ("measures=visitors&groupBy=url.title&filter=url=/story,/secret-404", json!([["/story", 1]])),
+        ("measures=visitors&groupBy=url&filter=url.title=/secret-404", json!([])),
+        ("groupBy=url&filter=previous_url.title^=/secret", json!([])),
         ("measures=shares&filter=tag!^=/secret-s", json!([[1]])),
         ("measures=shares&filter=title!^=/secret-s", json!([[1]])),
         ("measures=engaged_ms&groupBy=url&limit=1&filter=url=/story,/secret-404", json!([["/story", 3]])),
@@ -121,6 +125,23 @@ async fn a_right_guess_gets_the_answer_of_a_wrong_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn references_and_parts_reach_no_hidden_page() {
+    let cluster = site_with_secrets(&Schema::default(), noon().now().minus(MINUTE)).await;
+    let (link, _) = share(&cluster, json!({})).await;
+    let pages = json!({ "site": "example.com", "groupBy": ["url", "url.title"], "measures": ["engaged_ms"] });
+    let reference = json!({ "dimension": "url", "rowsOf": { "query": 0 } });
+    let their_sum = json!({ "site": "example.com", "measures": ["engaged_ms"], "filters": [reference] });
+    let mut part = pages.clone();
+    part["filters"] = json!([{ "dimension": "url.title", "part": "7/1000000" }]);
+    part["limit"] = json!(1);
+    let screen = json!({ "queries": [pages, their_sum, part] });
+    let (_, reply) = cluster.http.post(&format!("{link}v1/screen"), screen.to_string()).await;
+    assert_eq!(reply["answers"][0]["rows"], json!([["/story", "/story", 3]]), "{reply}");
+    assert_eq!(reply["answers"][1]["rows"], json!([[3]]), "{reply}");
+    assert_eq!(reply["answers"][2]["error"]["field"], "filters", "{reply}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_filter_on_tags_does_not_select_the_tags_beside_them() {
     let cluster = site_with_secrets(&Schema::default(), noon().now().minus(MINUTE)).await;
     let view = json!([{
@@ -141,6 +162,10 @@ async fn a_url_has_its_cities_and_campaigns_only_by_the_hour() {
     let (link, _) = share(&cluster, json!({})).await;
     for (parameters, status) in [
         ("groupBy=url,city&granularity=1m", 400),
+        ("groupBy=url.title,city&granularity=5m", 400),
+        ("groupBy=city&filter=url.title=a&granularity=5m", 400),
+        ("groupBy=url,city&from=-2h&versus=usual:share:55m", 400),
+        ("groupBy=url,city&from=-2h&versus=usual:share:1h", 200),
         ("groupBy=campaign&filter=url=/story&granularity=5m", 400),
         ("groupBy=url&filter=visit_campaign=a&granularity=5m", 400),
         ("groupBy=url,city&from=2026-03-10T10:05:00Z&to=2026-03-10T11:00:00Z", 400),

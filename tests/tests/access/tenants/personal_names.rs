@@ -41,12 +41,16 @@ async fn personal_findings(shop: &Tenants) -> Vec<String> {
 #[tokio::test]
 async fn a_token_for_queries_reads_no_personal_name() {
     let shop = shop(&[]).await;
+    shop.post("*", "goals?site=a.example", json!({ "name": "Home", "url": "/" })).await;
     for parameters in [
         "site=a.example&groupBy=more.email",
         "site=*&groupBy=url,more.E-Mail",
         "site=a.example&filter=more.email^=a",
         "site=a.example&measures=distribution(customer_id).max",
         "site=a.example&measures=sum(customer_id,view)/views",
+        "site=a.example&groupBy=url.title,more.email",
+        "site=a.example&filter=goal=Home&measures=sum(customer_id)/conversions",
+        "site=a.example&filter=more.email^=a&versus=usual",
     ] {
         for route in [
             "query?",
@@ -67,6 +71,11 @@ async fn a_token_for_queries_reads_no_personal_name() {
             assert!(refused.text().await.unwrap().contains("the scope events"), "{path}");
         }
     }
+    let addresses = json!({ "site": A, "groupBy": ["more.email"] });
+    let guess = json!({ "site": A, "filters": [{ "dimension": "more.contact", "rowsOf": { "column": "more.email" } }] });
+    let screen = shop.post("numbers", "screen", json!({ "queries": [addresses, guess] })).await.to_string();
+    assert!(screen.contains("the scope events") && !screen.contains("rows"), "{screen}");
+
     let token = &shop.tokens["numbers"];
     let list = format!("most-read?site=a.example&where=more.email^=a&token={token}");
     assert_eq!(shop.get("numbers", &list).await["code"], "unauthenticated");
