@@ -12,7 +12,6 @@ import { ConnectionBanner } from "./frame/connection-banner";
 import { Header } from "./frame/header";
 import { FilterChips } from "./frame/filter-chips";
 import { Ranges } from "./frame/ranges";
-import { ReaderNotice } from "./frame/readers";
 import { VIEW_TRAITS, applicableFilters } from "./frame/views";
 import { Help } from "./frame/help";
 import { readableUrl } from "./text/names";
@@ -70,10 +69,8 @@ export function App() {
     if (address.site === "" && site !== "") navigate({ site }, "replace");
   }, [address.site, site]);
   useEffect(() => setConnection(CONNECTING), [address.view]);
-  // The list of sites may have changed during an outage.
-  useEffect(() => {
-    if (streamed.state === "connected") refresh();
-  }, [streamed.state]);
+  // The list of sites may have changed during an outage, so its end renews the list.
+  useEffect(() => (streamed.state === "lost" ? refresh : undefined), [streamed.state]);
   useEffect(() => {
     document.title = shownText(`${titleOf(address)}${site === "" || site === "*" ? "" : ` · ${site}`} · Tidemark`);
   }, [address.view, address.url, site]);
@@ -113,7 +110,6 @@ export function App() {
             <FilterChips where={where} onToggle={toggle} onClear={() => navigate({ where: {} })} />
           </div>
         )}
-        {schema && <ReaderNotice address={{ ...address, site, where }} schema={schema} />}
         <View
           key={siteZone()}
           hasZone={zone !== undefined}

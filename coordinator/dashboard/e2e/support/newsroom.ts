@@ -88,7 +88,7 @@ function events(now: number): Event[] {
       time: now,
       dimensions: { ...derby, ...from("Newsletter", "/derby"), ...loyal },
     }),
-    // Counting begins with the first story. The others have 10, 12, ... 30 views: the quartiles are 15 and 25.
+    // Counting begins with the first story. The others have 10, 12, ... 30 views.
     ...older("/first", 1, now - 8 * HOUR),
     ...Array.from({ length: 11 }, (_, n) => older(`/older/${n}`, 10 + 2 * n, now - 5 * HOUR)).flat(),
     ...[0, 1, 2].flatMap((n) => buy(`budget ${n}`, "/budget", "Google", "/")),
@@ -107,7 +107,7 @@ function events(now: number): Event[] {
       repeat(12, { url: "/thanks", kind: "subscribe", visitor: "earlier", time: now - days * DAY - HOUR }),
     ),
     // The first day of the site does not count.
-    ...[1_000, 110, 100, 90, 80, 1].flatMap((views, week) =>
+    ...[1_000, 110, 100, 90, 80, 70].flatMap((views, week) =>
       repeat(views, { url: "/", visitor: "earlier", time: now - 7 * (week + 1) * DAY - HOUR }),
     ),
   ];

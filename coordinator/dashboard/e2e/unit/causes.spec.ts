@@ -1,9 +1,10 @@
 // Decisions by the cause of a gap or an error, without a browser.
 
 import { expect, test } from "@playwright/test";
-import { completenessOf, lacksHours } from "../../src/answers/completeness";
+import { lacksHours } from "../../src/answers/completeness";
 import { Cause } from "../../src/gen/tidemark/v1/query_pb";
 import type { Answer } from "../../src/live";
+import { usualProblem } from "../../src/queries/usual";
 import { denialOf } from "../../src/live/refusal";
 
 function withGap(cause: Cause, reason: string): Answer {
@@ -13,7 +14,7 @@ function withGap(cause: Cause, reason: string): Answer {
 test("the cause of a gap decides, whatever its text", () => {
   const reworded = withGap(Cause.WHOLE_DAYS_ONLY, "reworded");
   expect(lacksHours(reworded)).toBe(true);
-  expect(completenessOf({ reworded }).cause).toBe(Cause.WHOLE_DAYS_ONLY);
+  expect(usualProblem(reworded)).toBe("The hours of these days are no longer stored");
   expect(lacksHours(withGap(Cause.NOT_KEPT, "whole days are gone"))).toBe(false);
 });
 

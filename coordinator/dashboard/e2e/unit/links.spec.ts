@@ -1,28 +1,7 @@
-// Verdicts and places of clicked links, without a browser.
+// Places of clicked links, without a browser.
 
 import { expect, test } from "@playwright/test";
 import { findSpots } from "../../src/views/links/spots";
-import { judge } from "../../src/views/links/verdicts";
-
-test("a link is marked if its clicks differ from those of its place by more than chance", () => {
-  const earlier = new Map([
-    [1, 500],
-    [2, 300],
-    [3, 150],
-    [4, 50],
-  ]);
-  const marks = (...clicks: number[]) =>
-    judge(
-      clicks.map((clicks, index) => ({ places: [index + 1], clicks })),
-      earlier,
-    )?.map(({ mark }) => mark);
-  expect(marks(100, 60, 30, 10)).toEqual(["", "", "", ""]);
-  expect(marks(100, 15, 30, 10)).toEqual(["", "less", "", ""]);
-  expect(marks(100, 60, 30, 900), "a hit does not make the others weak").toEqual(["", "", "", "more"]);
-  expect(marks(0, 1, 0, 3), "too few clicks").toEqual(["", "", "", ""]);
-  expect(marks(0, 0, 0, 0)).toEqual(["", "", "", ""]);
-  expect(judge([{ places: [1], clicks: 50 }], new Map([[1, 199]]))).toBeUndefined();
-});
 
 test("clicks are divided among the links to a page only if the counts by place agree with those by page", () => {
   const targets = [

@@ -42,7 +42,7 @@ test("an export of all rows keeps filters for values with commas", () => {
     { dimension: "title", in: ["Berlin, Germany", 'The "best"', "Rome"] },
     { dimension: "channel", notIn: ["internal"] },
   ];
-  const parameters = new URLSearchParams(exportPath({ site: "a.example", filters }).split("?")[1]);
+  const parameters = new URLSearchParams(exportPath({ site: "a.example", measures: ["views"], filters }).split("?")[1]);
   expect(parameters.getAll("filter")).toEqual(['title="Berlin, Germany","The ""best""",Rome', "channel!=internal"]);
 });
 
@@ -68,9 +68,7 @@ test("a file has the words of the screen, and times in minutes", () => {
     schema: { dimensions: ["country"], measures: new Map([["views", "count"]]) },
   } as const;
   expect(
-    sheetOf([{ url: "/caf%C3%A9", views: 4, engaged_ms: 360_000, bounce_rate: 0.256 }], scope, {
-      titles: new Map([["/caf%C3%A9", "Coffee"]]),
-    }),
+    sheetOf([{ url: "/caf%C3%A9", views: 4, engaged_ms: 360_000, bounce_rate: 0.256, "url.title": "Coffee" }], scope),
   ).toEqual([{ Headline: "Coffee", Page: "/café", Views: 4, "Time per view (minutes)": 1.5, "Bounce rate (%)": 25.6 }]);
   expect(sheetOf([{ country: "DE", engaged_ms: 360_000 }], scope)).toEqual([
     { Country: "Germany", "Time spent (minutes)": 6 },

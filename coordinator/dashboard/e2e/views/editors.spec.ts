@@ -216,7 +216,7 @@ test("pages are listed by their readers of this moment, and by growth", async ({
       visitor: `${url}${n}`,
       time: Date.now() - minutesAgo * 60_000,
     }));
-  await cluster.send([...read("/fading", 12, 45), ...read("/fading", 2, 0), ...read("/growing", 9, 0)]);
+  await cluster.send([...read("/fading", 12, 45), ...read("/fading", 2, 0), ...read("/growing", 10, 0)]);
   const dashboard = await Dashboard.openSite(page, cluster, site);
   const urls = () => dashboard.rows().evaluateAll((rows) => rows.map((row) => row.getAttribute("data-url")));
   await expect.poll(urls).toEqual(["/fading", "/growing"]);
@@ -225,7 +225,7 @@ test("pages are listed by their readers of this moment, and by growth", async ({
   await expect(dashboard.viewsOf("/fading")).toHaveText("14");
   await page.getByRole("button", { name: "Rising" }).click();
   await expect.poll(urls).toEqual(["/growing"]);
-  await expect(page.getByTestId("gain")).toHaveText("+9");
+  await expect(page.getByTestId("gain")).toHaveText("+10");
   // A day that has ended has neither.
   await page.getByRole("button", { name: "Yesterday" }).click();
   await expect(page.getByRole("button", { name: "Rising" })).toHaveCount(0);

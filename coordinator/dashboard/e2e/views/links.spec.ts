@@ -71,16 +71,17 @@ test.describe("a news site", () => {
         visitor: `r${n}`,
         dimensions: { previous_url: "/", title: `Story ${story}` },
       }));
-    const earlier = (story: number, count: number) =>
+    const placed = (story: number, count: number, minutesAgo = 90) =>
       times(count, () => ({
         url: "/",
         kind: "link_click",
-        time: Date.now() - 90 * MINUTE_MS,
+        time: Date.now() - minutesAgo * MINUTE_MS,
         dimensions: { link_place: String(story + 1) },
       }));
     await cluster.send([
       ...times(199, (n) => ({ url: "/", visitor: `r${n}` })),
-      ...[earlier(1, 200), earlier(2, 120), earlier(3, 80), earlier(4, 20), earlier(14, 4)].flat(),
+      ...[placed(1, 200), placed(2, 120), placed(3, 80), placed(4, 20), placed(14, 4)].flat(),
+      ...[placed(1, 98, 0), placed(2, 9, 0), placed(3, 40, 0), placed(4, 50, 0), placed(14, 2, 0)].flat(),
       ...[clicks(1, 98), clicks(2, 9), clicks(3, 40), clicks(4, 50), clicks(14, 2)].flat(),
       ...[clicks(1, 200), clicks(2, 120), clicks(3, 80), clicks(4, 20), clicks(5, 30)]
         .flat()

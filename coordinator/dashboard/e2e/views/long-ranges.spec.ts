@@ -1,17 +1,20 @@
-// Views of many days ask for costly numbers only if they are needed.
+// Views of many days and millions of views.
 
 import { expect, test } from "@playwright/test";
 import { TestCluster } from "../support/cluster";
 import { Dashboard } from "../support/dashboard";
 
-let cluster: TestCluster;
-const send = (weight: number) =>
-  cluster.send([{ url: "/a", values: { weight }, dimensions: { author: "Ann", referrer: "blog.example" } }]);
+const DAY_MS = 86_400_000;
 
+let cluster: TestCluster;
 test.beforeAll(async () => {
   // One event stands for millions.
-  cluster = await TestCluster.single("--add-measures", "views=sum(weight)");
-  await send(3_000_000);
+  cluster = await TestCluster.single("--add-measures", "views=sum(weight)", "--accept-late", "40d");
+  const view = { url: "/a", dimensions: { author: "Ann", referrer: "blog.example" } };
+  await cluster.send([
+    { ...view, values: { weight: 3_000_001 }, time: Date.now() - 2 * DAY_MS },
+    { ...view, values: { weight: 3 }, time: Date.now() - 35 * DAY_MS },
+  ]);
 });
 test.afterAll(() => cluster.end());
 
@@ -20,16 +23,18 @@ test("linking sites stand in for missing sources", async ({ page }) => {
   await expect(dashboard.entry("blog.example")).toBeVisible();
 });
 
-test("beyond three million views, the stories of authors are counted on a click", async ({ page }) => {
-  const column = page.getByRole("columnheader", { name: "Pages" });
+test("the pages of authors are counted without a click", async ({ page }) => {
   await Dashboard.open(page, cluster, "&range=30d", "authors");
-  await expect(column).toBeVisible();
-  await send(1);
-  await expect(async () => {
-    await page.reload();
-    await expect(page.getByRole("button", { name: "Count stories" })).toBeEnabled({ timeout: 2_000 });
-  }).toPass();
-  await expect(column).toBeHidden();
-  await page.getByRole("button", { name: "Count stories" }).click();
-  await expect(column).toBeVisible();
+  await expect(page.getByRole("columnheader").nth(1)).toHaveText("Pages");
+  await expect(page.getByTestId("author-row").getByRole("cell").first()).toHaveText("1");
+});
+
+test("a trial before the launch is no basis for a comparison", async ({ page }) => {
+  for (const view of ["authors", "sites", "traffic"] as const) {
+    await Dashboard.open(page, cluster, "&range=30d", view);
+    await expect(page.getByRole("main")).toContainText("3,000,001");
+    await expect(page.locator(".change"), view).toHaveCount(0);
+  }
+  await expect(page.getByLabel("Figures")).toContainText("hardly counted four weeks before");
+  await expect(page.getByTestId("chart").getByRole("img")).not.toHaveAccessibleName(/second line/);
 });

@@ -52,12 +52,12 @@ test("a list sorts, is one tab stop, and has arrow keys", async ({ page }) => {
 test("a day after an exceptional one is good in the figures, the chart and on the board", async ({ page }) => {
   await open(page, "range=today");
   const mark = page.getByTestId("mark").first();
-  await expect(mark).toHaveAttribute("title", /Usual: 90 to 110/);
+  await expect(mark).toHaveAttribute("title", /Usual: 67 to 144/);
   await expect(mark).toHaveAttribute("data-tone", "good");
   await expect(page.getByTestId("chart").getByRole("img")).toHaveAccessibleName(/shows the usual/);
   await expect(page.getByRole("main")).not.toContainText("week before");
   await open(page, "view=board");
-  await expect(page.getByTestId("board")).toContainText(/Better than usual.*90 to 110/);
+  await expect(page.getByTestId("board")).toContainText(/Better than usual.*67 to 144/);
 });
 
 test("today stands beside a day of two weeks ago, hour by hour", async ({ page }) => {
@@ -142,7 +142,7 @@ test("a visitor whom two stories of an author have won counts once for the autho
   await expect(page.locator(".figure-value")).toHaveText(["3", "2", "50%"]);
 });
 
-test("the 21st author with several stories has conversions, and no made-up visitors", async ({ page }) => {
+test("the 21st author with several stories has visitors and a rate, too", async ({ page }) => {
   const site = "many.example";
   const events = Array.from({ length: 42 }, (_, n) => [
     { site, url: `/${n}`, visitor: "v", dimensions: { author: `Author ${n % 21}` } },
@@ -151,8 +151,7 @@ test("the 21st author with several stories has conversions, and no made-up visit
   await cluster.send(events.flat());
   await openPurchases(page, site);
   await page.getByTestId("goal-author").getByRole("button", { name: "Show all" }).click();
-  await expect(rows(page, "author").filter({ hasText: /21100%$/ })).toHaveCount(20);
-  await expect(rows(page, "author").filter({ hasText: /2––$/ })).toHaveCount(1);
+  await expect(rows(page, "author").filter({ hasText: /21100%$/ })).toHaveCount(21);
 });
 
 test("a goal reaches back, and does not call an unknown visit one without a story", async ({ page }) => {

@@ -50,6 +50,11 @@ export function groupRows<Row>(rows: readonly Row[], key: (row: Row) => string):
   return groups;
 }
 
+/** Returns true if some events have a value of the dimension. */
+export function hasValues(answer: Answer | undefined, dimension: string, measure: string): boolean {
+  return entries(answer).some((row) => text(row, dimension) !== "" && number(row[measure]) !== 0);
+}
+
 export function sum(rows: readonly Entry[], column: string): number {
   return rows.reduce((total, row) => total + (number(row[column]) ?? 0), 0);
 }

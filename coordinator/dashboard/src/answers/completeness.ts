@@ -3,7 +3,7 @@
 // Owns: the only decision whether data is missing, and its words. Does not own: how it looks (facts.tsx).
 
 import { Cause } from "../gen/tidemark/v1/query_pb";
-import type { Answer } from "../live";
+import type { Answer, Answers } from "../live";
 import { counted, share } from "../text/format";
 
 type Facts = NonNullable<Answer["facts"]>;
@@ -17,8 +17,6 @@ export interface Completeness {
   text: string;
   /** Each missing part with its reason. */
   reasons: string[];
-  /** Cause of the first missing part. */
-  cause?: Cause | undefined;
   /**
    * True if some parts of the cluster did not answer. They are back by themselves, unlike data that is damaged or no
    * longer kept.
@@ -27,7 +25,7 @@ export interface Completeness {
 }
 
 /** Describes what is missing in these answers together. Answers that have not arrived yet say nothing. */
-export function completenessOf(answers: Record<string, Answer | undefined>): Completeness {
+export function completenessOf(answers: Answers): Completeness {
   const facts = Object.values(answers).flatMap((answer) => answer?.facts ?? []);
   const partial = facts.filter(({ complete }) => !complete);
   if (partial.length === 0) return { isComplete: true, text: "All data is included", reasons: [], isTemporary: false };
@@ -38,7 +36,6 @@ export function completenessOf(answers: Record<string, Answer | undefined>): Com
     isComplete: false,
     text: missingInWords(Math.max(...partial.map(missingShare)), partial.length === facts.length),
     reasons: more > 0 ? [...reasons.slice(0, MAX_REASONS), counted(more, "more reasons")] : reasons,
-    cause: missing[0]?.cause,
     isTemporary: missing.some(({ shards }) => shards > 0),
   };
 }
@@ -49,6 +46,11 @@ export function completenessOf(answers: Record<string, Answer | undefined>): Com
  */
 export function ifComplete(answer: Answer | undefined): Answer | undefined {
   return answer?.facts?.complete === false ? undefined : answer;
+}
+
+/** Returns an answer with `versus` only if its earlier period is a basis for a comparison. */
+export function ifComparable(answer: Answer | undefined): Answer | undefined {
+  return answer?.facts?.versusHardlyCounted ? undefined : ifComplete(answer);
 }
 
 function missingInWords(part: number, isEverywhere: boolean): string {

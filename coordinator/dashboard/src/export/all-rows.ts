@@ -1,17 +1,17 @@
 // All rows of a query, however many there are. The coordinator sends that many only as CSV.
 
-import type { Query } from "../live";
+import type { Filter, Query } from "../live";
 import { authorization } from "../live/token";
 import { type Entry, number } from "../answers/answer";
-
-type Filters = NonNullable<Query["filters"]>;
+import { TITLE } from "../queries/pages";
+import { valueName } from "../text/names";
 
 /** Returns the address of the export, relative to the page. */
 export function exportPath({
-  site = "",
+  site,
   from = "",
   to = "",
-  measures = [],
+  measures,
   groupBy = [],
   orderBy = "",
   filters = [],
@@ -30,7 +30,7 @@ export function exportPath({
   return `v1/query?${parameters}`;
 }
 
-function conditionOf({ dimension = "", in: values = [], notIn = [], contains }: Filters[number]): string {
+function conditionOf({ dimension, in: values = [], notIn = [], contains }: Filter): string {
   if (contains !== undefined) return `${dimension}*=${contains}`;
   return notIn.length > 0 ? `${dimension}!=${notIn.map(listed).join()}` : `${dimension}=${values.map(listed).join()}`;
 }
@@ -45,7 +45,7 @@ export async function allRows(query: Query): Promise<Entry[]> {
   const response = await fetch(exportPath(query), { headers: authorization() });
   if (!response.ok || response.headers.get("x-tidemark-complete") === "false")
     throw new Error("the export is not complete");
-  const order = query.orderBy || (query.measures?.[0] ?? "");
+  const order = query.orderBy || (query.measures[0] ?? "");
   // Large exports have no order.
   return parseExport(await response.text(), query.groupBy ?? []).sort(
     (a, b) => (number(b[order]) ?? 0) - (number(a[order]) ?? 0),
@@ -73,6 +73,8 @@ function entryOf(columns: string[], cells: string[], groups: readonly string[]):
   return Object.fromEntries(
     columns.map((column, at) => {
       const cell = cells[at] ?? "";
+      // The export names a missing headline.
+      if (column === TITLE && cell === valueName("title", "")) return [column, ""];
       if (groups.includes(column)) return [column, cell];
       return [column, cell === "" ? null : Number(cell)];
     }),

@@ -2,12 +2,11 @@
 
 import { useState } from "preact/hooks";
 import type { Answer, Query } from "../live";
-import { type Scope, hasTitles, titlesOf } from "../queries";
+import type { Scope } from "../queries";
 import { Icon } from "../parts/icon";
 import { Menu } from "../parts/menu";
 import { allRows } from "./all-rows";
-import { type Entry, text } from "../answers/answer";
-import { OTHER, valueName } from "../text/names";
+import type { Entry } from "../answers/answer";
 import { csvOf, fileName } from "./saved-file";
 import { type SheetOptions, sheetOf } from "./spreadsheet";
 
@@ -29,7 +28,7 @@ export function Export({ name, scope, rows, all, extra, ...options }: Props) {
     <div class="export">
       <Menu id="export" label={`Export ${name}`} summary={<Icon name="save" />}>
         {isPart ? (
-          <SaveAll name={name} scope={scope} all={all} extra={extra} titles={options.titles}>
+          <SaveAll name={name} scope={scope} all={all} extra={extra}>
             Save all rows as CSV
           </SaveAll>
         ) : (
@@ -53,7 +52,7 @@ export function Export({ name, scope, rows, all, extra, ...options }: Props) {
   );
 }
 
-interface SaveAllProps extends Pick<Props, "name" | "scope" | "extra" | "titles"> {
+interface SaveAllProps extends Pick<Props, "name" | "scope" | "extra"> {
   all: Query;
   children: string;
 }
@@ -61,14 +60,13 @@ interface SaveAllProps extends Pick<Props, "name" | "scope" | "extra" | "titles"
 const FAILED_MS = 6_000;
 
 /** Button that saves all rows of a query. */
-export function SaveAll({ name, scope, all, extra = [], titles, children }: SaveAllProps) {
+export function SaveAll({ name, scope, all, extra = [], children }: SaveAllProps) {
   const [state, setState] = useState<"" | "Saving …" | "Failed, try again">("");
   const start = async () => {
     setState("Saving …");
     try {
       const rows = [...(await allRows(all)), ...extra];
-      const headlines = new Map([...(titles ?? []), ...(await allTitles(all, scope))]);
-      save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows, scope, { titles: headlines }))));
+      save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows, scope))));
       setState("");
     } catch {
       setState("Failed, try again");
@@ -92,20 +90,6 @@ export function SaveAll({ name, scope, all, extra = [], titles, children }: Save
 /** Returns the query for all rows if the answer has only the first ones. */
 export function moreRows(answer: Answer | undefined, all: () => Query): Query | undefined {
   return answer?.facts?.truncated ? all() : undefined;
-}
-
-/** Returns the most frequent headline of each page of a query. */
-async function allTitles(query: Query, scope: Scope): Promise<Map<string, string>> {
-  const titles = new Map<string, string>();
-  if (!query.groupBy?.includes("url") || !hasTitles(scope.schema)) return titles;
-  // The export names a missing title.
-  const placeholders = ["", OTHER, valueName("title", "")];
-  for (const row of await allRows(titlesOf(query, scope))) {
-    const key = text(row, "site") + text(row, "url");
-    const title = text(row, "title");
-    if (!placeholders.includes(title) && !titles.has(key)) titles.set(key, title);
-  }
-  return titles;
 }
 
 function blob(type: string, content: string): Blob {

@@ -4,6 +4,7 @@
 
 import { own } from "../data/own";
 import type { Scope } from "../queries";
+import { TITLE } from "../queries/pages";
 import { mainMeasure } from "../state/schema";
 import { zoneTitle } from "../state/zone";
 import { type Entry, number, text } from "../answers/answer";
@@ -11,8 +12,6 @@ import { measureTitle } from "../text/measures";
 import { dimensionTitle, valueName } from "../text/names";
 
 export interface SheetOptions {
-  /** Headlines by site and URL. */
-  titles?: ReadonlyMap<string, string> | undefined;
   /** Columns to keep. The default is all. */
   columns?: readonly string[] | undefined;
   /** Headings of columns that do not cover the range of the view. */
@@ -25,17 +24,13 @@ type Column = [heading: string, cell: (row: Entry) => string | number | null];
 const VERSUS = "versus.";
 
 /** Returns the rows with headings as their keys. */
-export function sheetOf(
-  rows: Entry[],
-  scope: SheetScope,
-  { titles, columns: kept, headings }: SheetOptions = {},
-): Entry[] {
-  const names = Object.keys(rows[0] ?? {}).filter((name) => kept?.includes(name) ?? true);
+export function sheetOf(rows: Entry[], scope: SheetScope, { columns: kept, headings }: SheetOptions = {}): Entry[] {
+  const names = Object.keys(rows[0] ?? {}).filter((name) => name !== TITLE && (kept?.includes(name) ?? true));
   const columns = names.map((name): Column => {
     const [heading, cell] = columnOf(name, names, scope);
     return [own(headings, name) ?? heading, cell];
   });
-  if (titles?.size) columns.unshift(["Headline", (row) => titles.get(text(row, "site") + text(row, "url")) ?? ""]);
+  if (rows.some((row) => row[TITLE])) columns.unshift(["Headline", (row) => text(row, TITLE)]);
   return rows.map((row) => Object.fromEntries(columns.map(([heading, cell]) => [heading, cell(row)])));
 }
 

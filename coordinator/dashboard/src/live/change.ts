@@ -3,7 +3,15 @@
 // Owns: the new rows that follow from a change.
 // Does not own: receiving changes (stream.ts).
 
-import type { Answer as WireAnswer, Facts, Row, Value } from "../gen/tidemark/v1/query_pb";
+import { create } from "@bufbuild/protobuf";
+import {
+  type Answer as WireAnswer,
+  type Facts,
+  FactsSchema,
+  type Failure,
+  type Row,
+  type Value,
+} from "../gen/tidemark/v1/query_pb";
 import type { Change, PlacedRow } from "../gen/tidemark/v1/live_pb";
 
 /** Text, number, or null for a missing number. */
@@ -15,6 +23,9 @@ export interface Answer {
   rows: Cell[][];
   facts: Facts | undefined;
 }
+
+/** Answers by the names of their queries. */
+export type Answers = Record<string, Answer | undefined>;
 
 /** Converts a value. Counts above 2^53 lose their last digits, which does not matter on a screen. */
 export function cellOf(value: Value): Cell {
@@ -36,6 +47,12 @@ export function cellsOf(row: Row | undefined): Cell[] {
 
 export function answerOf({ columns, rows, facts }: WireAnswer): Answer {
   return { columns, rows: rows.map(cellsOf), facts };
+}
+
+/** Returns the answer of a query that has failed: all its data is missing. */
+export function failedAnswer({ code, message, cause }: Failure): Answer {
+  const missing = [{ shards: code === "unavailable" ? 1 : 0, share: 1, reason: message, cause }];
+  return { columns: [], rows: [], facts: create(FactsSchema, { missing }) };
 }
 
 /** Returns the new answer, or undefined if the change does not fit the answer. */

@@ -5,59 +5,54 @@
 
 import { createClient } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
+import { Screens } from "../gen/tidemark/v1/screen_pb";
 import { Analytics } from "../gen/tidemark/v1/services_pb";
-import { LiveQueries, keyOf } from "./stream";
-import type { LiveState, Queries, Query } from "./stream";
+import { type Answers, answerOf, failedAnswer } from "./change";
+import { type Queries, toSubscriptions } from "./request";
+import { CONNECTING, LiveQueries } from "./stream";
 import { withSession } from "./token";
 
-export type { Answer, Cell } from "./change";
+export type { Answer, Answers, Cell } from "./change";
 export type { Connection } from "./keep-open";
 export { refusalOf } from "./refusal";
-export type { LiveState, Query, Queries } from "./stream";
+export type { Filter, Query, Queries } from "./request";
 
 /** Address of the coordinator that served the page, with a slash at the end. A proxy can serve both below any path. */
 export const SERVER = new URL(".", location.href).href;
 
+const transport = createGrpcWebTransport({ baseUrl: SERVER, interceptors: [withSession] });
+
 /** Client for that coordinator. */
-export const client = createClient(Analytics, createGrpcWebTransport({ baseUrl: SERVER, interceptors: [withSession] }));
+export const client = createClient(Analytics, transport);
+
+/** Returns answers to these queries from one request. */
+export async function askOnce(queries: Queries, timeoutMs: number): Promise<Answers> {
+  const asked = toSubscriptions(queries);
+  const { outcomes } = await createClient(Screens, transport).ask(
+    { queries: asked.map(({ query }) => query) },
+    { timeoutMs },
+  );
+  const answers = outcomes.map(({ answer, failure }) => (answer ? answerOf(answer) : failure && failedAnswer(failure)));
+  return Object.fromEntries(asked.map(({ name }, at) => [name, answers[at]]));
+}
 
 /**
  * Returns answers to these queries, and keeps them up to date. Call it once per page, because all queries share one
  * stream. Answers to unchanged queries stay available while others load. An answer is the same object until it changes.
  */
-export function useLive(queries: Queries, everyMs = 1_000): LiveState {
-  const [state, setState] = useState<LiveState>({
-    answers: {},
-    queries: {},
-    error: undefined,
-    connection: { state: "connecting" },
-  });
-  const live = useRef<LiveQueries | undefined>(undefined);
-  const last = useRef(queries);
-  if (!isSame(last.current, queries)) last.current = queries;
-  const current = last.current;
-  useEffect(() => {
-    const opened = new LiveQueries(client, setState, everyMs);
-    live.current = opened;
-    return () => opened.close();
-  }, [everyMs]);
-  useEffect(() => live.current?.setQueries(current), [current, everyMs]);
-  return useMemo(() => only(state, current), [state, current]);
-}
-
-function isSame(a: Queries, b: Queries): boolean {
-  const names = Object.keys(a);
-  return names.length === Object.keys(b).length && names.every((name) => a[name] === b[name]);
-}
-
-/** Removes answers to earlier queries of the same name. */
-function only(state: LiveState, queries: Queries): LiveState {
-  if (state.queries === queries) return state;
-  const current = Object.entries(state.answers).filter(([name]) => isEqual(state.queries[name], queries[name]));
-  return { ...state, answers: Object.fromEntries(current) };
-}
-
-function isEqual(a: Query | undefined, b: Query | undefined): boolean {
-  return a === b || (a !== undefined && b !== undefined && keyOf(a) === keyOf(b));
+export function useLive(queries: Queries, everyMs = 1_000) {
+  const [{ outcomes, error, connection }, setState] = useState(CONNECTING);
+  const [live] = useState(() => new LiveQueries(client, setState));
+  const asked = toSubscriptions(queries, everyMs);
+  useEffect(() => () => live.close(), []);
+  useEffect(() => live.replace(asked), [asked.map(({ key }) => key).join(), everyMs]);
+  const answers: Answers = Object.fromEntries(asked.map(({ name, key }) => [name, outcomes.get(key)?.answer]));
+  return {
+    answers,
+    isLoaded: asked.every(({ key, query }) => query.isLate || outcomes.has(key)),
+    /** Message about an invalid or forbidden query, with the remedy. */
+    error: error ?? asked.map(({ key }) => outcomes.get(key)?.refusal).find(Boolean),
+    connection,
+  };
 }

@@ -30,6 +30,8 @@ export interface Stream<Message> {
   onLost: (connection: Connection) => void;
   /** No attempt follows. */
   onRefused: (reason: string) => void;
+  /** Refusal after which another attempt follows nevertheless. */
+  retried?: Code;
   /** Time without a message after which the stream is lost. A connection can hang without an error. */
   silenceMs?: number;
 }
@@ -40,13 +42,14 @@ export function keepOpen<Message>(stream: Stream<Message>): Stop {
   return poll(async (stopped) => {
     const error = await read(stream, backoff, stopped).catch(ConnectError.from);
     if (stopped.aborted) return DONE;
-    const reason = error && refusalOf(error);
+    const isRetried = error && [Code.ResourceExhausted, stream.retried].includes(error.code);
+    const reason = error && !isRetried ? refusalOf(error) : undefined;
     if (reason !== undefined) {
       stream.onRefused(reason);
       return DONE;
     }
     const pauseMs = backoff.next();
-    const refusal = error?.code === Code.ResourceExhausted && error.rawMessage;
+    const refusal = isRetried && error.rawMessage;
     stream.onLost({ state: "lost", retryAtMs: Date.now() + pauseMs, ...(refusal && { refusal }) });
     return pauseMs;
   });

@@ -6,55 +6,51 @@
 // Browsers open at most six connections to a host, so a page has only one stream. When the queries change, the stream
 // is opened again. Unchanged queries resume, and their answers stay on the screen until newer ones arrive.
 
-import { create, toBinary } from "@bufbuild/protobuf";
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { Client } from "@connectrpc/connect";
-import { QuerySchema } from "../gen/tidemark/v1/query_pb";
+import { type Client, Code } from "@connectrpc/connect";
 import type { Update } from "../gen/tidemark/v1/live_pb";
 import type { Analytics } from "../gen/tidemark/v1/services_pb";
-import { answerOf, applyChange } from "./change";
-import type { Answer } from "./change";
+import { type Answer, answerOf, applyChange, failedAnswer } from "./change";
 import { type Connection, keepOpen } from "./keep-open";
 import type { Stop } from "./poll";
+import type { Subscriptions } from "./request";
 
-export type Query = MessageInitShape<typeof QuerySchema>;
-export type Queries = Record<string, Query>;
-
-/** Answers and connection state of a page. */
-export interface LiveState {
-  answers: Record<string, Answer | undefined>;
-  /** Queries that the answers belong to. */
-  queries: Queries;
+interface Outcome {
+  answer?: Answer;
   /** Message about an invalid or forbidden query, with the remedy. */
+  refusal?: string;
+  resume?: string;
+}
+
+export interface StreamState {
+  /** By the key of the subscription. */
+  outcomes: ReadonlyMap<string, Outcome>;
+  /** Message about a refusal of the whole request. */
   error: string | undefined;
   connection: Connection;
 }
 
+export const CONNECTING: StreamState = { outcomes: new Map(), error: undefined, connection: { state: "connecting" } };
+
+const REFUSALS = ["invalid_argument", "permission_denied"];
 /** Longest overlap of two streams. The browser may have no connection left for the second. */
 const HANDOVER_MS = 500;
 /** Time after which a hidden page closes its connection. */
 const HIDDEN_MS = 60_000;
 
-interface CachedAnswer {
-  answer: Answer | undefined;
-  resume: string;
-}
-
 export class LiveQueries {
-  private readonly cache = new Map<string, CachedAnswer>();
-  private queries: [name: string, key: string, query: Query][] = [];
+  private readonly cache = new Map<string, Outcome>();
+  private subscriptions: Subscriptions = [];
   private stopStream: Stop | undefined;
   /** A stream stays open until its successor has subscribed, or the coordinator would drop the answers in progress. */
   private stopReplaced: Stop | undefined;
-  private state: LiveState = { answers: {}, queries: {}, error: undefined, connection: { state: "connecting" } };
+  private state = CONNECTING;
   private isHidden = false;
   private hiding: ReturnType<typeof setTimeout> | undefined;
   private reporting: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
     private readonly client: Pick<Client<typeof Analytics>, "subscribe">,
-    private readonly onState: (state: LiveState) => void,
-    private readonly everyMs: number,
+    private readonly onState: (state: StreamState) => void,
   ) {
     document.addEventListener("visibilitychange", this.onVisibility);
     // A page that returns from the back/forward cache then resumes at once, and shows no outage.
@@ -62,27 +58,13 @@ export class LiveQueries {
   }
 
   /** Replaces the queries. */
-  setQueries(requested: Queries): void {
-    const queries = Object.entries(requested).map(([name, query]): [string, string, Query] => [
-      name,
-      keyOf(query),
-      query,
-    ]);
-    if (
-      queries.length === this.queries.length &&
-      queries.every(([name, key], at) => this.queries[at]?.[0] === name && this.queries[at]?.[1] === key)
-    ) {
-      this.update({ queries: requested });
-      return;
-    }
-    const keys = new Set(queries.map(([, key]) => key));
-    const awaitsAnswers =
-      this.state.connection.state === "connected" &&
-      this.queries.some(([, key]) => keys.has(key) && !this.cache.has(key));
-    this.queries = queries;
+  replace(subscriptions: Subscriptions): void {
+    const keys = new Set(subscriptions.map(({ key }) => key));
+    const overlaps = this.state.connection.state === "connected" && this.subscriptions.some(({ key }) => keys.has(key));
+    this.subscriptions = subscriptions;
     for (const key of [...this.cache.keys()]) if (!keys.has(key)) this.cache.delete(key);
-    this.update({ error: undefined, queries: requested });
-    this.open(awaitsAnswers);
+    this.update({ error: undefined });
+    this.open(overlaps);
   }
 
   close(): void {
@@ -91,7 +73,7 @@ export class LiveQueries {
     clearTimeout(this.hiding);
     clearTimeout(this.reporting);
     this.stop();
-    this.queries = [];
+    this.subscriptions = [];
   }
 
   private readonly onVisibility = (): void => {
@@ -114,30 +96,27 @@ export class LiveQueries {
     this.stopReplaced?.();
   }
 
-  private open(awaitsAnswers = false): void {
+  private open(overlaps = false): void {
     this.stopReplaced?.();
     this.stopReplaced = this.stopStream;
-    if (awaitsAnswers && this.stopReplaced) setTimeout(this.stopReplaced, HANDOVER_MS);
+    if (overlaps && this.stopReplaced) setTimeout(this.stopReplaced, HANDOVER_MS);
     else this.stop();
-    if (this.queries.length > 0 && !this.isHidden) this.stopStream = this.subscribe();
+    if (this.subscriptions.length > 0 && !this.isHidden) this.stopStream = this.subscribe();
   }
 
   private subscribe(): Stop {
-    // Equal queries share an answer, to which each change must be applied once.
-    const queries = this.queries.filter(([, key], at, all) => all.findIndex(([, other]) => other === key) === at);
+    const asked = this.subscriptions;
     const stop: Stop = keepOpen({
       open: (signal) => {
-        const subscriptions = queries.map(([, key, query]) => ({
-          query,
-          everyMs: this.everyMs,
-          resume: this.cache.get(key)?.resume ?? "",
-        }));
-        return this.client.subscribe({ subscriptions }, { signal });
+        const subscriptions = asked.map((one) => ({ ...one, resume: this.cache.get(one.key)?.resume ?? "" }));
+        return this.client.subscribe({ subscriptions, screen: true }, { signal });
       },
+      // Only a coordinator up to 0.4.0 calls a whole screen invalid. During an upgrade, the next one may be newer.
+      retried: Code.InvalidArgument,
       onMessage: (update) => {
         if (isReplaced()) return;
         this.stopReplaced?.();
-        this.applyUpdate(queries[update.subscription]?.[1], update);
+        this.applyUpdate(asked[update.subscription]?.key, update);
       },
       onLost: (connection) => {
         if (!isReplaced()) this.update({ connection });
@@ -153,8 +132,13 @@ export class LiveQueries {
   /** Throws if the update does not fit the current answer. The query then starts again. */
   private applyUpdate(key: string | undefined, update: Update): void {
     if (key === undefined) return;
-    const { kind, resume } = update;
-    if (kind.case === "answer") {
+    const { kind, resume, failure, more } = update;
+    if (failure) {
+      this.cache.set(
+        key,
+        REFUSALS.includes(failure.code) ? { refusal: failure.message } : { answer: failedAnswer(failure) },
+      );
+    } else if (kind.case === "answer") {
       this.cache.set(key, { answer: answerOf(kind.value), resume });
     } else if (kind.case === "change") {
       const before = this.cache.get(key)?.answer;
@@ -165,22 +149,15 @@ export class LiveQueries {
       }
       this.cache.set(key, { answer, resume });
     }
-    this.update({ connection: { state: "connected" }, error: undefined });
+    if (!more) this.update({ connection: { state: "connected" }, error: undefined });
   }
 
-  private update(change: Partial<LiveState>): void {
-    const answers: LiveState["answers"] = {};
-    for (const [name, key] of this.queries) answers[name] = this.cache.get(key)?.answer;
-    this.state = { ...this.state, ...change, answers };
+  private update(change: Partial<StreamState>): void {
+    this.state = { ...this.state, ...change, outcomes: new Map(this.cache) };
     // Updates of several queries arrive together, and are shown together.
     this.reporting ??= setTimeout(() => {
       this.reporting = undefined;
       this.onState(this.state);
     });
   }
-}
-
-/** Returns the same key for equal queries. */
-export function keyOf(query: Query): string {
-  return toBinary(QuerySchema, create(QuerySchema, query)).join();
 }

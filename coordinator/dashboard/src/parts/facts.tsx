@@ -1,7 +1,7 @@
 // Completeness, freshness and precision of answers, as the page shows them.
 
 import { own } from "../data/own";
-import type { Answer, LiveState } from "../live";
+import type { Answer, Answers } from "../live";
 import { UNLISTED, VISIT_PAGES } from "../queries/panels";
 import { useSharedLink } from "../state/shared-link";
 import { zoneTitle } from "../state/zone";
@@ -12,7 +12,7 @@ import { counted, duration, share } from "../text/format";
 type Facts = NonNullable<Answer["facts"]>;
 
 /** Banner for incomplete answers. */
-export function PartialBanner({ answers }: { answers: LiveState["answers"] }) {
+export function PartialBanner({ answers }: { answers: Answers }) {
   const { isComplete, text, reasons, isTemporary } = completenessOf(answers);
   return (
     <div role="status" aria-live="polite">
@@ -78,7 +78,7 @@ interface FactsProps {
   /** Facts of the totals. */
   facts: Facts | undefined;
   /** All answers of the view. */
-  answers: LiveState["answers"];
+  answers: Answers;
 }
 
 /** Line with the facts of a view: the completeness of all answers, and the events of the totals. */

@@ -1,26 +1,22 @@
 // Row of the main numbers of a time range, each against the usual.
 //
-// Does not own: the queries (queries/index.ts), the verdicts (queries/usual/period.ts).
+// Does not own: the queries (queries/index.ts), the verdicts (the coordinator).
 
 import type { ComponentChildren } from "preact";
 import { type Entry, entries, figure, number } from "../answers/answer";
-import { ifComplete } from "../answers/completeness";
+import { ifComparable, ifComplete } from "../answers/completeness";
 import type { Answer } from "../live";
+import { lacksUsual, readStanding, usualProblem } from "../queries/usual";
 import { isAdditive } from "../state/schema";
 import { NONE, exact } from "../text/format";
 import { countName, isPerCount, measureFormat, perCount, titleFor } from "../text/measures";
-import { type Scope, countOf, figuresOf, hasActive } from "../queries";
-import type { Usual } from "../queries/usual/hooks";
+import { type Scope, countOf, figuresOf, hasActive, shownMeasure } from "../queries";
 import { UsualMark } from "./usual/mark";
-import { countStanding, valueStanding } from "../queries/usual/period";
 import { errorOf } from "./facts";
 import { memo } from "./memo";
 import { Trend } from "./trend";
 
-const LOWER_IS_BETTER = /^(bounce_rate|exit_rate|load_ms)\b/;
-
-interface Props extends Record<"active" | "totals" | "ended", Answer | undefined> {
-  usual: Usual;
+interface Props extends Record<"active" | "totals" | "ended" | "usual", Answer | undefined> {
   scope: Scope;
 }
 
@@ -29,10 +25,11 @@ export const Figures = memo((props: Props) => {
   const count = countOf(scope);
   return (
     <dl class="panel figures" aria-label="Figures">
-      {figuresOf(scope).map((measure) => {
+      {/* The totals decide how many figures share the row. */}
+      {(totals ? figuresOf(scope) : [count]).map((measure) => {
         const value = read(entries(totals)[0], measure, count);
         // Without visits or reading times, their numbers would always be empty.
-        if (measure !== scope.measure && !isCount(measure) && totals && value === null) return null;
+        if (measure !== scope.measure && !isCount(measure) && value === null) return null;
         const title = isPerCount(measure) ? `Time per ${countName(count)}` : titleFor(measure, scope.audience);
         return (
           <Figure
@@ -42,11 +39,11 @@ export const Figures = memo((props: Props) => {
             value={totals ? measureFormat(measure)(value ?? (isCount(measure) ? 0 : null)) : NONE}
             error={errorOf(totals?.facts, measure)}
           >
-            <Comparison {...props} measure={measure} />
+            {ifComplete(totals) && <Comparison {...props} measure={measure} count={count} />}
           </Figure>
         );
       })}
-      {hasActive(scope) && (
+      {totals && hasActive(scope) && (
         <Figure
           id="active"
           title="Reading now"
@@ -60,22 +57,32 @@ export const Figures = memo((props: Props) => {
   );
 });
 
+interface ComparisonProps extends Pick<Props, "ended" | "usual" | "scope"> {
+  measure: string;
+  /** Measure of the first figure. Only that one says why a comparison is missing. */
+  count: string;
+}
+
 /** Compares with the usual. A range that has none is compared with an earlier period, without a verdict. */
-function Comparison({ totals, ended, usual: { value: period, problem }, scope, measure }: Props & { measure: string }) {
-  const count = countOf(scope);
-  if (!ifComplete(totals)) return null;
-  if (problem !== undefined) return measure === count ? <span title={problem}>usual not known</span> : null;
-  if (period) {
-    const standing = isCount(measure)
-      ? countStanding(period, measure)
-      : valueStanding(period, (row) => read(row, measure, count));
+export function Comparison({ ended, usual, scope, measure, count }: ComparisonProps) {
+  if (!lacksUsual(scope.range, usual, count)) {
+    const problem = usualProblem(usual);
+    if (problem !== undefined) return measure === count ? <span title={problem}>usual not known</span> : null;
     return (
-      <UsualMark standing={standing} format={measureFormat(measure)} isLowerBetter={LOWER_IS_BETTER.test(measure)} />
+      <UsualMark
+        standing={readStanding(entries(usual)[0], shownMeasure(measure, scope))}
+        format={measureFormat(measure)}
+      />
     );
   }
-  // Without earlier events, only the count says so.
-  if (period === undefined || !ifComplete(ended) || (measure !== count && !figure(ended, `versus.${count}`)))
-    return null;
+  if (!ifComplete(ended)) return null;
+  const earlier = figure(ended, `versus.${count}`);
+  if (!earlier || !ifComparable(ended))
+    return measure === count ? (
+      <span>
+        {earlier ? "hardly counted" : "nothing"} {scope.range.versusLabel}
+      </span>
+    ) : null;
   const [row] = entries(ended);
   return (
     <Trend

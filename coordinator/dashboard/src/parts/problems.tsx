@@ -1,10 +1,9 @@
 // Messages of a view about refused queries and incomplete answers.
 
 import { useEffect } from "preact/hooks";
-import type { Connection, LiveState } from "../live";
+import type { Answers, Connection } from "../live";
 import type { Address } from "../state/address";
-import { lacksHours } from "../answers/completeness";
-import { type Navigate, avoidOldHours } from "../state/hooks";
+import type { Navigate } from "../state/hooks";
 import type { Schema } from "../state/schema";
 import { PartialBanner } from "./facts";
 
@@ -34,15 +33,24 @@ export function Refusal({ reason }: { reason: string }) {
   );
 }
 
-export function Problems({ known, answers }: { known: LiveState; answers: LiveState["answers"] }) {
-  const needsWholeDays = Object.values(known.answers).some(lacksHours);
-  useEffect(() => {
-    if (needsWholeDays) avoidOldHours();
-  }, [needsWholeDays]);
+export function Problems({
+  error,
+  notice,
+  reported,
+}: {
+  error?: string | undefined;
+  notice: string | undefined;
+  reported: Answers;
+}) {
   return (
     <div class="troubles">
-      {known.error !== undefined && <Refusal reason={known.error} />}
-      <PartialBanner answers={answers} />
+      {notice !== undefined && (
+        <p class="band" data-kind="note" data-testid="untold">
+          {notice}
+        </p>
+      )}
+      {error !== undefined && <Refusal reason={error} />}
+      <PartialBanner answers={reported} />
     </div>
   );
 }

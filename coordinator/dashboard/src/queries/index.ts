@@ -2,12 +2,14 @@
 //
 // Does not own: the presentation of the answers.
 
-import type { Query } from "../live";
-import { linkOf, typedUrl } from "../text/names";
+import type { Filter, Queries, Query } from "../live";
 import type { Address, Filters } from "../state/address";
 import type { Range } from "../state/ranges";
 import { type Schema, mainMeasure, measuresOf } from "../state/schema";
-import { type PanelChoice, canDivide, isSource } from "./panels";
+import { isPerCount } from "../text/measures";
+import { pageColumns } from "./pages";
+import { type PanelChoice, canDivide, isSource, substitutes } from "./panels";
+import { canHaveUsual, versusUsual } from "./usual";
 
 /** Number of rows of the table of URLs, and of the other tables. */
 export const TOP_URLS = 18;
@@ -17,7 +19,7 @@ export const MORE_VALUES = 500;
 /** Maximum number of rows of a query. */
 export const ALL_URLS = 10_000;
 const PERCENTILES = ["p50", "p95", "p99"];
-const RECENT = { from: "-5m", to: "now" };
+export const LAST_MINUTES = { from: "-5m", to: "now" };
 
 /** Settings that queries follow from. */
 export interface Scope extends Pick<Address, "site" | "where" | "audience" | "panels"> {
@@ -29,17 +31,8 @@ export interface Scope extends Pick<Address, "site" | "where" | "audience" | "pa
   isPage?: boolean;
 }
 
-export interface Page {
-  /** Empty for the site of the address. */
-  site: string;
-  url: string;
-}
-
-type QueryFilters = { dimension: string; in?: string[]; notIn?: string[]; contains?: string }[];
-type Queries = Record<string, Query>;
-
-export function filtersOf(where: Filters, audience: Address["audience"] = "people"): QueryFilters {
-  const filters: QueryFilters = Object.entries(where).map(([dimension, values]) => ({ dimension, in: [...values] }));
+export function filtersOf(where: Filters, audience: Address["audience"] = "people"): Filter[] {
+  const filters: Filter[] = Object.entries(where).map(([dimension, values]) => ({ dimension, in: [...values] }));
   return audience === "bots"
     ? [...filters.filter(({ dimension }) => dimension !== "device"), { dimension: "device", in: ["bot"] }]
     : filters;
@@ -92,22 +85,37 @@ export function loadOf({ schema, audience }: Pick<Scope, "schema" | "audience">)
 
 const unique = (...names: string[]) => [...new Set(names)];
 
+/** Returns the query for the count of a view. Queries that keep its range and filters share one pass over the data. */
+export function countQuery(scope: Scope): Query & { filters: Filter[] } {
+  const { site, range, where, audience } = scope;
+  return { site, from: range.from, to: range.to, filters: filtersOf(where, audience), measures: [countOf(scope)] };
+}
+
+/** Returns the measure whose number a figure shows. */
+export function shownMeasure(measure: string, scope: Scope): string {
+  return isPerCount(measure) ? `${measure}/${countOf(scope)}` : measure;
+}
+
 /** Returns the queries for the figures and the charts. */
 export function overviewQueries(scope: Scope): Queries {
-  const { site, range, where, audience, measure } = scope;
+  const { range, measure } = scope;
   const { granularity, versus, compared } = range;
-  const of = { site, filters: filtersOf(where, audience) };
-  const whole = { ...of, from: range.from, to: range.to };
+  const whole = countQuery(scope);
+  const steps = { ...whole, granularity, measures: [measure] };
   const figures = figuresOf(scope);
   const load = loadOf(scope);
   const queries: Queries = {
-    totals: { ...whole, granularity: "all", measures: unique(...figures, ...load) },
-    series: { ...whole, granularity, measures: unique(measure, ...load), ...(range.comparesSteps && { versus }) },
+    totals: { ...whole, measures: unique(...figures, ...load) },
+    series: { ...steps, measures: unique(measure, ...load), ...(range.comparesSteps && { versus }) },
   };
-  if (hasActive(scope)) queries["active"] = { ...of, ...RECENT, granularity: "all", measures: ["active"] };
+  if (hasActive(scope)) queries["active"] = { ...whole, ...LAST_MINUTES, measures: ["active"] };
   if (compared) {
-    queries["ended"] = { ...of, ...compared, granularity: "all", measures: figures, versus };
-    if (granularity === "1d") queries["earlier"] = { ...of, ...compared, granularity, measures: [measure], versus };
+    queries["ended"] = { ...whole, ...compared, measures: figures, versus };
+    if (granularity === "1d") queries["earlier"] = { ...steps, ...compared, versus };
+  }
+  if (canHaveUsual(range)) {
+    queries["usual"] = versusUsual({ ...whole, measures: figures.map((name) => shownMeasure(name, scope)) });
+    queries["usualSteps"] = versusUsual({ ...steps, fill: true });
   }
   return queries;
 }
@@ -117,19 +125,21 @@ export function hasActive({ schema, audience, range }: Pick<Scope, "schema" | "a
   return range.end === undefined && audience === "people" && schema.measures.has("active");
 }
 
-/**
- * Returns a query for each panel, named `panel.` and the panel, and those for its fallback and for pages of the site
- * itself.
- */
+/** Returns the queries of panels: for their dimensions, for pages of the site itself, and for their substitutes. */
 export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string): Queries {
   const queries: Queries = {};
-  for (const { name, dimension, fallback } of panels) {
-    const limit = opened === name ? MORE_VALUES : TOP_VALUES + 1;
-    queries[`panel.${name}`] = valuesQuery(scope, dimension, limit);
-    if (fallback !== undefined) queries[`panel.${name}.fallback`] = valuesQuery(scope, fallback, limit);
-    if (isApart(scope, dimension)) {
-      const filters = [...filtersOf(scope.where, scope.audience), { dimension: "channel", in: ["internal"] }];
-      queries[`panel.${name}.internal`] = { ...valuesQuery(scope, dimension, 1), groupBy: [], filters } as Query;
+  for (const panel of panels) {
+    const limit = opened === panel.name ? MORE_VALUES : TOP_VALUES + 1;
+    if (isApart(scope, panel.dimension)) {
+      const whole = countQuery(scope);
+      const filters = [...whole.filters, { dimension: "channel", in: ["internal"] }];
+      queries[`internal.${panel.name}`] = { ...whole, measures: [scope.measure], filters };
+    }
+    let fallbackFor: string | undefined;
+    for (const dimension of [panel.dimension, ...substitutes(panel, scope)]) {
+      const name = `panel.${panel.name}.${dimension}`;
+      queries[name] = { ...valuesQuery(scope, dimension, limit), fallbackFor };
+      fallbackFor = name;
     }
   }
   return queries;
@@ -137,19 +147,9 @@ export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string
 
 /** Returns the query for the values of a dimension. */
 export function valuesQuery(scope: Scope, dimension: string, limit = MORE_VALUES): Query {
-  const { site, range, where, audience, measure } = scope;
-  const filters = filtersOf(where, audience);
-  if (isApart(scope, dimension)) filters.push({ dimension: "channel", notIn: ["internal"] });
-  return {
-    site,
-    from: range.from,
-    to: range.to,
-    granularity: "all",
-    measures: [measure],
-    filters,
-    groupBy: [dimension],
-    limit,
-  };
+  const whole = countQuery(scope);
+  if (isApart(scope, dimension)) whole.filters.push({ dimension: "channel", notIn: ["internal"] });
+  return { ...whole, measures: [scope.measure], groupBy: [dimension], limit };
 }
 
 /** Returns true if visitors who come from another page of the site are listed apart. */
@@ -169,91 +169,11 @@ export function allColumns(scope: Scope): string[] {
   return unique(...columnsOf(scope), ...loadOf(scope).filter((name) => name.endsWith("p95")));
 }
 
-/** Returns the columns that identify a page. Several sites can have the same URL. */
-export function pageColumns({ site }: Pick<Scope, "site">): string[] {
-  return site === "*" ? ["site", "url"] : ["url"];
+/** Returns the query for the pages with the largest numbers, and their headlines. */
+export function pagesQuery(scope: Scope, measures: string[], limit: number, orderBy = scope.measure): Query {
+  return { ...countQuery(scope), groupBy: pageColumns(scope, ["title"]), measures, orderBy, limit };
 }
 
-/** Returns the query for the URLs with the largest numbers. */
-export function topUrlsQuery(scope: Scope): Query {
-  const { site, range, where, audience, measure } = scope;
-  const whole = {
-    site,
-    filters: filtersOf(where, audience),
-    from: range.from,
-    to: range.to,
-    granularity: "all",
-    groupBy: pageColumns(scope),
-  };
-  return { ...whole, measures: columnsOf(scope), orderBy: measure, limit: TOP_URLS };
-}
-
-/** Returns the queries for the details of the shown URLs. */
-export function urlDetailQueries(scope: Scope, shown: string[]): Queries {
-  if (shown.length === 0) return {};
-  const { site, range, where, audience, measure, schema } = scope;
-  const { url: _, ...others } = where;
-  const ofShown = {
-    site,
-    filters: [...filtersOf(others, audience), { dimension: "url", in: shown }],
-    from: range.from,
-    to: range.to,
-    groupBy: pageColumns(scope),
-    limit: site === "*" ? MORE_VALUES : shown.length,
-  };
-  const queries: Queries = {};
-  if (hasActive(scope)) queries["urlActive"] = { ...ofShown, ...RECENT, granularity: "all", measures: ["active"] };
-  queries["urlSteps"] = { ...ofShown, granularity: range.granularity, measures: [measure] };
-  if (hasTitles(schema)) queries["urlTitles"] = titlesOf({ ...ofShown, limit: MORE_VALUES }, scope);
-  return queries;
-}
-
-/** Returns true if events can have the title of their page. */
-export function hasTitles({ dimensions }: Schema): boolean {
-  return dimensions.includes("title");
-}
-
-/** Returns the query for the title of a single page. */
-export function titleQuery(scope: Scope): Queries {
-  return hasTitles(scope.schema)
-    ? { title: { ...valuesQuery(scope, "title", 2), measures: [countOf(scope)] } as Query }
-    : {};
-}
-
-/** Returns the query for the titles of the pages of another query. */
-export function titlesOf(query: Query, scope: Scope): Query {
-  return {
-    ...query,
-    granularity: "all",
-    measures: [countOf(scope)],
-    orderBy: "",
-    groupBy: [...pageColumns(scope), "title"],
-  } as Query;
-}
-
-/** Returns the queries for all URLs that a search finds, and for their titles. */
-export function allUrlQueries(scope: Scope, search: string): Queries {
-  const allUrls = allUrlsQuery(scope, search);
-  return { allUrls, ...(hasTitles(scope.schema) && { urlTitles: titlesOf(allUrls, scope) }) };
-}
-
-/** Returns the query for all URLs that a search finds, up to the limit of a query. */
-export function allUrlsQuery(scope: Scope, search: string): Query {
-  const { site, range, where, audience, measure } = scope;
-  const filters = [...filtersOf(where, audience), ...searchFilters(search)];
-  const whole = { site, filters, from: range.from, to: range.to, granularity: "all", groupBy: pageColumns(scope) };
-  return { ...whole, measures: allColumns(scope), orderBy: measure, limit: ALL_URLS };
-}
-
-function searchFilters(search: string): QueryFilters {
-  const link = linkOf(search);
-  const text = typedUrl(search.trim());
-  if (link) return [{ dimension: "url", in: [link.url] }];
-  return text === "" ? [] : [{ dimension: "url", contains: text }];
-}
-
-/** Returns true if a URL contains the searched text. */
-export function isFound(url: string, search: string): boolean {
-  const text = search.trim();
-  return text === "" || linkOf(text) !== undefined || url.includes(typedUrl(text));
+export function withFilters(query: Query, ...filters: Filter[]): Query {
+  return { ...query, filters: [...(query.filters ?? []), ...filters] };
 }

@@ -14,8 +14,6 @@ export interface PanelChoice {
   dimensions: string[];
   /** Chosen dimension. */
   dimension: string;
-  /** Dimension to show instead if the chosen one has no values. Only for a panel without an explicit choice. */
-  fallback: string | undefined;
 }
 
 const SOURCES = ["source", "channel", "campaign", "referrer", "referrer_url"];
@@ -40,6 +38,8 @@ const OF_GOALS = ["currency", ...VISIT_PAGES];
 const OF_VISIT = [...VISIT_SOURCES, ...PLACES, ...DEVICES, ...READER_DIMENSIONS, "visit_entry"];
 /** Measures of whole visits. Pages and sources have only a part of a visit's time and views. */
 const PER_VISIT = ["visit_duration_ms", "views_per_visit"];
+/** A schema can have more dimensions than a request has room for. */
+const MAX_SUBSTITUTES = 24;
 
 /** Returns the panels of a view, those with sources first. */
 export function panelsOf(
@@ -89,18 +89,26 @@ export function panelsOf(
 /** Returns the panel with the dimension that the address names, or none if it has no dimensions. */
 export function choosePanel(name: string, dimensions: string[], panels: Scope["panels"]): PanelChoice[] {
   const dimension = dimensions.find((dimension) => dimension === panels[name]) ?? dimensions[0];
-  return dimension === undefined ? [] : [{ name, dimensions, dimension, fallback: undefined }];
+  return dimension === undefined ? [] : [{ name, dimensions, dimension }];
 }
 
 /**
  * Returns the dimensions that are worth a card in place of an empty one. Events that are posted as JSON may have a
  * referrer, and no source.
  */
-export function substitutes({ dimensions, dimension }: PanelChoice, { schema, measure }: Scope): string[] {
-  if (dimension === "visit_source" && isConversion(schema, measure)) return [];
+export function substitutes(panel: PanelChoice, scope: Scope): string[] {
+  const { dimensions, dimension } = panel;
+  if (isWanted(panel, scope) || (dimension === "visit_source" && isConversion(scope.schema, scope.measure))) return [];
   if (["source", "visit_source"].includes(dimension))
     return dimensions.filter((name) => name !== dimension && ["source", "referrer"].includes(name));
-  return dimensions.filter((name) => name !== dimension && !["title", ...VISIT_PAGES, ...REQUESTS].includes(name));
+  return dimensions
+    .filter((name) => name !== dimension && !["title", ...VISIT_PAGES, ...REQUESTS].includes(name))
+    .slice(0, MAX_SUBSTITUTES);
+}
+
+/** Returns true if the address names the dimension of a panel, so that its card stays without any values. */
+export function isWanted({ name, dimension }: PanelChoice, { panels, where }: Scope): boolean {
+  return panels[name] === dimension || Object.hasOwn(where, dimension);
 }
 
 /** Returns true if each value of the dimension has a number of the measure. */

@@ -47,7 +47,12 @@ export function mainMeasure(schema: Schema): string {
 
 /** Returns true if numbers of steps can be added, so that a pace can follow from them. */
 export function isAdditive(measure: string): boolean {
-  return !measure.includes(".") && !RATIO.test(measure);
+  return !isOfDistribution(measure) && !RATIO.test(measure);
+}
+
+/** Returns true for a percentile or another number of a distribution. */
+export function isOfDistribution(measure: string): boolean {
+  return DISTRIBUTION.some((of) => measure.endsWith(`.${of}`));
 }
 
 /** Returns true if the cluster counts requests of bots. */

@@ -2,6 +2,7 @@
 
 import { own } from "../data/own";
 import type { Audience } from "../state/address";
+import { isOfDistribution } from "../state/schema";
 import { NONE, bytes, capital, duration, exact, fine, share, short } from "./format";
 
 const TITLES: Record<string, string> = {
@@ -48,7 +49,7 @@ export function measureFormat(measure: string): (value: number | null | undefine
   if (isTime(measure)) return duration;
   if (/(^|_)bytes$/.test(measure.split(".")[0] ?? "")) return bytes;
   if (/_rate$/.test(measure)) return (rate) => (typeof rate === "number" ? share(rate) : NONE);
-  return measure.includes(".") || measure.includes("_per_") ? fine : exact;
+  return isOfDistribution(measure) || measure.includes("_per_") ? fine : exact;
 }
 
 /** Returns the format for the axis of a chart. */

@@ -1,16 +1,17 @@
 // Chart of one measure over a time range, in front of the usual. A click or a drag shows a part of the range.
 
 import { useMemo } from "preact/hooks";
+import { entries, seconds } from "../../answers/answer";
 import { type Series, addedUp } from "../../answers/series";
+import type { Answer } from "../../live";
+import { readStanding } from "../../queries/usual";
 import type { Navigate } from "../../state/hooks";
 import type { Note } from "../../state/notes";
 import { type Range, STEP_SECONDS, spanName } from "../../state/ranges";
 import { isAdditive } from "../../state/schema";
 import { capital, stepLabel } from "../../text/format";
 import { axisFormat, measureFormat } from "../../text/measures";
-import type { Usual } from "../../queries/usual/hooks";
 import { usualBackground } from "../usual/panel";
-import { usualSteps } from "../../queries/usual/period";
 import { Chart, type Line } from "./chart";
 
 /** Height of the legend. */
@@ -21,7 +22,10 @@ interface Props {
   measure: string;
   series: Series | undefined;
   range: Range;
-  usual: Usual;
+  /** Steps with their usual. */
+  usual: Answer | undefined;
+  /** True to draw the earlier period instead. */
+  showsEarlier?: boolean;
   height: number;
   /** True for running sums, in which rare events make a calm line. */
   isAddedUp?: boolean;
@@ -34,21 +38,19 @@ export function TimeChart({
   measure,
   series,
   range,
-  usual: { value: period },
+  usual,
+  showsEarlier = false,
   height,
   isAddedUp = false,
   notes = [],
   navigate,
 }: Props) {
-  const halves = useMemo(
-    () => (period && series ? usualSteps(period, series.times, isAdditive(measure) ? 0 : null, isAddedUp) : []),
-    [period, series?.times.join()],
-  );
+  const rows = useMemo(() => new Map(entries(usual).map((row) => [seconds(row["time"]), row])), [usual]);
   if (!series) return <div style={{ height: `${height + LEGEND_PIXELS}px` }} />;
   const step = STEP_SECONDS[range.granularity];
   const format = measureFormat(measure);
-  const { band, lines } = usualBackground(halves);
-  const hasEarlier = period === null && series.then.some((value) => value !== null);
+  const { band, lines } = usualBackground(series.times.map((time) => readStanding(rows.get(time), measure)));
+  const hasEarlier = showsEarlier && !band && series.then.some((value) => value !== null);
   const behind: Line[] = hasEarlier
     ? [{ label: capital(range.versusLabel), colour: "--then", values: series.then, isReference: true }]
     : lines;

@@ -5,7 +5,7 @@ import type { Answer } from "../../live";
 import type { PanelChoice } from "../../queries/panels";
 import { type Scope, TOP_VALUES, valuesQuery } from "../../queries";
 import type { Navigate } from "../../state/hooks";
-import { type Filters, toggleFilter } from "../../state/address";
+import { toggleFilter } from "../../state/address";
 import { during } from "../../state/ranges";
 import { isAdditive, isConversion } from "../../state/schema";
 import { type Entry, entries, figure, number, text } from "../../answers/answer";
@@ -33,33 +33,30 @@ const HAS_DIRECT = ["source", "visit_source", "referrer", "referrer_url"];
 interface Props {
   panel: PanelChoice;
   scope: Scope;
-  /** Values of the chosen dimension, those of the fallback, and the number from pages of the site itself. */
+  /** Dimension of the panel, or its substitute. */
+  dimension: string;
   answer: Answer | undefined;
-  fallback: Answer | undefined;
-  internal: Answer | undefined;
+  /** Number from pages of the site itself. */
+  internal?: Answer | undefined;
   /** Number to which the shares refer. */
   total: number | null;
-  /** Values of the panel's dimension, and of the fallback, that are selected as filters. */
-  chosen: readonly string[] | undefined;
-  /** True if any filter is selected. */
-  isFiltered: boolean;
   isOpened: boolean;
   onOpened: (name: string) => void;
   navigate: Navigate;
 }
 
 export const Breakdown = memo((props: Props) => {
-  const { panel, scope, total, chosen = [], isFiltered, isOpened, onOpened, navigate } = props;
+  const { panel, scope, dimension, answer, total, isOpened, onOpened, navigate } = props;
   const { name } = panel;
   const { measure } = scope;
-  const { answer, dimension } = withValues(props);
+  const chosen = own(scope.where, dimension) ?? [];
   // Events of other kinds have values without views.
   const rows = entries(answer).filter((row) => number(row[measure]) !== 0);
   const isEmpty = rows.every((row) => text(row, dimension) === "");
   // With a filter or a rare kind of event, other values may exist. Direct visits are a result.
   const isWhole =
     scope.audience === "people" &&
-    !isFiltered &&
+    Object.keys(scope.where).length === 0 &&
     !isConversion(scope.schema, measure) &&
     !["source", "visit_source"].includes(dimension);
   const missing = isWhole
@@ -188,21 +185,6 @@ export const Breakdown = memo((props: Props) => {
   );
 });
 
-/** Returns the properties of a panel that come from the filters. */
-export function panelFilters({ dimension, fallback = "" }: PanelChoice, where: Filters) {
-  return { chosen: own(where, dimension) ?? own(where, fallback), isFiltered: Object.keys(where).length > 0 };
-}
-
-/** Returns the properties of a panel that come from the answers of the view. */
-export function panelAnswers({ name }: PanelChoice, answers: Record<string, Answer | undefined>, measure: string) {
-  return {
-    answer: answers[`panel.${name}`],
-    fallback: answers[`panel.${name}.fallback`],
-    internal: answers[`panel.${name}.internal`],
-    total: figure(answers["totals"], measure),
-  };
-}
-
 function Numbers({ value, total, measure }: { value: number | null; total: number | null; measure: string }) {
   // A visitor can have several values, so shares of visitors would not add up.
   const hasShare = measure !== "visitors" && isAdditive(measure);
@@ -212,21 +194,6 @@ function Numbers({ value, total, measure }: { value: number | null; total: numbe
       {hasShare && <span class="entry-share">{total ? share(Math.min(1, (value ?? 0) / total)) : ""}</span>}
     </>
   );
-}
-
-/** Returns the answer of the panel, or that of its fallback if only the fallback has values. */
-function withValues({ panel, answer, fallback, scope: { measure } }: Props): {
-  answer: Answer | undefined;
-  dimension: string;
-} {
-  const { dimension, fallback: other } = panel;
-  return other !== undefined && !hasValues(answer, dimension, measure) && hasValues(fallback, other, measure)
-    ? { answer: fallback, dimension: other }
-    : { answer, dimension };
-}
-
-export function hasValues(answer: Answer | undefined, dimension: string, measure: string): boolean {
-  return entries(answer).some((row) => text(row, dimension) !== "" && number(row[measure]) !== 0);
 }
 
 function titleOf(dimension: string, { audience }: Pick<Scope, "audience">): string {

@@ -1,11 +1,10 @@
 // Headline of a story as a link to its view, above its authors, section and age.
 
-import type { Page } from "../../queries";
+import type { Byline, Page } from "../../queries/pages";
 import type { Address } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
 import { ago } from "../../text/format";
 import { valueName } from "../../text/names";
-import type { Byline } from "../../queries/byline";
 import { linkTo } from "../link";
 
 interface Props {

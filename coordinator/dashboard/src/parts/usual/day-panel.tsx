@@ -1,48 +1,73 @@
 // Panel that says in a sentence and a chart if a day has more views than the same weekdays before it.
 //
-// Owns: the words. Does not own: the choice of the days (day.ts).
+// Owns: its queries, and the words.
 
 import { useMemo } from "preact/hooks";
-import { type Scope, countOf } from "../../queries";
+import { entries, number, seconds } from "../../answers/answer";
+import { ifComplete } from "../../answers/completeness";
+import type { Answer, Queries } from "../../live";
+import { type Scope, countOf, countQuery } from "../../queries";
+import { PANEL_MS, readStanding, usualProblem, versusUsual } from "../../queries/usual";
 import type { Elapsed } from "../charts/chart";
 import { counted } from "../../text/format";
 import { measureTitle } from "../../text/measures";
-import { useToday } from "../../state/hooks";
+import { useNow, useToday } from "../../state/hooks";
 import { STEP_SECONDS } from "../../state/ranges";
-import { dateAfter, siteFormat, startOfDay } from "../../state/zone";
-import { middleHalf } from "../../queries/usual/curves";
-import { curvesOf } from "../../queries/usual/day";
-import { useUsualDay } from "../../queries/usual/hooks";
+import { dateAfter, inputOf, siteFormat, startOfDay } from "../../state/zone";
+import { memo } from "../memo";
 import { spanOf } from "./mark";
-import { type Plot, UsualPanel } from "./panel";
-import { MIN_WEEKS } from "../../queries/usual/weeks";
+import { type Plot, UsualPanel, thereAre } from "./panel";
 
-const DAY = STEP_SECONDS["1d"];
+const STEP = STEP_SECONDS["5m"];
 
-const clockOf = (position: number) =>
-  position >= DAY ? "24:00" : new Date(position * 1_000).toISOString().slice(11, 16);
-const CLOCK: Elapsed = { tick: clockOf, point: (position) => `until ${clockOf(position)}` };
+export function dayQueries(scope: Scope, date: string, hasEnded = false): Queries {
+  const day = { ...countQuery(scope), from: date, to: dateAfter(date, 1) };
+  return {
+    day: versusUsual({ ...day, granularity: "5m" }, "usual:sum", PANEL_MS),
+    // Days that are stored without their hours still have totals.
+    ...(hasEnded && { wholeDay: versusUsual(day) }),
+  };
+}
 
-export function DayPanel({ scope, date, size }: { scope: Scope; date: string } & Pick<Plot, "size">) {
+interface Props extends Pick<Plot, "size"> {
+  /** Answers to the queries of these names. */
+  day: Answer | undefined;
+  wholeDay?: Answer | undefined;
+  scope: Scope;
+  date: string;
+}
+
+export const DayPanel = memo(({ day, wholeDay, scope, date, size }: Props) => {
   const today = useToday().date;
-  const { own, earlier, standing, problem } = useUsualDay(scope, date);
-  const curves = useMemo(() => curvesOf(earlier ?? []), [earlier]);
-  const format = (options: Intl.DateTimeFormatOptions) => siteFormat(options).format(startOfDay(date) * 1_000);
+  const start = startOfDay(date);
+  const length = startOfDay(dateAfter(date, 1)) - start;
+  const elapsed = useNow() - start;
+  const axis = useMemo((): Elapsed => {
+    const tick = (position: number) => (position >= length ? "24:00" : inputOf(start + position).slice(11));
+    return { tick, point: (position) => `until ${tick(position)}` };
+  }, [start]);
+  const format = (options: Intl.DateTimeFormatOptions) => siteFormat(options).format(start * 1_000);
   const weekday = format({ weekday: "long" });
   const name =
     date === today ? "Today" : date === dateAfter(today, -1) ? "Yesterday" : format({ day: "numeric", month: "long" });
   const title = `${name} against the usual ${weekday}`;
-  if (!own || !earlier) return <UsualPanel title={title} problem={problem} />;
-  const { day, position } = own;
-  const isRunning = position < DAY;
-  const views = scope.audience === "bots" ? "requests" : measureTitle(countOf(scope)).toLowerCase();
-  const wholeDay = `A usual ${weekday} ends with ${spanOf(middleHalf(earlier.map(({ total }) => total)))} ${views}.`;
-  const plot = day.curve && { name, curve: day.curve, current: position, usual: curves, end: DAY, axis: CLOCK, size };
+  const count = countOf(scope);
+  const rows = entries(ifComplete(day));
+  const latest = entries(wholeDay)[0] ?? rows.findLast((row) => row[count] !== null);
+  const problem = usualProblem(wholeDay ?? day);
+  if (!day || !latest || problem !== undefined) return <UsualPanel title={title} problem={problem} />;
+  const isRunning = date === today;
+  const standing = readStanding(latest, count);
+  const ending = readStanding(rows.at(-1), count);
+  const samples = number(latest[`samples.${count}`]) ?? 0;
+  const views = scope.audience === "bots" ? "requests" : measureTitle(count).toLowerCase();
+  const positions = rows.map((row) => seconds(row["time"]) + STEP - start);
+  const plot = rows.length > 0 ? { name, rows, positions, count, axis, size } : undefined;
   return (
-    <UsualPanel title={title} problem={problem} verdict={standing?.verdict} plot={plot}>
+    <UsualPanel title={title} verdict={standing?.verdict} plot={plot}>
       <p class="standing" data-testid="standing">
-        <b>{counted(day.total, views)}</b>
-        {isRunning && ` until ${clockOf(position)}`}.{" "}
+        <b>{counted(number(latest[count]) ?? 0, views)}</b>
+        {isRunning && ` ${axis.point(elapsed)}`}.{" "}
         {standing && (
           <span class="usual-span">
             Usual{isRunning && " by then"}: {spanOf(standing)}.
@@ -51,17 +76,17 @@ export function DayPanel({ scope, date, size }: { scope: Scope; date: string } &
       </p>
       {standing ? (
         <p class="muted usual-method">
-          Usual is the middle half of {standing.days} earlier {weekday}s.{isRunning && ` ${wholeDay}`}
-          {(!plot || curves.length < standing.days) &&
-            " Days that are stored without their hours are not in the chart."}
+          Usual is what {samples} earlier {weekday}s and chance explain.
+          {isRunning && ending && ` A usual ${weekday} ends with ${spanOf(ending)} ${views}.`}
+          {!ending && " Days that are stored without their hours are not in the chart."}
         </p>
       ) : (
         <p class="muted">
-          {earlier.length < MIN_WEEKS
-            ? `There is no usual yet. It takes ${MIN_WEEKS} earlier ${weekday}s that were counted in full, and there ${earlier.length === 1 ? "is" : "are"} ${earlier.length || "none"}.`
-            : `${wholeDay} Earlier ${weekday}s are stored without their hours, so the verdict comes when today is over.`}
+          {latest[`reason.${count}`] === "too_few_weeks"
+            ? `There is no usual yet. It takes 3 earlier ${weekday}s that were counted in full, and ${thereAre(samples)}.`
+            : `There is no usual yet. Too little was counted on earlier ${weekday}s.`}
         </p>
       )}
     </UsualPanel>
   );
-}
+});

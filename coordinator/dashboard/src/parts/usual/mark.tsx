@@ -1,41 +1,40 @@
 // Verdict against the usual in a few words.
 
-import { exact, percent } from "../../text/format";
-import type { MiddleHalf, Standing, Verdict } from "../../queries/usual/curves";
+import type { Standing, Verdict } from "../../queries/usual";
+import { capital, exact, percent } from "../../text/format";
 
 export const VERDICTS: Record<Verdict, string> = {
-  above: "Better than usual",
+  better: "Better than usual",
   usual: "As usual",
-  below: "Weaker than usual",
+  weaker: "Weaker than usual",
   unclear: "Too few to tell",
 };
 
 type Format = (value: number) => string;
 
-/** Formats the middle half: "310 to 780". */
-export function spanOf({ low, high }: MiddleHalf, format: Format = exact): string {
+/** Formats the usual range: "310 to 780". */
+export function spanOf({ low, high }: Standing, format: Format = exact): string {
   return format(low) === format(high) ? format(low) : `${format(low)} to ${format(high)}`;
 }
 
 interface Props {
   standing: Standing | undefined;
   format?: Format;
-  isLowerBetter?: boolean;
   /** True in a column whose heading names the usual. */
   isShort?: boolean;
 }
 
-export function UsualMark({ standing, format = exact, isLowerBetter = false, isShort = false }: Props) {
+export function UsualMark({ standing, format = exact, isShort = false }: Props) {
   if (!standing) return null;
-  const { views, median, verdict } = standing;
+  const { value, median, verdict } = standing;
   const isPlain = verdict === "usual" || verdict === "unclear";
-  const isAbove = verdict === "above";
+  const isAbove = value > median;
   return (
     <span
       class="mark"
       data-testid="mark"
-      data-tone={isPlain ? "plain" : isAbove === isLowerBetter ? "bad" : "good"}
-      title={`${format(views)}. Usual: ${spanOf(standing, format)}`}
+      data-tone={isPlain ? "plain" : verdict === "weaker" ? "bad" : "good"}
+      title={`${format(value)}. Usual: ${spanOf(standing, format)}`}
     >
       {isPlain ? (
         VERDICTS[verdict]
@@ -45,10 +44,8 @@ export function UsualMark({ standing, format = exact, isLowerBetter = false, isS
             {isAbove ? "▲" : "▼"}{" "}
           </span>
           {isShort
-            ? isAbove
-              ? "Better"
-              : "Weaker"
-            : `${median > 0 ? percent(views / median - 1) : ""} ${verdict} usual`}
+            ? capital(verdict)
+            : `${median > 0 ? percent(value / median - 1) : ""} ${isAbove ? "above" : "below"} usual`}
         </>
       )}
     </span>

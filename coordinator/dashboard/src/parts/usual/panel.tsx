@@ -3,32 +3,22 @@
 // Does not own: the numbers, and the sentences about them (story-panel.tsx, day-panel.tsx).
 
 import type { ComponentChildren } from "preact";
-import { useMemo } from "preact/hooks";
+import { type Entry, number } from "../../answers/answer";
+import { type Standing, type Verdict, readStanding } from "../../queries/usual";
+import { STEP_SECONDS } from "../../state/ranges";
 import { type Band, Chart, type Elapsed, type Line } from "../charts/chart";
 import { exact } from "../../text/format";
-import {
-  type Curve,
-  type MiddleHalf,
-  type Verdict,
-  positionsOf,
-  usualAt,
-  viewsUntil,
-} from "../../queries/usual/curves";
 import { VERDICTS } from "./mark";
 import "./usual.css";
 
 const CHART_HEIGHT = 190;
-const POINTS = 144;
-const SHORTEST_STEP = 300;
 
 export interface Plot {
   name: string;
-  curve: Curve;
-  /** Position that `curve` has reached. */
-  current: number;
-  /** Empty to draw no band. */
-  usual: readonly Curve[];
-  end: number;
+  /** Rows with a count that is added up, and their positions in seconds. */
+  rows: Entry[];
+  positions: number[];
+  count: string;
   axis: Elapsed;
   /** Height of the chart, and size of its texts. */
   size?: { height: number; textPixels?: number } | undefined;
@@ -55,7 +45,7 @@ export function UsualPanel({ title, verdict, problem, plot, children }: Props) {
         <h2>{title}</h2>
         {problem !== undefined && (
           <p class="gap" data-testid="gap">
-            {problem}. {children ? "This is the last complete comparison." : "A fair comparison needs all data."}
+            {problem}. A fair comparison needs all data.
           </p>
         )}
         {verdict && <p class="verdict">{VERDICTS[verdict]}</p>}
@@ -66,33 +56,32 @@ export function UsualPanel({ title, verdict, problem, plot, children }: Props) {
   );
 }
 
-/** Returns the usual as every chart draws it: the middle half as a band, and the median as a line. */
-export function usualBackground(halves: readonly (MiddleHalf | undefined)[]): {
+/** Returns the end of a sentence about too few days or stories. */
+export function thereAre(samples: number): string {
+  return `there ${samples === 1 ? "is" : "are"} ${samples || "none"}`;
+}
+
+/** Returns the usual as every chart draws it: its range as a band, and the median as a line. */
+export function usualBackground(steps: readonly (Standing | undefined)[]): {
   band: Band | undefined;
   lines: Line[];
 } {
-  if (!halves.some(Boolean)) return { band: undefined, lines: [] };
-  const values = (name: keyof MiddleHalf) => halves.map((half) => half?.[name] ?? null);
+  if (!steps.some(Boolean)) return { band: undefined, lines: [] };
+  const values = (name: "low" | "median" | "high") => steps.map((step) => step?.[name] ?? null);
   return {
     band: { label: "Usual", colour: "--then", low: values("low"), high: values("high") },
     lines: [{ label: "Median", colour: "--then", values: values("median"), isReference: true }],
   };
 }
 
-function UsualChart({ name, curve, current, usual, end, axis, size }: Plot) {
-  const step = Math.max(1, Math.round(end / POINTS / SHORTEST_STEP)) * SHORTEST_STEP;
-  const positions = useMemo(() => positionsOf(end, step, current), [end, step, current]);
-  const values = useMemo(
-    () => positions.map((position) => (position <= current ? viewsUntil(curve, position) : null)),
-    [positions, curve],
-  );
-  const halves = useMemo(() => positions.map((position) => usualAt(usual, position)), [positions, usual]);
-  const { band, lines } = usualBackground(usual.length > 0 ? halves : []);
+function UsualChart({ name, rows, positions, count, axis, size }: Plot) {
+  const values = rows.map((row) => number(row[count]));
+  const { band, lines } = usualBackground(rows.map((row) => readStanding(row, count)));
   return (
     <Chart
-      label={`${name}, views added up${band ? ", beside the usual middle half" : ""}`}
+      label={`${name}, views added up${band ? ", beside the usual range" : ""}`}
       times={positions}
-      stepSeconds={step}
+      stepSeconds={STEP_SECONDS["5m"]}
       running={positions.length}
       height={CHART_HEIGHT}
       format={exact}

@@ -1,83 +1,70 @@
 // Panel that says in a sentence and a chart if a story has more views than others had at its age.
 //
-// Owns: the words. Does not own: the sample (story.ts).
+// Owns: its query, and the words.
 
-import { type Scope, countOf } from "../../queries";
+import { entries, number, text } from "../../answers/answer";
+import { ifComplete } from "../../answers/completeness";
+import { own } from "../../data/own";
+import type { Answer, Query } from "../../live";
+import { type Scope, countQuery } from "../../queries";
+import { PANEL_MS, readStanding, usualProblem, versusUsual } from "../../queries/usual";
 import type { Elapsed } from "../charts/chart";
 import { counted, exact, timeSpan } from "../../text/format";
 import { measureTitle } from "../../text/measures";
-import { useNow } from "../../state/hooks";
 import { useSharedLink } from "../../state/shared-link";
-import type { Story } from "../../queries/byline";
-import { useStoryArchive } from "../../queries/usual/hooks";
+import { memo } from "../memo";
 import { spanOf } from "./mark";
-import { UsualPanel } from "./panel";
-import { usePolled } from "../../queries/polled";
-import { MAX_AGE, MIN_AGE, MIN_STORIES, horizonOf, storyStanding } from "../../queries/usual/story";
+import { UsualPanel, thereAre } from "./panel";
 
 const TITLE = "This story against the usual";
-const STORY_MS = 5_000;
-const USUAL_MS = 300_000;
+/** Reasons for which a story has no curve. */
+const NO_CURVE: Record<string, string> = {
+  too_young: "The comparison begins a minute after the time of publication that the page names.",
+  before_counting:
+    "This story was published before the site’s stories were counted, so its first views are unknown. Newer stories are compared here.",
+};
 
 const AGES: Elapsed = { tick: (age) => (age === 0 ? "0" : timeSpan(age)), point: (age) => `after ${timeSpan(age)}` };
 
-interface Props {
-  story: Story;
-  scope: Scope;
-  isFiltered: boolean;
+/** Returns the query for the curve of the page that the filters select. */
+export function storyQuery(scope: Scope): Query {
+  const { site, filters, measures } = countQuery(scope);
+  return versusUsual({ site, filters, measures, granularity: "5m" }, "usual:age", PANEL_MS);
 }
 
-export function StoryPanel({ story, scope, isFiltered }: Props) {
-  const age = useNow() - story.published;
-  if (age < MIN_AGE) {
+export const StoryPanel = memo(({ answer, count }: { answer: Answer | undefined; count: string }) => {
+  const isPart = Object.keys(useSharedLink()?.where ?? {}).length > 0;
+  const rows = entries(ifComplete(answer));
+  const latest = rows.findLast((row) => row[count] !== null) ?? rows[0];
+  if (!latest) return <UsualPanel title={TITLE} problem={usualProblem(answer)} />;
+  const obstacle = own(NO_CURVE, text(latest, `reason.${count}`));
+  if (obstacle !== undefined)
     return (
       <UsualPanel title={TITLE}>
-        <p class="muted">The comparison begins a minute after the time of publication that the page names.</p>
+        <p class="muted">{obstacle}</p>
       </UsualPanel>
     );
-  }
-  return <Comparison story={story} scope={scope} isGrowing={age < MAX_AGE} isFiltered={isFiltered} />;
-}
-
-function Comparison({ story, scope, isGrowing, isFiltered }: Props & { isGrowing: boolean }) {
-  const [archive, archiveKey] = useStoryArchive(scope);
-  const isPart = Object.keys(useSharedLink()?.where ?? {}).length > 0;
-  const key = archiveKey + JSON.stringify(story);
-  const own = usePolled(
-    async (ask, now) => (await archive.own(ask, [story], now)).get(story.url),
-    key,
-    isGrowing ? STORY_MS : USUAL_MS,
-  );
-  const usual = usePolled(async (ask, now) => (await archive.usual(ask, [story], now))[0], key, USUAL_MS);
-  const problem = own.problem ?? usual.problem;
-  if (!own.value || !usual.value) return <UsualPanel title={TITLE} problem={problem} />;
-  const { curves, stories, section, until, isCounted } = usual.value;
-  if (!isCounted) {
-    return (
-      <UsualPanel title={TITLE} problem={problem}>
-        <p class="muted">
-          This story was published before the site’s stories were counted, so its first views are unknown. Newer stories
-          are compared here.
-        </p>
-      </UsualPanel>
-    );
-  }
-  const { curve } = own.value;
-  const hasUsual = curves.length > 0;
-  const end = hasUsual ? until : horizonOf(own.value.age);
-  const standing = storyStanding(own.value, usual.value);
-  const { age } = standing;
-  const plot = { name: "This story", curve, current: age, usual: curves, end, axis: AGES };
+  const standing = readStanding(latest, count);
+  const samples = number(latest[`samples.${count}`]) ?? 0;
+  const section = text(latest, "story.section");
+  const plot = {
+    name: "This story",
+    rows,
+    positions: rows.map((row) => Number(row["story.age_s"])),
+    count,
+    axis: AGES,
+  };
   return (
-    <UsualPanel title={TITLE} problem={problem} verdict={hasUsual ? standing.verdict : undefined} plot={plot}>
+    <UsualPanel title={TITLE} verdict={standing?.verdict} plot={plot}>
       <p class="standing" data-testid="standing">
-        <b>{counted(standing.views, measureTitle(countOf(scope)).toLowerCase())}</b> in its first {timeSpan(age)}.{" "}
-        {hasUsual && <span class="usual-span">Usual at that age: {spanOf(standing)}.</span>}
+        <b>{counted(Number(latest[count]), measureTitle(count).toLowerCase())}</b> in its first{" "}
+        {timeSpan(Number(latest["story.age_s"]))}.{" "}
+        {standing && <span class="usual-span">Usual at that age: {spanOf(standing)}.</span>}
       </p>
       <p class="muted">
-        {hasUsual ? (
+        {standing ? (
           <>
-            Usual is the middle half of {exact(curves.length)} other stories of{" "}
+            Usual follows from the time of day, and from {exact(samples)} other stories of{" "}
             {section === "" ? (
               "the site"
             ) : (
@@ -88,10 +75,9 @@ function Comparison({ story, scope, isGrowing, isFiltered }: Props & { isGrowing
             {isPart && " that this link shows"}, published within a week of this one.
           </>
         ) : (
-          `There is no usual yet. It takes ${MIN_STORIES} other stories of the same week that were counted up to this age, and there ${stories.length === 1 ? "is" : "are"} ${stories.length || "none"}.`
+          `There is no usual yet. It takes 10 other stories of the same week that were counted up to this age, and ${thereAre(samples)}.`
         )}
-        {isFiltered && " Only filters of readers apply here."}
       </p>
     </UsualPanel>
   );
-}
+});

@@ -1,44 +1,47 @@
 // Authors view: authors or sections in one table that sorts by any column.
 //
-// Owns: the columns, and the choice of the order. Does not own: the numbers (rows.ts).
+// Owns: the columns, and the choice of the order. Does not own: the numbers (queries.ts).
 
-import { useEffect, useMemo, useState } from "preact/hooks";
-import { type Queries, useLive } from "../../live";
-import { type Scope, countOf } from "../../queries";
+import { useMemo, useState } from "preact/hooks";
+import type { Answers } from "../../live";
+import { sortRows } from "../../parts/lists/order";
+import { useScreen } from "../../parts/screen";
+import { LAST_MINUTES, type Scope, countOf, countQuery } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { MISSING } from "../../text/missing";
 import { Export } from "../../export/export";
-import { AnswerFacts, Gap, errorOf } from "../../parts/facts";
+import { AnswerFacts, Gap, Pending, errorOf } from "../../parts/facts";
 import { counted, exact } from "../../text/format";
-import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
 import { countName, measureFormat, measureTitle } from "../../text/measures";
 import { OTHER, dimensionTitle, valueName } from "../../text/names";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { linkTo } from "../../parts/link";
 import { Tabs } from "../../parts/tabs";
-import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
-import { SortHead } from "../../parts/lists/sort";
+import { Problems, type ViewProps } from "../../parts/problems";
+import { type Direction, SortHead } from "../../parts/lists/sort";
 import { Trend } from "../../parts/trend";
 import type { Address } from "../../state/address";
 import { NARROW, useMedia } from "../../state/hooks";
 import { More } from "../../parts/more";
 import { during } from "../../state/ranges";
 import { desksOf } from "../../state/schema";
+import { authorQueries, authorRows, lacksStories } from "./queries";
 import "./authors.css";
-import { type Order, hasPublications, queriesOf, rowsOf, sorted } from "./rows";
 
 /** Names of the dimension and the order in the address. */
 const PANEL = "authors";
 const ORDER = "order";
 const FIRST_ROWS = 50;
-/** The list of all stories is too large for an update every second. */
+/** Counting all stories is too much work for an update every second. */
 const EVERY_MS = 5_000;
-/**
- * Counting stories reads every event. Beyond these views it takes seconds, and mostly gives only a lower bound, so it
- * waits for a click.
- */
-const MANY_VIEWS = 3_000_000;
+/** Columns whose numbers take longer than the others. */
+const LATE = ["stories", "new_stories"];
+
+interface Order {
+  column: string;
+  direction: Direction;
+}
 
 interface Column {
   name: string;
@@ -54,7 +57,7 @@ function columnsOf(scope: Scope, isDated: boolean): Column[] {
     isDated
       ? { name: "stories", title: "Stories", hint: "Stories that were read in this time range, old ones too" }
       : { name: "stories", title: "Pages" },
-    ...(isDated
+    ...(scope.schema.dimensions.includes("published_at")
       ? [{ name: "new_stories", title: "New stories", hint: "Stories that were published and read in this time range" }]
       : []),
     { name: count, title: scope.audience === "bots" ? "Requests" : measureTitle(count) },
@@ -72,46 +75,21 @@ function columnsOf(scope: Scope, isDated: boolean): Column[] {
 }
 
 export function AuthorsView(props: ViewProps) {
-  const { address, schema, navigate, onConnection } = props;
+  const { address, schema, navigate } = props;
   const scope = useScope({ ...address, measure: "" }, schema);
   const dimensions = desksOf(schema);
   const chosen = dimensions.find((name) => name === address.panels[PANEL]) ?? dimensions[0];
-  const settings = useMemo(() => ({ scope, dimension: chosen }), [scope, chosen]);
   // The state of the connection needs a stream.
-  const all = useMemo<Queries>(
-    () => (chosen ? queriesOf(scope, chosen) : { idle: { site: scope.site, from: "-5m", measures: [countOf(scope)] } }),
-    [settings],
-  );
-  const [withStories, setWithStories] = useState<typeof settings>();
-  const { pages: _, ...totalsOnly } = all;
-  const required = scope.range.granularity === "1d" ? totalsOnly : all;
-  const queries = withStories === settings ? all : required;
-  const live = useLive(queries, address.every || EVERY_MS);
-  const { totals } = live.answers;
-  const isLarge = entries(totals).reduce((sum, row) => sum + (number(row[countOf(scope)]) ?? 0), 0) > MANY_VIEWS;
-  useEffect(() => {
-    if (totals?.rows.length && !isLarge) setWithStories(settings);
-  }, [totals, settings]);
-  useConnectionReport(live.connection, onConnection);
-  const { answers, settings: shown, isOld } = useConsistentAnswers(live, Object.keys(required), settings, address.site);
-  const current = currentAnswers(live, answers);
+  const queries = chosen ? authorQueries(scope, chosen) : { idle: { ...countQuery(scope), ...LAST_MINUTES } };
+  const screen = useScreen(props, { scope, dimension: chosen }, queries, { everyMs: EVERY_MS });
+  const { answers, settings: shown } = screen;
   return (
-    <div class={isOld ? "view is-old" : "view"} data-testid="authors-view">
+    <div class={screen.class} data-testid="authors-view">
       <div class="url-head">
         <h1>Authors and sections</h1>
         <span class="muted">{shown.scope.range.words}</span>
-        {isLarge && !answers["pages"] && (
-          <button
-            type="button"
-            class="small-button"
-            disabled={queries === all}
-            onClick={() => setWithStories(settings)}
-          >
-            {queries === all ? "Counting stories …" : "Count stories"}
-          </button>
-        )}
       </div>
-      <Problems known={live} answers={current} />
+      <Problems {...screen} />
       {shown.dimension === undefined ? (
         <p class="panel">Authors and sections are not counted. Your administrator can turn them on.</p>
       ) : (
@@ -123,13 +101,13 @@ export function AuthorsView(props: ViewProps) {
           navigate={navigate}
         />
       )}
-      <AnswerFacts facts={answers["totals"]?.facts} answers={current} />
+      <AnswerFacts facts={answers["totals"]?.facts} answers={screen.reported} />
     </div>
   );
 }
 
 interface TableProps extends Pick<ViewProps, "address" | "navigate"> {
-  answers: Parameters<typeof rowsOf>[0];
+  answers: Answers;
   scope: Scope;
   dimension: string;
 }
@@ -141,22 +119,20 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
   const keys = useArrowKeys();
   const isNarrow = useMedia(NARROW);
   const [isOpened, setOpened] = useState(false);
-  // The stories of many days take much longer than the other numbers, so their columns follow.
-  const isShown = pages !== undefined || range.granularity === "1d";
-  const { unsorted, isDated } = useMemo(() => {
-    const now = Date.now() / 1_000;
-    return {
-      unsorted: isShown ? rowsOf(answers, dimension, count, range.start ?? now - range.seconds, range.end ?? now) : [],
-      isDated: hasPublications(pages),
-    };
-  }, [totals, pages, ended, dimension, scope]);
+  const unsorted = useMemo(() => authorRows(answers, dimension, count), [totals, pages, ended]);
   // A column of dashes says nothing.
-  const columns = columnsOf(scope, isDated).filter(({ name }) => unsorted.some((row) => number(row[name]) !== null));
+  const columns = columnsOf(scope, !lacksStories(pages)).filter(
+    ({ name }) => LATE.includes(name) || unsorted.some((row) => number(row[name]) !== null),
+  );
   const order = orderOf(address.panels[ORDER] ?? "", [dimension, ...columns.map(({ name }) => name)], count);
   // A phone has room for two numbers. A menu chooses the second.
   const second = [dimension, count].includes(order.column) ? "visitors" : order.column;
   const visible = columns.filter(({ name }) => !isNarrow || name === count || name === second);
-  const rows = sorted(unsorted, order, dimension);
+  const rows = sortRows(
+    unsorted,
+    (row) => (order.column === dimension ? valueName(dimension, text(row, dimension)) : number(row[order.column])),
+    order.direction,
+  );
   const choose = (name: string, value: string) =>
     navigate(({ panels }) => ({ panels: { ...panels, [name]: value } }), name === ORDER ? "replace" : "push");
   const head = ({ name, title, hint }: Column) => {
@@ -167,18 +143,14 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
         key={name}
         title={title}
         hint={hint}
-        class={name === dimension ? "name" : undefined}
+        class={name === dimension ? "name" : LATE.includes(name) && !isNarrow ? "late" : undefined}
         direction={direction}
         onSort={() => choose(ORDER, isDescending ? `-${name}` : name)}
       />
     );
   };
-  const isLowerBound = (name: string) => pages?.facts?.truncated === true && name.endsWith("stories");
   const headings = Object.fromEntries(
-    columns.map(({ name, title, unit }) => [
-      name,
-      title + (isLowerBound(name) ? " (at least)" : unit ? ` (${unit})` : ""),
-    ]),
+    columns.map(({ name, title, unit }) => [name, title + (unit ? ` (${unit})` : "")]),
   );
   const exported = [dimension, ...columns.map(({ name }) => name)];
   const barColumn = order.column === dimension || order.column === "change_rate" ? count : order.column;
@@ -195,7 +167,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
           measure={count}
         />
       );
-    return (isLowerBound(name) ? "≥ " : "") + measureFormat(name)(number(row[name]));
+    return measureFormat(name)(number(row[name]));
   };
   return (
     <section class="panel" aria-label={title}>
@@ -223,8 +195,8 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
           />
         )}
       </div>
-      <Gap answer={isShown ? totals : undefined} />
-      {totals?.facts?.complete && isShown && rows.length === 0 && (
+      <Gap answer={totals} />
+      {totals?.facts?.complete && rows.length === 0 && (
         <p class="nothing">
           {unnamed && scope.audience === "people" && Object.keys(scope.where).length === 0
             ? MISSING[dimension]
@@ -274,12 +246,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
           {totals?.facts?.truncated && (
             <span>These are the {exact(rows.length)} most viewed. There are more, also beyond the file.</span>
           )}
-          {isLowerBound("stories") && (
-            <span>
-              Only the {exact(pages?.rows.length)} most viewed pages are counted as stories. A shorter time range has
-              exact numbers.
-            </span>
-          )}
+          {!pages && <Pending />}
           {unnamed ? (
             <span>
               Not listed: {counted(unnamed, measureTitle(count).toLowerCase())} of pages with no {dimension}.

@@ -4,34 +4,24 @@
 
 import type { ComponentChildren } from "preact";
 import { useMemo } from "preact/hooks";
-import { type Answer, type Queries, useLive } from "../../live";
-import {
-  type Scope,
-  countOf,
-  figuresOf,
-  filtersOf,
-  hasTitles,
-  pageColumns,
-  titlesOf,
-  MORE_VALUES,
-  valuesQuery,
-} from "../../queries";
+import type { Answer, Queries } from "../../live";
+import { useScreen } from "../../parts/screen";
+import { LAST_MINUTES, type Scope, countOf, countQuery, figuresOf, pagesQuery, valuesQuery } from "../../queries";
+import { pageOf, readTitle } from "../../queries/pages";
 import { useScope } from "../../queries/scope";
 import { UrlName } from "../traffic/url-name";
-import { keyOf, pageOf, titlesByPage } from "../traffic/url-table";
 import { type Entry, entries, number, text, trend } from "../../answers/answer";
 import { Export } from "../../export/export";
 import { Chart } from "../../parts/charts/chart";
-import { ifComplete } from "../../answers/completeness";
+import { ifComparable, ifComplete } from "../../answers/completeness";
 import { AnswerFacts, Pending } from "../../parts/facts";
-import { exact } from "../../text/format";
-import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
+import { NONE, exact } from "../../text/format";
 import { countName, isPerCount, measureFormat, measureTitle, perCount } from "../../text/measures";
 import { valueName } from "../../text/names";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { useOrder } from "../../parts/lists/order";
 import { SortHead } from "../../parts/lists/sort";
-import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { Problems, type ViewProps } from "../../parts/problems";
 import { seriesOf } from "../../answers/series";
 import { Trend } from "../../parts/trend";
 import { toggleFilter } from "../../state/address";
@@ -39,7 +29,7 @@ import { useNow, useToday } from "../../state/hooks";
 import { STEP_SECONDS, comparedDates, rangeOf } from "../../state/ranges";
 import { isAdditive } from "../../state/schema";
 import { siteFormat, startOfDay } from "../../state/zone";
-import { DayPanel } from "../../parts/usual/day-panel";
+import { DayPanel, dayQueries } from "../../parts/usual/day-panel";
 
 const ROWS = 12;
 const CHART_HEIGHT = 220;
@@ -55,25 +45,16 @@ interface Days {
 }
 
 function queriesOf({ scope, later, earlier, hasHours }: Days): Queries {
-  const { site, range, where, audience, schema } = scope;
+  const { range, schema } = scope;
   const versus = `${(Date.parse(later) - Date.parse(earlier)) / DAY_MS}d`;
-  const day = {
-    site,
-    filters: filtersOf(where, audience),
-    from: range.from,
-    to: range.to,
-    granularity: "all",
-    measures: [countOf(scope)],
-  };
-  const pages = { ...day, groupBy: pageColumns(scope) };
+  const day = countQuery(scope);
   const queries: Queries = {
     totals: { ...day, measures: figuresOf(scope), versus },
-    pages: { ...pages, limit: ROWS, versus },
+    pages: { ...pagesQuery(scope, day.measures, ROWS), versus },
+    ...dayQueries(scope, later, range.end !== undefined),
   };
   if (hasHours) queries["hours"] = { ...day, granularity: "1h", versus };
-  if (hasTitles(schema)) queries["titles"] = titlesOf({ ...pages, limit: MORE_VALUES }, scope);
-  if (schema.dimensions.includes("source"))
-    queries["sources"] = { ...valuesQuery(scope, "source", ROWS), versus } as Queries[string];
+  if (schema.dimensions.includes("source")) queries["sources"] = { ...valuesQuery(scope, "source", ROWS), versus };
   return queries;
 }
 
@@ -124,28 +105,12 @@ export function DaysView(props: ViewProps) {
   );
 }
 
-function Comparison({
-  days,
-  obstacle,
-  address,
-  navigate,
-  onConnection,
-}: ViewProps & { days: Days; obstacle: string | undefined }) {
+function Comparison({ days, obstacle, ...props }: ViewProps & { days: Days; obstacle: string | undefined }) {
+  const { address, navigate } = props;
   // The connection state needs a stream, so one query stays open while the days cannot be compared.
-  const queries = useMemo(
-    () =>
-      obstacle === undefined
-        ? queriesOf(days)
-        : { idle: { site: address.site, from: "-5m", measures: [countOf(days.scope)] } },
-    [days, obstacle],
-  );
-  const known = useLive(queries, address.every || undefined);
-  useConnectionReport(known.connection, onConnection);
-  const {
-    answers,
-    settings: shown,
-    isOld,
-  } = useConsistentAnswers(known, Object.keys(queries), days, `${address.site} ${obstacle}`);
+  const queries = obstacle === undefined ? queriesOf(days) : { idle: { ...countQuery(days.scope), ...LAST_MINUTES } };
+  const screen = useScreen(props, days, queries, { subject: obstacle });
+  const { answers, settings: shown } = screen;
   const nowSeconds = useNow();
   if (obstacle !== undefined)
     return (
@@ -155,12 +120,10 @@ function Comparison({
     );
   const { scope } = shown;
   const { totals, hours, pages, sources } = answers;
-  const current = currentAnswers(known, answers);
   const count = countOf(scope);
   const title = measureTitle(count);
   const step = STEP_SECONDS["1h"];
   const series = hours && seriesOf(hours, { column: count, range: scope.range, step, absent: 0, nowSeconds });
-  const titles = titlesByPage(answers["titles"]);
   const total = entries(totals)[0] ?? {};
   const isAlone = ifComplete(totals) !== undefined && Boolean(total[count]) && !total[`versus.${count}`];
   const most = number(entries(pages)[0]?.[count]) || 1;
@@ -169,7 +132,7 @@ function Comparison({
   const pageName = (row: Entry) => (
     <UrlName
       page={pageOf(row)}
-      title={titles.get(keyOf(row))}
+      title={readTitle(row)}
       share={(number(row[count]) ?? 0) / most}
       address={{ ...address, range: scope.range.name }}
       onOpen={({ site, url }) => navigate({ view: "url", url, range: scope.range.name, ...(site !== "" && { site }) })}
@@ -179,11 +142,11 @@ function Comparison({
   const figureName = (measure: string) =>
     isPerCount(measure) ? `Time per ${countName(count)}` : measureTitle(measure);
   return (
-    <div class={isOld ? "view is-old" : "view"}>
-      <Problems known={known} answers={current} />
-      {isAlone ? (
+    <div class={screen.class}>
+      <Problems {...screen} />
+      {isAlone || totals?.facts?.versusHardlyCounted ? (
         <p class="gap">
-          Nothing was counted on {dayName(shown.earlier)}
+          {total[`versus.${count}`] ? "Hardly anything" : "Nothing"} was counted on {dayName(shown.earlier)}
           {scope.range.end === undefined && " until this time of day"}, so there is no change to show.
         </p>
       ) : (
@@ -233,7 +196,7 @@ function Comparison({
           }
         />
       </div>
-      <DayPanel scope={scope} date={shown.later} />
+      <DayPanel day={answers["day"]} wholeDay={answers["wholeDay"]} scope={scope} date={shown.later} />
       <div class="charts days">
         <Table title="Top pages" days={shown} answer={pages} rows={pages && countRows(pages, pageName)} />
         {sources && (
@@ -245,7 +208,7 @@ function Comparison({
           />
         )}
       </div>
-      <AnswerFacts facts={totals?.facts} answers={current} />
+      <AnswerFacts facts={totals?.facts} answers={screen.reported} />
     </div>
   );
 }
@@ -299,7 +262,7 @@ function Table({
       {rows?.length === 0 ? (
         <p class="nothing">Nothing was counted on {dayName(days.later)}.</p>
       ) : (
-        <table class="data" {...keys}>
+        <table class="data" hidden={!rows} {...keys}>
           <thead>
             <tr>
               <td class="name" />
@@ -317,7 +280,11 @@ function Table({
                 <td class="number">{measureFormat(measure)(later)}</td>
                 <td>{measureFormat(measure)(earlier)}</td>
                 <td class="wide-only">
-                  <Trend now={later} then={earlier} versusLabel={dayName(days.earlier)} measure={measure} />
+                  {ifComparable(answer) ? (
+                    <Trend now={later} then={earlier} versusLabel={dayName(days.earlier)} measure={measure} />
+                  ) : (
+                    NONE
+                  )}
                 </td>
               </tr>
             ))}

@@ -1,14 +1,16 @@
 // Dead links view: addresses that showed people an error page, with the pages that link to them.
 
-import { useMemo, useState } from "preact/hooks";
-import { type Query, useLive } from "../../live";
-import { type Scope, filtersOf, pageColumns } from "../../queries";
+import { useState } from "preact/hooks";
+import type { Query } from "../../live";
+import { useScreen } from "../../parts/screen";
+import { type Scope, filtersOf } from "../../queries";
+import { pageColumns } from "../../queries/pages";
 import { pageLink } from "../links/demo";
 import { useScope } from "../../queries/scope";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
 import { AnswerFacts, Gap } from "../../parts/facts";
-import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { Problems, type ViewProps } from "../../parts/problems";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { useOrder } from "../../parts/lists/order";
 import { SortHead } from "../../parts/lists/sort";
@@ -21,13 +23,13 @@ const MAX_ROWS = 200;
 const LINKS = ["previous_url", "referrer_url", "source"];
 const NEEDED = ["request", "status", "channel", ...LINKS];
 
-export function DeadLinksView({ address, schema, onConnection }: ViewProps) {
+export function DeadLinksView(props: ViewProps) {
+  const { address, schema } = props;
   const scope = useScope({ ...address, audience: "people" }, schema);
   const [isLinkedOnly, setLinkedOnly] = useState(false);
-  const queries = useMemo(() => ({ errors: errorsQuery(scope, isLinkedOnly) }), [scope, isLinkedOnly]);
-  const live = useLive(queries, address.every || undefined);
-  useConnectionReport(live.connection, onConnection);
-  const answer = live.answers["errors"];
+  const errors = errorsQuery(scope, isLinkedOnly);
+  const screen = useScreen(props, { scope }, { errors });
+  const answer = screen.answers["errors"];
   const rows = entries(answer).filter((row) => number(row["requests"]));
   const { sorted, head } = useOrder(
     rows,
@@ -45,12 +47,12 @@ export function DeadLinksView({ address, schema, onConnection }: ViewProps) {
       <p class="panel">To list dead links, your administrator has to turn on these dimensions: {missing.join(", ")}.</p>
     );
   return (
-    <div class="view" data-testid="dead-links-view">
+    <div class={screen.class} data-testid="dead-links-view">
       <div class="url-head">
         <h1>Dead links</h1>
         <span class="muted">{scope.range.words}</span>
       </div>
-      <Problems known={live} answers={live.answers} />
+      <Problems {...screen} />
       <section class="panel" aria-label="Dead links">
         <div class="panel-head">
           <h2>Addresses that showed an error page</h2>
@@ -59,7 +61,7 @@ export function DeadLinksView({ address, schema, onConnection }: ViewProps) {
             known link
           </label>
           {rows.length > 0 && (
-            <Export name="Dead links" scope={scope} rows={() => rows} all={moreRows(answer, () => queries.errors)} />
+            <Export name="Dead links" scope={scope} rows={() => rows} all={moreRows(answer, () => errors)} />
           )}
         </div>
         <Gap answer={answer} />
@@ -90,7 +92,7 @@ export function DeadLinksView({ address, schema, onConnection }: ViewProps) {
         </table>
         {answer?.facts?.truncated && <p class="facts">These are the first {exact(rows.length)}. The file has all.</p>}
       </section>
-      <AnswerFacts facts={answer?.facts} answers={live.answers} />
+      <AnswerFacts facts={answer?.facts} answers={screen.reported} />
     </div>
   );
 }

@@ -5,9 +5,12 @@
 
 import { useMemo, useState } from "preact/hooks";
 import type { StoredEvent } from "../../gen/tidemark/v1/stored_events_pb";
+import { useLive } from "../../live";
+import { readerNotice, readerQueries } from "../../queries/readers";
+import { useScope } from "../../queries/scope";
 import { dimensionTitle, readableList, readableUrl } from "../../text/names";
 import { exact } from "../../text/format";
-import { type ViewProps, useConnectionReport } from "../../parts/problems";
+import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { siteFormat } from "../../state/zone";
 import "./events.css";
 import { type EventsRequest, useEvents } from "./follow";
@@ -25,7 +28,7 @@ interface Fields {
 
 const NO_FIELDS: Fields = { url: "", kind: "", visitor: "" };
 
-export function EventsView({ address, onConnection }: ViewProps) {
+export function EventsView({ address, schema, onConnection }: ViewProps) {
   const { site, where } = address;
   const [fields, setFields] = useState(NO_FIELDS);
   /** Texts of the fields before they are applied. Each arriving event renders the form again. */
@@ -39,6 +42,8 @@ export function EventsView({ address, onConnection }: ViewProps) {
   }, [site, where, fields]);
   const { events, leftOut, missing, error, connection } = useEvents(request);
   useConnectionReport(connection, onConnection);
+  const scope = useScope({ ...address, range: "24h" }, schema);
+  const told = useLive(readerQueries(scope));
   const type = (name: keyof Fields, value: string) => setTyped((typed) => ({ ...typed, [name]: value }));
   const set = (name: keyof Fields, value: string) => {
     type(name, value.trim());
@@ -50,6 +55,7 @@ export function EventsView({ address, onConnection }: ViewProps) {
         <h1>Events</h1>
         <span class="muted">as they arrive, and the newest of the last hour</span>
       </div>
+      <Problems notice={readerNotice(scope, told.answers)} reported={{}} />
       <form class="event-filters" aria-label="Filter events" onSubmit={(event) => event.preventDefault()}>
         {(["url", "kind", "visitor"] as const).map((name) => (
           <label key={name}>

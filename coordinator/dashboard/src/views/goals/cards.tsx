@@ -1,20 +1,18 @@
 // Cards of a goal: by story, by the story's authors, section and tags, and by properties of the visit.
 
-import type { LiveState } from "../../live";
+import { hasValues } from "../../answers/answer";
+import type { Answers } from "../../live";
 import type { ViewProps } from "../../parts/problems";
 import { StoryName } from "../../parts/lists/story-name";
 import { Tabs } from "../../parts/tabs";
 import { ValueIcon } from "../../parts/lists/value-icon";
 import { toggleFilter } from "../../state/address";
 import { type Navigate, useNow } from "../../state/hooks";
-import type { Schema } from "../../state/schema";
+import { type Schema, desksOf } from "../../state/schema";
 import { dimensionTitle, valueName } from "../../text/names";
 import type { Scope } from "../../queries";
-import type { Polled } from "../../queries/polled";
-import type { Bylines } from "./bylines";
-import { deskRows, useDeskVisitors, usedDesks } from "./desks";
-import type { Credit, Question } from "./goal";
-import { NO_VISIT, allVisitors, conversionRate, goalRows, storyRows } from "./rows";
+import { CONVERSIONS, type Credit, type Goal, type Question } from "./goal";
+import { NO_VISIT, goalRows, listedRows, storyRows } from "./rows";
 import { GoalTable } from "./table";
 
 /** Dimensions of each card, by its name in the address. */
@@ -48,88 +46,68 @@ function chosen(name: CardName, { schema, panels }: Scope): string | undefined {
 }
 
 /** Returns the dimensions that the address chooses. */
-export function chosenDimensions(scope: Scope): Pick<Question, "credit" | "cards"> {
+export function chosenDimensions(scope: Scope): Pick<Question, "credit" | "cards" | "desks"> {
   const origin = chosen("origin", scope);
   const who = chosen("who", scope);
+  const desks = desksOf(scope.schema);
   return {
+    desks: [...new Set([...desks.filter((desk) => desk === scope.panels[DESK]), ...desks])],
     credit: chosen("credit", scope) as Credit | undefined,
     cards: { ...(origin && { origin }), ...(who && { who }) },
   };
 }
 
-export function chosenDesk(
-  { schema, panels }: Scope,
-  bylines: Bylines | undefined,
-  stories: Question["stories"],
-): string | undefined {
-  const desks = usedDesks(schema, bylines, stories);
-  return desks.find((desk) => desk === panels[DESK]) ?? desks[0];
-}
-
 interface Props extends Pick<ViewProps, "address" | "navigate"> {
   question: Question;
-  answers: LiveState["answers"];
-  bylines: Polled<Bylines>;
+  answers: Answers;
+  goal: Goal;
 }
 
 function chooser(name: string, navigate: Navigate) {
   return (dimension: string) => navigate(({ panels }) => ({ panels: { ...panels, [name]: dimension } }));
 }
 
-export function StoriesCard({ question, answers, bylines, address, navigate }: Props) {
-  const { credit, terms, scope } = question;
+export function StoriesCard({ question, goal, answers, address, navigate }: Props) {
+  const { credit, scope } = question;
   const now = useNow();
   if (!credit) return null;
-  const rows = storyRows(answers, credit, terms);
+  const rows = storyRows(answers, credit);
   return (
     <GoalTable
-      question={question}
+      scope={question.scope}
+      goal={goal}
       dimension={credit}
       title={credit === "visit_story" ? "Story" : "Page"}
       tabs={<Tabs options={options("credit", scope.schema)} value={credit} onChoose={chooser("credit", navigate)} />}
       answer={answers["stories"]}
       rows={rows}
-      headline={(url) => bylines.value?.get(url)?.title ?? ""}
-      name={({ value: url }) => (
-        <StoryName
-          page={{ site: "", url, ...bylines.value?.get(url) }}
-          now={now}
-          address={address}
-          navigate={navigate}
-        />
+      hasHeadlines
+      name={({ value: url, byline }) => (
+        <StoryName page={{ site: "", url, ...byline }} now={now} address={address} navigate={navigate} />
       )}
     >
       {rows.some(({ remainder }) => remainder === NO_VISIT) && (
         <span>{NO_VISIT}: sent by a server, or counted before visits had stories.</span>
       )}
-      {bylines.problem !== undefined && <span>{bylines.problem}, so headlines and authors may be missing.</span>}
     </GoalTable>
   );
 }
 
-export function DesksCard({ question, answers, bylines, navigate }: Props) {
-  const { credit, terms, scope, desk: dimension } = question;
-  const sums =
-    credit && dimension !== undefined && bylines.value
-      ? deskRows(storyRows(answers, credit, terms), bylines.value, dimension)
-      : [];
-  const { value: visitors, problem } = useDeskVisitors(question, sums);
-  if (dimension === undefined || sums.length === 0) return null;
-  const desks = usedDesks(scope.schema, bylines.value, question.stories);
-  const reach = allVisitors(answers, "desks");
-  const rows = sums.map((row) => {
-    const converting =
-      row.stories.length > 1 && problem === undefined ? (visitors?.get(row.value)?.converting ?? null) : row.converting;
-    // Visitors without an author are mostly those of the homepage.
-    return {
-      ...row,
-      converting,
-      rate: row.value === "" ? null : conversionRate(row.conversions, converting, reach.get(row.value) ?? null),
-    };
-  });
+export function DesksCard({ question, goal, answers, navigate }: Props) {
+  const { credit, scope } = question;
+  const dimension = question.desks.find((desk) => hasValues(answers[desk], `${credit}.${desk}`, CONVERSIONS));
+  if (!credit || dimension === undefined) return null;
+  const desks = desksOf(scope.schema).filter(
+    (desk) => desk === dimension || hasValues(answers["stories"], `${credit}.${desk}`, CONVERSIONS),
+  );
+  const rows = [
+    ...listedRows(answers, dimension, `${credit}.${dimension}`),
+    ...storyRows(answers, credit).filter(({ value }) => value === ""),
+  ];
   return (
     <GoalTable
-      question={question}
+      scope={question.scope}
+      goal={goal}
       dimension={dimension}
       title={dimensionTitle(dimension)}
       tabs={
@@ -139,22 +117,22 @@ export function DesksCard({ question, answers, bylines, navigate }: Props) {
           onChoose={chooser(DESK, navigate)}
         />
       }
-      answer={answers["stories"]}
+      answer={answers[dimension]}
       rows={rows}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
     >
       {dimension !== "section" && <span>A story counts for each of its {dimension}s.</span>}
-      {problem !== undefined && <span>{problem}, so some rates are missing.</span>}
     </GoalTable>
   );
 }
 
-export function VisitsCard({ card, question, answers, navigate }: Props & { card: CardName }) {
+export function VisitsCard({ card, question, goal, answers, navigate }: Props & { card: CardName }) {
   const dimension = question.cards[card];
   if (dimension === undefined) return null;
   return (
     <GoalTable
-      question={question}
+      scope={question.scope}
+      goal={goal}
       dimension={dimension}
       title={dimensionTitle(dimension)}
       tabs={
@@ -166,7 +144,7 @@ export function VisitsCard({ card, question, answers, navigate }: Props & { card
         />
       }
       answer={answers[card]}
-      rows={goalRows(answers, card, dimension, question.terms)}
+      rows={goalRows(answers, card, dimension)}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
     />
   );

@@ -3,12 +3,12 @@
 // Owns: the list of goals and its changes. Does not own: the numbers (report.tsx).
 
 import { useEffect, useState } from "preact/hooks";
+import { poll } from "../../live/poll";
 import { requestList } from "../../live/site-list";
 import { Menu } from "../../parts/menu";
 import type { ViewProps } from "../../parts/problems";
 import { Tabs } from "../../parts/tabs";
 import { readableUrl } from "../../text/names";
-import { usePolled } from "../../queries/polled";
 import type { Goal, Target } from "./goal";
 import "./goals.css";
 import { GoalPicker, targetKey } from "./picker";
@@ -22,15 +22,13 @@ const POLL_MS = 10_000;
 export function GoalsView(props: ViewProps) {
   const { address, schema, navigate, onConnection } = props;
   const { site } = address;
-  const [changes, setChanges] = useState(0);
   const [isAdding, setAdding] = useState(false);
   const [failure, setFailure] = useState("");
-  const { value: goals, problem } = usePolled(
-    async () => (site === "*" ? [] : requestList<Goal>("goals", "GET", { site })),
-    `${site} ${changes}`,
-    POLL_MS,
-  );
-  const goal = goals?.find(({ id }) => id === address.panels[PANEL]) ?? goals?.[0];
+  const { goals, problem, setGoals } = useGoals(site);
+  const wanted = address.panels[PANEL];
+  // A bookmark may name a goal that has been removed.
+  const id = goals ? goals.find((goal) => goal.id === wanted)?.id : wanted;
+  const goal = goals?.find((goal) => goal.id === id) ?? goals?.[0];
   // Without a goal there is no stream.
   useEffect(() => {
     if (goals?.length === 0) onConnection({ state: "connected" });
@@ -40,7 +38,8 @@ export function GoalsView(props: ViewProps) {
     try {
       const all = await requestList<Goal>("goals", method, { site, ...parameters }, added);
       if (added) choose((all.find((other) => targetKey(other) === targetKey(added)) ?? all.at(-1))?.id ?? "");
-      setChanges((changes) => changes + 1);
+      else if (all[0]) choose(all[0].id);
+      setGoals(all);
       setAdding(false);
       setFailure("");
     } catch (error) {
@@ -67,37 +66,61 @@ export function GoalsView(props: ViewProps) {
         />
       )}
       {goals && goal && !isAdding && (
-        <>
-          <div class="goal-head">
-            <Tabs
-              options={goals.map(({ id, name }) => [id, name])}
-              buttons={GOAL_BUTTONS}
-              value={goal.id}
-              onChoose={choose}
-            />
-            <span class="muted wide-only">
-              {"url" in goal ? (
-                <>
-                  Views of <bdi>{readableUrl(goal.url)}</bdi>
-                </>
-              ) : (
-                <>
-                  Event “<bdi>{goal.kind}</bdi>”
-                </>
-              )}
-            </span>
-            <button type="button" class="quiet-button" onClick={() => setAdding(true)}>
-              Add goal
+        <div class="goal-head">
+          <Tabs
+            options={goals.map(({ id, name }) => [id, name])}
+            buttons={GOAL_BUTTONS}
+            value={goal.id}
+            onChoose={choose}
+          />
+          <span class="muted wide-only">
+            {"url" in goal ? (
+              <>
+                Views of <bdi>{readableUrl(goal.url)}</bdi>
+              </>
+            ) : (
+              <>
+                Event “<bdi>{goal.kind}</bdi>”
+              </>
+            )}
+          </span>
+          <button type="button" class="quiet-button" onClick={() => setAdding(true)}>
+            Add goal
+          </button>
+          <Menu id="goal-menu" label="Change this goal" summary="···">
+            <button type="button" data-closes onClick={() => void change("DELETE", { id: goal.id })}>
+              Remove this goal <small>For all colleagues. Its events stay.</small>
             </button>
-            <Menu id="goal-menu" label="Change this goal" summary="···">
-              <button type="button" data-closes onClick={() => void change("DELETE", { id: goal.id })}>
-                Remove this goal <small>For all colleagues. Its events stay.</small>
-              </button>
-            </Menu>
-          </div>
-          <GoalReport {...props} goal={goal} />
-        </>
+          </Menu>
+        </div>
       )}
+      {site !== "*" && goals?.length !== 0 && !isAdding && <GoalReport {...props} id={id} goal={goal} />}
     </div>
   );
+}
+
+/** Returns the goals of a site, and follows the changes of colleagues. */
+function useGoals(site: string) {
+  const [state, setState] = useState<{ site?: string; goals?: Goal[] }>({});
+  const [problem, setProblem] = useState<string>();
+  const [changes, setChanges] = useState(0);
+  useEffect(() => {
+    async function renew(stopped: AbortSignal) {
+      try {
+        const goals = site === "*" ? [] : await requestList<Goal>("goals", "GET", { site });
+        if (!stopped.aborted) setState({ site, goals });
+        setProblem(undefined);
+      } catch (error) {
+        setProblem((error as Error).message);
+      }
+      return POLL_MS;
+    }
+    return poll(renew, { onlyVisible: true });
+    // After a change, a list that is still under way is out of date.
+  }, [site, changes]);
+  function setGoals(goals: Goal[]) {
+    setState({ site, goals });
+    setChanges((changes) => changes + 1);
+  }
+  return { goals: state.site === site ? state.goals : undefined, problem, setGoals };
 }

@@ -1,14 +1,14 @@
 // Form for a new goal: one of the kinds of events that the site sends, or one of its pages.
 
 import { useEffect, useState } from "preact/hooks";
-import { number, text } from "../../answers/answer";
+import { entries, number, text } from "../../answers/answer";
+import { completenessOf } from "../../answers/completeness";
+import { type Answer, type Queries, useLive } from "../../live";
 import { type Schema, mainMeasure } from "../../state/schema";
 import { counted } from "../../text/format";
 import { inWords } from "../../text/measures";
 import { linkOf, readableUrl, typedUrl } from "../../text/names";
-import { type Ask, completeRows } from "../../queries/asking";
-import { usePolled } from "../../queries/polled";
-import { type Goal, type Target, hasKindField } from "./goal";
+import type { Goal, Target } from "./goal";
 
 /** Kinds that the tracker and imports send by themselves. */
 const AUTOMATIC = ["view", "engage", "link_click", "http_request"];
@@ -45,15 +45,15 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
     const timer = setTimeout(() => setSearch(typed.trim()), TYPING_MS);
     return () => clearTimeout(timer);
   }, [typed]);
-  const kinds = usePolled((ask) => loadKinds(ask, site, schema), site, RENEW_MS);
-  const pages = usePolled((ask) => loadPages(ask, site, schema, search), `${site} ${search}`, RENEW_MS);
-  const problem = kinds.problem ?? pages.problem;
-  const isLoaded = problem !== undefined || (kinds.value && pages.value);
+  const { answers, error, isLoaded } = useLive(offerQueries(site, schema, search), RENEW_MS);
+  const { isComplete, text: gap } = completenessOf(answers);
+  const problem = error ?? (isComplete ? undefined : gap);
   const offers =
-    isLoaded &&
-    matchingOffers(kinds.value ?? [], pages.value ?? [], search).filter(({ target }) =>
-      goals.every((goal) => targetKey(goal) !== targetKey(target)),
-    );
+    isLoaded || problem !== undefined
+      ? matchingOffers(kindOffers(answers["kinds"]), pageOffers(answers["pages"], mainMeasure(schema)), search).filter(
+          ({ target }) => goals.every((goal) => targetKey(goal) !== targetKey(target)),
+        )
+      : undefined;
   const picked = offers?.find(({ target }) => chosen && targetKey(target) === targetKey(chosen.target));
   const suggestion =
     picked && [...inWords(picked.label.split("/").findLast(Boolean) ?? "Homepage")].slice(0, 60).join("");
@@ -114,18 +114,30 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
   );
 }
 
-async function loadKinds(ask: Ask, site: string, schema: Schema): Promise<Offer[]> {
-  if (!hasKindField(schema)) return [];
-  const rows = completeRows(
-    await ask({
-      site,
-      from: "-7d",
-      measures: ["count()"],
-      groupBy: ["kind"],
-      filters: [{ dimension: "kind", notIn: AUTOMATIC }],
-    }),
-  );
-  return rows
+function offerQueries(site: string, schema: Schema, search: string): Queries {
+  const week = { site, from: "-7d" };
+  const filters = [{ dimension: "url", contains: searchedPath(search) || "thank" }];
+  // With an interval of its own, a search does not count the kinds again.
+  const pages = {
+    ...week,
+    measures: [mainMeasure(schema)],
+    groupBy: ["url"],
+    filters,
+    limit: PAGES,
+    everyMs: RENEW_MS / 2,
+  };
+  const kinds = {
+    ...week,
+    measures: ["count()"],
+    groupBy: ["kind"],
+    filters: [{ dimension: "kind", notIn: AUTOMATIC }],
+  };
+  // A schema may give `kind` another meaning.
+  return schema.dimensions.includes("kind") || schema.measures.has("kind") ? { pages } : { pages, kinds };
+}
+
+function kindOffers(answer: Answer | undefined): Offer[] {
+  return entries(answer)
     .filter((row) => number(row["count()"]))
     .map((row) => ({
       target: { kind: text(row, "kind") },
@@ -134,19 +146,8 @@ async function loadKinds(ask: Ask, site: string, schema: Schema): Promise<Offer[
     }));
 }
 
-async function loadPages(ask: Ask, site: string, schema: Schema, search: string): Promise<Offer[]> {
-  const count = mainMeasure(schema);
-  const rows = completeRows(
-    await ask({
-      site,
-      from: "-7d",
-      measures: [count],
-      groupBy: ["url"],
-      filters: [{ dimension: "url", contains: searchedPath(search) || "thank" }],
-      limit: PAGES,
-    }),
-  );
-  return rows
+function pageOffers(answer: Answer | undefined, count: string): Offer[] {
+  return entries(answer)
     .filter((row) => number(row[count]))
     .map((row) => ({
       target: { url: text(row, "url") },

@@ -1,6 +1,6 @@
 // Card with the conversions of a goal by one dimension.
 //
-// Does not own: the numbers (rows.ts), the names of rows and the choice of the dimension (report.tsx).
+// Does not own: the numbers (rows.ts), the names of rows and the choice of the dimension (cards.tsx).
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
@@ -10,9 +10,10 @@ import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { Gap } from "../../parts/facts";
 import { useOrder } from "../../parts/lists/order";
 import { SortHead } from "../../parts/lists/sort";
+import type { Scope } from "../../queries";
 import { NONE, exact } from "../../text/format";
 import { valueName } from "../../text/names";
-import type { Question } from "./goal";
+import type { Goal } from "./goal";
 import { addMoney, formatMoney, inWholeUnits } from "./money";
 import { type GoalRow, summed } from "./rows";
 
@@ -24,14 +25,15 @@ export function formatRate(rate: number | null): string {
 }
 
 interface Props {
-  question: Question;
+  scope: Scope;
+  goal: Goal;
   dimension: string;
   /** Heading of the names. */
   title: string;
   tabs: ComponentChildren;
   answer: Answer | undefined;
   rows: GoalRow[];
-  headline?: (url: string) => string;
+  hasHeadlines?: boolean;
   /** Returns the content of a row's first cell. `share` is its size beside the largest row. */
   name: (row: GoalRow, share: number) => ComponentChildren;
   /** Notes below the table. */
@@ -39,13 +41,14 @@ interface Props {
 }
 
 export function GoalTable({
-  question: { scope, goal },
+  scope,
+  goal,
   dimension,
   title,
   tabs,
   answer,
   rows,
-  headline,
+  hasHeadlines = false,
   name,
   children,
 }: Props) {
@@ -54,7 +57,7 @@ export function GoalTable({
   const { sorted, head } = useOrder(
     rows.filter(({ remainder }) => remainder === undefined),
     {
-      name: ({ value }) => headline?.(value) || valueName(dimension, value),
+      name: ({ value, byline }) => byline?.title || valueName(dimension, value),
       conversions: (row) => row.conversions,
       converting: (row) => row.converting,
       rate: (row) => row.rate,
@@ -67,13 +70,13 @@ export function GoalTable({
   const folded = isOpened ? [] : sorted.slice(FIRST_ROWS);
   const shown =
     folded.length > 1
-      ? [...sorted.slice(0, FIRST_ROWS), { value: "", remainder: `${exact(folded.length)} more`, ...summed(folded) }]
+      ? [...sorted.slice(0, FIRST_ROWS), { remainder: `${exact(folded.length)} more`, ...summed(folded) }]
       : sorted;
   const most = Math.max(1, ...sorted.map((row) => row.conversions));
   const hasVisitors = rows.some((row) => row.converting !== null);
   const hasRates = rows.some((row) => row.rate !== null);
   const savedRow = (row: GoalRow) => ({
-    ...(headline && { headline: headline(row.value) }),
+    ...(hasHeadlines && { headline: row.byline?.title ?? "" }),
     [title]: row.remainder ?? valueName(dimension, row.value),
     conversions: row.conversions,
     ...(hasVisitors && { converting_visitors: row.converting, conversion_rate: row.rate }),

@@ -1,20 +1,21 @@
 // Homepage view: the links that readers follow in these minutes, on the homepage or any other page.
 
 import { useEffect, useMemo } from "preact/hooks";
-import { useLive } from "../../live";
+import type { Answers } from "../../live";
+import { useScreen } from "../../parts/screen";
 import { useScope } from "../../queries/scope";
-import { figure } from "../../answers/answer";
+import { entries, figure } from "../../answers/answer";
 import { AnswerFacts, Gap, errorOf } from "../../parts/facts";
 import { NONE, exact, share } from "../../text/format";
 import { readableUrl } from "../../text/names";
-import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { Problems, type ViewProps } from "../../parts/problems";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { SortHead } from "../../parts/lists/sort";
 import { linkTo } from "../../parts/link";
 import { useOrder } from "../../parts/lists/order";
 import { bookmarklet, openOverlay, overlayPage, serveOverlay } from "./overlay";
 import { LinksPanel } from "./panel";
-import { type Answers, followedLinks, hasLinks, readerFilters, shareOfReaders } from "./queries";
+import { hasLinks, readerFilters, shareOfReaders } from "./queries";
 import { type RisingStory, risingQueries, risingStories, since } from "./recent";
 import { trendQueries } from "./trends";
 
@@ -46,7 +47,8 @@ export function LinksView(props: ViewProps) {
   );
 }
 
-function Links({ address, schema, navigate, onConnection }: ViewProps) {
+function Links(props: ViewProps) {
+  const { address, schema, navigate } = props;
   const { site } = address;
   const url = address.linksOf || "/";
   const scope = useScope({ ...address, range: "today", audience: "people" }, schema);
@@ -54,14 +56,13 @@ function Links({ address, schema, navigate, onConnection }: ViewProps) {
     () => ({ site, url, schema, where: readerFilters(address.where) }),
     [site, url, schema, address.where],
   );
-  const queries = useMemo(() => ({ ...trendQueries(asked), ...risingQueries(asked) }), [asked]);
-  const live = useLive(queries, address.every || undefined);
-  const { answers } = live;
-  useConnectionReport(live.connection, onConnection);
+  const queries = { ...trendQueries(asked), ...risingQueries(asked) };
+  const screen = useScreen(props, { scope }, queries, { subject: url });
+  const { answers } = screen;
   useEffect(() => serveOverlay(asked), [asked]);
   const page = overlayPage(site, url);
   return (
-    <div class="view" data-testid="links-view">
+    <div class={screen.class} data-testid="links-view">
       <div class="url-head">
         <h1>
           {url === "/" ? (
@@ -74,7 +75,7 @@ function Links({ address, schema, navigate, onConnection }: ViewProps) {
         </h1>
         <span class="muted">{since()}</span>
       </div>
-      <Problems known={live} answers={answers} />
+      <Problems {...screen} />
       <Figures answers={answers} />
       <div class="tables">
         <LinksPanel
@@ -92,7 +93,7 @@ function Links({ address, schema, navigate, onConnection }: ViewProps) {
           <Rising answers={answers} navigate={navigate} address={address} />
         </div>
       </div>
-      <AnswerFacts facts={answers["links.each"]?.facts} answers={answers} />
+      <AnswerFacts facts={answers["links.each"]?.facts} answers={screen.reported} />
     </div>
   );
 }
@@ -162,7 +163,11 @@ function Overlay({ site, page }: { site: string; page: string }) {
 }
 
 function Rising({ answers, address, navigate }: { answers: Answers } & Pick<ViewProps, "address" | "navigate">) {
-  const followed = new Set(followedLinks(answers).map(({ url }) => url));
+  const followed = new Set(
+    entries(answers["links.each"])
+      .filter((row) => row["views"])
+      .map((row) => row["url"]),
+  );
   const hasLinkList = answers["links.each"]?.facts?.complete ?? false;
   const stories = hasLinkList ? risingStories(answers, (url) => followed.has(url)) : [];
   const { sorted, head } = useOrder(stories, RISING_KEYS, "views");

@@ -7,14 +7,13 @@
 // background.
 
 import SOURCE from "../../../../../edge/tracker/overlay.js?raw";
-import { type Answer, type Query, SERVER, client, refusalOf } from "../../live";
-import { answerOf } from "../../live/change";
+import { type Answers, SERVER, askOnce, refusalOf } from "../../live";
 import { filtersOf } from "../../queries";
 import { entries, text } from "../../answers/answer";
 import { pageOf } from "../../text/names";
 import { DEMO_SITE, demoPage, fromDemoPage } from "./demo";
-import type { Answers, PageScope } from "./queries";
-import { BEFORE_RECENT, RECENT, risingQueries } from "./recent";
+import type { PageScope } from "./queries";
+import { RECENT, risingQueries } from "./recent";
 import { type Report, buildReport, spellingsOf } from "./report";
 import { trendQueries } from "./trends";
 
@@ -22,7 +21,6 @@ import { trendQueries } from "./trends";
 const WINDOW_NAME = "tidemark-overlay";
 const MAX_LINKS = 5_000;
 const MAX_PLACES = 1_000;
-const PLACES_MAX_AGE_MS = 5 * 60_000;
 const TIMEOUT_MS = 8_000;
 
 type Served = Omit<PageScope, "url">;
@@ -32,7 +30,6 @@ let served: Served | undefined;
 /** Windows with a question in progress. */
 const waiting = new WeakSet<MessageEventSource>();
 let opened: Window | null = null;
-let places: { key: string; at: number; answer: Answer } | undefined;
 
 export function serveOverlay(scope: Served): void {
   served = scope;
@@ -96,47 +93,24 @@ function isOriginOf(site: string, origin: string): boolean {
 
 async function countedUrl(site: string, page: string): Promise<string> {
   const spellings = spellingsOf(page);
-  const viewed = await ask({
-    site,
-    from: "-1h",
-    measures: ["views"],
-    groupBy: ["url"],
-    filters: [{ dimension: "url", in: spellings }],
-  });
+  const query = { site, from: "-1h", measures: ["views"], groupBy: ["url"], filters: filtersOf({ url: spellings }) };
+  const { viewed } = await askOnce({ viewed: query }, TIMEOUT_MS);
   return (
     spellings.find((spelling) => entries(viewed).some((row) => text(row, "url") === spelling)) ?? spellings[0] ?? "/"
   );
 }
 
-async function answersAbout(scope: PageScope): Promise<Answers> {
+function answersAbout(scope: PageScope): Promise<Answers> {
   const { site, url, where, schema } = scope;
   const hasPlaces = schema.dimensions.includes("link_place") && schema.measures.has("link_clicks");
-  const byPlace = {
+  const places = {
     site,
+    ...RECENT,
+    versus: "usual:share:7d",
     filters: filtersOf({ ...where, url: [url] }),
     measures: ["link_clicks"],
     groupBy: ["link_place"],
     limit: MAX_PLACES + 1,
   };
-  const queries = Object.entries({
-    ...trendQueries(scope),
-    ...risingQueries(scope),
-    ...(hasPlaces && { "places.recent": { ...byPlace, ...RECENT } }),
-  });
-  const answers = await Promise.all(queries.map(async ([name, query]) => [name, await ask(query)]));
-  return { ...Object.fromEntries(answers), places: hasPlaces ? await earlierClicks(byPlace) : undefined };
-}
-
-/** Returns the clicks of the last week by place, without the recent ones that they are compared with. */
-async function earlierClicks(byPlace: Query): Promise<Answer> {
-  const key = JSON.stringify(byPlace);
-  if (places?.key === key && Date.now() - places.at < PLACES_MAX_AGE_MS && places.answer.facts?.complete)
-    return places.answer;
-  const answer = await ask({ ...byPlace, from: "-7d", to: BEFORE_RECENT });
-  places = { key, at: Date.now(), answer };
-  return answer;
-}
-
-async function ask(query: Query): Promise<Answer> {
-  return answerOf(await client.query(query, { timeoutMs: TIMEOUT_MS }));
+  return askOnce({ ...trendQueries(scope), ...risingQueries(scope), ...(hasPlaces && { places }) }, TIMEOUT_MS);
 }

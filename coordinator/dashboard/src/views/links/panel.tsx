@@ -1,10 +1,10 @@
 // Panel of the links that readers of a page followed.
 
 import type { ComponentChildren } from "preact";
-import type { Queries } from "../../live";
-import type { Page, Scope } from "../../queries";
+import type { Answers, Queries } from "../../live";
+import type { Scope } from "../../queries";
+import type { Page } from "../../queries/pages";
 import { UrlName } from "../traffic/url-name";
-import { titlesByPage } from "../traffic/url-table";
 import { entries } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
@@ -14,28 +14,18 @@ import { NONE, exact, share } from "../../text/format";
 import { type Address, toggleFilter } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
 import { useOrder } from "../../parts/lists/order";
-import { type Answers, CAPPED, type FollowedLink, followedLinks, isCapped, readerFilters } from "./queries";
-import { ARROWS, TREND_LEGEND, type Trends, explainTrend, findTrends } from "./trends";
-import { MIN_CLICKS, type Verdict } from "./verdicts";
+import { CAPPED, type FollowedLink, followedLinks, isCapped, readerFilters } from "./queries";
+import { TREND_LEGEND, explainTrend, trendSigns } from "./trends";
 import "./links.css";
 
 /** Further links have a row only if they have an arrow. */
 const MAX_LINKS = 25;
-const TRENDS = {
-  more: { way: "up", word: "Rising", rank: 1 },
-  less: { way: "down", word: "Falling", rank: -1 },
-  "": { way: "level", word: "Steady", rank: 0 },
-};
-
-interface Row extends FollowedLink {
-  trend: Verdict | undefined;
-}
 
 const SORT_KEYS = {
-  name: (row: Row) => row.title ?? row.url,
-  clicks: (row: Row) => row.clicks,
-  share: (row: Row) => row.share,
-  trend: (row: Row) => TRENDS[row.trend?.mark ?? ""].rank,
+  name: (row: FollowedLink) => row.title ?? row.url,
+  clicks: (row: FollowedLink) => row.clicks,
+  share: (row: FollowedLink) => row.share,
+  trend: (row: FollowedLink) => trendSigns(row.trend).rank,
 };
 
 interface Props {
@@ -55,8 +45,8 @@ interface Props {
 export function LinksPanel({ title, url, during, queries, answers, address, scope, navigate, children }: Props) {
   const answer = answers["links.each"];
   const query = queries["links.each"];
-  const trends = findTrends(url, answers);
-  const links = tableRows(answers, trends);
+  const links = followedLinks(url, answers).filter(({ trend }, rank) => rank < MAX_LINKS || trendSigns(trend).mark);
+  const hasTrends = links.some(({ trend }) => trend);
   const { sorted, head } = useOrder(links, SORT_KEYS, "clicks");
   const arrowKeys = useArrowKeys();
   const most = links[0]?.clicks || 1;
@@ -74,7 +64,7 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
             name={title}
             scope={scope}
             rows={() => entries(answer)}
-            titles={titlesByPage(answers["links.titles"])}
+            columns={["url", ...query.measures]}
             all={moreRows(answer, () => query)}
           />
         )}
@@ -96,7 +86,7 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
               hint="Share of this page's readers who followed the link"
               {...head("share")}
             />
-            {trends && <SortHead title="Trend" {...head("trend")} />}
+            {hasTrends && <SortHead title="Trend" {...head("trend")} />}
           </tr>
         </thead>
         <tbody>
@@ -114,43 +104,31 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
               </th>
               <td class="number">{exact(link.clicks)}</td>
               <td class="link-share">{link.share === null ? NONE : share(link.share)}</td>
-              {trends && <TrendCell {...link} />}
+              {hasTrends && <TrendCell {...link} />}
             </tr>
           ))}
         </tbody>
       </table>
       <div class="panel-foot">
         {children}
-        {trends && links.length > 0 && <span class="links-legend">{TREND_LEGEND}</span>}
+        {hasTrends && <span class="links-legend">{TREND_LEGEND}</span>}
       </div>
     </section>
   );
 }
 
-/** Returns the most followed links, and all that rise or fall, even to no clicks. */
-function tableRows(answers: Answers, trends: Trends | undefined): Row[] {
-  const links = new Map(followedLinks(answers).map((link) => [link.url, link]));
-  const titles = titlesByPage(answers["links.titles"]);
-  for (const [url, { mark }] of trends ?? []) {
-    if (mark && !links.has(url)) links.set(url, { url, title: titles.get(url), clicks: 0, share: null });
-  }
-  return [...links.values()]
-    .map((link) => ({ ...link, trend: trends?.get(link.url) }))
-    .filter(({ trend }, rank) => rank < MAX_LINKS || trend?.mark);
-}
-
-function TrendCell({ clicks, trend }: Row) {
-  if (!trend || Math.max(clicks, trend.usual) < MIN_CLICKS)
+function TrendCell({ trend }: FollowedLink) {
+  if (!trend || trend.verdict === "unclear")
     return (
       <td class="muted" title="Too few clicks to tell">
         {NONE}
       </td>
     );
-  const { way, word } = TRENDS[trend.mark];
+  const { way, word, arrow } = trendSigns(trend);
   return (
     <td title={explainTrend(trend)}>
       <span class="link-trend" data-way={way}>
-        <span aria-hidden="true">{ARROWS[trend.mark]}</span>
+        <span aria-hidden="true">{arrow}</span>
         {word}
       </span>
     </td>

@@ -1,13 +1,14 @@
 // Queries about the links of a page.
 //
-// Owns: the queries, and the rows that follow from their answers. Does not own: the judgement of links (verdicts.ts).
+// Owns: the queries, and the rows that follow from their answers.
 //
 // A click is a view whose previous page is this one.
 
-import type { Answer, Query } from "../../live";
-import { MORE_VALUES, type Scope, filtersOf, hasTitles, titlesOf } from "../../queries";
-import { titlesByPage } from "../traffic/url-table";
+import type { Answer, Answers } from "../../live";
+import { filtersOf, withFilters } from "../../queries";
 import { entries, figure, number, text } from "../../answers/answer";
+import { pageColumns, readTitle } from "../../queries/pages";
+import { type Standing, readStanding } from "../../queries/usual";
 import type { Filters } from "../../state/address";
 import type { Schema } from "../../state/schema";
 
@@ -49,9 +50,9 @@ export interface FollowedLink {
   clicks: number;
   /** Share of the page's readers who followed the link; null if readers are not told apart. */
   share: number | null;
+  /** Clicks beside those that its share of the hour before would give. */
+  trend: Standing | undefined;
 }
-
-export type Answers = Record<string, Answer | undefined>;
 
 export function hasLinks({ dimensions, measures }: Schema, site: string): boolean {
   return site !== "*" && dimensions.includes("previous_url") && measures.has("views");
@@ -62,60 +63,31 @@ export function readerFilters(where: Filters): Filters {
   return Object.fromEntries(Object.entries(where).filter(([dimension]) => OF_READERS.includes(dimension)));
 }
 
-/** Returns the queries for the page's readers, all its clicks, and its most followed links. */
-export function linkQueries({ site, url, where, schema, from, to }: LinkScope, limit: number): Record<string, Query> {
+/** Returns the queries for the page's readers, and for its most followed links. */
+export function linkQueries(scope: LinkScope, limit: number) {
+  const { site, url, where, schema, from, to } = scope;
   const measures = schema.measures.has("visitors") ? ["views", "visitors"] : ["views"];
-  const query = (dimension: string) => ({
-    site,
-    from,
-    to,
-    granularity: "all",
-    measures,
-    filters: filtersOf({ ...readerFilters(where), [dimension]: [url] }),
-  });
-  const links = { ...query("previous_url"), groupBy: ["url"], limit };
+  const readers = { site, from, to, measures, filters: filtersOf(readerFilters(where)) };
+  const targets = { ...readers, groupBy: pageColumns(scope, ["title"]), limit };
   return {
-    "links.page": query("url"),
-    "links.all": query("previous_url"),
-    "links.each": links,
-    ...(hasTitles(schema) && {
-      "links.titles": { ...links, measures: ["views"], groupBy: ["url", "title"], limit: 2 * limit },
-    }),
+    "links.page": withFilters(readers, { dimension: "url", in: [url] }),
+    "links.each": withFilters(targets, { dimension: "previous_url", in: [url] }),
   };
 }
 
-/** Returns only the queries for the table of links. Each filter on the previous page reads all events of the range. */
-export function nextPageQueries(scope: LinkScope, limit: number): Record<string, Query> {
-  const { "links.all": _all, "links.titles": _titles, ...queries } = linkQueries(scope, limit);
-  return queries;
-}
-
-/** Returns the query for the titles of the pages in that table. */
-export function linkTitlesQuery(scope: Scope, urls: string[]): Record<string, Query> {
-  const { site, range, schema } = scope;
-  const pages = { site, from: range.from, to: range.to, filters: filtersOf({ url: urls }), limit: MORE_VALUES };
-  return hasTitles(schema) && urls.length > 0 ? { "links.titles": titlesOf(pages, scope) } : {};
-}
-
-export function followedLinks(answers: Answers): FollowedLink[] {
-  const titles = titlesByPage(answers["links.titles"]);
-  return entries(answers["links.each"])
-    .map((row) => {
-      const url = text(row, "url");
-      return {
-        url,
-        title: titles.get(url),
-        clicks: number(row["views"]) ?? 0,
-        share: shareOfReaders(number(row["visitors"]), answers),
-      };
-    })
-    .filter(({ clicks }) => clicks > 0);
-}
-
-/** Returns a measure by the values of a dimension, without zeros. */
-export function countsBy(answer: Answer | undefined, dimension: string, measure: string): Map<string, number> {
-  const counts = entries(answer).map((row) => [text(row, dimension), number(row[measure]) ?? 0] as const);
-  return new Map(counts.filter(([, count]) => count > 0));
+/** Returns the links of a page that have clicks, or have lost them. */
+export function followedLinks(page: string, answers: Answers): FollowedLink[] {
+  const answer = answers["links.each"];
+  return entries(answer)
+    .map((row) => ({
+      url: text(row, "url"),
+      title: readTitle(row),
+      clicks: number(row["views"]) ?? 0,
+      share: shareOfReaders(number(row["visitors"]), answers),
+      // Missing clicks would look like a change.
+      trend: isCapped(page, answer) ? undefined : readStanding(row, "views"),
+    }))
+    .filter(({ clicks, trend }) => clicks > 0 || trend?.verdict === "weaker");
 }
 
 /** Returns a share of at most 1: readers who left the page before the range began may click within it. */

@@ -1,13 +1,13 @@
 // The last minutes of a page: their range, and the stories that rise in them.
 
-import type { Query } from "../../live";
-import { isRising } from "../traffic/page-orders";
-import { filtersOf, hasTitles } from "../../queries";
-import { titlesByPage } from "../traffic/url-table";
+import type { Answers, Queries } from "../../live";
+import { pageColumns, readTitle } from "../../queries/pages";
+import { GROWTH, isRising } from "../traffic/page-orders";
+import { filtersOf } from "../../queries";
 import { entries, number, text } from "../../answers/answer";
 import { clock } from "../../text/format";
 import { isOwnPath } from "../../text/names";
-import { type Answers, type PageScope, readerFilters } from "./queries";
+import { type PageScope, readerFilters } from "./queries";
 
 const RECENT_SECONDS = 15 * 60;
 const BUCKET_SECONDS = 5 * 60;
@@ -19,8 +19,6 @@ const POPULAR = 5;
 const ENOUGH_VIEWS = 20;
 
 export const RECENT = { from: `-${RECENT_SECONDS}s`, to: "now" };
-/** End of a range that adjoins the recent one. Queries round an end up to five minutes. */
-export const BEFORE_RECENT = `-${RECENT_SECONDS + BUCKET_SECONDS}s`;
 
 /** Returns the beginning of the recent range in words. Queries round it down to five minutes. */
 export function since(): string {
@@ -36,24 +34,20 @@ export interface RisingStory {
 }
 
 /** Returns the queries for pages that gain readers, apart from those who come from `url`. */
-export function risingQueries({ site, url, where, schema }: PageScope): Record<string, Query> {
+export function risingQueries({ site, url, where, schema }: PageScope): Queries {
   const filters = [
     ...filtersOf(readerFilters(where)),
     ...["url", "previous_url"].map((dimension) => ({ dimension, notIn: [url] })),
   ];
-  const pages = { site, filters, from: "-30m", to: "now", granularity: "all", measures: ["views"], limit: CANDIDATES };
-  return {
-    rising: { ...pages, groupBy: ["url"], versus: "30m" },
-    ...(hasTitles(schema) && { "rising.titles": { ...pages, groupBy: ["url", "title"] } }),
-  };
+  const groupBy = pageColumns({ site, schema }, ["title"]);
+  return { rising: { site, filters, ...GROWTH, measures: ["views"], groupBy, limit: CANDIDATES } };
 }
 
 /** Returns the pages that gain readers or have the most, of those that are not linked. */
 export function risingStories(answers: Answers, isLinked: (url: string) => boolean): RisingStory[] {
-  const titles = titlesByPage(answers["rising.titles"]);
   return entries(answers["rising"])
     .filter((row, rank) => isRising(row, "views") || (rank < POPULAR && (number(row["views"]) ?? 0) >= ENOUGH_VIEWS))
     .filter((row) => text(row, "url") !== "/" && isOwnPath(text(row, "url")) && !isLinked(text(row, "url")))
     .slice(0, MAX_RISING)
-    .map((row) => ({ url: text(row, "url"), title: titles.get(text(row, "url")), views: number(row["views"]) ?? 0 }));
+    .map((row) => ({ url: text(row, "url"), title: readTitle(row), views: number(row["views"]) ?? 0 }));
 }

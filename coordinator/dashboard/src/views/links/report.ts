@@ -2,20 +2,20 @@
 //
 // Owns: matching links with counted pages, and all words. Does not own: asking and sending (overlay.ts).
 
-import type { Answer } from "../../live";
-import { titlesByPage } from "../traffic/url-table";
-import { figure } from "../../answers/answer";
+import { entries, figure } from "../../answers/answer";
 import { completenessOf, ifComplete } from "../../answers/completeness";
+import type { Answers } from "../../live";
+import { sortRows } from "../../parts/lists/order";
+import { type Standing, readStanding } from "../../queries/usual";
 import { counted, exact, share } from "../../text/format";
 import { linkOf, readableUrl, valueName } from "../../text/names";
 import { shownText } from "../../text/shown-text";
-import { type Answers, CAPPED, type PageScope, countsBy, followedLinks, isCapped } from "./queries";
+import { CAPPED, type FollowedLink, type PageScope, followedLinks, isCapped } from "./queries";
 import { risingStories, since } from "./recent";
-import { type Spot, findSpots } from "./spots";
-import { ARROWS, TREND_LEGEND, explainTrend, findTrends } from "./trends";
-import { type PlacedLink, type Verdict, judge } from "./verdicts";
+import { type PlacedLink, type Spot, agrees, findSpots } from "./spots";
+import { TREND_LEGEND, explainTrend, trendSigns } from "./trends";
 
-const FIT_NOTES = { more: "Strong for its place", less: "Weak for its place" };
+const FIT_NOTES = { better: "Strong for its place", weaker: "Weak for its place" };
 const MAX_FIT_TITLES = 3;
 
 interface Label {
@@ -23,7 +23,7 @@ interface Label {
   /** Text for a tight spot. */
   short: string;
   hint: string;
-  mark: Verdict["mark"];
+  mark: string;
 }
 
 interface PageLink {
@@ -32,12 +32,9 @@ interface PageLink {
 }
 
 /** Page that links lead to. */
-interface Target extends PlacedLink {
-  url: string;
-  share: number | null;
-  trend: Verdict | undefined;
-  /** Comparison with the clicks that its places usually get. */
-  fit?: Verdict | undefined;
+interface Target extends PlacedLink, FollowedLink {
+  /** Clicks at its most clicked place, beside those that this place usually gets. */
+  fit?: Standing | undefined;
 }
 
 export interface Report {
@@ -74,14 +71,17 @@ export function buildReport(
   const each = answers["links.each"];
   const isWhole = isComplete && !isCapped(page, each);
   const targets = findTargets(page, links, answers);
-  // Missing data would look like missing clicks.
-  const fits = isWhole ? judge(targets, clicksByPlace(answers["places"])) : undefined;
-  const divided = findSpots(targets, clicksByPlace(ifComplete(answers["places.recent"])), minor);
+  const places = new Map(entries(ifComplete(answers["places"])).map((row) => [Number(row["link_place"]), row]));
+  const byPlace = new Map([...places].map(([place, row]) => [place, Number(row["link_clicks"])]));
+  // After a change of the order, the clicks at a place may be those of another story.
+  const hasFits = isWhole && agrees(targets, byPlace);
+  const divided = findSpots(targets, byPlace, minor);
   const spots: Report["spots"] = [];
   const labels: Report["labels"] = {};
   for (const [index, target] of targets.entries()) {
-    target.fit = fits?.[index];
-    if (target.clicks === 0 && !target.trend?.mark) continue;
+    const [main = 0] = sortRows(target.places, (place) => byPlace.get(place), "descending");
+    if (hasFits) target.fit = readStanding(places.get(main), "link_clicks");
+    if (target.clicks === 0 && !target.trend) continue;
     for (const [rank, spot] of (divided[index] ?? []).entries()) {
       spots.push({
         ...buildLabel(target, spot, rank === 0),
@@ -112,7 +112,7 @@ export function buildReport(
   const clicks = counted(figure(answers["links.all"], "views") ?? 0, "clicks");
   return {
     summary: `${clicks} ${since()}${isComplete ? "" : `. ${gap}`}`,
-    notes: [...notes, ...describeFits(targets, answers)],
+    notes: [...notes, ...describeFits(targets)],
     spots,
     labels,
     missing: risingStories(answers, (url) => linked.has(url)).map(({ url, title, views }) => ({
@@ -124,25 +124,16 @@ export function buildReport(
 }
 
 function findTargets(page: string, links: PageLink[], answers: Answers): Target[] {
-  const followed = new Map(followedLinks(answers).map((link) => [link.url, link]));
-  const trends = findTrends(page, answers);
+  const followed = new Map(followedLinks(page, answers).map((link) => [link.url, link]));
   const targets = new Map<string, Target>();
   for (const [index, { spellings }] of links.entries()) {
-    const url =
-      spellings.find((spelling) => followed.has(spelling)) ??
-      spellings.find((spelling) => trends?.has(spelling)) ??
-      spellings[0] ??
-      "";
-    const { clicks = 0, share = null } = followed.get(url) ?? {};
-    const target: Target = targets.get(url) ?? { url, places: [], clicks, share, trend: trends?.get(url) };
+    const url = spellings.find((spelling) => followed.has(spelling)) ?? spellings[0] ?? "";
+    const { clicks = 0, share = null, title, trend } = followed.get(url) ?? {};
+    const target: Target = targets.get(url) ?? { url, places: [], clicks, share, title, trend };
     target.places.push(index + 1);
     targets.set(url, target);
   }
   return [...targets.values()];
-}
-
-function clicksByPlace(answer: Answer | undefined): Map<number, number> {
-  return new Map([...countsBy(answer, "link_place", "link_clicks")].map(([place, clicks]) => [Number(place), clicks]));
 }
 
 /**
@@ -151,25 +142,24 @@ function clicksByPlace(answer: Answer | undefined): Map<number, number> {
  */
 function buildLabel(target: Target, { clicks, links }: Spot, isMain: boolean): Label {
   const { trend, fit } = target;
-  const mark = (isMain && trend?.mark) || "";
+  const { mark, arrow } = trendSigns(isMain ? trend : undefined);
   const readers = clicks === target.clicks && target.share ? share(target.share) : undefined;
-  const short = `${ARROWS[mark]}${exact(clicks)}${links > 1 ? " in all" : ""}`;
+  const short = `${arrow}${exact(clicks)}${links > 1 ? " in all" : ""}`;
   const hints = [
     `${counted(clicks, "clicks")} ${since()}${links > 1 ? ` on ${links} links together` : ""}${readers ? `, by ${readers} of the readers` : ""}.`,
   ];
   if (clicks !== target.clicks) hints.push(`All links to this page: ${exact(target.clicks)}.`);
   if (trend) hints.push(explainTrend(trend));
   if (fit)
-    hints.push(`Usual for its ${target.places.length > 1 ? "places" : "place"}: ${exact(Math.round(fit.usual))}.`);
+    hints.push(`Usual for its ${target.places.length > 1 ? "most clicked place" : "place"}: ${exact(fit.median)}.`);
   return { mark, short, text: readers ? `${short} · ${readers}` : short, hint: hints.join(" ") };
 }
 
-function describeFits(targets: Target[], answers: Answers): string[] {
-  const titles = titlesByPage(answers["links.titles"]);
-  return Object.entries(FIT_NOTES).flatMap(([mark, note]) => {
+function describeFits(targets: Target[]): string[] {
+  return Object.entries(FIT_NOTES).flatMap(([verdict, note]) => {
     const names = targets
-      .filter(({ fit }) => fit?.mark === mark)
-      .map(({ url }) => shownText(titles.get(url) ?? readableUrl(url)));
+      .filter(({ fit }) => fit?.verdict === verdict)
+      .map(({ url, title }) => shownText(title ?? readableUrl(url)));
     const more = names.length - MAX_FIT_TITLES;
     return names.length > 0
       ? `${note}: ${names.slice(0, MAX_FIT_TITLES).join("; ")}${more > 0 ? `; and ${more} more` : ""}`

@@ -4,11 +4,15 @@
 // The two describe the same clicks only while the order of links stays the same, so places are used only if both counts
 // agree.
 
-import { type PlacedLink, sum } from "./verdicts";
-
 /** A click and its view arrive apart, and some readers leave before the view is sent. */
 const TOLERANCE = 0.2;
 const TOLERATED_CLICKS = 2;
+
+export interface PlacedLink {
+  /** Positions of all links to the same page, from 1. */
+  places: number[];
+  clicks: number;
+}
 
 /** Link that gets a label. */
 export interface Spot {
@@ -27,15 +31,11 @@ export function findSpots(
   byPlace: ReadonlyMap<number, number>,
   minor: ReadonlySet<number>,
 ): Spot[][] {
-  const differences = targets.map(({ places, clicks }) =>
-    Math.abs(clicks - sum(places.map((place) => byPlace.get(place) ?? 0))),
-  );
-  const isSameOrder = isTolerable(sum(differences), sum(targets.map(({ clicks }) => clicks)));
-  return targets.map(({ places, clicks }, index) => {
+  const isSameOrder = agrees(targets, byPlace);
+  return targets.map(({ places, clicks }) => {
     const spots = places.filter((place) => !minor.has(place)).map((place) => ({ place, clicks: 0, links: 1 }));
     const undivided = [{ place: spots[0]?.place ?? places[0] ?? 0, clicks, links: Math.max(1, spots.length) }];
-    if (spots.length < 2 || clicks === 0 || !isSameOrder || !isTolerable(differences[index] ?? 0, clicks))
-      return undivided;
+    if (spots.length < 2 || clicks === 0 || !isSameOrder || !agrees([{ places, clicks }], byPlace)) return undivided;
     for (const place of places.filter((place) => byPlace.has(place))) {
       const nearest = spots.reduce((best, spot) =>
         Math.abs(spot.place - place) <= Math.abs(best.place - place) ? spot : best,
@@ -47,6 +47,13 @@ export function findSpots(
   });
 }
 
-function isTolerable(difference: number, clicks: number): boolean {
-  return difference <= Math.max(TOLERATED_CLICKS, TOLERANCE * clicks);
+/** Returns true if the clicks at the places of these links are about the views of their targets. */
+export function agrees(targets: PlacedLink[], byPlace: ReadonlyMap<number, number>): boolean {
+  let difference = 0;
+  let total = 0;
+  for (const { places, clicks } of targets) {
+    difference += Math.abs(places.reduce((rest, place) => rest - (byPlace.get(place) ?? 0), clicks));
+    total += clicks;
+  }
+  return difference <= Math.max(TOLERATED_CLICKS, TOLERANCE * total);
 }

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { entries, figure, sum, text } from "../../answers/answer";
-import type { LiveState, Queries } from "../../live";
+import type { Answers, Queries } from "../../live";
 import { Gap, errorOf } from "../../parts/facts";
 import { Estimated } from "../../parts/figures";
 import { useNow } from "../../state/hooks";
@@ -29,7 +29,7 @@ export function pulseQueries(scope: Scope): Queries {
   return queries;
 }
 
-export function Pulse({ answers, scope }: { answers: LiveState["answers"]; scope: Scope }) {
+export function Pulse({ answers, scope }: { answers: Answers; scope: Scope }) {
   const { active, minutes } = answers;
   const now = useNow();
   const readers = figure(active, "active") ?? 0;

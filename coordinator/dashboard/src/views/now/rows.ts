@@ -1,21 +1,18 @@
 // Pages in the order of their readers of this moment.
 //
-// Owns: their queries and rows. Does not own: the table (stories.tsx), the verdicts (usual).
+// Owns: their queries and rows. Does not own: the table (stories.tsx).
 
 import { type Entry, entries, groupRows, number, sum, text } from "../../answers/answer";
-import type { LiveState, Queries } from "../../live";
+import type { Answers, Queries } from "../../live";
+import { BYLINE, type Byline, type Page, byPage, keyOf, pageColumns, pageOf, readByline } from "../../queries/pages";
+import { type Standing, readStanding, versusUsual } from "../../queries/usual";
 import { perCount } from "../../text/measures";
-import { type Page, type Scope, countOf, filtersOf, hasActive, pageColumns } from "../../queries";
-import { keyOf, pageOf } from "../traffic/url-table";
-import { type Byline, bylineOf } from "../../queries/byline";
+import { type Scope, countOf, countQuery, hasActive } from "../../queries";
 
 /** Number of pages among which the stories are found. */
 const PAGES = 200;
-/**
- * Rows of the details. They cover all pages, because a filter by the listed ones would reopen the stream whenever the
- * list changes.
- */
-const DETAILS = 1_000;
+/** Rows of the sources. Without a filter by the listed pages, they share the pass of the list. */
+const ORIGINS = 1_000;
 /** Events without visits have only a source of their own. */
 export const ORIGIN = ["visit_source", "source"];
 
@@ -27,42 +24,42 @@ export interface PageNow extends Page, Byline {
   readingMs: number | null;
   /** Empty for direct visits. */
   source: string | undefined;
+  standing: Standing | undefined;
+  /** True for a story that is too old for a verdict in this list. */
+  isOlder: boolean;
 }
 
-/** Without `hasReaders`, views order the pages: events may have no visitors. */
-export function pageQueries(scope: Scope, hasReaders: boolean): Queries {
-  const { site, where, range, schema } = scope;
-  const count = countOf(scope);
-  const measures = hasActive(scope) && hasReaders ? ["active", count] : [count];
-  const recent = { site, filters: filtersOf(where), from: range.from, to: range.to };
-  const groupBy = (...names: string[]) => [
-    ...pageColumns(scope),
-    ...names.filter((name) => schema.dimensions.includes(name)),
+export function pageQueries(scope: Scope): Queries {
+  const { site, schema } = scope;
+  const recent = { ...countQuery(scope), groupBy: pageColumns(scope), limit: PAGES };
+  const measures = [
+    ...new Set([countOf(scope), ...["active", "engaged_ms"].filter((name) => schema.measures.has(name))]),
   ];
+  const viewed = { ...recent, measures, groupBy: pageColumns(scope, BYLINE) };
+  const sources = ORIGIN.filter((name) => schema.dimensions.includes(name));
   return {
-    pages: {
-      ...recent,
-      measures: schema.measures.has("engaged_ms") ? [...new Set([...measures, "engaged_ms"])] : measures,
-      groupBy: groupBy(),
-      limit: PAGES,
-    },
-    bylines: { ...recent, measures, groupBy: groupBy("title", "published_at", "section", "author"), limit: DETAILS },
-    origins: { ...recent, measures: [count], groupBy: groupBy(...ORIGIN), limit: DETAILS },
+    // Events may have no visitors, so the most viewed pages are candidates, too.
+    viewed,
+    ...(hasActive(scope) && { read: { ...viewed, orderBy: "active" } }),
+    origins: { ...recent, groupBy: [...recent.groupBy, ...sources], limit: ORIGINS },
+    ...(site !== "*" && schema.dimensions.includes("published_at") && { verdicts: versusUsual(recent, "usual:age") }),
   };
 }
 
 /** Returns the pages with readers, and after them the others of the last half hour. */
-export function pagesNow(answers: LiveState["answers"], count: string): PageNow[] {
-  const bylines = groupRows(entries(answers["bylines"]), keyOf);
+export function pagesNow(answers: Answers, count: string): PageNow[] {
   const origins = groupRows(entries(answers["origins"]), keyOf);
-  return entries(answers["pages"])
-    .map((row) => ({
+  const verdicts = byPage(answers["verdicts"]);
+  return [...new Map([...byPage(answers["viewed"]), ...byPage(answers["read"])])]
+    .map(([key, row]) => ({
       ...pageOf(row),
-      ...bylineOf(bylines.get(keyOf(row)) ?? [], count),
+      ...readByline(row),
+      standing: readStanding(verdicts.get(key), count, "story.views"),
+      isOlder: verdicts.get(key)?.[`reason.${count}`] === "old_story",
       readers: number(row["active"]) ?? 0,
       views: number(row[count]) ?? 0,
       readingMs: perCount("engaged_ms", number(row["engaged_ms"]), number(row[count])),
-      source: rankedSources(origins.get(keyOf(row)) ?? [], count)[0]?.[0],
+      source: rankedSources(origins.get(key) ?? [], count)[0]?.[0],
     }))
     .filter(({ readers, views }) => readers + views > 0)
     .sort((a, b) => b.readers - a.readers || b.views - a.views);

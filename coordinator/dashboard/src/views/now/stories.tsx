@@ -1,8 +1,7 @@
 // Card of the stories that are read at this moment.
 
-import { useMemo } from "preact/hooks";
 import { Export } from "../../export/export";
-import type { LiveState } from "../../live";
+import type { Answers } from "../../live";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { Gap } from "../../parts/facts";
 import { Icon } from "../../parts/icon";
@@ -13,16 +12,14 @@ import { SortHead } from "../../parts/lists/sort";
 import { StoryName } from "../../parts/lists/story-name";
 import { Tabs } from "../../parts/tabs";
 import { ValueIcon } from "../../parts/lists/value-icon";
+import { usualProblem } from "../../queries/usual";
 import { useNow } from "../../state/hooks";
 import { NONE, duration, exact } from "../../text/format";
 import { measureTitle } from "../../text/measures";
 import { valueName } from "../../text/names";
 import { type Scope, countOf } from "../../queries";
 import { openSearch } from "../../frame/search";
-import type { Standing } from "../../queries/usual/curves";
-import { useStoryStandings } from "../../queries/usual/hooks";
 import { UsualMark, VERDICTS } from "../../parts/usual/mark";
-import { MAX_AGE } from "../../queries/usual/story";
 import { type PageNow, pagesNow } from "./rows";
 
 /** Name of the choice in the address. */
@@ -32,31 +29,20 @@ const LISTS = [
   ["stories", "Stories"],
   ["pages", "All pages"],
 ] as const;
-const RANKS = { above: 2, usual: 1, below: 0, unclear: null };
+const RANKS = { better: 2, usual: 1, weaker: 0, unclear: null };
 
 interface Props extends Pick<ViewProps, "address" | "navigate"> {
-  answers: LiveState["answers"];
+  answers: Answers;
   scope: Scope;
-}
-
-interface Row extends PageNow {
-  standing: Standing | undefined;
 }
 
 export function Stories({ answers, scope, address, navigate }: Props) {
   const count = countOf(scope);
-  const pages = useMemo(() => pagesNow(answers, count), [answers["pages"], answers["bylines"], answers["origins"]]);
+  const pages = pagesNow(answers, count);
   const stories = pages.filter(({ published }) => published !== undefined);
   const list = stories.length === 0 || address.panels[PANEL] === "pages" ? "pages" : "stories";
-  const listed = (list === "pages" ? pages : stories).slice(0, ROWS);
-  const judged =
-    scope.site === "*"
-      ? []
-      : listed.flatMap(({ url, published, section }) => (published === undefined ? [] : { url, published, section }));
-  const { value: standings, problem } = useStoryStandings(scope, judged);
-  const rows = listed.map(
-    (page): Row => ({ ...page, standing: problem === undefined ? standings?.get(page.url) : undefined }),
-  );
+  const rows = (list === "pages" ? pages : stories).slice(0, ROWS);
+  const problem = usualProblem(answers["verdicts"]);
   return (
     <section class="panel now-stories" aria-label="Read now" data-testid="stories">
       <div class="panel-head">
@@ -82,9 +68,9 @@ export function Stories({ answers, scope, address, navigate }: Props) {
           <Export name="Read now" scope={scope} rows={() => rows.map((row) => savedRow(row, count))} />
         )}
       </div>
-      <Gap answer={answers["pages"]} />
+      <Gap answer={answers["viewed"]} />
       {problem !== undefined && <p class="gap">{problem}, so stories have no verdict.</p>}
-      {answers["pages"]?.facts?.complete && rows.length === 0 && (
+      {answers["viewed"]?.facts?.complete && rows.length === 0 && (
         <p class="nothing">
           Nothing was read in the last half hour.{" "}
           <a {...linkTo(address, { view: "traffic", range: "30d" }, navigate)}>See the last 30 days</a>
@@ -108,11 +94,11 @@ export function Stories({ answers, scope, address, navigate }: Props) {
   );
 }
 
-function sourceName({ source }: Row): string | undefined {
+function sourceName({ source }: PageNow): string | undefined {
   return source === undefined ? undefined : valueName("source", source);
 }
 
-function savedRow(row: Row, count: string) {
+function savedRow(row: PageNow, count: string) {
   const { title, site, url, authors, readers, views, readingMs, standing } = row;
   const verdict = standing ? VERDICTS[standing.verdict] : "";
   return {
@@ -133,7 +119,7 @@ function Table({
   count,
   address,
   navigate,
-}: { rows: Row[]; title: string; count: string } & Pick<Props, "address" | "navigate">) {
+}: { rows: PageNow[]; title: string; count: string } & Pick<Props, "address" | "navigate">) {
   const now = useNow();
   const size = rows.some(({ readers }) => readers > 0) ? "readers" : "views";
   const { sorted, head } = useOrder(
@@ -150,7 +136,7 @@ function Table({
   const most = rows[0]?.[size] || 1;
   const hasSources = rows.some(({ source }) => source);
   const hasTimes = rows.some(({ readingMs }) => readingMs);
-  const hasVerdicts = rows.some(({ standing }) => standing);
+  const hasVerdicts = address.site !== "*" && rows.some(({ published }) => published !== undefined);
   return (
     <table class="data stories" {...useArrowKeys()}>
       <thead>
@@ -178,6 +164,7 @@ function Table({
           {hasVerdicts && (
             <SortHead
               title="Against usual"
+              class="late"
               hint="Views since publication, beside those of other stories at the same age"
               {...head("verdict")}
             />
@@ -204,12 +191,16 @@ function Table({
             {hasTimes && <td>{duration(row.readingMs)}</td>}
             {hasVerdicts && (
               <td>
-                {now - (row.published ?? now) > MAX_AGE ? (
+                {row.isOlder ? (
                   <span class="mark" data-tone="plain" title="Its own view has the verdict of its first two days">
                     Older story
                   </span>
-                ) : (
+                ) : row.standing ? (
                   <UsualMark standing={row.standing} isShort />
+                ) : (
+                  <span class="mark" data-tone="plain">
+                    {NONE}
+                  </span>
                 )}
               </td>
             )}

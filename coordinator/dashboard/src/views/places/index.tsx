@@ -3,12 +3,12 @@
 // Owns: the queries, and the choice of the lists. Does not own: the drawing (world-map.tsx).
 
 import { useMemo, useState } from "preact/hooks";
-import { entries, number, text } from "../../answers/answer";
-import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
-import { type Answer, type Queries, type Query, useLive } from "../../live";
-import { Breakdown, panelAnswers, panelFilters } from "../../parts/lists/breakdown";
+import { entries, figure, number, text } from "../../answers/answer";
+import type { Answer, Queries } from "../../live";
+import { Breakdown } from "../../parts/lists/breakdown";
 import { AnswerFacts, Gap } from "../../parts/facts";
-import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { Problems, type ViewProps } from "../../parts/problems";
+import { useScreen } from "../../parts/screen";
 import type { Filters } from "../../state/address";
 import { measureTitle } from "../../text/measures";
 import { OTHER } from "../../text/names";
@@ -22,21 +22,20 @@ const PANELS: PanelChoice[] = ["country", "subdivision", "city"].map((name) => (
   name,
   dimensions: [name],
   dimension: name,
-  fallback: undefined,
 }));
 
-export function PlacesView({ address, schema, navigate, onConnection }: ViewProps) {
+export function PlacesView(props: ViewProps) {
+  const { address, schema, navigate } = props;
   const wanted = useScope(address, schema);
   const scope = useMemo(
     () => (mapMeasures(wanted).includes(wanted.measure) ? wanted : { ...wanted, measure: countOf(wanted) }),
     [wanted],
   );
   const [opened, setOpened] = useState("");
-  const queries = useMemo(() => placeQueries(scope, opened), [scope, opened]);
-  const live = useLive(queries, address.every || undefined);
-  useConnectionReport(live.connection, onConnection);
-  const { answers, settings: shown, isOld } = useConsistentAnswers(live, Object.keys(queries), scope, address.site);
-  const current = currentAnswers(live, answers);
+  const queries = placeQueries(scope, opened);
+  const screen = useScreen(props, { scope }, queries);
+  const { answers } = screen;
+  const shown = screen.settings.scope;
   const { measure } = shown;
   const countries = answers["panel.country"];
   const counts = useMemo(() => countsByPlace(countries, "country", measure), [countries, measure]);
@@ -48,9 +47,9 @@ export function PlacesView({ address, schema, navigate, onConnection }: ViewProp
       : answer?.facts?.complete === false || countsByPlace(answer, name, measure).size > 0;
   });
   return (
-    <div class={isOld ? "view is-old" : "view"} data-testid="places-view">
+    <div class={screen.class} data-testid="places-view">
       <h1 class="hidden">Places, {shown.range.words}</h1>
-      <Problems known={live} answers={current} />
+      <Problems {...screen} />
       <div class="places">
         <section class="panel places-map" aria-label="Map">
           <div class="panel-head">
@@ -84,8 +83,9 @@ export function PlacesView({ address, schema, navigate, onConnection }: ViewProp
             key={panel.name}
             panel={panel}
             scope={shown}
-            {...panelAnswers(panel, answers, measure)}
-            {...panelFilters(panel, address.where)}
+            dimension={panel.dimension}
+            answer={answers[`panel.${panel.name}`]}
+            total={figure(answers["totals"], measure)}
             isOpened={opened === panel.name}
             onOpened={setOpened}
             navigate={navigate}
@@ -95,7 +95,7 @@ export function PlacesView({ address, schema, navigate, onConnection }: ViewProp
       {panels.length === 1 && counts.size > 0 && (
         <p class="places-note">No states or cities are known for these readers.</p>
       )}
-      <AnswerFacts facts={answers["totals"]?.facts} answers={current} />
+      <AnswerFacts facts={answers["totals"]?.facts} answers={screen.reported} />
     </div>
   );
 }
@@ -107,7 +107,7 @@ function mapMeasures(scope: Scope): string[] {
 }
 
 function placeQueries(scope: Scope, opened: string): Queries {
-  const queries: Record<string, Query> = { totals: { ...valuesQuery(scope, "country", 1), groupBy: [] } as Query };
+  const queries: Queries = { totals: { ...valuesQuery(scope, "country", 1), groupBy: [] } };
   for (const { name } of PANELS) {
     // The map needs all countries.
     const limit = name === "country" || name === opened ? MORE_VALUES : TOP_VALUES + 1;

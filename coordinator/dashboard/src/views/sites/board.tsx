@@ -1,64 +1,52 @@
 // Board view: the current numbers of a site, for a large screen on a wall.
 
-import { useEffect, useMemo } from "preact/hooks";
-import { type Query, useLive } from "../../live";
-import { type Scope, countOf, filtersOf, hasActive, hasTitles, pageColumns } from "../../queries";
+import { useEffect } from "preact/hooks";
+import type { Queries } from "../../live";
+import { useScreen } from "../../parts/screen";
+import { LAST_MINUTES, type Scope, countOf, countQuery, hasActive } from "../../queries";
+import { pageColumns, readTitle } from "../../queries/pages";
 import { useScope } from "../../queries/scope";
-import { keyOf, titlesByPage } from "../traffic/url-table";
 import { entries, figure, number, text } from "../../answers/answer";
 import { FilterChips } from "../../frame/filter-chips";
 import { clock, exact, fine, wordsAfter } from "../../text/format";
-import { currentAnswers, useLastAnswers } from "../../answers/last-answers";
 import { measureTitle } from "../../text/measures";
 import { valueName } from "../../text/names";
 import { useNow, useToday } from "../../state/hooks";
-import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
-import { type Address, toggleFilter } from "../../state/address";
+import { Problems, type ViewProps } from "../../parts/problems";
+import { toggleFilter } from "../../state/address";
 import { minutesQuery, perMinute, recentMinutes } from "../now/minutes";
 import { ORIGIN, rankedSources } from "../now/rows";
-import { DayPanel } from "../../parts/usual/day-panel";
+import { DayPanel, dayQueries } from "../../parts/usual/day-panel";
 
 const PAGES = 8;
 const SOURCES = 4;
-const TITLES = 500;
 /** Height of the chart, and of its texts, in relation to the screen. */
 const CHART_SHARE = 0.25;
 const TEXT_SHARE = 0.017;
 
-function queriesOf(scope: Scope): Record<string, Query> {
-  const { site, where, schema } = scope;
-  const count = countOf(scope);
-  const of = { site, filters: filtersOf(where) };
-  const now = { ...of, from: "-5m", to: "now" };
-  const recent = { ...of, from: "-30m", to: "now", granularity: "all", measures: [count] };
-  const queries: Record<string, Query> = {
-    minutes: minutesQuery(scope),
-    pages: { ...now, granularity: "all", measures: [count], groupBy: pageColumns(scope), limit: PAGES },
-  };
-  if (hasTitles(schema)) queries["titles"] = { ...recent, groupBy: [...pageColumns(scope), "title"], limit: TITLES };
+function queriesOf(scope: Scope, date: string): Queries {
+  const { dimensions } = scope.schema;
+  const now = { ...countQuery(scope), ...LAST_MINUTES };
+  const pages = { ...now, groupBy: pageColumns(scope, ["title"]), limit: PAGES };
+  const queries: Queries = { minutes: minutesQuery(scope), pages, ...dayQueries(scope, date) };
   if (hasActive(scope)) {
-    queries["active"] = { ...now, granularity: "all", measures: ["active"] };
-    queries["activePages"] = { ...queries["active"], groupBy: pageColumns(scope), limit: PAGES } as Query;
+    queries["active"] = { ...now, measures: ["active"] };
+    queries["activePages"] = { ...pages, measures: ["active"] };
   }
-  if (schema.dimensions.includes("source")) {
-    queries["sources"] = { ...recent, groupBy: ORIGIN.filter((name) => schema.dimensions.includes(name)) };
-  }
+  if (dimensions.includes("source"))
+    queries["sources"] = { ...countQuery(scope), groupBy: ORIGIN.filter((name) => dimensions.includes(name)) };
   return queries;
 }
 
-export function BoardView({ address, schema, navigate, onConnection }: ViewProps) {
+export function BoardView(props: ViewProps) {
+  const { address, schema, navigate } = props;
   const { site, where } = address;
-  const settings = useMemo((): Address => ({ ...address, range: "today", audience: "people", measure: "" }), [address]);
-  const scope = useScope(settings, schema);
-  const queries = useMemo(() => queriesOf(scope), [scope]);
-  const known = useLive(queries, address.every || undefined);
-  useConnectionReport(known.connection, onConnection);
+  const scope = useScope({ ...address, range: "30m", audience: "people", measure: "" }, schema);
+  const { date } = useToday();
+  const screen = useScreen(props, { scope }, queriesOf(scope, date));
   useLeaving(() => navigate({ view: "now" }));
   const now = useNow();
-  const answers = useLastAnswers(known, Object.keys(queries), site);
-  const { active, minutes, pages, activePages, sources, titles } = answers;
-  const titleOf = useMemo(() => titlesByPage(titles), [titles]);
-  const { date } = useToday();
+  const { active, minutes, pages, activePages, sources, day } = screen.answers;
   const count = countOf(scope);
   const title = measureTitle(count);
   // Events may have no visitors.
@@ -84,7 +72,7 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
           Leave the board
         </button>
       </header>
-      <Problems known={known} answers={currentAnswers(known, answers)} />
+      <Problems {...screen} />
       <section class="board-now" aria-label="Now">
         {hasActive(scope) && (
           <p class="board-big">
@@ -99,12 +87,13 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
         <h2>{hasReaders ? "Being read right now" : "Top pages of the last minutes"}</h2>
         <Bars
           rows={entries(hasReaders ? activePages : pages).map((row) => [
-            titleOf.get(keyOf(row)) ?? text(row, "site") + valueName("url", text(row, "url")),
+            readTitle(row) ?? text(row, "site") + valueName("url", text(row, "url")),
             number(row[hasReaders ? "active" : count]) ?? 0,
           ])}
         />
       </section>
       <DayPanel
+        day={day}
         scope={scope}
         date={date}
         size={{

@@ -1,17 +1,17 @@
 // Sites view: all sites side by side.
 
 import { useMemo } from "preact/hooks";
-import { type Answer, type Query, useLive } from "../../live";
+import { ifComparable } from "../../answers/completeness";
+import type { Answer, Queries } from "../../live";
+import { useScreen } from "../../parts/screen";
 import { type Scope, countOf, filtersOf, hasActive } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { seriesBy, sparkLabel } from "../traffic/url-table";
 import { type Entry, entries, number, text } from "../../answers/answer";
-import { ifComplete } from "../../answers/completeness";
 import { AnswerFacts } from "../../parts/facts";
 import { NONE, exact, wordsAfter } from "../../text/format";
-import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
 import { measureTitle } from "../../text/measures";
-import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { Problems, type ViewProps } from "../../parts/problems";
 import { atPace } from "../../answers/series";
 import { Sparkline } from "../../parts/charts/sparkline";
 import { Trend } from "../../parts/trend";
@@ -25,13 +25,13 @@ import { readerFilters } from "../../state/readers";
 /** Maximum number of sites. */
 const MAX_SITES = 200;
 
-function queriesOf(scope: Scope): Record<string, Query> {
+function queriesOf(scope: Scope): Queries {
   const { range, where, audience, schema } = scope;
   const count = countOf(scope);
   const all = { site: "*", filters: filtersOf(where, audience), groupBy: ["site"], limit: MAX_SITES };
   const whole = { ...all, from: range.from, to: range.to };
   const visitors = audience === "people" && schema.measures.has("visitors") ? ["visitors"] : [];
-  const queries: Record<string, Query> = {
+  const queries: Queries = {
     totals: { ...whole, granularity: "all", measures: [count, ...visitors] },
     steps: { ...whole, granularity: range.granularity, measures: [count] },
   };
@@ -42,18 +42,16 @@ function queriesOf(scope: Scope): Record<string, Query> {
   return queries;
 }
 
-export function SitesView({ address, schema, sites, navigate, onConnection }: ViewProps) {
+export function SitesView(props: ViewProps) {
+  const { address, schema, sites, navigate } = props;
   const scope = useScope(address, schema);
-  const queries = useMemo(() => queriesOf(scope), [scope]);
-  const known = useLive(queries, address.every || undefined);
-  useConnectionReport(known.connection, onConnection);
-  const { answers, settings: read, isOld } = useConsistentAnswers(known, Object.keys(queries), scope, "");
-  const current = currentAnswers(known, answers);
-  const { totals, steps, active, ended } = answers;
+  const screen = useScreen(props, { scope }, queriesOf(scope));
+  const read = screen.settings.scope;
+  const { totals, steps, active, ended } = screen.answers;
   const count = countOf(read);
   const { words, versusLabel } = read.range;
   const lines = useMemo(() => seriesBy(["site"], steps, count, read.range), [steps, read]);
-  const [activeOf, endedOf, totalOf] = [active, ifComplete(ended), totals].map(bySite) as [Sites, Sites, Sites];
+  const [activeOf, endedOf, totalOf] = [active, ifComparable(ended), totals].map(bySite) as [Sites, Sites, Sites];
   const names = [...new Set([...totalOf.keys(), ...(Object.keys(address.where).length === 0 ? sites : [])])];
   const { sorted, head } = useOrder(
     names,
@@ -61,7 +59,7 @@ export function SitesView({ address, schema, sites, navigate, onConnection }: Vi
     "size",
   );
   return (
-    <div class={isOld ? "view is-old" : "view"} data-testid="sites-view">
+    <div class={screen.class} data-testid="sites-view">
       <div class="url-head">
         <h1>All sites</h1>
         <span class="muted">{words}</span>
@@ -69,7 +67,7 @@ export function SitesView({ address, schema, sites, navigate, onConnection }: Vi
         <SortButton title={measureTitle(count)} {...head("size")} />
         <Export name="Sites" scope={{ ...read, site: "*" }} rows={() => entries(totals)} />
       </div>
-      <Problems known={known} answers={current} />
+      <Problems {...screen} />
       <ul class="sites" {...useArrowKeys()}>
         {totals &&
           sorted.map((site) => {
@@ -126,7 +124,7 @@ export function SitesView({ address, schema, sites, navigate, onConnection }: Vi
             );
           })}
       </ul>
-      <AnswerFacts facts={totals?.facts} answers={current} />
+      <AnswerFacts facts={totals?.facts} answers={screen.reported} />
     </div>
   );
 }

@@ -6,13 +6,13 @@ import { type Entry, number, text } from "../../answers/answer";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { type SortKey, useOrder } from "../../parts/lists/order";
 import { SortHead } from "../../parts/lists/sort";
+import { type Page, keyOf, pageOf, readTitle } from "../../queries/pages";
 import { perCount } from "../../text/measures";
 import { counted } from "../../text/format";
 import type { Address } from "../../state/address";
-import { type Page, type Scope, allColumns, countOf } from "../../queries";
-import type { SearchResult } from "./search";
+import { type Scope, allColumns, countOf } from "../../queries";
 import { UrlName } from "./url-name";
-import { NumberCells, NumberHeads, keyOf, pageOf, shownColumns } from "./url-table";
+import { NumberCells, NumberHeads, shownColumns } from "./url-table";
 
 /** Number of rows rendered above and below the visible ones. */
 const MARGIN_ROWS = 12;
@@ -21,19 +21,19 @@ const ROW_HEIGHT = 30;
 
 interface Props {
   answer: Answer | undefined;
-  result: SearchResult;
+  rows: Entry[];
   address: Address;
   scope: Scope;
   onOpen: (page: Page) => void;
   onFilter: (url: string) => void;
 }
 
-export function AllUrls({ answer, result: { rows, titles, isPending }, address, scope, onOpen, onFilter }: Props) {
+export function AllUrls({ answer, rows, address, scope, onOpen, onFilter }: Props) {
   const box = useRef<HTMLDivElement>(null);
   const [sight, setSight] = useState({ from: 0, to: 40, height: ROW_HEIGHT });
   const { search } = address;
   const columns = useMemo(() => shownColumns(scope, allColumns(scope), rows), [scope, rows]);
-  const sortKeys: Record<string, SortKey<Entry>> = { url: (row) => titles.get(keyOf(row)) ?? text(row, "url") };
+  const sortKeys: Record<string, SortKey<Entry>> = { url: (row) => readTitle(row) ?? text(row, "url") };
   for (const name of columns) sortKeys[name] = (row) => perCount(name, number(row[name]), number(row[countOf(scope)]));
   const { sorted, head } = useOrder(rows, sortKeys, scope.measure);
   const keys = useArrowKeys();
@@ -57,11 +57,13 @@ export function AllUrls({ answer, result: { rows, titles, isPending }, address, 
       resized.disconnect();
     };
   }, [rows.length > 0]);
-  if (!isPending && rows.length === 0) {
+  if (rows.length === 0) {
     return (
-      <p class="nothing">
-        {search === "" ? "No pages were read" : `No page with “${search}” was read`} in this time range.
-      </p>
+      answer && (
+        <p class="nothing">
+          {search === "" ? "No pages were read" : `No page with “${search}” was read`} in this time range.
+        </p>
+      )
     );
   }
   const most = number(rows[0]?.[scope.measure]) || 1;
@@ -86,7 +88,7 @@ export function AllUrls({ answer, result: { rows, titles, isPending }, address, 
                 <th scope="row" class="name">
                   <UrlName
                     page={page}
-                    title={titles.get(key)}
+                    title={readTitle(row)}
                     share={(number(row[scope.measure]) ?? 0) / most}
                     address={address}
                     onOpen={onOpen}

@@ -3,19 +3,19 @@
 import { useMemo, useState } from "preact/hooks";
 import { everyStep, seriesOf } from "../../answers/series";
 import { Export } from "../../export/export";
-import type { Answer } from "../../live";
+import type { Answer, Answers } from "../../live";
 import { Gap } from "../../parts/facts";
 import { memo } from "../../parts/memo";
 import { More } from "../../parts/more";
 import { NoteList } from "../../parts/charts/notes";
 import { TimeChart } from "../../parts/charts/time-chart";
+import { lacksUsual } from "../../queries/usual";
 import { type Navigate, useNow } from "../../state/hooks";
 import { useNotes } from "../../state/notes";
 import { STEP_SECONDS, during, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
 import { isAdditive, offeredMeasuresOf } from "../../state/schema";
 import { useSharedLink } from "../../state/shared-link";
 import { measureTitle, titleFor } from "../../text/measures";
-import type { Usual } from "../../queries/usual/hooks";
 import { type Scope, countOf } from "../../queries";
 
 /** Number of measures with a button. The others are in a menu. */
@@ -24,13 +24,20 @@ const CHART_HEIGHT = 256;
 
 interface Props {
   answer: Answer | undefined;
-  earlier: Answer | undefined;
-  usual: Usual;
+  earlier?: Answer | undefined;
+  usual?: Answer | undefined;
+  showsEarlier?: boolean;
   scope: Scope;
   navigate: Navigate;
 }
 
-export const Lines = memo(({ answer, earlier, usual, scope, navigate }: Props) => {
+/** Returns the properties of the card that come from the answers of the view. */
+export function lineAnswers({ series, earlier, ended, usual, usualSteps }: Answers, scope: Scope) {
+  const showsEarlier = lacksUsual(scope.range, usual, countOf(scope)) && !ended?.facts?.versusHardlyCounted;
+  return { answer: series, earlier, usual: usualSteps, showsEarlier };
+}
+
+export const Lines = memo(({ answer, earlier, usual, showsEarlier = false, scope, navigate }: Props) => {
   const { measure, range, site } = scope;
   const nowSeconds = useNow();
   const step = STEP_SECONDS[range.granularity];
@@ -76,6 +83,7 @@ export const Lines = memo(({ answer, earlier, usual, scope, navigate }: Props) =
         series={series}
         range={range}
         usual={usual}
+        showsEarlier={showsEarlier}
         height={CHART_HEIGHT}
         notes={shown}
         navigate={navigate}

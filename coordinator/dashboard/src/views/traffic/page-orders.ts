@@ -4,31 +4,38 @@
 // Owns: the choice of the pages, and their order.
 // Does not own: the numbers beside them (queries/index.ts, url-table.tsx).
 
-import type { Answer, Query } from "../../live";
 import { type Entry, entries, number } from "../../answers/answer";
+import type { Answers, Queries } from "../../live";
+import { pageColumns } from "../../queries/pages";
+import { STEP_SECONDS } from "../../state/ranges";
 import { isAdditive } from "../../state/schema";
 import { perCount } from "../../text/measures";
 import {
+  LAST_MINUTES,
+  MORE_VALUES,
   type Scope,
   TOP_URLS,
   columnsOf,
   countOf,
-  filtersOf,
+  countQuery,
   hasActive,
-  pageColumns,
-  topUrlsQuery,
-  urlDetailQueries,
+  pagesQuery,
+  shownMeasure,
+  withFilters,
 } from "../../queries";
 
 /** Name of the table in the address of the page. */
 const PANEL = "pages";
 /** Period whose views are compared with those of the period before. */
-const GROWTH = "30m";
+export const GROWTH = { from: "-30m", to: "now", versus: "usual:previous" };
 /**
  * Number of pages among which the growing ones and the longest read ones are found. A page that grows much is also read
  * much.
  */
 const CANDIDATES = 200;
+/** Most points of all curves together, and their interval for a list that is chosen from candidates. */
+const MAX_POINTS = 40_000;
+const CANDIDATES_MS = 10_000;
 /** Number of views from which the time per view is that of a page, and not of a few readers. */
 const ENOUGH_VIEWS = 10;
 /** Measure of the time that readers spend on a page. */
@@ -70,39 +77,48 @@ export function withOrder(
   return { panels: order === "top" ? panels : { ...panels, [PANEL]: order } };
 }
 
-/** Returns the query for the pages of the chosen order, and those for the details of the shown pages. */
-export function pageQueries(scope: Scope, shown: string[]): Record<string, Query> {
-  const details = urlDetailQueries(scope, shown);
+/** Returns the query `urls` for the pages of the chosen order, and those for the details of its rows. */
+export function topPageQueries(scope: Scope): Queries {
+  const { site, range, measure } = scope;
   const order = orderOf(scope);
-  if (order === "top") return { urls: topUrlsQuery(scope), ...details };
-  if (order === "longest")
-    return { longest: { ...topUrlsQuery(scope), orderBy: countOf(scope), limit: CANDIDATES }, ...details };
-  // The other orders choose pages by recent events, so the numbers of the range are a query of their own.
-  const numbers = details["urlSteps"];
-  if (numbers) details["urlNumbers"] = { ...numbers, granularity: "all", measures: columnsOf(scope) } as Query;
-  return { [order]: recentQuery(scope, order), ...details };
-}
-
-function recentQuery(scope: Scope, order: "now" | "rising"): Query {
-  const { site, where, audience } = scope;
-  const of = { site, filters: filtersOf(where, audience), to: "now", granularity: "all", groupBy: pageColumns(scope) };
-  if (order === "now") return { ...of, from: "-5m", measures: ["active"], limit: TOP_URLS };
-  return { ...of, from: `-${GROWTH}`, versus: GROWTH, measures: [countOf(scope)], limit: CANDIDATES };
+  const count = countOf(scope);
+  const urls = {
+    top: pagesQuery(scope, columnsOf(scope), TOP_URLS),
+    now: { ...pagesQuery(scope, ["active"], TOP_URLS, "active"), ...LAST_MINUTES },
+    rising: { ...pagesQuery(scope, [count], CANDIDATES, count), ...GROWTH },
+    longest: pagesQuery(scope, columnsOf(scope), CANDIDATES, count),
+  }[order];
+  const pages = { ...countQuery(scope), groupBy: pageColumns(scope), limit: site === "*" ? MORE_VALUES : CANDIDATES };
+  const listed = withFilters(pages, { dimension: "url", rowsOf: { query: "urls" } });
+  const queries: Queries = { urls };
+  if (hasActive(scope)) queries["urlActive"] = { ...listed, ...LAST_MINUTES, measures: ["active"] };
+  // These orders choose pages by recent events, so the numbers of the range are a query of their own.
+  if (order === "now" || order === "rising") queries["urlNumbers"] = { ...listed, measures: columnsOf(scope) };
+  const steps = { granularity: range.granularity, measures: [measure], isLate: true };
+  if (urls.limit === TOP_URLS) return { ...queries, urlSteps: { ...listed, ...steps } };
+  // The curves of all candidates would be too many for a year, so only the likeliest get one.
+  if (order === "longest") queries["byTime"] = { ...listed, measures: [shownMeasure(TIME_SPENT, scope)] };
+  const first = Math.ceil(MAX_POINTS / Math.max(1, range.seconds / STEP_SECONDS[range.granularity]));
+  const rowsOf = { query: order === "longest" ? "byTime" : "urls", first };
+  return {
+    ...queries,
+    urlSteps: withFilters({ ...pages, ...steps, everyMs: CANDIDATES_MS }, { dimension: "url", rowsOf }),
+  };
 }
 
 /** Returns the rows of the chosen pages, the first one first. */
-export function orderedPages(scope: Scope, answers: Record<string, Answer | undefined>): Entry[] {
+export function orderedPages(scope: Scope, { urls }: Answers): Entry[] {
   const order = orderOf(scope);
   // Pages with events of other kinds have rows, too.
   if (order === "top")
-    return entries(answers["urls"]).filter((row) =>
+    return entries(urls).filter((row) =>
       isAdditive(scope.measure) ? number(row[scope.measure]) : number(row[scope.measure]) !== null,
     );
-  if (order === "now") return entries(answers["now"]).filter((row) => number(row["active"]));
+  if (order === "now") return entries(urls).filter((row) => number(row["active"]));
   const count = countOf(scope);
   const isListed = (row: Entry) =>
     order === "rising" ? isRising(row, count) : (number(row[count]) ?? 0) >= ENOUGH_VIEWS && sizeOf(scope, row) > 0;
-  return entries(answers[order])
+  return entries(urls)
     .filter(isListed)
     .toSorted((a, b) => sizeOf(scope, b) - sizeOf(scope, a))
     .slice(0, TOP_URLS);
@@ -129,11 +145,9 @@ export function sizeOf(scope: Scope, row: Entry): number {
 /** Returns the growth of a page: its recent views beyond those of the period before. */
 export function gainOf(row: Entry | undefined, count: string): number | null {
   const now = number(row?.[count]);
-  return now === null ? null : now - (number(row?.[`versus.${count}`]) ?? 0);
+  return now === null ? null : now - (number(row?.[`usual.${count}`]) ?? 0);
 }
 
-/** Returns true if the growth is more than two standard deviations of the difference between two random counts. */
 export function isRising(row: Entry, count: string): boolean {
-  const [now, before] = [number(row[count]) ?? 0, number(row[`versus.${count}`]) ?? 0];
-  return now - before > 2 * Math.sqrt(now + before);
+  return row[`verdict.${count}`] === "better";
 }

@@ -1,43 +1,47 @@
 // Search for pages by address or headline.
 //
-// Owns: the queries for headlines, and the merge of both kinds of matches.
-// Does not own: the query by address (queries/index.ts).
-//
-// Filters of the cluster are case-sensitive, and all of them must hold. So the browser matches the headlines, and a
-// further query fetches the numbers of the matching pages.
+// Filters of the cluster are case-sensitive. So the browser also looks through the headlines of the most viewed pages.
 
-import type { Answer, Query } from "../../live";
+import type { Answers, Queries, Query } from "../../live";
 import { type Entry, entries, number, text } from "../../answers/answer";
-import { OTHER, linkOf } from "../../text/names";
-import { type Scope, allUrlsQuery, hasTitles, isFound, titlesOf } from "../../queries";
-import { keyOf, titlesByPage } from "./url-table";
+import { sortRows } from "../../parts/lists/order";
+import { TITLE, byPage, keyOf, pageColumns } from "../../queries/pages";
+import { linkOf, typedUrl } from "../../text/names";
+import { ALL_URLS, type Scope, allColumns, countQuery, pagesQuery, withFilters } from "../../queries";
 
-type Answers = Record<string, Answer | undefined>;
-
-/** Names of the answers of a search by headline. */
-export const HEADLINE_ANSWERS = ["topHeadlines", "exactHeadlines", "headlinePages"] as const;
-/** Maximum number of pages that match by headline only. Each is a value in a filter. */
+/** Most pages that are found by their headline beyond the most viewed ones. */
 export const MAX_HEADLINE_PAGES = 1_000;
+/** With an interval of their own, the queries of a search change without a new start of the others. */
+const SEARCHED = { everyMs: 2_000, isLate: true };
 
-export function searchesHeadlines({ schema }: Scope, search: string): boolean {
-  return hasTitles(schema) && search.trim() !== "" && linkOf(search) === undefined;
+/** Returns the query for all pages whose address matches, up to the limit of a query. */
+export function allUrlsQuery(scope: Scope, search: string): Query {
+  const all = pagesQuery(scope, allColumns(scope), ALL_URLS);
+  const link = linkOf(search);
+  if (search.trim() === "") return all;
+  return withFilters(all, { dimension: "url", ...(link ? { in: [link.url] } : { contains: typedUrl(search.trim()) }) });
 }
 
-/** Returns the query for the headlines of the most viewed pages. It is the same for every search. */
-export function topHeadlinesQuery(scope: Scope): Query {
-  return titlesOf(allUrlsQuery(scope, ""), scope);
+/** Returns the query for the most viewed pages, which typing does not repeat, and those that reach the others. */
+export function searchQueries(scope: Scope, search: string): Queries {
+  const allUrls = allUrlsQuery(scope, "");
+  if (search.trim() === "") return { allUrls };
+  const byAddress = { ...allUrlsQuery(scope, search), ...SEARCHED };
+  if (linkOf(search) || !scope.schema.dimensions.includes("title")) return { allUrls, byAddress };
+  const pages = { ...countQuery(scope), groupBy: pageColumns(scope), limit: MAX_HEADLINE_PAGES, ...SEARCHED };
+  return {
+    allUrls,
+    byAddress,
+    // An earlier headline finds its page, too.
+    headlines: withFilters(pages, { dimension: "title", contains: search.trim() }),
+    byHeadline: withFilters({ ...allUrls, ...SEARCHED }, { dimension: "url", rowsOf: { query: "headlines" } }),
+  };
 }
 
-/** Returns the query for headlines that contain the text as typed, which also reaches rarely viewed pages. */
-export function exactHeadlinesQuery(scope: Scope, search: string): Query {
-  const query = topHeadlinesQuery(scope);
-  return { ...query, filters: [...(query.filters ?? []), { dimension: "title", contains: search.trim() }] } as Query;
-}
-
-/** Returns the query for the numbers of these pages, including their views under other headlines. */
-export function headlinePagesQuery(scope: Scope, urls: string[]): Query {
-  const query = allUrlsQuery(scope, "");
-  return { ...query, filters: [...(query.filters ?? []), { dimension: "url", in: urls }] } as Query;
+/** Returns true if an address matches. */
+export function isFound(url: string, search: string): boolean {
+  const link = linkOf(search);
+  return link ? url === link.url : url.includes(typedUrl(search.trim()));
 }
 
 /** Removes differences of case, accents and apostrophes. */
@@ -49,50 +53,25 @@ function folded(text: string): string {
     .toLowerCase();
 }
 
-/** Returns the rows whose headline contains all words of the search. */
-export function matchingHeadlines(answers: Answers, scope: Scope, search: string): Entry[] {
-  if (!searchesHeadlines(scope, search)) return [];
+/** Returns the pages whose address matches, or whose headline has all words, in the order of the measure. */
+export function foundPages(
+  { allUrls, byAddress, headlines, byHeadline }: Answers,
+  measure: string,
+  search: string,
+): Entry[] {
+  if (search.trim() === "") return entries(allUrls);
   const words = folded(search).trim().split(/\s+/);
-  return [...entries(answers["topHeadlines"]), ...entries(answers["exactHeadlines"])].filter((row) => {
-    const headline = folded(text(row, "title"));
-    return headline !== OTHER && words.every((word) => headline.includes(word));
-  });
-}
-
-/** Returns the URLs of the matches that the search by address does not find, the most viewed first. */
-export function headlineUrls(matches: Entry[], search: string): string[] {
-  return [...new Set(matches.map((row) => text(row, "url")))].filter((url) => !isFound(url, search));
-}
-
-export interface SearchResult {
-  rows: Entry[];
-  titles: Map<string, string>;
-  /** True while an answer that may add rows is outstanding. */
-  isPending: boolean;
-  /** True if more headlines match than `rows` has. */
-  isCut: boolean;
-}
-
-/** Returns the pages whose address or headline matches, in the order of the measure. */
-export function searchResult(answers: Answers, scope: Scope, search: string): SearchResult {
-  const matches = matchingHeadlines(answers, scope, search);
-  const matchingKeys = new Set(matches.map(keyOf));
-  const byAddress = entries(answers["allUrls"]).filter((row) => isFound(text(row, "url"), search));
-  const byHeadline = entries(answers["headlinePages"]).filter(
-    (row) => matchingKeys.has(keyOf(row)) && !isFound(text(row, "url"), search),
+  const titled = byPage(headlines);
+  const rows = [
+    ...entries(allUrls).filter(
+      (row) => isFound(text(row, "url"), search) || words.every((word) => folded(text(row, TITLE)).includes(word)),
+    ),
+    ...entries(byAddress),
+    ...entries(byHeadline).filter((row) => titled.has(keyOf(row))),
+  ];
+  return sortRows(
+    [...new Map(rows.map((row) => [keyOf(row), row])).values()],
+    (row) => number(row[measure]),
+    "descending",
   );
-  const size = (row: Entry) => number(row[scope.measure]) ?? 0;
-  const rows = byHeadline.length === 0 ? byAddress : [...byAddress, ...byHeadline].sort((a, b) => size(b) - size(a));
-  const titles = titlesByPage(answers["urlTitles"]);
-  for (const row of matches) {
-    if (!titles.has(keyOf(row))) titles.set(keyOf(row), text(row, "title"));
-  }
-  const awaitsHeadlines =
-    searchesHeadlines(scope, search) && (!answers["topHeadlines"] || (matches.length > 0 && rows.length === 0));
-  return {
-    rows,
-    titles,
-    isPending: !answers["allUrls"] || awaitsHeadlines,
-    isCut: headlineUrls(matches, search).length > MAX_HEADLINE_PAGES,
-  };
 }

@@ -3,7 +3,7 @@
 // Texts of visitors and sites are in `bdi` elements, here and in the other tables, so that those from right to left
 // turn nothing else around.
 
-import type { Page } from "../../queries";
+import type { Page } from "../../queries/pages";
 import { valueName } from "../../text/names";
 import { type Address, formatAddress } from "../../state/address";
 

@@ -1,11 +1,13 @@
 // Panel of pages: the top ones, or all of them with a search.
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import type { Answer } from "../../live";
 import { text } from "../../answers/answer";
 import { Export, SaveAll, moreRows } from "../../export/export";
+import type { SheetOptions } from "../../export/spreadsheet";
+import type { Answers } from "../../live";
 import { Gap } from "../../parts/facts";
 import { Tabs } from "../../parts/tabs";
+import { type Page, pageColumns, pageOf } from "../../queries/pages";
 import { exact } from "../../text/format";
 import { measureTitle } from "../../text/measures";
 import { linkOf } from "../../text/names";
@@ -13,9 +15,9 @@ import { type Address, toggleFilter } from "../../state/address";
 import { NARROW, type Navigate, useMedia } from "../../state/hooks";
 import { AllUrls } from "./all-urls";
 import { ORDER_TITLES, type PageOrder, orderOf, orderedPages, ordersOf, withOrder } from "./page-orders";
-import { type Page, type Scope, allUrlsQuery, countOf, isFound } from "../../queries";
-import { MAX_HEADLINE_PAGES, searchResult } from "./search";
-import { UrlTable, pageOf, titlesByPage } from "./url-table";
+import { type Scope, countOf } from "../../queries";
+import { MAX_HEADLINE_PAGES, allUrlsQuery, foundPages, isFound } from "./search";
+import { UrlTable } from "./url-table";
 
 /** Pause after the last key before a search starts. */
 const TYPING_MS = 180;
@@ -23,7 +25,7 @@ const TYPING_MS = 180;
 const NAME_LETTERS = 16;
 
 interface Props {
-  answers: Record<string, Answer | undefined>;
+  answers: Answers;
   address: Address;
   scope: Scope;
   sites: readonly string[];
@@ -32,16 +34,17 @@ interface Props {
 
 export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   const { all, search, where } = address;
-  const result = useMemo(() => searchResult(all ? answers : {}, scope, search), [all, answers, scope, search]);
-  const found = result.rows;
+  const { urls, allUrls, byAddress, headlines } = answers;
+  const found = useMemo(
+    () => (all ? foundPages(answers, scope.measure, search) : []),
+    [all, allUrls, byAddress, headlines, answers["byHeadline"], search],
+  );
+  const answer = !all ? urls : search.trim() === "" ? allUrls : byAddress;
   const order = orderOf(scope);
   const orders = ordersOf(scope);
   const rows = () => (all ? found : orderedPages(scope, answers));
   const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
-  const more = moreRows(answers[all ? "allUrls" : order === "top" ? "urls" : ""], () =>
-    allUrlsQuery(scope, all ? search : ""),
-  );
-  const titles = all ? result.titles : titlesByPage(answers["urlTitles"]);
+  const more = moreRows(all || order === "top" ? answer : undefined, () => allUrlsQuery(scope, all ? search : ""));
   const byHeadline = more && found.filter((row) => !isFound(text(row, "url"), search));
   const name =
     all && search !== ""
@@ -72,7 +75,7 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
         {all || orders.length === 1 ? (
           <h2>
             {all ? "All pages" : ORDER_TITLES.top.title}{" "}
-            {all && answers["allUrls"] && <span class="muted">{exact(found.length)}</span>}
+            {all && allUrls && <span class="muted">{exact(found.length)}</span>}
           </h2>
         ) : (
           <Tabs
@@ -100,20 +103,19 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
           rows={rows}
           all={more}
           extra={byHeadline}
-          titles={titles}
-          headings={all ? undefined : recentHeadings(order, scope)}
+          {...(!all && recentColumns(order, scope))}
         />
       </div>
-      <Gap answer={answers[all ? "allUrls" : order === "top" ? "urls" : order]} />
+      <Gap answer={all ? allUrls : urls} />
       {all && more && (
         <p class="nothing" data-testid="cut">
           These are the first {exact(found.length)} pages. There are more: search for them, or{" "}
-          <SaveAll name={name} scope={scope} all={more} extra={byHeadline} titles={titles}>
+          <SaveAll name={name} scope={scope} all={more} extra={byHeadline}>
             save all as CSV
           </SaveAll>
         </p>
       )}
-      {result.isCut && (
+      {allUrls?.facts?.truncated && headlines?.facts?.truncated && (
         <p class="nothing">
           More than {exact(MAX_HEADLINE_PAGES)} headlines match. Type another word to see the others.
         </p>
@@ -121,8 +123,8 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
       {all ? (
         <AllUrls
           key={search}
-          answer={answers["allUrls"]}
-          result={result}
+          answer={answer}
+          rows={found}
           address={address}
           scope={scope}
           onOpen={open}
@@ -149,14 +151,15 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   );
 }
 
-/** Returns the headings of the numbers that cover recent minutes instead of the range. */
-function recentHeadings(order: PageOrder, scope: Scope): Record<string, string> {
-  if (order !== "rising") return { active: "Visitors right now" };
+/** Returns the columns of a file whose numbers cover recent minutes instead of the range. */
+function recentColumns(order: PageOrder, scope: Scope): SheetOptions {
+  if (order !== "rising") return { headings: { active: "Visitors right now" } };
   const count = countOf(scope);
-  return {
+  const headings = {
     [count]: `${measureTitle(count)}, last 30 minutes`,
-    [`versus.${count}`]: `${measureTitle(count)}, the 30 minutes before`,
+    [`usual.${count}`]: `${measureTitle(count)}, the 30 minutes before`,
   };
+  return { headings, columns: [...pageColumns(scope), ...Object.keys(headings)] };
 }
 
 interface SearchProps {

@@ -1,13 +1,13 @@
 // Table of the top URLs, with counts and sparklines. Each row links to the URL view.
 
 import { useMemo } from "preact/hooks";
-import type { Answer } from "../../live";
-import { type Entry, entries, groupRows, number, text } from "../../answers/answer";
+import type { Answer, Answers } from "../../live";
+import { type Entry, entries, groupRows, number } from "../../answers/answer";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { errorOf } from "../../parts/facts";
+import { type Page, byPage, keyOf, pageColumns, pageOf, readTitle } from "../../queries/pages";
 import { NONE, exact } from "../../text/format";
 import { countName, isPerCount, measureFormat, measureTitle, perCount } from "../../text/measures";
-import { OTHER } from "../../text/names";
 import { type Series, atPace, seriesOf } from "../../answers/series";
 import { Sparkline } from "../../parts/charts/sparkline";
 import { type Direction, SortHead } from "../../parts/lists/sort";
@@ -25,11 +25,11 @@ import {
   sizeOf,
   withOrder,
 } from "./page-orders";
-import { type Page, type Scope, columnsOf, countOf, hasActive, pageColumns } from "../../queries";
+import { type Scope, columnsOf, countOf, hasActive } from "../../queries";
 import { UrlName } from "./url-name";
 
 interface Props {
-  answers: Record<string, Answer | undefined>;
+  answers: Answers;
   address: Address;
   scope: Scope;
   onOpen: (page: Page) => void;
@@ -39,14 +39,11 @@ interface Props {
 
 export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }: Props) {
   const { range, measure } = scope;
-  const { urlActive, urlSteps, urlTitles } = answers;
+  const { urls, urlActive, urlSteps, urlNumbers: measured = urls } = answers;
   const keys = useArrowKeys();
   const order = orderOf(scope);
   const isRising = order === "rising";
-  const listed = answers[order === "top" ? "urls" : order];
-  const measured = order === "top" || order === "longest" ? listed : answers["urlNumbers"];
   const active = useMemo(() => byPage(urlActive), [urlActive]);
-  const titles = useMemo(() => distinctTitles(titlesByPage(urlTitles)), [urlTitles]);
   const lines = useMemo(() => seriesBy(pageColumns(scope), urlSteps, measure, range), [urlSteps, measure, range]);
   const numbers = useMemo(() => byPage(measured), [measured]);
   const columns = shownColumns(scope, columnsOf(scope), entries(measured));
@@ -65,7 +62,8 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }
       onSort: () => navigate((address) => ({ ...withOrder(address, wanted), ...chart })),
     };
   }
-  if (listed && pages.length === 0) return <p class="nothing">{emptyText(order, during(range))}</p>;
+  if (!urls) return null;
+  if (pages.length === 0) return <p class="nothing">{emptyText(order, during(range))}</p>;
   return (
     <div class="table-scroll">
       <table class="data" {...keys}>
@@ -103,7 +101,7 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }
                 <th scope="row" class="name">
                   <UrlName
                     page={page}
-                    title={titles.get(key)}
+                    title={readTitle(found, pages)}
                     share={share}
                     address={address}
                     onOpen={onOpen}
@@ -118,7 +116,11 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }
                 )}
                 <NumberCells row={row} answer={measured} scope={scope} columns={columns} />
                 <td class="wide-only">
-                  {line && <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, measure)} />}
+                  {line ? (
+                    <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, measure)} />
+                  ) : (
+                    <span class="spark" />
+                  )}
                 </td>
               </tr>
             );
@@ -138,7 +140,7 @@ function emptyText(order: PageOrder, period: string): string {
 
 /** Cell with the growth of a page. */
 function Gain({ row, count }: { row: Entry; count: string }) {
-  const [now, before] = [row[count], row[`versus.${count}`]].map((cell) => exact(number(cell)));
+  const [now, before] = [row[count], row[`usual.${count}`]].map((cell) => exact(number(cell)));
   return (
     <td data-testid="gain">
       <span class="change" title={`${now} in the last 30 minutes, and ${before} in the 30 minutes before`}>
@@ -207,37 +209,6 @@ export function NumberCells({ row, answer, scope, columns }: NumberProps & { row
         </td>
       ))}
     </>
-  );
-}
-
-/** Page of a row. The site is empty if all rows are of the same one. */
-export function pageOf(row: Entry): Page {
-  return { site: text(row, "site"), url: text(row, "url") };
-}
-
-/** Returns a text that identifies the page of a row. */
-export function keyOf(row: Entry): string {
-  return text(row, "site") + text(row, "url");
-}
-
-function byPage(answer: Answer | undefined): Map<string, Entry> {
-  return new Map(entries(answer).map((row) => [keyOf(row), row]));
-}
-
-/** Returns the most frequent title of each page. */
-export function titlesByPage(answer: Answer | undefined): Map<string, string> {
-  const titles = new Map<string, string>();
-  for (const row of entries(answer)) {
-    const [key, title] = [keyOf(row), text(row, "title")];
-    if (title !== "" && title !== OTHER && !titles.has(key)) titles.set(key, title);
-  }
-  return titles;
-}
-
-/** Removes titles that several pages share. Only their addresses tell these pages apart. */
-export function distinctTitles(titles: Map<string, string>): Map<string, string> {
-  return new Map(
-    [...groupRows([...titles], ([, title]) => title).values()].flatMap((pages) => (pages.length === 1 ? pages : [])),
   );
 }
 

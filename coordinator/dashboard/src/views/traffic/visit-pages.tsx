@@ -2,10 +2,11 @@
 //
 // Owns: both tables, and their queries. Does not own: the numbers of all visits (parts/figures.tsx).
 
-import type { Answer, Query } from "../../live";
+import type { Answer, Queries, Query } from "../../live";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
 import { Gap } from "../../parts/facts";
+import { type Page, keyOf, pageOf, readTitle } from "../../queries/pages";
 import { exact } from "../../text/format";
 import { measureFormat } from "../../text/measures";
 import { memo } from "../../parts/memo";
@@ -14,9 +15,8 @@ import { type Address, toggleFilter } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { Tabs } from "../../parts/tabs";
-import { type Page, MORE_VALUES, type Scope, TOP_VALUES, filtersOf, hasTitles, pageColumns } from "../../queries";
+import { MORE_VALUES, type Scope, TOP_VALUES, pagesQuery } from "../../queries";
 import { UrlName } from "./url-name";
-import { distinctTitles, keyOf, pageOf, titlesByPage } from "./url-table";
 
 /** Name of the panel in the address, and of its queries. */
 const PANEL = "visits";
@@ -76,38 +76,17 @@ function isByRate({ panels }: Scope): boolean {
   return panels[ORDER] === "rate";
 }
 
-function hasVisitPages(scope: Scope): boolean {
-  return tableOf(scope) !== undefined;
-}
-
-/**
- * Returns true if the panel's pages get their titles together with the top URLs. For many days, that costs less than
- * the titles of all pages.
- */
-export function canShareTitles(scope: Scope, opened: string): boolean {
-  return hasVisitPages(scope) && scope.range.granularity === "1d" && opened !== PANEL && !isByRate(scope);
-}
-
 /** Returns the queries of the panel. */
-export function visitPagesQueries(scope: Scope, opened: string, sharesTitles: boolean): Record<string, Query> {
+export function visitPagesQueries(scope: Scope, opened: string): Queries {
   const table = tableOf(scope);
-  if (!table) return {};
-  const query = pagesQuery(scope, table, opened === PANEL || isByRate(scope) ? MORE_VALUES : TOP_VALUES + 1);
-  const titles = {
-    ...query,
-    measures: [query.orderBy],
-    groupBy: [...pageColumns(scope), "title"],
-    limit: MORE_VALUES,
-  } as Query;
-  return { "visits.pages": query, ...(hasTitles(scope.schema) && !sharesTitles && { "visits.titles": titles }) };
+  const limit = opened === PANEL || isByRate(scope) ? MORE_VALUES : TOP_VALUES + 1;
+  return table ? { "visits.pages": tableQuery(scope, table, limit) } : {};
 }
 
-function pagesQuery(scope: Scope, { count, rate, base }: VisitTable, limit: number): Query {
-  const { site, range, where, audience } = scope;
-  const whole = { site, from: range.from, to: range.to, granularity: "all", filters: filtersOf(where, audience) };
+function tableQuery(scope: Scope, { count, rate, base }: VisitTable, limit: number): Query {
   // The highest rates are those of pages with a single reader, so the browser sorts the most read pages by their rate.
   const orderBy = isByRate(scope) ? base : count;
-  return { ...whole, measures: [...new Set([count, rate, orderBy])], groupBy: pageColumns(scope), orderBy, limit };
+  return pagesQuery(scope, [...new Set([count, rate, orderBy])], limit, orderBy);
 }
 
 /** Returns the pages of the chosen table. Events without visits have pages as well. */
@@ -123,7 +102,6 @@ function visitPagesOf(answer: Answer | undefined, scope: Scope): Entry[] {
 
 interface Props {
   pages: Answer | undefined;
-  titles: Answer | undefined;
   address: Address;
   scope: Scope;
   isOpened: boolean;
@@ -131,7 +109,7 @@ interface Props {
   navigate: Navigate;
 }
 
-export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpened, navigate }: Props) => {
+export const VisitPages = memo(({ pages, address, scope, isOpened, onOpened, navigate }: Props) => {
   const table = tableOf(scope);
   const rows = visitPagesOf(pages, scope);
   const keys = useArrowKeys();
@@ -142,8 +120,6 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
   const isRanked = isByRate(scope);
   const sort = (order: Record<string, string>) =>
     navigate(({ panels: { [ORDER]: _, ...panels } }) => ({ panels: { ...panels, ...order } }), "replace");
-  const names = titlesByPage(titles);
-  const distinct = distinctTitles(names);
   const sortedBy = isRanked ? rate : count;
   const most = number(rows[0]?.[sortedBy]) || 1;
   const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
@@ -161,8 +137,7 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
             name={title}
             scope={scope}
             rows={() => rows}
-            titles={names}
-            all={isRanked ? undefined : moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))}
+            all={isRanked ? undefined : moreRows(pages, () => tableQuery(scope, table, MORE_VALUES))}
           />
         )}
       </div>
@@ -189,7 +164,7 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
                 <th scope="row" class="name">
                   <UrlName
                     page={pageOf(row)}
-                    title={distinct.get(keyOf(row))}
+                    title={readTitle(row, rows)}
                     share={(number(row[sortedBy]) ?? 0) / most}
                     address={address}
                     onOpen={open}

@@ -1,82 +1,68 @@
 // URL view: the numbers of a single URL.
 
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useMemo } from "preact/hooks";
+import type { Answers } from "../../live";
+import { useScreen } from "../../parts/screen";
+import { BYLINE, type Byline, pageColumns, readByline } from "../../queries/pages";
 import { LinksPanel } from "../links/panel";
-import { hasLinks, linkTitlesQuery, nextPageQueries } from "../links/queries";
-import { useLive } from "../../live";
-import { Lines } from "../traffic/lines";
+import { hasLinks, linkQueries } from "../links/queries";
+import { panelCards, usePanels } from "../traffic/cards";
+import { Lines, lineAnswers } from "../traffic/lines";
 import { Load } from "../traffic/load";
-import { awaited, useCards, usePanels } from "../traffic/use-panels";
-import { figuresSubject, useUsualPeriod } from "../../queries/usual/hooks";
-import { StoryPanel } from "../../parts/usual/story-panel";
-import { TOP_VALUES, countOf, overviewQueries, titleQuery } from "../../queries";
+import { StoryPanel, storyQuery } from "../../parts/usual/story-panel";
+import { TOP_VALUES, countOf, countQuery, filtersOf, overviewQueries } from "../../queries";
 import { pageLink } from "../links/demo";
 import { useScope } from "../../queries/scope";
-import { entries, text } from "../../answers/answer";
+import { entries } from "../../answers/answer";
 import { AnswerFacts } from "../../parts/facts";
 import { dateAndTime } from "../../text/format";
-import { currentAnswers, useConsistentAnswers, useLastAnswers } from "../../answers/last-answers";
 import { linkTo } from "../../parts/link";
 import { linkOf, readableUrl, typedUrl } from "../../text/names";
 import { Figures } from "../../parts/figures";
-import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
-import { READER_DIMENSIONS, readerFilters } from "../../state/readers";
+import { Problems, type ViewProps } from "../../parts/problems";
+import { readerFilters } from "../../state/readers";
 import { during } from "../../state/ranges";
-import { type Byline, bylineOf, bylineQuery } from "../../queries/byline";
 
-export function UrlView({ address, schema, navigate, onConnection }: ViewProps) {
+export function UrlView(props: ViewProps) {
+  const { address, schema, navigate } = props;
   const { site, url, where } = address;
   const filters = useMemo(() => ({ ...where, url: [url] }), [where, url]);
   const scope = useScope(address, schema, filters);
   const panels = usePanels(scope);
-  const [nextPages, setNextPages] = useState<string[]>([]);
   const showsLinks = hasLinks(schema, site) && address.audience === "people";
-  const links = useMemo(
-    () =>
-      showsLinks ? nextPageQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, TOP_VALUES) : {},
-    [scope],
-  );
-  const queries = useMemo(
-    () => ({
-      ...overviewQueries(scope),
-      ...panels.queries,
-      ...titleQuery(scope),
-      ...bylineQuery(scope, url),
-      ...links,
-    }),
-    [panels.queries],
-  );
-  const nextTitles = useMemo(() => linkTitlesQuery(scope, nextPages), [scope, nextPages]);
-  const known = useLive({ ...queries, ...nextTitles }, address.every || undefined);
-  const titleAnswers = useLastAnswers(known, ["links.titles"], site);
-  useEffect(() => {
-    const urls = entries(known.answers["links.each"]).map((row) => text(row, "url"));
-    setNextPages((before) => (urls.every((next) => before.includes(next)) ? before : urls));
-  }, [known.answers["links.each"]]);
-  useConnectionReport(known.connection, onConnection);
-  const { answers, settings, isOld } = useConsistentAnswers(known, awaited(queries), panels, `${site} ${url}`);
-  const current = currentAnswers(known, answers);
+  const isComparable = site !== "*" && address.audience === "people" && schema.dimensions.includes("published_at");
+  const links = showsLinks
+    ? linkQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, TOP_VALUES)
+    : {};
+  const queries = {
+    // Filters of readers do not change who wrote a page.
+    byline: { ...countQuery(scope), filters: filtersOf({ url: [url] }), groupBy: pageColumns(scope, BYLINE) },
+    ...(isComparable && { story: storyQuery(scope) }),
+    ...overviewQueries(scope),
+    ...links,
+    ...panels.queries,
+  };
+  const screen = useScreen(props, panels, queries, { subject: url });
+  const { answers, settings } = screen;
   const read = settings.scope;
-  const titles = entries(answers["title"])
-    .map((row) => text(row, "title"))
-    .filter((title) => title !== "");
   // A single headline is at the top already.
+  const titles = entries(answers["panel.content.title"]).filter((row) => row["title"]);
   const useful = settings.panels.filter(({ dimensions }) => dimensions.join() !== "title" || titles.length > 1);
-  const [first, ...others] = useCards({ ...settings, panels: useful }, answers, navigate);
+  const [first, ...others] = panelCards({ ...settings, panels: useful }, answers, navigate);
   const page = pageLink(site, url);
-  const [title] = titles;
-  const byline = bylineOf(entries(answers["byline"]), countOf(read));
-  const { published, section } = byline;
+  const byline = readByline(entries(answers["byline"])[0] ?? {});
+  const { title } = byline;
+  const isStory = byline.published !== undefined;
   // A story has one yardstick: other stories at its age.
-  const usual = useUsualPeriod(answers["totals"] && published === undefined ? figuresSubject(read) : undefined);
+  const { ended, usual } = isStory ? ({} as Answers) : answers;
   return (
-    <div class={isOld ? "view is-old" : "view"} data-testid="url-view" data-url={url}>
+    <div class={screen.class} data-testid="url-view" data-url={url}>
       <div class="url-head story-head">
         <h1>
-          <bdi>{title ?? readableUrl(url)}</bdi>
+          <bdi>{title || readableUrl(url)}</bdi>
         </h1>
         <BylineLinks byline={byline} address={address} navigate={navigate} />
-        {title !== undefined && <bdi class="page-url">{readableUrl(url)}</bdi>}
+        {title !== "" && <bdi class="page-url">{readableUrl(url)}</bdi>}
         <a class="muted" {...linkTo(address, { view: "traffic" }, navigate)}>
           {site === "*" ? "All sites" : `All of ${site}`}
         </a>
@@ -87,23 +73,15 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
           </a>
         )}
       </div>
-      <Problems known={known} answers={current} />
-      <Figures
-        active={answers["active"]}
-        totals={answers["totals"]}
-        ended={answers["ended"]}
-        usual={usual}
-        scope={read}
-      />
-      {published !== undefined && site !== "*" && read.audience === "people" && (
-        <StoryPanel
-          story={{ url, published, section }}
-          scope={read}
-          isFiltered={Object.keys(where).some((name) => name !== "url" && !READER_DIMENSIONS.includes(name))}
-        />
-      )}
+      <Problems {...screen} />
+      <Figures active={answers["active"]} totals={answers["totals"]} ended={ended} usual={usual} scope={read} />
+      {isStory && isComparable && <StoryPanel answer={answers["story"]} count={countOf(read)} />}
       <div class="charts">
-        <Lines answer={answers["series"]} earlier={answers["earlier"]} usual={usual} scope={read} navigate={navigate} />
+        <Lines
+          {...(isStory ? { answer: answers["series"] } : lineAnswers(answers, read))}
+          scope={read}
+          navigate={navigate}
+        />
         {first}
       </div>
       <div class="thirds">
@@ -113,7 +91,7 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
             url={url}
             during={during(read.range)}
             queries={links}
-            answers={{ ...answers, ...titleAnswers }}
+            answers={answers}
             address={address}
             scope={read}
             navigate={navigate}
@@ -126,7 +104,7 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
         {others}
         <Load totals={answers["totals"]} answer={answers["series"]} scope={read} />
       </div>
-      <AnswerFacts facts={answers["totals"]?.facts} answers={current} />
+      <AnswerFacts facts={answers["totals"]?.facts} answers={screen.reported} />
     </div>
   );
 }

@@ -1,0 +1,196 @@
+// A view is one question: its requests, its layout while it loads, and the same numbers on the command line.
+
+import { execFileSync } from "node:child_process";
+import { type Page, expect, test } from "@playwright/test";
+import type { Entry } from "../../src/answers/answer";
+import { duration, percent } from "../../src/text/format";
+import { formatMoney } from "../../src/views/goals/money";
+import { SITE, type TestCluster } from "../support/cluster";
+import { useAssets } from "../support/dashboard";
+import { startNewsroom } from "../support/newsroom";
+
+/** Each view, with the parts that arrive last. */
+const VIEWS = {
+  "view=now": [".verdict", "[data-testid=mark]"],
+  "view=traffic&range=today": ["[data-testid=mark]", "svg.spark"],
+  "view=traffic&range=1y&where.reader=subscriber&panel.pages=now": ["[data-testid=untold]", "svg.spark"],
+  "view=url&url=/bridge": [".verdict"],
+  "view=goals&range=today": ["[data-testid=mark]", "[data-testid=goal-author]"],
+  "view=goals&range=1y&where.author=Ann+Lee": ["[data-testid=goal-author]"],
+  "view=authors&range=1y": ["[data-testid=author-row]"],
+  "view=links": ["[data-testid=rising]"],
+  "view=days": [".verdict"],
+  "view=board": [".verdict"],
+};
+const VERDICTS: Record<string, string> = { better: "▲ Better", usual: "As usual", weaker: "▼ Weaker" };
+
+let cluster: TestCluster;
+test.beforeAll(async () => {
+  cluster = await startNewsroom();
+});
+test.afterAll(() => cluster.end());
+test.beforeEach(({ page }) => useAssets(page));
+
+async function open(page: Page, view: keyof typeof VIEWS): Promise<void> {
+  await page.goto(cluster.url(`/?site=${SITE}&${view}`));
+  for (const part of VIEWS[view]) await expect(page.locator(part).first(), view).toBeVisible();
+  await expect(page.getByTestId("pending"), view).toHaveCount(0);
+}
+
+/** Returns the rows that `tidemark query` prints. */
+function query(flags: string): [Entry, ...Entry[]] {
+  const command = ["query", "--json", "--at", cluster.url(""), "--site", SITE, ...flags.split(" ")];
+  const { columns, rows } = JSON.parse(
+    execFileSync(process.env["TIDEMARK_PROGRAM"] ?? "", command, { encoding: "utf8" }),
+  );
+  expect(rows, flags).not.toEqual([]);
+  return rows.map((row: unknown[]) => Object.fromEntries(row.map((cell, at) => [columns[at], cell])));
+}
+
+function usualRange(row: Entry, measure = "views"): string {
+  return `${row[`low.${measure}`]} to ${row[`high.${measure}`]}`;
+}
+
+/** Runs in the page. Logs each column or figure that leaves its first place. */
+function watchColumns(): void {
+  const places = new WeakMap<Element, number>();
+  new MutationObserver(() => {
+    for (const column of document.querySelectorAll("thead th, .figure")) {
+      const { x, width } = column.getBoundingClientRect();
+      if (width === 0) continue;
+      if (Math.abs(x - (places.get(column) ?? x)) > 1) console.error(`moved: ${column.textContent}`);
+      places.set(column, x);
+    }
+  }).observe(document, { subtree: true, childList: true, characterData: true });
+}
+
+test("each view asks for all its numbers at once, and no column moves while they arrive", async ({ page }) => {
+  const calls: string[] = [];
+  const errors: string[] = [];
+  page.on("request", (request) => calls.push(...(/v1[./][\w/]+/.exec(request.url()) ?? [])));
+  page.on("console", (message) => message.type() === "error" && errors.push(message.text()));
+  await page.addInitScript(watchColumns);
+  for (const view of Object.keys(VIEWS) as (keyof typeof VIEWS)[]) {
+    await open(page, view);
+    // The lists of notes and goals are polled. The single query is that for the site's time zone.
+    const asked = calls.splice(0).filter((call) => call !== (view.includes("goals") ? "v1/goals" : "v1/notes"));
+    await page.goto("about:blank");
+    calls.length = 0;
+    expect(asked.sort(), view).toEqual(
+      ["Describe", "Query", "Sites", "Subscribe"].map((call) => `v1.Analytics/${call}`),
+    );
+    expect(errors, view).toEqual([]);
+  }
+});
+
+test("one command gives each number of Now", async ({ page }) => {
+  await open(page, "view=now");
+  const [{ active }] = query("--since 5m --measure active");
+  await expect(page.getByTestId("active")).toHaveText(`${active}`);
+  const groups = ["reader=subscriber", "loyalty=loyal", "device=mobile"].map(
+    (group) => query(`--since 5m --measure active --where ${group}`)[0],
+  );
+  await expect(page.locator(".pulse-readers li b")).toHaveText(
+    groups.map((group) => percent(Number(group["active"]) / Number(active))),
+  );
+  const [minute] = query("--since 30m --granularity 1m");
+  await expect(page.locator('[data-views]:not([data-views="0"])')).toHaveAttribute("data-views", `${minute["views"]}`);
+
+  const [day] = query("--since today --versus usual");
+  await expect(page.getByTestId("usual")).toHaveAttribute("data-verdict", `${day["verdict.views"]}`);
+  await expect(page.getByTestId("standing")).toHaveText(
+    new RegExp(`^${day["views"]} views .*: ${usualRange(day)}\\.$`),
+  );
+
+  const stories = query(
+    "--since 30m --by url,url.title,url.author,url.section --measure views,active,engaged_ms/views --versus usual:age",
+  );
+  await expect(page.getByTestId("story")).toHaveCount(stories.length);
+  for (const [at, story] of stories.entries()) {
+    const row = page.getByTestId("story").nth(at);
+    const [{ visit_source }] = query(`--since 30m --where url=${story["url"]} --by visit_source --top 1`);
+    await expect(row.getByRole("rowheader")).toContainText(
+      `${story["url.title"]}${story["url.author"]} · ${story["url.section"]}`,
+    );
+    await expect(row.getByRole("cell")).toHaveText([
+      `${story["active"]}`,
+      `${visit_source}`,
+      duration(Number(story["engaged_ms/views"]) || null),
+      `${VERDICTS[`${story["verdict.views"]}`]}`,
+    ]);
+  }
+  await expect(page.getByTestId("count")).toHaveText(
+    query("--since 30m --by visit_source").map(({ views }) => `${views}`),
+  );
+});
+
+test("one command gives each number of Goals", async ({ page }) => {
+  await open(page, "view=goals&range=today");
+  const goal = "--since today --where goal=Subscriptions";
+  const measures = "--measure conversions,converting_visitors,conversion_rate";
+  function cells({ conversions, converting_visitors, conversion_rate }: Entry, amounts: Entry[]): string[] {
+    const rate = conversion_rate === null ? "–" : `${Number((100 * Number(conversion_rate)).toPrecision(2))}%`;
+    const money = new Map(amounts.map(({ currency, revenue }) => [`${currency}`, Number(revenue)]));
+    return [`${conversions}`, `${converting_visitors}`, rate, formatMoney(money)];
+  }
+  const [total] = query(`${goal} ${measures} --versus usual`);
+  await expect(page.locator(".figure-value")).toHaveText(
+    cells(total, query(`${goal} --measure revenue --by currency`)),
+  );
+  await expect(page.getByTestId("mark").first()).toHaveAttribute(
+    "title",
+    `${total["conversions"]}. Usual: ${usualRange(total, "conversions")}`,
+  );
+  for (const field of ["visit_story", "visit_story.author", "visit_source", "country"]) {
+    const rows = query(`${goal} ${measures} --by ${field}`);
+    const amounts = query(`${goal} --measure revenue --by ${field},currency`);
+    await expect(page.getByTestId(`goal-${field.split(".").at(-1)}`).locator("td"), field).toHaveText(
+      rows.flatMap((row) =>
+        cells(
+          row,
+          amounts.filter((amount) => amount[field] === row[field]),
+        ),
+      ),
+    );
+  }
+});
+
+test("one command gives each number of a story", async ({ page }) => {
+  await open(page, "view=url&url=/bridge");
+  const story = "--since 24h --where url=/bridge";
+  const [row] = query(
+    `${story} --by url,url.title,url.author,url.section --measure views,visitors,engaged_ms/views,active,load_ms.p50,load_ms.p95,load_ms.p99`,
+  );
+  await expect(page.locator("h1, .byline")).toHaveText(
+    ["title", "author", "section"].map((fact) => `${row[`url.${fact}`]}`),
+  );
+  await expect(page.locator(".figure-value")).toHaveText([
+    `${row["views"]}`,
+    `${row["visitors"]}`,
+    duration(Number(row["engaged_ms/views"])),
+    `${row["active"]}`,
+  ]);
+  await expect(page.locator(".percentiles dd")).toHaveText(
+    [50, 95, 99].map((rank) => duration(Number(row[`load_ms.p${rank}`]))),
+  );
+  for (const field of ["source", "country", "device", "reader"])
+    await expect(page.getByTestId(`table-${field}`).getByTestId("count")).toHaveText(
+      query(`${story} --by ${field}`).map(({ views }) => `${views}`),
+    );
+  // The range follows the age of the story, so the two may differ for a moment.
+  await expect(async () => {
+    const [aged] = query("--where url=/bridge --versus usual:age");
+    const panel = page.getByTestId("usual");
+    expect(await panel.getAttribute("data-verdict")).toBe(aged["verdict.views"]);
+    expect(await panel.textContent()).toMatch(
+      new RegExp(`${aged["story.views"]} views .*: ${usualRange(aged)}\\..* ${aged["samples.views"]} other stories`),
+    );
+  }).toPass({ timeout: 15_000 });
+});
+
+test("a view recovers from a coordinator that knows no screens", async ({ page }) => {
+  const headers = { "content-type": "application/grpc-web+proto", "grpc-status": "3", "grpc-message": "no url.title" };
+  await page.route(/Analytics\/Subscribe/, (route) => route.fulfill({ headers, body: "" }), { times: 1 });
+  await open(page, "view=now");
+  await expect(page.getByTestId("error")).toHaveCount(0);
+});

@@ -1,0 +1,54 @@
+// Queries for the table of authors or sections, and their answers side by side.
+
+import { type Entry, entries, number, sum, trend } from "../../answers/answer";
+import { ifComparable } from "../../answers/completeness";
+import type { Answer, Answers, Queries } from "../../live";
+import { ALL_URLS, type Scope, countOf, countQuery } from "../../queries";
+import { perCount } from "../../text/measures";
+
+const MAX_ROWS = 2_000;
+
+export function authorQueries(scope: Scope, dimension: string): Queries {
+  const { range, audience, schema } = scope;
+  const count = countOf(scope);
+  const ofPeople = ["visitors", "engaged_ms", "exit_rate"].filter(
+    (name) => audience === "people" && schema.measures.has(name),
+  );
+  const ofStories = schema.dimensions.includes("published_at") ? ["url.stories", "url.new_stories"] : [];
+  const whole = { ...countQuery(scope), groupBy: [dimension], limit: MAX_ROWS };
+  return {
+    totals: { ...whole, measures: [count, ...ofPeople] },
+    pages: { ...whole, measures: [count, "url.count", ...ofStories], isLate: true },
+    ...(range.compared && { ended: { ...whole, ...range.compared, versus: range.versus, limit: ALL_URLS } }),
+  };
+}
+
+/** Returns true if no page has a time of publication. The table counts pages instead of stories then. */
+export function lacksStories(pages: Answer | undefined): boolean {
+  return pages !== undefined && sum(entries(pages), "url.stories") === 0;
+}
+
+/** Returns a row for each value with views. */
+export function authorRows({ totals, pages, ended }: Answers, dimension: string, count: string): Entry[] {
+  const [counted, compared] = [pages, ifComparable(ended)].map(
+    (answer) => new Map(entries(answer).map((row) => [row[dimension], row])),
+  );
+  const isDated = !lacksStories(pages);
+  return entries(totals)
+    .filter((row) => row[dimension] && row[count])
+    .map((row) => {
+      const stories = counted?.get(row[dimension]);
+      const now = number(compared?.get(row[dimension])?.[count]);
+      const then = number(compared?.get(row[dimension])?.[`versus.${count}`]);
+      return {
+        ...row,
+        stories: number(stories?.[isDated ? "url.stories" : "url.count"]),
+        new_stories: isDated ? number(stories?.["url.new_stories"]) : null,
+        engaged_ms: row["engaged_ms"] || null,
+        time_per_view_ms: perCount("engaged_ms", number(row["engaged_ms"]), number(row[count])),
+        change_rate: trend(now, then),
+        compared: now,
+        versus: then,
+      };
+    });
+}

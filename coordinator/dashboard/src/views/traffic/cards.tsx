@@ -1,0 +1,50 @@
+// Cards of dimensions in a view. A card whose first dimension has no values shows the next one that has some, or is
+// left out.
+//
+// Does not own: the assignment of dimensions to cards (queries/panels.ts), a card (parts/lists/breakdown.tsx).
+
+import { useMemo, useState } from "preact/hooks";
+import { figure, hasValues } from "../../answers/answer";
+import type { Answers } from "../../live";
+import { Breakdown } from "../../parts/lists/breakdown";
+import { type Scope, panelQueries } from "../../queries";
+import { isWanted, panelsOf, substitutes } from "../../queries/panels";
+import type { Navigate } from "../../state/hooks";
+
+/** Returns the settings of the cards, with their queries. */
+export function usePanels(scope: Scope, choose = panelsOf) {
+  const [opened, setOpened] = useState("");
+  const panels = useMemo(() => choose(scope.schema, scope), [scope]);
+  return { scope, panels, queries: panelQueries(scope, panels, opened), opened, setOpened };
+}
+
+/** Returns the cards. The settings must be those that the answers belong to. */
+export function panelCards(
+  { scope, panels, opened, setOpened }: ReturnType<typeof usePanels>,
+  answers: Answers,
+  navigate: Navigate,
+) {
+  return panels.flatMap((panel, at) => {
+    const filled = [panel.dimension, ...substitutes(panel, scope)].find((dimension) =>
+      hasValues(answers[`panel.${panel.name}.${dimension}`], dimension, scope.measure),
+    );
+    const dimension = filled ?? panel.dimension;
+    const answer = answers[`panel.${panel.name}.${dimension}`];
+    // The card of sources always stays.
+    if (at > 0 && filled === undefined && answer?.facts?.complete && !isWanted(panel, scope)) return [];
+    return (
+      <Breakdown
+        key={panel.name}
+        panel={panel}
+        scope={scope}
+        dimension={dimension}
+        answer={answer}
+        internal={answers[`internal.${panel.name}`]}
+        total={figure(answers["totals"], scope.measure)}
+        isOpened={opened === panel.name}
+        onOpened={setOpened}
+        navigate={navigate}
+      />
+    );
+  });
+}
