@@ -8,7 +8,7 @@
 use super::columns::{is_complete, is_truncated, text, texts, time};
 use super::counted::{self, CountedDays};
 use super::measures::{JudgedMeasures, traffic_measure};
-use super::rule::{Observed, against_weeks};
+use super::rule::{Observed, Place, against_weeks};
 use super::weeks::{EarlierWeeks, MAX_WEEKS, Silence, Week};
 use super::{
     BUCKET, DAY, HOUR, Judgement, LONGEST_TOTAL, Mode, Reason, Verdict, WEEK, elapsed, floor, url_filter,
@@ -19,7 +19,7 @@ use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::query::stories::fields::PAGE_FIELDS;
 use crate::query::stories::goal::has_goal;
-use crate::query::{MAX_LIMIT, Query, QueryError};
+use crate::query::{MAX_LIMIT, Query, QueryError, kind_filter_name};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use tidemark_proto::v1;
@@ -249,7 +249,7 @@ impl<'a> Period<'a> {
 
     pub(super) fn silence(&self, measure: &str) -> Silence {
         let groups = &self.wire.group_by;
-        if groups.is_empty() && self.wire.filters.is_empty() && measure == traffic_measure(self.schema) {
+        if self.is_whole_site() && measure == traffic_measure(self.schema) {
             Silence::Zero
         } else if groups.is_empty()
             || groups.iter().any(|field| PAGE_FIELDS.contains(&field.as_str()) || field == "site")
@@ -264,13 +264,15 @@ impl<'a> Period<'a> {
     pub(super) fn judge(&self, at: usize, own: Option<Observed>, weeks: &[Observed]) -> Judgement {
         let measure = &self.measures.0[at];
         let Some(scale) = measure.scale() else { return Judgement::none(Reason::NotComparable) };
-        let judgement = against_weeks(scale, own, weeks);
-        let is_whole_site = self.wire.group_by.is_empty() && self.wire.filters.is_empty();
+        // A site has the same verdict in a list of sites as by itself.
+        let place =
+            if self.wire.group_by.iter().all(|field| field == "site") { Place::Alone } else { Place::InList };
+        let judgement = against_weeks(scale, place, own, weeks);
         // A single step may have any peak.
         let is_long =
             self.is_sum || !matches!(self.query.granularity, Granularity::FiveMinutes | Granularity::Hour);
         let busiest = weeks.iter().map(|week| week.events).fold(0.0, f64::max);
-        if is_whole_site
+        if self.is_whole_site()
             && is_long
             && judgement.range.is_some()
             && own.is_some_and(|own| counted::is_launch(own.events, busiest))
@@ -286,6 +288,13 @@ impl<'a> Period<'a> {
 
     pub(super) fn step_end(&self, time: EventTime) -> EventTime {
         self.query.calendar.step_end(self.query.granularity, BucketStart::containing(time))
+    }
+
+    /// Shared links add filters on kinds and requests, which leave all views.
+    fn is_whole_site(&self) -> bool {
+        let neutral = [kind_filter_name(self.schema), "request"];
+        self.wire.group_by.is_empty()
+            && self.wire.filters.iter().all(|filter| neutral.contains(&filter.dimension.as_str()))
     }
 
     fn has_steps(&self) -> bool {

@@ -33,8 +33,16 @@ struct Tolerance {
 /// With 1.9 deviations, chance marks about one day in twenty, and three weeks of 300 views a day still reveal the loss of a third.
 const TOTALS: Tolerance = Tolerance { drift: 0.1, deviations: 1.9, factor: 1.25 };
 const RATES: Tolerance = Tolerance { drift: 0.05, deviations: 1.9, factor: 1.1 };
-/// Dozens of stories or links are judged side by side, so chance may mark only one in a hundred.
-const LISTS: Tolerance = Tolerance { drift: 0.1, deviations: 2.5, factor: 1.5 };
+/// The rows of a list are judged side by side, so chance may mark only one in a hundred.
+const ROW_DEVIATIONS: f64 = 2.5;
+const STORIES: Tolerance = Tolerance { drift: 0.1, deviations: ROW_DEVIATIONS, factor: 1.5 };
+
+/// Place of a number in its answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Alone,
+    InList,
+}
 
 /// Kind of a number, which determines how much it varies by chance.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -169,7 +177,12 @@ impl Chance {
 }
 
 /// Compares a number with those of earlier weeks. Without a number there is only the range.
-pub(super) fn against_weeks(scale: Scale, own: Option<Observed>, weeks: &[Observed]) -> Judgement {
+pub(super) fn against_weeks(
+    scale: Scale,
+    place: Place,
+    own: Option<Observed>,
+    weeks: &[Observed],
+) -> Judgement {
     let samples = weeks.len();
     if samples < MIN_WEEKS {
         return Judgement { samples, ..Judgement::none(Reason::TooFewWeeks) };
@@ -191,8 +204,11 @@ pub(super) fn against_weeks(scale: Scale, own: Option<Observed>, weeks: &[Observ
         Scale::Fraction => ((1.0 - usual.value).max(0.25) / fewer, hits),
         Scale::Mean { variance } => (variance * priced.value / fewer, fewer),
     };
-    let chance =
-        Chance { unit: unit.max(f64::EPSILON), tolerance: if scale.is_total() { TOTALS } else { RATES } };
+    let mut tolerance = if scale.is_total() { TOTALS } else { RATES };
+    if place == Place::InList {
+        tolerance.deviations = ROW_DEVIATIONS;
+    }
+    let chance = Chance { unit: unit.max(f64::EPSILON), tolerance };
     let mut range = chance.range(usual.value, chance.excess(weeks, usual.value) * median_spread(samples));
     if scale.is_total() {
         range = range.rounded();
@@ -206,7 +222,7 @@ pub(super) fn against_weeks(scale: Scale, own: Option<Observed>, weeks: &[Observ
 /// Compares the views of a story with those of others. Stories differ by far more than chance, so their middle 80 % are usual, too.
 pub(super) fn against_stories(views: f64, mut others: Vec<f64>) -> Judgement {
     others.sort_unstable_by(f64::total_cmp);
-    let chance = Chance { unit: 1.0, tolerance: LISTS };
+    let chance = Chance { unit: 1.0, tolerance: STORIES };
     let mut range = chance.range(quantile(&others, 0.5), median_spread(others.len()));
     range.low = range.low.min(quantile(&others, 0.1));
     range.high = range.high.max(quantile(&others, 0.9));
@@ -215,7 +231,7 @@ pub(super) fn against_stories(views: f64, mut others: Vec<f64>) -> Judgement {
 
 /// Compares a count with `growth` times an earlier one, which is random too.
 pub(super) fn against_share(count: f64, earlier: f64, growth: f64) -> Judgement {
-    let chance = Chance { unit: 1.0, tolerance: LISTS };
+    let chance = Chance { unit: 1.0, tolerance: STORIES };
     Judgement::for_count(count, chance.range(earlier * growth, (1.0 + growth).sqrt()), 1)
 }
 

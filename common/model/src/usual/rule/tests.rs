@@ -12,6 +12,7 @@ const MEAN: Scale = Scale::Mean { variance: VALUE_VARIANCE };
 #[derive(Clone, Copy, Debug)]
 struct Site {
     scale: Scale,
+    place: Place,
     events: f64,
     /// Relative standard deviation of the days, beside Poisson noise.
     drift: f64,
@@ -42,7 +43,7 @@ impl Site {
         let mut hits = 0;
         for _ in 0..DAYS {
             let weeks: Vec<Observed> = (0..self.weeks).map(|_| self.day(1.0, random)).collect();
-            let judgement = against_weeks(self.scale, Some(self.day(factor, random)), &weeks);
+            let judgement = against_weeks(self.scale, self.place, Some(self.day(factor, random)), &weeks);
             hits += usize::from(judgement.verdict == Ok(verdict));
         }
         assert!(hits as f64 >= at_least * DAYS as f64, "{self:?}: {hits} of {DAYS} days are {verdict:?}");
@@ -54,12 +55,14 @@ fn poisson(mean: f64, random: &mut StdRng) -> f64 {
 }
 
 fn sites(scale: Scale, events: f64) -> impl Iterator<Item = Site> {
-    (MIN_WEEKS..=8).flat_map(move |weeks| [0.0, 0.1].map(|drift| Site { scale, events, drift, weeks }))
+    (MIN_WEEKS..=8).flat_map(move |weeks| {
+        [0.0, 0.1].map(|drift| Site { scale, place: Place::Alone, events, drift, weeks })
+    })
 }
 
 fn judge_count(own: f64, weeks: &[f64]) -> Judgement {
     let weeks: Vec<Observed> = weeks.iter().map(|&value| Observed { value, events: value }).collect();
-    against_weeks(Scale::Count, Some(Observed { value: own, events: own }), &weeks)
+    against_weeks(Scale::Count, Place::Alone, Some(Observed { value: own, events: own }), &weeks)
 }
 
 #[test]
@@ -68,6 +71,13 @@ fn nine_of_ten_ordinary_days_are_usual() {
         for site in SIZES.into_iter().flat_map(|events| sites(scale, events)) {
             site.assert_share(1.0, Verdict::Usual, 0.9);
         }
+    }
+}
+
+#[test]
+fn chance_seldom_marks_a_row_of_a_list() {
+    for site in sites(Scale::Count, 300.0) {
+        Site { place: Place::InList, ..site }.assert_share(1.0, Verdict::Usual, 0.975);
     }
 }
 
@@ -90,7 +100,7 @@ fn eight_of_ten_days_with_half_more_or_a_third_less_are_noticed() {
 
 #[test]
 fn a_restless_site_gets_a_wider_range_and_one_viral_day_does_not() {
-    Site { scale: Scale::Count, events: 300_000.0, drift: 0.3, weeks: 8 }.assert_share(
+    Site { scale: Scale::Count, place: Place::Alone, events: 300_000.0, drift: 0.3, weeks: 8 }.assert_share(
         1.0,
         Verdict::Usual,
         0.8,
@@ -114,7 +124,7 @@ fn a_verdict_takes_three_weeks_and_ten_events() {
     assert_eq!(judge_count(0.0, &[10.0; 3]).verdict, Ok(Verdict::Weaker));
     let large_order = Some(Observed { value: 90_000.0, events: 1.0 });
     for scale in [Scale::Amount, MEAN] {
-        let judgement = against_weeks(scale, large_order, &[Observed::default(); 3]);
+        let judgement = against_weeks(scale, Place::Alone, large_order, &[Observed::default(); 3]);
         assert_eq!(judgement.verdict, Err(Reason::TooFewEvents));
     }
 }
