@@ -200,3 +200,44 @@ fn rate(conversions: u64, converting: u64, reached: u64) -> Option<f64> {
     let has_meaning = reached > 0 && converting <= reached && (conversions == 0 || converting > 0);
     has_meaning.then(|| converting as f64 / reached as f64)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::frames::measure::unique::STANDARD_ERROR;
+
+    fn total(numbers: &[u64], facts: v1::Facts) -> v1::Answer {
+        let values = numbers.iter().map(|&number| v1::Value { kind: Some(Kind::Integer(number)) }).collect();
+        v1::Answer { rows: vec![v1::Row { values }], facts: Some(facts), ..v1::Answer::default() }
+    }
+
+    #[test]
+    fn a_rate_needs_all_visitors_and_the_same_ones_on_both_sides() {
+        let schema = Schema::default();
+        let query = v1::Query {
+            filters: vec![one_of("goal", ["Paid"])],
+            measures: vec!["conversion_rate".to_owned()],
+            ..v1::Query::default()
+        };
+        let exact = v1::Facts { complete: true, ..v1::Facts::default() };
+        let estimated =
+            v1::Facts { errors: [("visitors".to_owned(), STANDARD_ERROR)].into(), ..exact.clone() };
+        let partial = v1::Facts::default();
+        for (conversions, converting, reached, facts, rate) in [
+            (3, 2, 8, &exact, Some(0.25)),
+            (0, 0, 8, &exact, Some(0.0)),
+            (3, 0, 8, &exact, None),
+            (0, 0, 0, &exact, None),
+            (3, 2, 8, &partial, None),
+            (3_001, 3_001, 3_000, &exact, None),
+            (3_001, 3_001, 3_000, &estimated, Some(1.0)),
+            (4_000, 4_000, 3_000, &estimated, None),
+        ] {
+            let asked = GoalQuery::parse(&query, &schema).unwrap().unwrap();
+            let mut plan = Conversions::plan(asked, &v1::Goal::default(), &schema);
+            plan.reach.as_mut().unwrap().add(&total(&[reached], facts.clone()));
+            let answer = plan.finish(total(&[conversions, converting], exact.clone()));
+            assert_eq!(answer.rows[0].values[0].kind, rate.map(Kind::Number), "{converting} of {reached}");
+        }
+    }
+}
