@@ -18,12 +18,12 @@
 //! without a reply in a later round is missing from the answer: its earlier partial has other cutoffs, so some values would
 //! show only a part of their numbers.
 
+mod cardinality;
 mod gathering;
 mod node_call;
 
 pub(crate) use gathering::Gathering;
 
-use super::cardinality::{self, CensusUnion};
 use super::error::AnswerError;
 use super::latency::LatencyTracker;
 use super::node_partial::{CollectedPartials, NodePartial};
@@ -35,6 +35,7 @@ use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::{Peer, ReadRouting};
 use crate::metrics::CoordinatorMetrics;
+use cardinality::CensusUnion;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use gathering::WaitingQuery;

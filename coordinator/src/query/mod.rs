@@ -3,9 +3,8 @@
 //! Owns: the limit on concurrent queries, checking a query, merging its partials, and counting its outcome.
 //! Does not own: the rest of the language, and requests as a whole (`crate::screen`),
 //! collecting partials (`collector`; one round: `round`; failover: `scheduler`), the limit on dimension values
-//! (`cardinality`), repeated queries (`refresh`), the entries for missing data (`missing`), asking other regions (`failover`).
+//! (`collector`), repeated queries (`refresh`), the entries for missing data (`missing`), asking other regions (`failover`).
 
-mod cardinality;
 mod collector;
 mod error;
 mod event_search;
