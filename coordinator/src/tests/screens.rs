@@ -1,5 +1,7 @@
 //! Screens, once and live, with paused time.
 
+mod usual;
+
 use super::support::fake_node::{Behavior, NodeCall};
 use super::support::paused_cluster::{PausedCluster, paused_config};
 use super::support::test_cluster::{event, now};
