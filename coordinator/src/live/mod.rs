@@ -49,6 +49,8 @@ use tokio_util::sync::CancellationToken;
 use upstream::{Upstream, UpstreamContext, UpstreamRegistration, UpstreamRegistry};
 
 const MAX_PER_STREAM: usize = 32;
+/// Most subscriptions that a screen counts as. Its queries share their rounds, so further ones need only memory.
+const MAX_PERMITS_PER_SCREEN: usize = 16;
 /// Default of the time within which a change shows.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -69,7 +71,7 @@ struct Seat {
     /// A gRPC stream keeps a buffer of the size of its largest message.
     buffer: Arc<Lease>,
     _memory: Lease,
-    _permit: Permit<Reservation>,
+    _permit: Option<Permit<Reservation>>,
     _stream: Option<OpenStream>,
 }
 
@@ -139,12 +141,21 @@ impl Subscriptions {
                 SubscriptionError::OverShare { max }
             });
         };
+        let seat = self.seat_without_permit(reader, bytes)?;
+        Ok(Seat {
+            _permit: Some(Permit::new(permit, &self.context.metrics.subscriptions)),
+            _stream: connection.map(|connection| connection.open_stream(reader.owner())).transpose()?,
+            ..seat
+        })
+    }
+
+    fn seat_without_permit(&self, reader: &Reader, bytes: usize) -> Result<Seat, MemoryError> {
         // Updates may use the whole share of the site, so that open subscriptions go on when new ones are refused.
         let job = self.context.queries.job(reader);
         Ok(Seat {
             _memory: self.context.queries.job(&reader.subscribing()).lease(SEAT_BYTES + bytes)?,
-            _permit: Permit::new(permit, &self.context.metrics.subscriptions),
-            _stream: connection.map(|connection| connection.open_stream(reader.owner())).transpose()?,
+            _permit: None,
+            _stream: None,
             buffer: Arc::new(job.empty_lease()),
             job,
         })
@@ -193,15 +204,22 @@ impl Subscriptions {
             let interval = interval(subscription.every_ms, caller)
                 .map_err(|error| SubscriptionError::Invalid { at, error })?;
             let bytes = subscription.resume.len() + if at == 0 { STREAM_BYTES } else { 0 };
+            let reader = match &query {
+                Ok(query) => Reader::new(query.site.name(), caller),
+                Err(_) => Reader::without_site(caller),
+            };
+            let seat = if request.screen && at >= MAX_PERMITS_PER_SCREEN {
+                self.seat_without_permit(&reader, bytes)?
+            } else {
+                self.seat(&reader, bytes, connection)?
+            };
             let query = match query {
                 Ok(query) => query,
                 Err(error) => {
-                    let seat = self.seat(&Reader::without_site(caller), bytes, connection)?;
                     feeds.push(Feed::invalid(at, error, seat, &self.shutdown));
                     continue;
                 }
             };
-            let seat = self.seat(&Reader::new(query.site.name(), caller), bytes, connection)?;
             let shared = groups.iter().position(|(_, slots)| {
                 request.screen && belong_together(&request.subscriptions[slots[0].position], subscription)
             });

@@ -273,3 +273,10 @@ async fn a_past_range_is_asked_again_only_after_a_gap_or_a_late_event() {
         assert_eq!(ask(&cluster, &queries).await[1]["facts"]["complete"], is_complete);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_screen_counts_as_at_most_16_subscriptions() {
+    let cluster = PausedCluster::of(1).await;
+    let _tab = Tab::open(&cluster, request(&vec![total(); 17])).await;
+    assert_eq!(cluster.metric("tidemark_subscriptions ").await, 16);
+}
