@@ -16,6 +16,8 @@ mod rule;
 pub mod sample;
 pub mod shares;
 mod sums;
+#[cfg(test)]
+mod tests;
 mod weeks;
 
 pub use columns::{Completeness, Part, STORY_COLUMNS};

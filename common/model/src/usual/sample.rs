@@ -9,7 +9,7 @@
 //!
 //! Invariant: each peer was counted from its publication until the end of the comparison, so all ages have the same peers.
 
-use super::rule::against_stories;
+use super::rule::{against_stories, median};
 use super::{BUCKET, Curve, HOUR, Judgement, Reason, floor};
 use crate::data::time::EventTime;
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ pub struct Sample {
     counted_from: Option<EventTime>,
     /// Time until which the views of the peers are known.
     known_until: EventTime,
-    /// Mean views of each hour of UTC.
+    /// Ordinary views of each hour of UTC.
     rhythm: [f64; 24],
     /// Views of a story per unit of traffic, for each slice of ages.
     interest: Vec<f64>,
@@ -190,23 +190,19 @@ fn hour_of_day(time: EventTime) -> usize {
     time.as_unix_ms().div_euclid(HOUR.as_millis() as i64).rem_euclid(24) as usize
 }
 
-/// Returns the mean views of each hour of the day. Without a whole day of traffic, all hours are equal.
+/// Returns the median views of each hour of the day, which one viral story does not move. Without a whole day of traffic, all hours are equal.
 fn rhythm(traffic: &BTreeMap<EventTime, f64>) -> [f64; 24] {
-    let mut views = [0.0; 24];
-    let mut days = [0.0; 24];
-    for (&bucket, count) in traffic {
-        views[hour_of_day(bucket)] += count;
+    let mut by_hour: [Vec<f64>; 24] = Default::default();
+    let first = traffic.keys().next().map(|&first| floor(first, HOUR));
+    let hours = std::iter::successors(first, |hour| Some(hour.plus(HOUR)));
+    for hour in hours.take_while(|hour| Some(hour) <= traffic.keys().next_back()) {
+        by_hour[hour_of_day(hour)].push(traffic.range(hour..hour.plus(HOUR)).map(|(_, views)| views).sum());
     }
-    if let Some((&first, &last)) = traffic.keys().next().zip(traffic.keys().next_back()) {
-        let hours = std::iter::successors(Some(floor(first, HOUR)), |hour| Some(hour.plus(HOUR)));
-        for hour in hours.take_while(|&hour| hour <= last) {
-            days[hour_of_day(hour)] += 1.0;
-        }
-    }
-    if days.contains(&0.0) {
+    if by_hour.iter().any(Vec::is_empty) {
         return [1.0; 24];
     }
-    let quietest = QUIETEST_HOUR * views.iter().sum::<f64>() / days.iter().sum::<f64>();
-    // One more view evens out the hours of a small site.
-    std::array::from_fn(|hour| f64::max((views[hour] + 1.0) / days[hour], quietest))
+    // Half a view evens out the hours of a small site.
+    let medians = by_hour.map(|days| median(days.into_iter()) + 0.5);
+    let quietest = QUIETEST_HOUR * medians.iter().sum::<f64>() / 24.0;
+    medians.map(|views| views.max(quietest))
 }
