@@ -104,7 +104,7 @@ function events(now: number): Event[] {
       dimensions: { visit_story: "/derby", visit_entry: "/derby" },
     }),
     ...[14, 21, 28].flatMap((days) =>
-      repeat(12, { url: "/thanks", kind: "subscribe", visitor: "earlier", time: now - days * DAY - HOUR }),
+      repeat(24, { url: "/thanks", kind: "subscribe", visitor: "earlier", time: now - days * DAY - HOUR }),
     ),
     // The first day of the site does not count.
     ...[1_000, 110, 100, 90, 80, 70].flatMap((views, week) =>

@@ -44,7 +44,7 @@ test("a list sorts, is one tab stop, and has arrow keys", async ({ page }) => {
   for (const key of ["Shift+Tab", "Home", "Enter"]) await page.keyboard.press(key);
   await expect(page.getByTestId("story-readers")).toHaveText(["8", "20", "60"]);
   for (const key of ["End", "Enter"]) await page.keyboard.press(key);
-  await expect(page.getByTestId("usual")).toContainText(/Better than usual60 views.*15 to 25/);
+  await expect(page.getByTestId("usual")).toContainText(/Better than usual60 views.*9 to 36/);
   await expect(page.getByTestId("url-view")).toContainText("/bridge");
   await expect(page.getByTestId("load-p50")).toHaveText("800 ms");
 });
@@ -86,7 +86,7 @@ test("the filter of readers follows to other views, and says if a site does not 
 test("a goal has its figures, and tables that add up to them", async ({ page }) => {
   await open(page, "view=goals&range=today");
   await expect(page.locator(".figure-value")).toHaveText(["7", "6", "1.9%", "€59.40 + ¥990"]);
-  await expect(page.getByTestId("mark").first()).toHaveText("▼ 42% below usual");
+  await expect(page.getByTestId("mark").first()).toHaveText("▼ 71% below usual");
   await expect(rows(page, "author")).toHaveText([
     "Ann Lee656.3%€49.50 + ¥990",
     "Bo Chen4315%€39.60",
@@ -161,7 +161,7 @@ test("a goal reaches back, and does not call an unknown visit one without a stor
     /^Where/,
     /^Bridge/,
     /^No story1/,
-    /^Visit not known36/,
+    /^Visit not known72/,
   ]);
 });
 

@@ -42,7 +42,7 @@ test.beforeAll(async () => {
     }));
   await cluster.send([
     ...first,
-    // 10, 12, ... 30 views: the quartiles are 15 and 25.
+    // 10, 12, ... 30 views: the median is 20.
     ...Array.from({ length: 11 }, (_, n) =>
       story(`/sport/${n}`, NOW - (5 + (n % 2)) * HOUR, 10 + 2 * n, "Ann", "sport"),
     ).flat(),
@@ -50,7 +50,7 @@ test.beforeAll(async () => {
     ...hit.slice(0, 30).map(({ visitor: _, values: __, ...view }) => ({ ...view, kind: "view_continued" })),
     ...hit.slice(0, 1).map((view) => ({ ...view, kind: "engage", values: { engaged_ms: 20 * MINUTE } })),
     ...story("/flop", NOW - HOUR, 3, "=Cy", "culture"),
-    // The first day of the site does not count. The quartiles of 20, 30 and 40 are 25 and 35.
+    // The first day of the site does not count. The median of the others is 30.
     ...[12, 20, 30, 40, 500].flatMap((views, weeks) => day(YESTERDAY - 7 * weeks * DAY, views)),
     ...story("/only", NOW - 2 * HOUR, 1, "", "")
       .concat(story("/next", NOW - HOUR, 2, "", ""))
@@ -72,7 +72,7 @@ for (const width of [1440, 390]) {
     await open(page, "view=traffic");
     await page.getByTestId("table-url").getByRole("link", { name: "Headline of /hit" }).click();
     await expect(usual).toContainText(
-      /Better than usual40 views in its first 1 h.*Usual at that age: 15 to 25\..*11 other stories of the section sport/,
+      /Better than usual40 views in its first 1 h.*Usual at that age: 9 to 36\..*11 other stories of the section sport/,
     );
     await expect(usual.locator(".uplot")).toBeVisible();
     await expectToFit();
@@ -106,11 +106,11 @@ for (const width of [1440, 390]) {
     await page.getByTestId("table-url").getByRole("link", { name: "Headline of /flop" }).click();
     // The section has too few stories. The site has the same eleven, because /hit is too young.
     await expect(usual).toContainText(
-      /Weaker than usual3 views.*15 to 25\..*11 other stories of the site.*Only filters of readers apply/,
+      /Weaker than usual3 views.*9 to 36\..*11 other stories of the site/,
     );
 
     await open(page, `view=days&day=${new Date(YESTERDAY).toISOString().slice(0, 10)}`, "days.example");
-    await expect(usual).toContainText(/Weaker than usual12 views\. Usual: 25 to 35\..*3 earlier/);
+    await expect(usual).toContainText(/Weaker than usual12 views\. Usual: 18 to 47\..*3 earlier/);
     await expect(usual.locator(".uplot")).toBeVisible();
     await expectToFit();
   });
