@@ -29,7 +29,7 @@ export interface Query {
   fallbackFor?: string | undefined;
   /** True if the view shows its other numbers first, and keeps room for these. */
   isLate?: boolean;
-  /** True if the view is complete without days that no longer have these numbers. */
+  /** True if the view is complete without these numbers. Their own place tells about a lasting gap. */
   isOptional?: boolean;
 }
 

@@ -116,7 +116,7 @@ export class LiveQueries {
       onMessage: (update) => {
         if (isReplaced()) return;
         this.stopReplaced?.();
-        this.applyUpdate(asked[update.subscription]?.key, update);
+        this.applyUpdate(asked[update.subscription], update);
       },
       onLost: (connection) => {
         if (!isReplaced()) this.update({ connection });
@@ -130,14 +130,13 @@ export class LiveQueries {
   }
 
   /** Throws if the update does not fit the current answer. The query then starts again. */
-  private applyUpdate(key: string | undefined, update: Update): void {
-    if (key === undefined) return;
+  private applyUpdate(asked: Subscriptions[number] | undefined, update: Update): void {
+    if (!asked) return;
+    const { key, query } = asked;
     const { kind, resume, failure, more } = update;
     if (failure) {
-      this.cache.set(
-        key,
-        REFUSALS.includes(failure.code) ? { refusal: failure.message } : { answer: failedAnswer(failure) },
-      );
+      const isRefused = REFUSALS.includes(failure.code) && !query.isOptional;
+      this.cache.set(key, isRefused ? { refusal: failure.message } : { answer: failedAnswer(failure) });
     } else if (kind.case === "answer") {
       this.cache.set(key, { answer: answerOf(kind.value), resume });
     } else if (kind.case === "change") {

@@ -4,6 +4,7 @@
 // new ones are there.
 
 import { useEffect, useRef } from "preact/hooks";
+import { number } from "../answers/answer";
 import { completenessOf, lacksHours } from "../answers/completeness";
 import { type Answer, type Answers, type Queries, useLive } from "../live";
 import type { Scope } from "../queries";
@@ -66,5 +67,7 @@ export function useScreen<Settings extends { scope: Scope }>(
 
 /** Returns false if no part of the cluster has contributed to an answer. Its zeros would look like numbers. */
 function hasData(answer: Answer | undefined): boolean {
-  return !answer?.facts || answer.facts.complete || answer.facts.shardsAnswered > 0;
+  if (!answer?.facts || answer.facts.complete || answer.facts.shardsAnswered > 0) return true;
+  // The gap may be that of the headlines alone.
+  return answer.rows.some((row) => row.some(number));
 }

@@ -247,6 +247,9 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
             <span>These are the {exact(rows.length)} most viewed. There are more, also beyond the file.</span>
           )}
           {!pages && <Pending />}
+          {pages?.facts?.complete === false && (
+            <span data-testid="gap">Stories cannot be counted for all of this time.</span>
+          )}
           {unnamed ? (
             <span>
               Not listed: {counted(unnamed, measureTitle(count).toLowerCase())} of pages with no {dimension}.

@@ -1,7 +1,7 @@
 // Queries for the table of authors or sections, and their answers side by side.
 
 import { type Entry, entries, number, sum, trend } from "../../answers/answer";
-import { ifComparable } from "../../answers/completeness";
+import { ifComparable, ifComplete } from "../../answers/completeness";
 import type { Answer, Answers, Queries } from "../../live";
 import { ALL_URLS, type Scope, countOf, countQuery } from "../../queries";
 import { perCount } from "../../text/measures";
@@ -18,19 +18,19 @@ export function authorQueries(scope: Scope, dimension: string): Queries {
   const whole = { ...countQuery(scope), groupBy: [dimension], limit: MAX_ROWS };
   return {
     totals: { ...whole, measures: [count, ...ofPeople] },
-    pages: { ...whole, measures: [count, "url.count", ...ofStories], isLate: true },
+    pages: { ...whole, measures: [count, "url.count", ...ofStories], isLate: true, isOptional: true },
     ...(range.compared && { ended: { ...whole, ...range.compared, versus: range.versus, limit: ALL_URLS } }),
   };
 }
 
 /** Returns true if no page has a time of publication. The table counts pages instead of stories then. */
 export function lacksStories(pages: Answer | undefined): boolean {
-  return pages !== undefined && sum(entries(pages), "url.stories") === 0;
+  return ifComplete(pages) !== undefined && sum(entries(pages), "url.stories") === 0;
 }
 
 /** Returns a row for each value with views. */
 export function authorRows({ totals, pages, ended }: Answers, dimension: string, count: string): Entry[] {
-  const [counted, compared] = [pages, ifComparable(ended)].map(
+  const [counted, compared] = [ifComplete(pages), ifComparable(ended)].map(
     (answer) => new Map(entries(answer).map((row) => [row[dimension], row])),
   );
   const isDated = !lacksStories(pages);

@@ -23,7 +23,7 @@ export function readMoney(rows: readonly Entry[], column: string): Money {
   return addMoney(rows.map((row) => [readCurrency(row), number(row[column]) ?? 0]));
 }
 
-function readCurrency(row: Entry): string {
+export function readCurrency(row: Entry): string {
   const currency = text(row, "currency") || text(row, "more.currency");
   return currency === "" || isCode(currency) ? currency : INVALID;
 }

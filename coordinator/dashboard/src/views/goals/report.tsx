@@ -33,7 +33,7 @@ import {
   goalQueries,
   isAddedUp,
 } from "./goal";
-import { formatAmount, formatMoney } from "./money";
+import { formatAmount, formatMoney, readCurrency } from "./money";
 import { listedRows, summed } from "./rows";
 import { formatRate } from "./table";
 
@@ -95,6 +95,7 @@ function GoalFigures({ scope, answers }: Numbers) {
   const { conversions, revenue } = summed(listedRows(answers, "totals"));
   const converting = figure(totals, CONVERTING) ?? 0;
   const [currency = ""] = revenue.keys();
+  const inCurrency = entries(usualRevenue).find((row) => readCurrency(row) === currency);
   const isRevenuePartial = answers["totals.revenue"]?.facts?.complete === false;
   return (
     <dl class="panel figures" aria-label="Figures">
@@ -126,7 +127,7 @@ function GoalFigures({ scope, answers }: Numbers) {
           {isRevenuePartial && "not known for all of this time"}
           {revenue.size === 1 && (
             <UsualMark
-              standing={readStanding(entries(usualRevenue)[0], REVENUE)}
+              standing={readStanding(inCurrency, REVENUE)}
               format={(amount) => formatAmount(amount, currency)}
             />
           )}
