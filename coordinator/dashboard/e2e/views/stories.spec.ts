@@ -105,9 +105,7 @@ for (const width of [1440, 390]) {
     await names.getByText("culture").click();
     await page.getByTestId("table-url").getByRole("link", { name: "Headline of /flop" }).click();
     // The section has too few stories. The site has the same eleven, because /hit is too young.
-    await expect(usual).toContainText(
-      /Weaker than usual3 views.*9 to 36\..*11 other stories of the site/,
-    );
+    await expect(usual).toContainText(/Weaker than usual3 views.*9 to 36\..*11 other stories of the site/);
 
     await open(page, `view=days&day=${new Date(YESTERDAY).toISOString().slice(0, 10)}`, "days.example");
     await expect(usual).toContainText(/Weaker than usual12 views\. Usual: 18 to 47\..*3 earlier/);
