@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tidemark_history::format::cold::{BatchRows, ColdBatch, ColdFooter, ColdRequest, ColdRows, OldEvents};
 use tidemark_history::reader::Reader;
 use tidemark_model::data::allowance::Allowance;
-use tidemark_model::data::time::{EventTime, Granularity};
+use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::scan::{ScanContext, scan_all};
@@ -104,7 +104,7 @@ async fn a_table_is_read_once_and_only_as_far_as_the_questions_need() {
 async fn assert_rare_answers(cold: &ColdWorld) {
     cold.assert_answer(&question(cold, "url", "", "sum(bytes,share) sharers views")).await;
     let query = question(cold, "url country", "kind=share url!=/page/3", "count() visitors bytes");
-    cold.assert_answer(&Query { granularity: Granularity::Hour, ..query }).await;
+    cold.assert_answer(&cold.question(v1::Query { granularity: "1h".to_owned(), ..query.to_wire() })).await;
 }
 
 fn assert_a_rare_kind_decodes_no_views(month: &Month<'_>) {
