@@ -18,6 +18,8 @@ use tidemark_proto::v1;
 
 /// Rough size of a row by page. It decides whether the rows are merged on another thread.
 const ROW_BYTES: usize = 256;
+/// Each lookup takes several rounds, and a permit on each node.
+const SITES_AT_ONCE: usize = 4;
 
 /// Answers a query that may name facts of pages.
 pub(super) fn answer<'a>(
@@ -126,10 +128,16 @@ struct Lookup {
 impl Lookup {
     async fn run(asker: &Asker, wanted: WantedPages) -> Result<Self, AnswerError> {
         let mut lookup = Self::default();
-        for (site, urls) in wanted.0 {
-            let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
-            let pages = facts::lookup(asker, &site, &urls).await?;
-            lookup = lookup.with(site, pages);
+        let mut sites: Vec<(&str, Vec<&str>)> = Vec::new();
+        for (site, urls) in &wanted.0 {
+            sites.push((site.as_str(), urls.iter().map(String::as_str).collect()));
+        }
+        for sites in sites.chunks(SITES_AT_ONCE) {
+            let asking: Vec<_> = sites.iter().map(|(site, urls)| facts::lookup(asker, site, urls)).collect();
+            let found = try_join_all(asking).await?;
+            for (&(site, _), pages) in sites.iter().zip(found) {
+                lookup = lookup.with(site.to_owned(), pages);
+            }
         }
         Ok(lookup)
     }
