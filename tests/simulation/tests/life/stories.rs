@@ -126,7 +126,7 @@ impl Life<'_> {
     pub(crate) fn live_usual_weeks(&mut self) -> Checked {
         let (last, verdict) = self.dice.pick(&[(30, "weaker"), (104, "usual"), (300, "better")]);
         let now = self.cluster.now();
-        // At 15:00, all zones have the same date.
+        // From 13:00 to 18:00, all zones have the same date. The days beside it have no views, so they are no basis.
         let mut day = floor(now, DAY) - 6 * DAY;
         for views in [100, 97, 100, 108, last] {
             day += 7 * DAY;
@@ -137,11 +137,11 @@ impl Life<'_> {
         self.pass(DAY);
         let question = Question {
             site: STEADY.to_owned(),
-            to: Moment::At(day + DAY),
+            to: Moment::At(day + 18 * HOUR),
             granularity: "all",
             measures: vec!["views"],
             group_by: Vec::new(),
-            ..Question::census(day)
+            ..Question::census(day + 13 * HOUR)
         };
         let answer = self.ask_versus_usual(&question)?;
         let row: BTreeMap<&str, _> =
