@@ -213,7 +213,7 @@ fn only_value(filter: &v1::Filter) -> Option<&str> {
 
 fn has_one_currency(query: &v1::Query) -> bool {
     let selected =
-        query.filters.iter().filter(|filter| only_value(filter).is_some()).map(|filter| &filter.dimension);
+        query.filters.iter().filter(|filter| filter.r#in.len() == 1).map(|filter| &filter.dimension);
     query.group_by.iter().chain(selected).any(|name| CURRENCY_FIELDS.contains(&name.as_str()))
 }
 
@@ -266,7 +266,7 @@ mod tests {
             (query(&["goal!=Paid"], ""), "filters[0]", "one goal"),
             (query(&["goal=Paid", "goal.id=b"], ""), "filters[1]", "one goal"),
             (query(&[], "views,conversions"), "measures[1]", "goal="),
-            (query(&["goal=Paid", "currency=EUR,USD"], "revenue"), "measures[0]", "group by currency"),
+            (query(&["goal=Paid", "currency=EUR, USD"], "revenue"), "measures[0]", "group by currency"),
             (query(&["goal=Paid"], "conversions/reached_visitors"), "measures[0]", "conversion_rate"),
             (v1::Query { site: "*".into(), ..query(&["goal=Paid"], "") }, "site", "one site"),
             (
