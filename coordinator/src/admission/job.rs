@@ -75,6 +75,10 @@ impl Job {
         self.state.permits.is_some()
     }
 
+    pub(crate) fn reader(&self) -> &Reader {
+        &self.state.reader
+    }
+
     pub(crate) fn is_for_link(&self) -> bool {
         self.state.reader.is_link
     }

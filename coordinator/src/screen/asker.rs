@@ -7,7 +7,7 @@ use super::past::{self, AnyValue, Key, Loaded, Owner};
 use super::repeats::Repeats;
 use super::stamps::Stamps;
 use super::{is_lasting, lock};
-use crate::admission::{Held, Job, Lease, rows_bytes, run_in_place};
+use crate::admission::{Held, Job, Lease, Turn, rows_bytes, run_in_place};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::query::{
@@ -20,7 +20,7 @@ use prost::Message as _;
 use std::any::TypeId;
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::canonical;
@@ -29,7 +29,7 @@ use tidemark_model::data::time::EventTime;
 use tidemark_model::query::{Query, QueryError};
 use tidemark_proto::v1;
 use tokio::sync::OnceCell;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// Time limit of an evaluation, in long queries one after another.
 const LONG_QUERIES: u32 = 3;
@@ -54,6 +54,8 @@ struct Evaluation {
     memory: Lease,
     results: Mutex<Results>,
     stamps: Stamps,
+    /// Turns for past ranges, by their start.
+    turns: Mutex<HashMap<EventTime, Weak<OnceCell<Turn>>>>,
 }
 
 /// Result of a plain query.
@@ -90,6 +92,7 @@ impl Asker {
             scope,
             results: Mutex::default(),
             stamps: Stamps::default(),
+            turns: Mutex::default(),
         };
         Self { evaluation: Arc::new(evaluation), repeats: None }
     }
@@ -260,6 +263,7 @@ impl Asker {
             let load = Box::pin(self.load_past(query, parsed));
             return self.cached(name.encode_to_vec(), &query.site, (from, to), stamp, load).await;
         }
+        let _turn = self.turn_if_past(&parsed).await;
         let Some(repeats) = &self.repeats else {
             return Ok(self.keep(self.ask_nodes(query, parsed).await?));
         };
@@ -294,6 +298,7 @@ impl Asker {
         query: &v1::Query,
         parsed: Arc<Query>,
     ) -> Result<Loaded<Answered<F>>, AnswerError> {
+        let _turn = self.turn_if_past(&parsed).await;
         // All nodes have just sent their stamps, and giving up early would only make the next reader repeat the work.
         let Held { mut value, lease, .. } =
             self.service().answer_plain::<F>(self.job(), query, parsed, self.long_timeout()).await?;
@@ -307,6 +312,21 @@ impl Asker {
             bytes,
             is_lasting,
         })
+    }
+
+    /// Waits until the site may read another past range. Queries with the same start share a call, and so a turn.
+    async fn turn_if_past(&self, query: &Query) -> Option<Arc<OnceCell<Turn>>> {
+        past::range(query)?;
+        let turn: Arc<OnceCell<Turn>> = {
+            let mut turns = lock(&self.evaluation.turns);
+            let turn = turns.get(&query.from).and_then(Weak::upgrade).unwrap_or_default();
+            turns.insert(query.from, Arc::downgrade(&turn));
+            turn
+        };
+        let waiting = self.service().past.reads.turn(self.job().reader());
+        let remaining = self.evaluation.time_limit.saturating_sub(self.evaluation.started.elapsed());
+        timeout(remaining, turn.get_or_init(|| waiting)).await.ok()?;
+        Some(turn)
     }
 
     fn keep<F: Form>(&self, Held { value, lease, .. }: Held<F>) -> Arc<Answered<F>> {

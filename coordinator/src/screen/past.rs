@@ -8,6 +8,7 @@
 //! * A full cache evicts from the owner that has most, so no site or link displaces a more modest one.
 
 use super::lock;
+use crate::admission::FairQueue;
 use crate::query::AnswerError;
 use futures::future::BoxFuture;
 use std::any::{Any, TypeId};
@@ -21,6 +22,10 @@ use tokio::sync::OnceCell;
 
 /// Memory of an entry without its value and name.
 const ENTRY_BYTES: usize = 1 << 10;
+/// Past ranges that a site reads at a time. A screen may need hundreds, and each takes one of a node's `max_queries`.
+const MAX_READS: usize = 16;
+/// The same for the shared links of a site.
+const MAX_LINK_READS: usize = 8;
 
 pub(super) type AnyValue = Arc<dyn Any + Send + Sync>;
 
@@ -61,6 +66,7 @@ pub(super) struct Owner {
 }
 
 pub(crate) struct PastCache {
+    pub(super) reads: FairQueue,
     max_bytes: usize,
     state: Mutex<State>,
 }
@@ -90,7 +96,7 @@ struct Share {
 
 impl PastCache {
     pub(crate) fn new(max_bytes: usize) -> Self {
-        Self { max_bytes, state: Mutex::default() }
+        Self { reads: FairQueue::new(MAX_READS, MAX_LINK_READS), max_bytes, state: Mutex::default() }
     }
 
     /// Returns the value for this stamp. If a reader's load fails or is cancelled, the next reader runs its own.

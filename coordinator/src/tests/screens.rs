@@ -280,3 +280,21 @@ async fn a_screen_counts_as_at_most_16_subscriptions() {
     let _tab = Tab::open(&cluster, request(&vec![total(); 17])).await;
     assert_eq!(cluster.metric("tidemark_subscriptions ").await, 16);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_site_reads_16_past_ranges_at_a_time() {
+    for (ranges, seconds) in [(16_usize, 2), (17, 3)] {
+        let cluster = PausedCluster::of(1).await;
+        cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_secs(1)));
+        let mut queries = vec![by("url")];
+        for hours in 1..=ranges {
+            let mut past = pages_among(json!({}));
+            past["from"] = json!(format!("-{hours}h"));
+            past["to"] = json!("-5m");
+            queries.push(past);
+        }
+        let start = Instant::now();
+        assert_eq!(ask(&cluster, &queries).await[ranges]["facts"]["complete"], true);
+        assert_eq!(start.elapsed().as_secs(), seconds);
+    }
+}
