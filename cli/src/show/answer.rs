@@ -94,6 +94,7 @@ enum ColumnContent {
     Range { low: usize, high: usize, unit: MeasureUnit },
     Verdict { at: usize, reason: usize },
     Age { at: usize },
+    Absent,
 }
 
 fn columns(answer: &v1::Answer, shape: &QueryShape) -> Vec<TableColumn> {
@@ -126,9 +127,9 @@ fn beside_earlier(answer: &v1::Answer, at: usize, distance: &str) -> Vec<TableCo
     if let Some(then) = position(answer, &format!("{VERSUS}{name}")) {
         columns
             .push(TableColumn::new(&format!("{distance} before"), ColumnContent::Number { at: then, unit }));
-        if answer.facts.as_ref().is_none_or(|facts| !facts.versus_hardly_counted) {
-            columns.push(TableColumn::new("change", ColumnContent::Change { now: at, then }));
-        }
+        let is_basis = answer.facts.as_ref().is_none_or(|facts| !facts.versus_hardly_counted);
+        let change = if is_basis { ColumnContent::Change { now: at, then } } else { ColumnContent::Absent };
+        columns.push(TableColumn::new("change", change));
     }
     columns
 }
@@ -172,7 +173,8 @@ impl TableColumn {
             ColumnContent::Number { .. }
             | ColumnContent::Change { .. }
             | ColumnContent::Range { .. }
-            | ColumnContent::Age { .. } => Align::Right,
+            | ColumnContent::Age { .. }
+            | ColumnContent::Absent => Align::Right,
         }
     }
 
@@ -192,6 +194,7 @@ impl TableColumn {
                 // Without an earlier number nothing is compared.
                 (_, None) | (None, _) => NO_NUMBER.to_owned(),
             },
+            ColumnContent::Absent => NO_NUMBER.to_owned(),
             ColumnContent::Range { low, .. } if value(low).is_none() => NO_NUMBER.to_owned(),
             ColumnContent::Range { low, high, unit } => {
                 format!("{} to {}", number(value(low), unit), number(value(high), unit))
@@ -308,7 +311,7 @@ mod tests {
     fn a_range_that_was_hardly_counted_gives_no_change() {
         let facts = Some(v1::Facts { versus_hardly_counted: true, ..v1::Facts::default() });
         let answer = v1::Answer { facts, ..answer(&["views", "versus.views"], vec![vec![int(900), int(2)]]) };
-        assert_eq!(cells(&answer, &QueryShape::default()).rows, [["900", "2"]]);
+        assert_eq!(cells(&answer, &QueryShape::default()).rows, [["900", "2", "-"]]);
     }
 
     #[test]
