@@ -269,7 +269,12 @@ where
 
     fn view_columns(&self, answer: &v1::Answer) -> Vec<usize> {
         let views = self.views_measure();
-        positions(answer, &[views.to_owned(), format!("versus.{views}"), Part::Usual.column(views)])
+        let mut names = vec![views.to_owned(), format!("versus.{views}")];
+        // The other forms expect views also of a row that has never had one.
+        if matches!(Mode::parse(&self.wire.versus), Ok(Some(Mode::Weeks | Mode::Sum))) {
+            names.push(Part::Usual.column(views));
+        }
+        positions(answer, &names)
     }
 }
 

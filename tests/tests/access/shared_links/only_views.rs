@@ -72,6 +72,11 @@ async fn no_row_and_no_filter_has_a_name_without_a_view() {
             let search = format!("{link}{QUERY}&measures=shares,visitors&granularity=1h&filter={field}^=/se");
             assert_eq!(listed(&cluster, &search).await["rows"], json!([]), "{field}");
         }
+        for versus in ["usual", "usual:age", "usual:previous", "usual:share:1h"] {
+            let path = format!("{link}{QUERY}&groupBy=url&measures=views,engaged_ms&versus={versus}");
+            let (_, answer) = cluster.http.get(&path).await;
+            assert!(answer.contains("/story") && !answer.contains("secret"), "{versus}: {answer}");
+        }
         assert_eq!(rows(&cluster, &link, "groupBy=url&measures=active").await, json!([["/story", 1]]));
     }
 }
