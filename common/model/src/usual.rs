@@ -74,10 +74,11 @@ impl Mode {
             _ => form
                 .strip_prefix(":share:")
                 .and_then(|length| parse_offset(length).ok())
-                .filter(|length| (BUCKET..=WEEK).contains(length))
+                // Shared links show some fields only for an hour or more.
+                .filter(|length| (HOUR..=WEEK).contains(length))
                 .map(Self::Share),
         };
-        let remedy = "give usual, usual:sum, usual:age, usual:previous, or usual:share:5m to usual:share:7d";
+        let remedy = "give usual, usual:sum, usual:age, usual:previous, or usual:share:1h to usual:share:7d";
         mode.map(Some).ok_or_else(|| {
             QueryError::new("versus", format!("{} is not a comparison: {remedy}", quoted(versus)))
         })

@@ -78,7 +78,7 @@ async fn compare_shares(
 ) -> Result<v1::Answer, AnswerError> {
     let shares = Shares::new(mode, wire, query, asker.schema());
     let (mut own, earlier) =
-        try_join(ask(asker, &shares.own_query), ask(asker, &shares.earlier_query)).await?;
+        try_join(ask(asker, &shares.own_query), ask_basis(asker, &shares.earlier_query)).await?;
     add_temporary_gaps(&mut own, std::slice::from_ref(&earlier));
     let bytes = reserve_columns(asker, &own, own.rows.len())? + rows_bytes(&earlier.rows);
     Ok(run_in_place(bytes, || shares.finish(own, &earlier)))
@@ -88,8 +88,25 @@ fn ask<'a>(asker: &'a Asker, query: &'a v1::Query) -> BoxFuture<'a, Result<v1::A
     Box::pin(goals::answer(asker, query))
 }
 
+/// Asks for the other side of a comparison. If that is too large, the caller still gets the own numbers, with a gap.
+async fn ask_basis(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
+    match ask(asker, query).await {
+        Err(error) if error.is_too_large() => {
+            let gap = v1::Missing {
+                node: "the usual".to_owned(),
+                reason: error.to_string(),
+                cause: v1::Cause::QueryTooLarge.into(),
+                ..v1::Missing::default()
+            };
+            let facts = v1::Facts { missing: vec![gap], ..v1::Facts::default() };
+            Ok(v1::Answer { facts: Some(facts), ..v1::Answer::default() })
+        }
+        answer => answer,
+    }
+}
+
 async fn ask_all(asker: &Asker, queries: &[v1::Query]) -> Result<Vec<v1::Answer>, AnswerError> {
-    let asking: Vec<_> = queries.iter().map(|query| ask(asker, query)).collect();
+    let asking: Vec<_> = queries.iter().map(|query| ask_basis(asker, query)).collect();
     try_join_all(asking).await
 }
 

@@ -24,11 +24,6 @@ const MAX_GROWTH: f64 = 100.0;
 /// Share of an earlier range that may lie before the start of counting.
 const MAX_UNCOUNTED: f64 = 0.2;
 
-/// Returns true if the traffic of a whole site has grown too much to be compared.
-pub(super) fn is_launch(views: f64, earlier: f64) -> bool {
-    views > MAX_GROWTH * earlier.max(1.0)
-}
-
 /// Returns the query for the views of the days of a range that have ended; `None` if there are none.
 pub(super) fn days_query(query: &Query, schema: &Schema, range: &Range<EventTime>) -> Option<v1::Query> {
     let calendar = &query.calendar;
@@ -49,16 +44,21 @@ fn day_start(calendar: &Calendar, time: EventTime) -> EventTime {
     calendar.step_start(Granularity::Day, BucketStart::containing(time)).time()
 }
 
-/// Runs of days that were counted in full, in ascending order.
+/// Days that were counted in full.
 #[derive(Debug, Default)]
-pub(super) struct CountedDays(Vec<Range<EventTime>>);
+pub(super) struct CountedDays {
+    /// In ascending order.
+    runs: Vec<Range<EventTime>>,
+    typical_views: f64,
+}
 
 impl CountedDays {
     /// Reads the answer to a [`days_query`].
     pub(super) fn new(days: &v1::Answer, calendar: &Calendar) -> Self {
         let days = days.rows.iter().filter_map(|row| time(row).zip(number(row, 1)));
         let days: BTreeMap<EventTime, f64> = days.filter(|&(_, views)| views > 0.0).collect();
-        let enough = MIN_SHARE * median(days.values().rev().take(7).copied());
+        let typical_views = median(days.values().rev().take(7).copied());
+        let enough = MIN_SHARE * typical_views;
         let mut runs: Vec<Range<EventTime>> = Vec::new();
         // Counting may have begun in the middle of the first day.
         for (&start, &views) in days.iter().skip_while(|&(_, &views)| views < enough).skip(1) {
@@ -73,7 +73,12 @@ impl CountedDays {
                 _ => runs.push(start..end),
             }
         }
-        Self(runs)
+        Self { runs, typical_views }
+    }
+
+    /// Returns true if the events of a whole site have grown too much to be compared. A quiet hour may have any peak.
+    pub(super) fn is_launch(&self, events: f64, earlier: f64) -> bool {
+        events > MAX_GROWTH * earlier.max(self.typical_views)
     }
 
     pub(super) fn covers(&self, range: &Range<EventTime>) -> bool {
@@ -85,7 +90,7 @@ impl CountedDays {
     }
 
     fn first_run_after(&self, time: EventTime) -> Option<&Range<EventTime>> {
-        self.0.get(self.0.partition_point(|run| run.end <= time))
+        self.runs.get(self.runs.partition_point(|run| run.end <= time))
     }
 }
 

@@ -235,7 +235,7 @@ impl<'a> Period<'a> {
         }
         let obstacle = self.obstacle().or((!is_complete(&own)).then_some(Reason::Incomplete));
         if self.is_sum {
-            own.rows = self.added_up(&own, &earlier, obstacle);
+            own.rows = self.added_up(&own, &earlier, &plan.counted, obstacle);
         } else {
             let basis = Basis { period: self, earlier: &earlier, counted: &plan.counted, obstacle };
             basis.judge_rows(&mut own);
@@ -261,21 +261,23 @@ impl<'a> Period<'a> {
     }
 
     /// Applies the rule to a measure, by its position.
-    pub(super) fn judge(&self, at: usize, own: Option<Observed>, weeks: &[Observed]) -> Judgement {
+    pub(super) fn judge(
+        &self,
+        at: usize,
+        own: Option<Observed>,
+        weeks: &[Observed],
+        counted: &CountedDays,
+    ) -> Judgement {
         let measure = &self.measures.0[at];
         let Some(scale) = measure.scale() else { return Judgement::none(Reason::NotComparable) };
         // A site has the same verdict in a list of sites as by itself.
         let place =
             if self.wire.group_by.iter().all(|field| field == "site") { Place::Alone } else { Place::InList };
         let judgement = against_weeks(scale, place, own, weeks);
-        // A single step may have any peak.
-        let is_long =
-            self.is_sum || !matches!(self.query.granularity, Granularity::FiveMinutes | Granularity::Hour);
         let busiest = weeks.iter().map(|week| week.events).fold(0.0, f64::max);
         if self.is_whole_site()
-            && is_long
             && judgement.range.is_some()
-            && own.is_some_and(|own| counted::is_launch(own.events, busiest))
+            && own.is_some_and(|own| counted.is_launch(own.events, busiest))
         {
             return Judgement::none(Reason::HardlyCounted);
         }
@@ -403,6 +405,6 @@ impl Basis<'_> {
                 Err(reason) => return Judgement::none(reason),
             }
         }
-        self.period.judge(at, own, &numbers)
+        self.period.judge(at, own, &numbers, self.counted)
     }
 }

@@ -3,6 +3,7 @@
 //! The usual range of a sum is narrower than the sum of the ranges of its steps, so a client cannot compute it.
 
 use super::columns::{integer_cell, number, text_cell, time};
+use super::counted::CountedDays;
 use super::period::Period;
 use super::rule::Observed;
 use super::weeks::EarlierWeeks;
@@ -43,6 +44,7 @@ impl Period<'_> {
         &self,
         own: &v1::Answer,
         earlier: &EarlierWeeks,
+        counted: &CountedDays,
         obstacle: Option<Reason>,
     ) -> Vec<v1::Row> {
         let now = self.query.as_of;
@@ -67,8 +69,8 @@ impl Period<'_> {
                     earlier_sums[at].iter_mut().map(|week| self.advance(week, end)).collect();
                 judgements.push(match obstacle {
                     Some(reason) => Judgement::none(reason),
-                    None if has_begun => self.judge(at, Some(*sum), &weeks),
-                    None => self.judge(at, None, &weeks).without_verdict(Reason::Running),
+                    None if has_begun => self.judge(at, Some(*sum), &weeks, counted),
+                    None => self.judge(at, None, &weeks, counted).without_verdict(Reason::Running),
                 });
             }
             self.measures.set_cells(&mut row, 1, judgements);

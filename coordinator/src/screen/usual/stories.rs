@@ -2,7 +2,7 @@
 //!
 //! All readers share a sample for an hour. A live answer reads only the last hour of its own stories again.
 
-use super::ask_all;
+use super::{ask_all, ask_basis};
 use crate::query::AnswerError;
 use crate::screen::{Asker, Loaded, add_gaps, facts, is_lasting};
 use futures::future::{try_join, try_join_all};
@@ -127,7 +127,7 @@ async fn load_peers(
     day: EventTime,
 ) -> Result<WithGaps<Vec<Story>>, AnswerError> {
     for query in ages.candidate_queries(day) {
-        let candidates = asker.ask(&query).await?;
+        let candidates = ask_basis(asker, &query).await?;
         let Some(urls) = ages::candidates(&candidates) else { continue };
         let pages = facts::lookup(asker, ages.site(), &urls).await?;
         let stories: Vec<Story> = urls
@@ -150,7 +150,7 @@ async fn load_views(
     mut stories: Vec<Story>,
     queries: Vec<ViewsQuery>,
 ) -> Result<WithGaps<Vec<Story>>, AnswerError> {
-    let asking: Vec<_> = queries.iter().map(|query| asker.ask(&query.wire)).collect();
+    let asking: Vec<_> = queries.iter().map(|query| ask_basis(asker, &query.wire)).collect();
     let answers = try_join_all(asking).await?;
     for (query, answer) in queries.iter().zip(&answers) {
         ages.add_views(&mut stories, query, answer);

@@ -170,8 +170,9 @@ async fn a_trial_and_an_outage_are_no_basis() {
     let mut past = Past::default();
     past.daily(0..=60, "09:00", 1);
     past.daily((0..=29).filter(|&day| day != 14), "10:00", 39);
-    past.daily([0], "11:00", 40);
+    past.daily([0], "11:00", 150);
     let site = past.serve().await;
+    assert_eq!(site.rows(json!({"from": "-1h"}), "usual. verdict.").await, ["0 better"]);
     assert_eq!(site.rows(json!({}), "usual. samples.").await, ["40 3"]);
     for (from, versus, is_hardly_counted) in
         [("-20d", "month", true), ("today", "14d", true), ("today", "week", false)]
@@ -252,7 +253,8 @@ async fn links_are_judged_by_their_share_and_one_hit_makes_no_other_weak() {
     let query = |versus: &str| json!({"from": "-15m", "groupBy": ["url"], "versus": versus});
     let links = site.rows(query("usual:share:1h"), "url usual. verdict.").await;
     assert_eq!(links, ["/hit 9 better", "/a 45 usual", "/b 45 usual", "/few 1 null", "/gone 18 weaker"]);
-    assert_eq!(site.rows(query("usual:share:5m"), "reason.").await, ["hardly_counted"; 4]);
+    let first_hour = json!({"from": "-1h", "groupBy": ["url"], "versus": "usual:share:1h"});
+    assert_eq!(site.rows(first_hour, "reason.").await, ["hardly_counted"; 5]);
     assert_eq!(
         site.rows(query("usual:previous"), "url usual. verdict.").await[..2],
         ["/hit 35 better", "/a 175 weaker"]
@@ -327,6 +329,7 @@ async fn a_form_that_does_not_fit_is_refused_with_the_remedy() {
     for (query, remedy) in [
         (json!({"versus": "usually"}), "give usual, usual:sum"),
         (json!({"versus": "usual:share:8d", "groupBy": ["url"]}), "to usual:share:7d"),
+        (json!({"versus": "usual:share:59m", "groupBy": ["url"]}), "usual:share:1h to"),
         (json!({"versus": "usual:share:1h"}), "needs groups"),
         (json!({"versus": "usual:sum"}), "needs steps"),
         (json!({"versus": "usual:sum", "granularity": "1h", "measures": ["visitors"]}), "do not add up"),
