@@ -51,7 +51,7 @@ impl QueryExecutor {
         until: Option<Instant>,
     ) -> Vec<Result<LivePartial, QueryRefused>> {
         // Before the watermark, so that no other call moves a cached partial beyond it.
-        let entries = self.lock_entries(&queries).await;
+        let entries = self.lock_entries(&queries, until).await;
         let watermark = Arc::new(self.common_watermark(call, &queries).await);
         let reads = SharedReads::new(call);
         let mut seated = Vec::new();
@@ -86,7 +86,7 @@ impl QueryExecutor {
     }
 
     /// Locks the cache entry of each query that has one. All calls lock in the order of the keys, so they cannot deadlock.
-    async fn lock_entries(&self, queries: &[NodeQuery]) -> Vec<Option<LockedEntry>> {
+    async fn lock_entries(&self, queries: &[NodeQuery], until: Option<Instant>) -> Vec<Option<LockedEntry>> {
         let mut by_key = BTreeMap::new();
         let mut entries = Vec::new();
         for (at, query) in queries.iter().enumerate() {
@@ -99,8 +99,14 @@ impl QueryExecutor {
                 by_key.insert(key, at);
             }
         }
+        // A slow query of another call may hold an entry. Half of the time remains to answer without it.
+        let half = until.map(|until| until - until.saturating_duration_since(Instant::now()) / 2);
         for (key, at) in by_key {
-            entries[at] = self.partial_cache.entry(key, queries[at].job.owner()).lock().await;
+            let locking = self.partial_cache.entry(key, queries[at].job.owner()).lock();
+            entries[at] = match half {
+                Some(half) => timeout_at(half, locking).await.ok().flatten(),
+                None => locking.await,
+            };
         }
         entries
     }
