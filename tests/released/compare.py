@@ -20,13 +20,14 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 import allowed
 import cases
 import edges
+import going_back
 import outputs
 import rights
 import scenarios
 from session import Session
 
 HERE = Path(__file__).resolve().parent
-SCENARIOS = {scenario.__name__: scenario for module in (scenarios, edges, rights, outputs) for scenario in module.ALL}
+SCENARIOS = {scenario.__name__: scenario for module in (scenarios, edges, rights, outputs, going_back) for scenario in module.ALL}
 
 
 def allowed_patterns(version: str) -> list[str]:
