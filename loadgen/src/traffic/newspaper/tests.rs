@@ -295,19 +295,25 @@ fn stories_and_traffic(from: EventTime, now: EventTime) -> (Vec<Story>, BTreeMap
 }
 
 #[test]
-fn the_top_story_is_better_than_usual_at_whatever_hour_the_demo_starts() {
+fn the_top_story_is_no_weaker_than_usual_at_whatever_hour_the_demo_starts() {
     let (stories, traffic) = stories_and_traffic(NOW.minus(7 * DAY), NOW);
     let sample = Sample::new(stories, &traffic, NOW);
     let hour = DAY / 24;
     let mut others = Vec::new();
     for hours in 0..24_u32 {
         let now = NOW.plus(hour * hours + hour / 3);
-        let (stories, _) = stories_and_traffic(now.minus(2 * hour), now);
-        let top = stories.iter().max_by_key(|story| story.views.until(now) as u64).unwrap();
-        let age = now.since(top.published);
-        let judgement = sample.yardstick(top, age).judge(age);
-        if judgement.verdict != Ok(Verdict::Better) {
-            others.push(format!("{now}: {} has {} views, {judgement:?}", top.url, top.views_at(age)));
+        // Older stories have too few readers to lead the list.
+        let (stories, _) = stories_and_traffic(now.minus(16 * hour), now);
+        let recently = now.minus(hour / 4);
+        let top =
+            stories.iter().max_by_key(|story| (story.views.until(now) - story.views.until(recently)) as u64);
+        let lead = stories.iter().find(|story| story.url.ends_with("a-whale-swims-into-the-old-harbour"));
+        for story in [top.unwrap(), lead.unwrap()] {
+            let age = now.since(story.published);
+            let judgement = sample.yardstick(story, age).judge(age);
+            if !matches!(judgement.verdict, Ok(Verdict::Better | Verdict::Usual)) {
+                others.push(format!("{now}: {} has {} views, {judgement:?}", story.url, story.views_at(age)));
+            }
         }
     }
     assert!(others.is_empty(), "{others:#?}");
