@@ -72,8 +72,9 @@ async fn judge_day(
     stories: Vec<Story>,
 ) -> Result<WithGaps<Standings>, AnswerError> {
     let queries = ages.story_queries(day, &stories);
-    let (stories, sample) =
-        try_join(load_views(asker, ages, stories, queries), shared_sample(asker, ages, day)).await?;
+    // The last hour has a short time limit, so it must not queue behind a week of stories.
+    let stories = load_views(asker, ages, stories, queries).await?;
+    let sample = shared_sample(asker, ages, day).await?;
     let mut judged = WithGaps { value: Standings::new(), gaps: [stories.gaps, sample.gaps.clone()].concat() };
     for story in stories.value {
         let standings = if judged.gaps.is_empty() {
