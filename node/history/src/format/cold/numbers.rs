@@ -16,7 +16,7 @@ pub(super) struct Numbers {
     range: Range<usize>,
 }
 
-trait Integer: Copy + From<u8> + BitOrAssign + Shl<usize, Output = Self> {}
+trait Integer: Copy + From<u8> + From<u16> + BitOrAssign + Shl<usize, Output = Self> {}
 impl Integer for u32 {}
 impl Integer for u64 {}
 
@@ -120,12 +120,20 @@ impl Numbers {
     }
 
     fn join_at<T: Integer>(&self, positions: &[u32]) -> Vec<T> {
+        // Many columns have two planes, and one loop for both is faster.
+        if let [low, high] = self.planes().collect::<Vec<_>>()[..] {
+            let high = &high[..low.len()];
+            return positions
+                .iter()
+                .map(|&at| T::from(u16::from_le_bytes([low[at as usize], high[at as usize]])))
+                .collect();
+        }
         join(positions.len(), self.planes().map(|plane| positions.iter().map(move |&at| plane[at as usize])))
     }
 }
 
 fn join<T: Integer>(len: usize, mut planes: impl Iterator<Item = impl Iterator<Item = u8>>) -> Vec<T> {
-    let Some(lowest) = planes.next() else { return vec![T::from(0); len] };
+    let Some(lowest) = planes.next() else { return vec![T::from(0_u8); len] };
     let mut numbers: Vec<T> = lowest.map(T::from).collect();
     for (byte, plane) in (1_usize..).zip(planes) {
         for (number, bits) in numbers.iter_mut().zip(plane) {
