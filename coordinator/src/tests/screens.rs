@@ -204,7 +204,10 @@ async fn the_cards_of_a_group_arrive_together_and_a_second_tab_asks_no_node() {
     let mut tab = Tab::open(&cluster, request(&queries)).await;
     tab.settle().await;
     cluster.ingest(views(&["/b", "/b"]));
-    assert_eq!(tab.next().await, [0, 1, 3]);
+    // The two groups may come in any order.
+    let mut moments = [tab.next().await, tab.next().await];
+    moments.sort();
+    assert_eq!(moments, [vec![0, 1, 3], vec![2]]);
     tab.settle().await;
     take_queries(&cluster);
     let mut second = Tab::open(&cluster, request(&queries)).await;
