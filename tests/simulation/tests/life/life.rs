@@ -54,6 +54,8 @@ impl<'a> Life<'a> {
         self.cluster.restart_edge();
         self.cluster.start_nodes()?;
         self.note_ages();
+        // Only a site with events can have a goal.
+        self.publish()?;
         self.add_goal()?;
         for &(operation, seed) in &self.schedule.steps {
             self.dice = Dice::new(seed);

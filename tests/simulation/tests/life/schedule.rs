@@ -149,7 +149,6 @@ impl Schedule {
         for operation in [Operation::Publish, Operation::Publish, Operation::Publish, Operation::UsualWeeks] {
             steps.insert(dice.index(steps.len()), (operation, dice.seed()));
         }
-        steps.insert(0, (Operation::Publish, dice.seed()));
 
         let is_wanted = |name: String| without.split(',').all(|unwanted| unwanted != name);
         steps.retain(|(operation, _)| is_wanted(format!("{operation:?}")));
