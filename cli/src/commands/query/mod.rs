@@ -34,11 +34,10 @@ const MAX_ATTEMPTS: u32 = 60;
 Exits with 1 if data is missing in the answer, which it prints nevertheless.
 
 Examples:
-  tidemark query --site example.com --by url --measure views,visitors,load_ms.p95 --top 10
+  tidemark query --site example.com --by url,url.title --top 10 --versus usual
   tidemark query --site example.com --by country --where device=mobile,tablet --versus 7d
-  tidemark query --site example.com --granularity 1h --where 'url^=/news/' --since yesterday
+  tidemark query --site example.com --granularity 1h --where 'url^=/news/'
   tidemark query --site example.com --by source --measure 'count(signup),count(signup)/visitors'
-  tidemark query --site example.com --by url,url.title --since today --versus usual --top 10
   tidemark query --site example.com --where goal=Subscriptions --by visit_story.author --since 7d
   tidemark query --site example.com --by url --since 7d --csv --all > pages.csv")]
 pub(crate) struct QueryCommand {
