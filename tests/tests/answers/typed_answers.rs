@@ -278,8 +278,10 @@ async fn facts_goals_and_verdicts_have_the_values_of_json() {
         assert!(answer["rows"][0].is_array(), "{parameters}: {answer}");
         for format in FORMATS {
             let file = file(&cluster, &path, format).await;
+            // The parser of JSON may change the last bit of a fraction, so both sides pass through it.
+            let rows: Value = serde_json::from_str(&json!(file.rows).to_string()).unwrap();
             assert_eq!(
-                json!([file.columns, file.rows]),
+                json!([file.columns, rows]),
                 json!([answer["columns"], answer["rows"]]),
                 "{parameters}"
             );

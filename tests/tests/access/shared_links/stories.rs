@@ -8,14 +8,14 @@ use serde_json::json;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn facts_and_the_usual_come_from_the_scope() {
     let cluster = newsroom::start().await;
-    let rewritten = events("view", "/storm", 200, 1, &json!({ "title": "Rewritten", "author": "Ben" }));
+    let rewritten = events("view", "/storm", 300, 1, &json!({ "title": "Rewritten", "author": "Ben" }));
     let gone = [8, 15, 22].map(|days_ago| events("view", "/gone", 10, days_ago, &json!({ "author": "Ann" })));
     post(&cluster, &[rewritten, gone.concat()].concat()).await;
     let (whole_site, _) = share(&cluster, json!({})).await;
     let (ann, _) = share(&cluster, json!({ "author": "Ann" })).await;
 
     // Each caller follows another one, whose facts and weeks are then in the caches.
-    let everything = (json!([["Rewritten", "Ben", 320]]), json!([[360, 90, "better"]]));
+    let everything = (json!([["Rewritten", "Ben", 420]]), json!([[460, 90, "better"]]));
     let only_ann = (json!([["Storm", "Ann", 120]]), json!([[120, 50, "better"]]));
     for (caller, (facts, usual)) in
         [("/", &everything), (ann.as_str(), &only_ann), (whole_site.as_str(), &everything)]
