@@ -91,11 +91,16 @@ test("a guest sees one author, also in a frame of the named website, until the l
     now: "Harbour opens",
     traffic: "Harbour opens",
     "url&url=/ann": "Harbour opens",
+    "url&url=/ann&where.city=Kiel": "This story against the usual",
+    authors: "New stories",
+    days: "Harbour opens",
     places: "Germany",
   })) {
     await guest.goto(`${link}?view=${view}`);
     await expect(guest.getByRole("main")).toContainText(shown);
-    await expect(guest.getByRole("main")).not.toContainText("Bridge closes");
+    await expect(guest.getByRole("main")).not.toContainText(/Bridge closes|Loading …|Waiting for/);
+    // The refusal of one query is no status of the response.
+    await expect(guest.getByTestId(/^(error|gap|partial)$/), view).toHaveCount(0);
   }
   await expect(guest.getByTestId("share")).toHaveCount(0);
   expect(refused).toEqual([]);

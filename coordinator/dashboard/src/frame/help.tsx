@@ -49,8 +49,8 @@ export function Help({ isOpen, onClose }: { isOpen: boolean; onClose: () => void
         menu of readers shows what bots read.
       </p>
       <p class="muted">
-        Usual is the middle half of the same time in the last eight weeks. For a story, it is that of other stories at
-        the same age.
+        Usual is what the same time in the last eight weeks and chance explain. A story is compared with others at the
+        same age.
       </p>
       <p class="muted">
         A visit ends when its reader does nothing for half an hour. The bounce rate is the share of visits with a single

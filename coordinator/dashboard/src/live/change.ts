@@ -51,7 +51,8 @@ export function answerOf({ columns, rows, facts }: WireAnswer): Answer {
 
 /** Returns the answer of a query that has failed: all its data is missing. */
 export function failedAnswer({ code, message, cause }: Failure): Answer {
-  const missing = [{ shards: code === "unavailable" ? 1 : 0, share: 1, reason: message, cause }];
+  const isTemporary = ["unavailable", "resource_exhausted", "deadline_exceeded"].includes(code);
+  const missing = [{ shards: isTemporary ? 1 : 0, share: 1, reason: message, cause }];
   return { columns: [], rows: [], facts: create(FactsSchema, { missing }) };
 }
 

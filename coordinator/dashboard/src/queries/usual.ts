@@ -16,7 +16,7 @@ const BESIDE_MS = 30_000;
 export type Verdict = "better" | "usual" | "weaker" | "unclear";
 
 export interface Standing {
-  value: number;
+  value: number | null;
   low: number;
   median: number;
   high: number;
@@ -42,7 +42,7 @@ export function readStanding(row: Entry | undefined, measure: string, judged = m
   const median = number(row?.[`usual.${measure}`]);
   if (!row || median === null || row[`reason.${measure}`] === "incomplete") return undefined;
   return {
-    value: number(row[judged]) ?? 0,
+    value: number(row[judged]),
     low: number(row[`low.${measure}`]) ?? median,
     median,
     high: number(row[`high.${measure}`]) ?? median,

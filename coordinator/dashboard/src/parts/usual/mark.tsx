@@ -25,7 +25,7 @@ interface Props {
 }
 
 export function UsualMark({ standing, format = exact, isShort = false }: Props) {
-  if (!standing) return null;
+  if (!standing || standing.value === null) return null;
   const { value, median, verdict } = standing;
   const isPlain = verdict === "usual" || verdict === "unclear";
   const isAbove = value > median;

@@ -32,7 +32,13 @@ export function storyQuery(scope: Scope): Query {
   return versusUsual({ site, filters, measures, granularity: "5m" }, "usual:age", PANEL_MS);
 }
 
-export const StoryPanel = memo(({ answer, count }: { answer: Answer | undefined; count: string }) => {
+interface Props {
+  answer: Answer | undefined;
+  count: string;
+  ignoresFilters: boolean;
+}
+
+export const StoryPanel = memo(({ answer, count, ignoresFilters }: Props) => {
   const isPart = Object.keys(useSharedLink()?.where ?? {}).length > 0;
   const rows = entries(ifComplete(answer));
   const latest = rows.findLast((row) => row[count] !== null) ?? rows[0];
@@ -77,6 +83,7 @@ export const StoryPanel = memo(({ answer, count }: { answer: Answer | undefined;
         ) : (
           `There is no usual yet. It takes 10 other stories of the same week that were counted up to this age, and ${thereAre(samples)}.`
         )}
+        {ignoresFilters && " Only filters of readers apply here."}
       </p>
     </UsualPanel>
   );

@@ -3,7 +3,7 @@
 import { type Entry, entries, number, sum, trend } from "../../answers/answer";
 import { ifComparable, ifComplete } from "../../answers/completeness";
 import type { Answer, Answers, Queries } from "../../live";
-import { ALL_URLS, type Scope, countOf, countQuery } from "../../queries";
+import { ALL_URLS, type Scope, countOf, countQuery, withFilters } from "../../queries";
 import { perCount } from "../../text/measures";
 
 const MAX_ROWS = 2_000;
@@ -18,7 +18,12 @@ export function authorQueries(scope: Scope, dimension: string): Queries {
   const whole = { ...countQuery(scope), groupBy: [dimension], limit: MAX_ROWS };
   return {
     totals: { ...whole, measures: [count, ...ofPeople] },
-    pages: { ...whole, measures: [count, "url.count", ...ofStories], isLate: true, isOptional: true },
+    pages: {
+      ...withFilters(whole, { dimension, notIn: [""] }),
+      measures: [count, "url.count", ...ofStories],
+      isLate: true,
+      isOptional: true,
+    },
     ...(range.compared && { ended: { ...whole, ...range.compared, versus: range.versus, limit: ALL_URLS } }),
   };
 }

@@ -86,6 +86,7 @@ export function StoriesCard({ question, goal, answers, address, navigate }: Prop
         <StoryName page={{ site: "", url, ...byline }} now={now} address={address} navigate={navigate} />
       )}
     >
+      {answers["stories.revenue"]?.facts?.truncated && <span>The smallest amounts count under “All others”.</span>}
       {rows.some(({ remainder }) => remainder === NO_VISIT) && (
         <span>{NO_VISIT}: sent by a server, or counted before visits had stories.</span>
       )}

@@ -21,6 +21,8 @@ export const CONVERTING = "goal.converting_visitors";
 export const RATE = "goal.conversion_rate";
 export const REVENUE = "goal.revenue";
 
+/** Listed stories. Further ones share a row, and still count for their authors. */
+const MAX_STORIES = 2_000;
 /** Filters that select the credited pages, and not the page of the conversion. */
 const OF_STORY = ["url", "title", "author", "section", "tag"];
 /** Filters that describe the link to one page. At a conversion, that link is from the checkout. */
@@ -71,7 +73,7 @@ export function goalQueries({ scope, id, credit, cards, desks }: Question): Quer
   for (const [name, dimension] of Object.entries(cards))
     tables[name] = { ...totals, groupBy: [dimension], limit: ALL_URLS };
   if (credit) {
-    tables["stories"] = { ...totals, groupBy: pageColumns(scope, [...BYLINE, "tag"], credit), limit: ALL_URLS };
+    tables["stories"] = { ...totals, groupBy: pageColumns(scope, [...BYLINE, "tag"], credit), limit: MAX_STORIES };
     if (credit === "visit_story" && schema.dimensions.includes("visit_entry")) {
       const uncredited = withFilters(counts, { dimension: credit, in: [""] });
       tables["noStory"] = withFilters(uncredited, { dimension: "visit_entry", notIn: [""] });
@@ -110,5 +112,11 @@ export function isAddedUp(range: Range): boolean {
 /** Returns the query for the revenue of a table. Events have their currency also if the schema lacks it. */
 function revenueQuery({ groupBy = [], ...table }: Query, { dimensions }: Schema): Query {
   const currency = dimensions.includes("currency") ? "currency" : "more.currency";
-  return { ...table, measures: [REVENUE], groupBy: [...groupBy.slice(0, 1), currency], isOptional: true };
+  return {
+    ...table,
+    measures: [REVENUE],
+    groupBy: [...groupBy.slice(0, 1), currency],
+    limit: ALL_URLS,
+    isOptional: true,
+  };
 }

@@ -23,6 +23,7 @@ export interface GoalRow {
   revenue: Money;
 }
 
+const OTHERS = "All others";
 const NO_STORY = "No story";
 export const NO_VISIT = "Visit not known";
 
@@ -34,6 +35,7 @@ export function listedRows(answers: Answers, name: string, column = ""): GoalRow
     .filter((row) => row[CONVERSIONS])
     .map((row) => ({
       value: text(row, column),
+      ...(row[column] === OTHER && { remainder: OTHERS }),
       byline: readByline(row, column),
       conversions: Number(row[CONVERSIONS]),
       converting: number(row[CONVERTING]) || null,
@@ -54,7 +56,7 @@ export function goalRows(answers: Answers, name: string, column: string): GoalRo
   if (conversions <= 0) return rows;
   const taken = [...listed.revenue].map(([currency, amount]) => [currency, -amount] as const);
   const revenue = addMoney(ifComplete(answers[`${name}.revenue`]) ? [...total.revenue, ...taken] : []);
-  return [...rows, { ...total, remainder: isPartial ? "Not known" : "All others", conversions, revenue }];
+  return [...rows, { ...total, remainder: isPartial ? "Not known" : OTHERS, conversions, revenue }];
 }
 
 /** Returns the rows of the credited pages, and names the conversions without one. */

@@ -21,6 +21,7 @@ import { linkOf, readableUrl, typedUrl } from "../../text/names";
 import { Figures } from "../../parts/figures";
 import { Problems, type ViewProps } from "../../parts/problems";
 import { readerFilters } from "../../state/readers";
+import { useSharedLink } from "../../state/shared-link";
 import { during } from "../../state/ranges";
 
 export function UrlView(props: ViewProps) {
@@ -34,10 +35,13 @@ export function UrlView(props: ViewProps) {
   const links = showsLinks
     ? linkQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, TOP_VALUES)
     : {};
+  // A shared link shows no minutes of a page for a city or a campaign.
+  const ofStory = useSharedLink() ? { ...readerFilters(where), url: [url] } : filters;
+  const ignoresFilters = Object.keys(ofStory).length < Object.keys(filters).length;
   const queries = {
     // Filters of readers do not change who wrote a page.
     byline: { ...countQuery(scope), filters: filtersOf({ url: [url] }), groupBy: pageColumns(scope, BYLINE) },
-    ...(isComparable && { story: storyQuery(scope) }),
+    ...(isComparable && { story: storyQuery({ ...scope, where: ofStory }) }),
     ...overviewQueries(scope),
     ...links,
     ...panels.queries,
@@ -75,7 +79,9 @@ export function UrlView(props: ViewProps) {
       </div>
       <Problems {...screen} />
       <Figures active={answers["active"]} totals={answers["totals"]} ended={ended} usual={usual} scope={read} />
-      {isStory && isComparable && <StoryPanel answer={answers["story"]} count={countOf(read)} />}
+      {isStory && isComparable && (
+        <StoryPanel answer={answers["story"]} count={countOf(read)} ignoresFilters={ignoresFilters} />
+      )}
       <div class="charts">
         <Lines
           {...(isStory ? { answer: answers["series"] } : lineAnswers(answers, read))}
