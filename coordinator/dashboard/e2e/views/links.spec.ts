@@ -79,7 +79,7 @@ test.describe("a news site", () => {
         dimensions: { link_place: String(story + 1) },
       }));
     await cluster.send([
-      ...times(199, (n) => ({ url: "/", visitor: `r${n}` })),
+      ...times(199, (n) => ({ url: "/", visitor: `r${n}`, dimensions: { title: "The Post" } })),
       ...[placed(1, 200), placed(2, 120), placed(3, 80), placed(4, 20), placed(14, 4)].flat(),
       ...[placed(1, 98, 0), placed(2, 9, 0), placed(3, 40, 0), placed(4, 50, 0), placed(14, 2, 0)].flat(),
       ...[clicks(1, 98), clicks(2, 9), clicks(3, 40), clicks(4, 50), clicks(14, 2)].flat(),

@@ -107,9 +107,10 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await expect(rows(page, "tag")).toHaveText([/^money4/, /^schools4/, /^traffic2/, /^No story1/]);
   await page.getByRole("button", { name: "First page" }).click();
   await expect(rows(page, "visit_entry")).toHaveText([/^\/5/, /^Bridge closes.*ago2/]);
-  await expect(rows(page, "tag").first(), "no rate: not all readers of a tag began there").toHaveText(
+  await expect(rows(page, "tag"), "no rate: not all readers of a tag began there").toHaveText([
+    "No tag54€49.50",
     "traffic22€9.90 + ¥990",
-  );
+  ]);
 });
 
 test("authors keep their stories if a choice changes no query", async ({ page }) => {
@@ -119,6 +120,27 @@ test("authors keep their stories if a choice changes no query", async ({ page })
   await table.getByRole("button", { name: "Authors", pressed: true }).click();
   await expect(page).toHaveURL(/=author(&|$)/);
   await expect(table).toContainText("New stories");
+});
+
+test("a trial before the launch is no basis for a comparison", async ({ page }) => {
+  const site = "launch.example";
+  const read = (length: number, daysAgo: number) =>
+    Array.from({ length }, () => ({
+      site,
+      url: "/",
+      time: Date.now() - daysAgo * 86_400_000,
+      dimensions: { author: "Ann" },
+    }));
+  await cluster.send([...read(3, 35), ...read(321, 2)]);
+  for (const view of ["authors", "traffic"]) {
+    await open(page, `view=${view}&range=30d`, site);
+    await expect(page.getByRole("main")).toContainText("321");
+    await expect(page.locator(".change"), view).toHaveCount(0);
+  }
+  await expect(page.getByLabel("Figures")).toContainText("hardly counted four weeks before");
+  await expect(page.getByTestId("chart").getByRole("img")).not.toHaveAccessibleName(/second line/);
+  await open(page, "view=sites&range=30d", site);
+  await expect(page.locator(`[data-site="${site}"] .site-total`)).toHaveText("321 views");
 });
 
 test("a visitor whom two stories of an author have won counts once for the author, live", async ({ page }) => {
