@@ -33,11 +33,7 @@ export default defineConfig({
   server: {
     // The bookmarklet contains the overlay.
     fs: { allow: [".", "../../edge/tracker"] },
-    // For `npm run dev` next to a running demo.
-    proxy: {
-      "/tidemark.v1": "http://127.0.0.1:8100",
-      "/v1": "http://127.0.0.1:8100",
-      "/session": "http://127.0.0.1:8100",
-    },
+    // For `npm run dev` and `npx vite preview` next to a running program.
+    proxy: { "^/(tidemark\\.v1|v1|session)": process.env.TIDEMARK_AT ?? "http://127.0.0.1:8100" },
   },
 });

@@ -1,13 +1,18 @@
 // A view is one question: its requests, its layout while it loads, and the same numbers on the command line.
 
 import { execFileSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { fromBinary, toJsonString } from "@bufbuild/protobuf";
 import { type Page, expect, test } from "@playwright/test";
 import type { Entry } from "../../src/answers/answer";
+import { QuerySchema } from "../../src/gen/tidemark/v1/query_pb";
+import { SubscribeRequestSchema } from "../../src/gen/tidemark/v1/live_pb";
 import { duration, percent } from "../../src/text/format";
 import { formatMoney } from "../../src/views/goals/money";
 import { SITE, type TestCluster } from "../support/cluster";
 import { useAssets } from "../support/dashboard";
 import { startNewsroom } from "../support/newsroom";
+import { localDate } from "../support/noon";
 
 /** Each view, with the parts that arrive last. */
 const VIEWS = {
@@ -22,6 +27,7 @@ const VIEWS = {
   "view=days": [".verdict"],
   "view=board": [".verdict"],
 };
+const MANUAL = new URL("../../../../docs/views.md", import.meta.url);
 const VERDICTS: Record<string, string> = { better: "▲ Better", usual: "As usual", weaker: "▼ Weaker" };
 
 let cluster: TestCluster;
@@ -81,6 +87,39 @@ test("each view asks for all its numbers at once, and no column moves while they
     );
     expect(errors, view).toEqual([]);
   }
+});
+
+test("the manual has the request behind each main view", async ({ page }) => {
+  const manual = readFileSync(MANUAL, "utf8");
+  const views = [...manual.matchAll(/`\?(view=.*?)`.*?```json\n(.*?)\n```/gs)];
+  expect(views).toHaveLength(6);
+  let current = manual;
+  for (const [, view, documented = ""] of views) {
+    const [request] = await Promise.all([
+      page.waitForRequest(/Subscribe/),
+      page.goto(cluster.url(`/?site=${SITE}&${view}`)),
+    ]);
+    // Five bytes of gRPC precede the message.
+    const { subscriptions } = fromBinary(SubscribeRequestSchema, request.postDataBuffer()?.subarray(5) ?? Buffer.of());
+    const queries = subscriptions.flatMap(({ query, fallbackFor }) =>
+      query && fallbackFor === undefined ? toJsonString(QuerySchema, query) : [],
+    );
+    const body = `{"queries": [\n${queries.join(",\n")}\n]}`;
+    const { answers } = (await (await fetch(cluster.url("/v1/screen"), { method: "POST", body })).json()) as {
+      answers: { error?: object }[];
+    };
+    expect(
+      answers.flatMap(({ error }) => error ?? []),
+      view,
+    ).toEqual([]);
+    current = current.replace(
+      documented,
+      body.replace(`"${localDate()}","to":"${localDate(-1)}"`, '"2026-12-21","to":"2026-12-22"'),
+    );
+    await page.goto("about:blank");
+  }
+  if (process.env["TIDEMARK_WRITE"]) writeFileSync(MANUAL, current);
+  else expect(manual, "run this test with TIDEMARK_WRITE=1").toBe(current);
 });
 
 test("one command gives each number of Now", async ({ page }) => {
