@@ -14,7 +14,7 @@ use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
 /// Longest wait. Without a stamp, the caller needs its time to compute the answer.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns a stamp for each range; `None` if a node cannot tell. Take it before reading the range.
 pub(crate) async fn ask(
