@@ -56,6 +56,8 @@ DIFFERENCES = [
         ],
     ),
     ("0.1.0", "other products' trackers", ["edge GET /matomo.php*c_n=*: counted", "edge GET /matomo.php*c_n=*: events.*"]),
+    # At an edge, this path is one of Segment, and the body has no event.
+    ("0.1.0", "other products' trackers", fields("access POST /v1/screen at edge with @: status", "no token", "a wrong token")),
     ("0.1.0", "`node --single --accept-late 1h`", ["node file 'accept_late = \"1h\"': *"]),
     (UP_TO_0_3, "defaults", ["command verify *: body.values", "help demo: --days.default"]),
     ("0.1.0", "`/s.js` at an edge", ["access GET /s.js at edge *: status"]),
