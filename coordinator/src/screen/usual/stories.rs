@@ -104,12 +104,27 @@ async fn load_sample(
     end: EventTime,
 ) -> Result<Loaded<WithGaps<Sample>>, AnswerError> {
     let traffic_queries: Vec<v1::Query> = days.iter().map(|&day| ages.traffic_query(day)).collect();
-    let loading: Vec<_> = days.iter().skip(1).map(|&day| load_peers(asker, ages, day)).collect();
-    let (traffic, peers_by_day) = try_join(ask_all(asker, &traffic_queries), try_join_all(loading)).await?;
+    let listing: Vec<_> = days.iter().skip(1).map(|&day| list_candidates(asker, ages, day)).collect();
+    let (traffic, candidates) = try_join(ask_all(asker, &traffic_queries), try_join_all(listing)).await?;
+    // A lookup reads the same recent days for any stories, so the whole week has one.
+    let mut urls: Vec<&str> = Vec::new();
+    for listed in &candidates {
+        urls.extend(listed.value.iter().map(String::as_str));
+    }
+    let pages = facts::lookup(asker, ages.site(), &urls).await?;
+
+    let mut gaps = [incomplete_facts(&traffic), pages.gaps.clone()].concat();
+    let mut loading = Vec::new();
+    for (&day, listed) in days.iter().skip(1).zip(&candidates) {
+        gaps.extend_from_slice(&listed.gaps);
+        let stories = listed.value.iter().filter_map(|url| Story::from_facts(url, pages.get(url)));
+        let stories: Vec<Story> = stories.filter(|story| story.day() == day).collect();
+        let queries = ages.peer_queries(day, &stories);
+        loading.push(load_views(asker, ages, stories, queries));
+    }
     let buckets = traffic.iter().flat_map(ages::traffic).collect();
-    let mut gaps = incomplete_facts(&traffic);
     let mut stories = Vec::new();
-    for peers in peers_by_day {
+    for peers in try_join_all(loading).await? {
         if peers.gaps.is_empty() {
             stories.extend(peers.value);
         }
@@ -121,26 +136,18 @@ async fn load_sample(
     Ok(Loaded { bytes: sample.bytes(), is_lasting: gaps.is_empty(), value: WithGaps { value: sample, gaps } })
 }
 
-/// Loads the stories of one day of a sample.
-async fn load_peers(
+/// Returns the URLs of one day of a sample.
+async fn list_candidates(
     asker: &Asker,
     ages: &Ages<'_>,
     day: EventTime,
-) -> Result<WithGaps<Vec<Story>>, AnswerError> {
+) -> Result<WithGaps<Vec<String>>, AnswerError> {
     for query in ages.candidate_queries(day) {
-        let candidates = ask_basis(asker, &query).await?;
-        let Some(urls) = ages::candidates(&candidates) else { continue };
-        let pages = facts::lookup(asker, ages.site(), &urls).await?;
-        let stories: Vec<Story> = urls
-            .iter()
-            .filter_map(|url| Story::from_facts(url, pages.get(url)))
-            .filter(|story| story.day() == day)
-            .collect();
-        let queries = ages.peer_queries(day, &stories);
-        let mut peers = load_views(asker, ages, stories, queries).await?;
-        peers.gaps.extend(incomplete_facts(std::slice::from_ref(&candidates)));
-        peers.gaps.extend(pages.gaps);
-        return Ok(peers);
+        let answer = ask_basis(asker, &query).await?;
+        if let Some(urls) = ages::candidates(&answer) {
+            let value = urls.into_iter().map(str::to_owned).collect();
+            return Ok(WithGaps { value, gaps: incomplete_facts(std::slice::from_ref(&answer)) });
+        }
     }
     Ok(WithGaps::default())
 }
