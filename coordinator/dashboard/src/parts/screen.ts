@@ -6,7 +6,7 @@
 import { useEffect, useRef } from "preact/hooks";
 import { number } from "../answers/answer";
 import { completenessOf, lacksHours } from "../answers/completeness";
-import { type Answer, type Answers, type Queries, useLive } from "../live";
+import { type Answer, type Answers, type Queries, type Query, useLive } from "../live";
 import type { Scope } from "../queries";
 import { readerNotice, readerQueries } from "../queries/readers";
 import { avoidOldHours } from "../state/hooks";
@@ -46,11 +46,7 @@ export function useScreen<Settings extends { scope: Scope }>(
   }, [needsWholeDays]);
 
   const usable = arrived.filter(([name, answer]) => queries[name]?.isOptional || hasData(answer));
-  const reported = Object.fromEntries(
-    arrived.filter(
-      ([name, answer]) => answer && (!queries[name]?.isOptional || completenessOf({ answer }).isTemporary),
-    ),
-  );
+  const reported = Object.fromEntries(arrived.filter(([name, answer]) => answer && isReported(queries[name], answer)));
   const key = `${address.site} ${subject}`;
   const kept = useRef<{ key: string; answers: Answers; reported: Answers; settings: Settings }>(undefined);
   if (live.isLoaded) kept.current = { key, answers: Object.fromEntries(usable), reported, settings };
@@ -63,6 +59,11 @@ export function useScreen<Settings extends { scope: Scope }>(
     error: live.error,
     notice: readerNotice(settings.scope, live.answers),
   };
+}
+
+/** A missing usual is told where it would stand, because all numbers are right without it. */
+function isReported(query: Query | undefined, answer: Answer): boolean {
+  return !query?.isOptional || (!query.versus?.startsWith("usual") && completenessOf({ answer }).isTemporary);
 }
 
 /** Returns false if no part of the cluster has contributed to an answer. Its zeros would look like numbers. */

@@ -248,7 +248,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
           )}
           {!pages && <Pending />}
           {pages?.facts?.complete === false && (
-            <span data-testid="gap">Stories cannot be counted for all of this time.</span>
+            <span data-testid="gap">Stories are not counted, because a part of their data is missing.</span>
           )}
           {unnamed ? (
             <span>

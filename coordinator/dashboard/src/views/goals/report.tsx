@@ -96,7 +96,7 @@ function GoalFigures({ scope, answers }: Numbers) {
   const converting = figure(totals, CONVERTING) ?? 0;
   const [currency = ""] = revenue.keys();
   const inCurrency = entries(usualRevenue).find((row) => readCurrency(row) === currency);
-  const isRevenuePartial = answers["totals.revenue"]?.facts?.complete === false;
+  const isRevenuePartial = totals && answers["totals.revenue"]?.facts?.complete === false;
   return (
     <dl class="panel figures" aria-label="Figures">
       <Figure id="total-conversions" title="Conversions" value={totals ? exact(conversions) : NONE}>

@@ -50,7 +50,7 @@ export function pageQueries(scope: Scope): Queries {
 export function pagesNow(answers: Answers, count: string): PageNow[] {
   const origins = groupRows(entries(answers["origins"]), keyOf);
   const verdicts = byPage(answers["verdicts"]);
-  return [...new Map([...byPage(answers["viewed"]), ...byPage(answers["read"])])]
+  return [...new Map([...byPage(answers["read"]), ...byPage(answers["viewed"])])]
     .map(([key, row]) => ({
       ...pageOf(row),
       ...readByline(row),
