@@ -1,7 +1,6 @@
 //! One query, search or update: its permits, its memory, and its computations.
 
 use super::{FairQueue, Lease, MemoryError, Reader};
-use crate::query::Gathering;
 use bytes::Bytes;
 use std::num::NonZeroUsize;
 use std::panic::resume_unwind;
@@ -43,13 +42,7 @@ impl ReadResources {
     /// Starts a job. It keeps the permits until its last computation has ended.
     pub(crate) fn job(self: &Arc<Self>, reader: &Reader, permits: Option<Permits>) -> Job {
         let memory = Arc::new(self.memory.empty(reader.owner()));
-        let state = JobState {
-            resources: Arc::clone(self),
-            reader: reader.clone(),
-            memory,
-            permits,
-            gathering: Gathering::default(),
-        };
+        let state = JobState { resources: Arc::clone(self), reader: reader.clone(), memory, permits };
         Job { state: Arc::new(state), abandoned: None }
     }
 }
@@ -67,7 +60,6 @@ struct JobState {
     reader: Reader,
     memory: Arc<Reservation>,
     permits: Option<Permits>,
-    gathering: Gathering,
 }
 
 impl Job {
@@ -83,9 +75,9 @@ impl Job {
         self.state.reader.is_link
     }
 
-    /// Returns the job's queries that are about to ask the nodes.
-    pub(crate) fn gathering(&self) -> &Gathering {
-        &self.state.gathering
+    /// Returns a number that no other running job has.
+    pub(crate) fn id(&self) -> usize {
+        Arc::as_ptr(&self.state).addr()
     }
 
     /// Starts another job for the same reader, without permits.

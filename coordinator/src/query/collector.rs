@@ -22,7 +22,7 @@ mod cardinality;
 mod gathering;
 mod node_call;
 
-pub(crate) use gathering::Gathering;
+pub(super) use gathering::Gatherings;
 
 use super::error::AnswerError;
 use super::latency::LatencyTracker;
@@ -63,6 +63,7 @@ pub(super) struct PartialCollector<'a> {
     /// Limit on the distinct values per site, dimension and bucket.
     pub(super) value_limit: u32,
     pub(super) deadline: Deadline,
+    pub(super) gatherings: &'a Gatherings,
     pub(super) latencies: &'a LatencyTracker,
     pub(super) metrics: &'a CoordinatorMetrics,
     /// Earlier partials, if the query is repeated.
@@ -151,7 +152,8 @@ impl PartialCollector<'_> {
         let (result, shared) = oneshot::channel();
         let waiting =
             WaitingQuery { question, routing: self.peers.routing(), deadline: self.deadline, result };
-        self.ask_for_group(self.job.gathering().join(waiting).await).await;
+        let group = self.gatherings.for_job(self.job).join(waiting).await;
+        self.ask_for_group(group).await;
         shared.await.ok()
     }
 

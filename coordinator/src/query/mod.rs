@@ -26,7 +26,7 @@ pub(crate) mod similar_sites;
 pub(crate) mod sites;
 mod stored_urls;
 
-pub(crate) use collector::{Gathering, is_export_page};
+pub(crate) use collector::is_export_page;
 pub use error::AnswerError;
 pub(crate) use error::BUSY_RETRY;
 pub(crate) use event_search::{CheckedSearch, EVENT_FACTOR, place_of};
@@ -39,7 +39,7 @@ use crate::cluster::peers::Peers;
 use crate::cluster::regions::Regions;
 use crate::metrics::{CoordinatorMetrics, query_outcome};
 use crate::screen::{self, FactsCache, PastCache};
-use collector::PartialCollector;
+use collector::{Gatherings, PartialCollector};
 use field_access::FieldAccess;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -101,6 +101,7 @@ pub(crate) struct QueryService {
     permits: Budget,
     resources: Arc<ReadResources>,
     quotas: Arc<QuotaTracker>,
+    gatherings: Gatherings,
     latencies: LatencyTracker,
     metrics: CoordinatorMetrics,
     access: Access,
@@ -126,6 +127,7 @@ impl QueryService {
             permits: Budget::new(settings.max_queries.get() as u64),
             resources: ReadResources::new(settings.memory_bytes),
             quotas: Arc::new(QuotaTracker::new(settings.site_quotas.clone())),
+            gatherings: Gatherings::default(),
             latencies: LatencyTracker::default(),
             past: PastCache::new((settings.memory_bytes / 8) as usize),
             page_facts: FactsCache::default(),
@@ -223,6 +225,7 @@ impl QueryService {
             shard_count: self.settings.shard_count,
             value_limit: self.settings.dimension_values,
             deadline,
+            gatherings: &self.gatherings,
             latencies: &self.latencies,
             metrics: &self.metrics,
             cache,

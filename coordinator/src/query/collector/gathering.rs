@@ -7,18 +7,35 @@
 //! can add up. The last five minutes therefore never wait for a year.
 
 use super::node_call::Question;
+use crate::admission::Job;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::routing::ReadRouting;
 use crate::query::node_partial::NodePartial;
 use crate::query::round::RoundResult;
 use prost::Message as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tidemark_proto::{MAX_MESSAGE_BYTES, MAX_QUERIES_PER_CALL};
 use tokio::sync::oneshot;
 
+/// Gatherings by job. Each lasts while a query waits in it.
+#[derive(Default)]
+pub(in crate::query) struct Gatherings(Mutex<BTreeMap<usize, Weak<Gathering>>>);
+
+impl Gatherings {
+    pub(super) fn for_job(&self, job: &Job) -> Arc<Gathering> {
+        let mut by_job = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        by_job.retain(|_, gathering| gathering.strong_count() > 0);
+        let place = by_job.entry(job.id()).or_default();
+        let gathering = place.upgrade().unwrap_or_default();
+        *place = Arc::downgrade(&gathering);
+        gathering
+    }
+}
+
 /// Queries of a job that are about to ask the nodes.
 #[derive(Default)]
-pub(crate) struct Gathering(Mutex<Vec<WaitingQuery>>);
+pub(super) struct Gathering(Mutex<Vec<WaitingQuery>>);
 
 pub(super) struct WaitingQuery {
     pub(super) question: Arc<Question>,
