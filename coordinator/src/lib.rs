@@ -70,6 +70,7 @@ use crate::health::region_differences::compare_receipts;
 use crate::live::Subscriptions;
 use crate::query::QueryService;
 use crate::query::similar_sites::SimilarSites;
+use crate::screen::ScreenService;
 use axum::Router;
 use futures::future::{BoxFuture, Either};
 use prometheus_client::registry::Registry;
@@ -186,6 +187,7 @@ impl Coordinator {
         let queries =
             QueryService::new(config.query_settings(), Arc::clone(&regions), clock, metrics, access.clone());
         let queries = Arc::new(queries);
+        let screens = Arc::new(ScreenService::new(Arc::clone(&queries)));
         let reader_memory = queries.memory();
         if regions.has_others() {
             let regions = Arc::clone(&regions);
@@ -196,7 +198,7 @@ impl Coordinator {
             tokio::spawn(tasks.clone().run_until_cancelled_owned(following));
         }
         let subscriptions = Arc::new(Subscriptions::new(
-            Arc::clone(&queries),
+            Arc::clone(&screens),
             Arc::clone(&peers),
             config.max_subscriptions,
             parts.metrics.clone(),
@@ -231,6 +233,7 @@ impl Coordinator {
         let service = api::grpc::AnalyticsService {
             similar_sites: Arc::clone(&similar_sites),
             queries: Arc::clone(&queries),
+            screens: Arc::clone(&screens),
             subscriptions: Arc::clone(&subscriptions),
             flow: Arc::clone(&flow),
             schema: Arc::clone(&schema),
@@ -243,6 +246,7 @@ impl Coordinator {
         let app = Arc::new(AppState {
             similar_sites,
             queries,
+            screens,
             subscriptions,
             flow,
             schema,

@@ -55,7 +55,7 @@ impl CoordinatorApi {
         query: &'a v1::Query,
         caller: &'a Caller,
     ) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
-        Box::pin(async move { Ok(self.0.queries.answer(query, caller, None).await?.value) })
+        Box::pin(async move { Ok(self.0.screens.answer(query, caller, None).await?.value) })
     }
 
     /// Answers the queries of a screen with the rights of a caller. Each may fail alone.
@@ -68,7 +68,7 @@ impl CoordinatorApi {
         caller: &'a Caller,
     ) -> BoxFuture<'a, Result<Vec<Result<v1::Answer, AnswerError>>, AnswerError>> {
         Box::pin(async move {
-            let outcomes = self.0.queries.answer_all(queries, caller, None).await?;
+            let outcomes = self.0.screens.answer_all(queries, caller, None).await?;
             Ok(outcomes.into_iter().map(|outcome| outcome.map(|answer| answer.value)).collect())
         })
     }

@@ -16,6 +16,7 @@ use crate::live::event_feed::EventFeed;
 use crate::live::{Feed, SubscriptionError, Subscriptions};
 use crate::query::QueryService;
 use crate::query::similar_sites::SimilarSites;
+use crate::screen::ScreenService;
 use axum::Router;
 use axum::http;
 use budgeted::{Budgeted, Outbox};
@@ -49,6 +50,7 @@ const RESERVE: Duration = Duration::from_millis(100);
 pub(crate) struct AnalyticsService {
     pub(crate) similar_sites: Arc<SimilarSites>,
     pub(crate) queries: Arc<QueryService>,
+    pub(crate) screens: Arc<ScreenService>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     pub(crate) flow: Arc<FlowMonitor>,
     pub(crate) schema: Arc<Schema>,
@@ -61,7 +63,7 @@ impl Analytics for AnalyticsService {
         let caller = Caller::of(request.extensions());
         let outbox = Outbox::for_request(&request);
         let query = request.into_inner();
-        let mut answer = self.queries.answer(&query, &caller, timeout).await?;
+        let mut answer = self.screens.answer(&query, &caller, timeout).await?;
         self.similar_sites.suggest(&mut answer.value, &query.site, &caller).await;
         Ok(outbox.reply(answer))
     }
@@ -136,7 +138,7 @@ impl Plans for AnalyticsService {
         let timeout = caller_timeout(request.metadata());
         let caller = Caller::of(request.extensions());
         Ok(Outbox::for_request(&request)
-            .reply(self.queries.explain(request.get_ref(), &caller, timeout).await?))
+            .reply(self.screens.explain(request.get_ref(), &caller, timeout).await?))
     }
 }
 
@@ -145,7 +147,7 @@ impl Screens for AnalyticsService {
     async fn ask(&self, request: Request<v1::Screen>) -> Result<Response<v1::ScreenReply>, Status> {
         let timeout = caller_timeout(request.metadata());
         let caller = Caller::of(request.extensions());
-        let reply = self.queries.answer_screen(request.get_ref(), &caller, timeout).await?;
+        let reply = self.screens.answer_screen(request.get_ref(), &caller, timeout).await?;
         Ok(Outbox::for_request(&request).reply(reply))
     }
 }

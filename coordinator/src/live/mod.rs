@@ -29,8 +29,8 @@ use crate::admission::{FairQueue, Job, Lease, MemoryError, Permit, Reader};
 use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
 use crate::query::link_scope::LinkScope;
-use crate::query::{AnswerError, BUSY_RETRY, CheckedSearch, QueryService, request_bytes};
-use crate::screen::{self, CheckedQuery};
+use crate::query::{AnswerError, BUSY_RETRY, CheckedSearch, request_bytes};
+use crate::screen::{self, CheckedQuery, ScreenService};
 use change_notifier::{ChangeListener, ChangeNotifier};
 use dashmap::mapref::entry::Entry;
 use feed::Slot;
@@ -87,7 +87,7 @@ pub(crate) struct Subscriptions {
 
 impl Subscriptions {
     pub(crate) fn new(
-        queries: Arc<QueryService>,
+        screens: Arc<ScreenService>,
         peers: Arc<Peers>,
         max: NonZeroUsize,
         metrics: CoordinatorMetrics,
@@ -96,7 +96,14 @@ impl Subscriptions {
         let short_ranges = FairQueue::new(MAX_CONCURRENT_ANSWERS, MAX_CONCURRENT_LINK_ANSWERS);
         let long_ranges = FairQueue::new(MAX_CONCURRENT_ANSWERS, MAX_CONCURRENT_LINK_ANSWERS);
         Self {
-            context: Arc::new(UpstreamContext { queries, peers, short_ranges, long_ranges, metrics }),
+            context: Arc::new(UpstreamContext {
+                queries: Arc::clone(&screens.queries),
+                screens,
+                peers,
+                short_ranges,
+                long_ranges,
+                metrics,
+            }),
             upstreams: Arc::default(),
             notifier: Mutex::default(),
             permits: Budget::new(max.get() as u64),
@@ -252,7 +259,7 @@ impl Subscriptions {
             let query = subscription.query.as_ref().unwrap_or(&absent);
             let earlier = request.screen.then_some(checked.as_slice());
             let outcome = fallback::check(subscription, earlier.unwrap_or_default())
-                .and_then(|()| self.context.queries.check(query, earlier, caller));
+                .and_then(|()| self.context.screens.check(query, earlier, caller));
             match outcome {
                 Err(error @ AnswerError::Forbidden(_)) => return Err(error.into()),
                 outcome if request.screen => checked.push(outcome),

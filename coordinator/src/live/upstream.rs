@@ -15,7 +15,7 @@ use crate::admission::{FairQueue, Lease, Reader};
 use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
 use crate::query::{BUSY_RETRY, QueryService, link_scope};
-use crate::screen::Asker;
+use crate::screen::{Asker, ScreenService};
 use dashmap::DashMap;
 use futures::future::{BoxFuture, select_all};
 use futures::stream::FuturesUnordered;
@@ -41,6 +41,7 @@ const OPENING_STREAMS: Duration = Duration::from_millis(50);
 
 pub(super) struct UpstreamContext {
     pub(super) queries: Arc<QueryService>,
+    pub(super) screens: Arc<ScreenService>,
     pub(super) peers: Arc<Peers>,
     /// Limits the number of upstreams that query the nodes at the same time.
     pub(super) short_ranges: FairQueue,
@@ -260,7 +261,7 @@ impl UpstreamTask {
         let has_answers = self.publisher.borrow().iter().flatten().any(Result::is_ok);
         let job =
             if has_answers { queries.job(&self.reader) } else { queries.job(&self.reader.subscribing()) };
-        let asker = Asker::new(queries, job, self.scope.clone(), None);
+        let asker = Asker::new(&self.context.screens, job, self.scope.clone(), None);
         let running = cards.into_iter().map(|mut card| {
             card.changes = self.changes;
             let asker = asker.clone();

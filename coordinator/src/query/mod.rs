@@ -38,7 +38,6 @@ use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::cluster::regions::Regions;
 use crate::metrics::{CoordinatorMetrics, query_outcome};
-use crate::screen::{self, FactsCache, PastCache};
 use collector::{Gatherings, PartialCollector};
 use field_access::FieldAccess;
 use futures::FutureExt as _;
@@ -60,7 +59,10 @@ use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_model::query::answer::size;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::partial::Partial;
+use tidemark_model::query::stories::fields;
+use tidemark_model::query::stories::goal::GoalQuery;
 use tidemark_model::query::{Query, QueryError, with_site_calendar};
+use tidemark_model::usual;
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Access, Caller, Forbidden};
@@ -89,7 +91,7 @@ pub(crate) struct QuerySettings {
     pub(crate) field_access: FieldAccess,
 }
 
-/// Answers queries. Apart from caches, quotas and the latencies of nodes, it keeps no state between queries.
+/// Answers queries. Apart from quotas and the latencies of nodes, it keeps no state between queries.
 pub(crate) struct QueryService {
     settings: QuerySettings,
     regions: Arc<Regions>,
@@ -105,8 +107,6 @@ pub(crate) struct QueryService {
     latencies: LatencyTracker,
     metrics: CoordinatorMetrics,
     access: Access,
-    pub(crate) past: PastCache,
-    pub(crate) page_facts: FactsCache,
 }
 
 impl QueryService {
@@ -129,8 +129,6 @@ impl QueryService {
             quotas: Arc::new(QuotaTracker::new(settings.site_quotas.clone())),
             gatherings: Gatherings::default(),
             latencies: LatencyTracker::default(),
-            past: PastCache::new((settings.memory_bytes / 8) as usize),
-            page_facts: FactsCache::default(),
             metrics,
             settings,
         }
@@ -290,13 +288,13 @@ impl QueryService {
     }
 
     /// Checks a query against the schema, and resolves its relative times. Derived measures are replaced by their inputs, and a
-    /// query that is not plain by its [stand-in](screen::stand_in).
+    /// query that is not plain by its [`stand_in`].
     pub(crate) fn parse(&self, query: &v1::Query) -> Result<Query, QueryError> {
         self.parse_at(query, self.clock.now())
     }
 
     pub(crate) fn parse_at(&self, query: &v1::Query, now: EventTime) -> Result<Query, QueryError> {
-        let stand_in = screen::stand_in(query, &self.settings.schema)?;
+        let stand_in = stand_in(query, &self.settings.schema)?;
         let query = with_site_calendar(stand_in.as_ref().unwrap_or(query), &self.settings.calendars);
         let derived = DerivedQuery::of(&query, &self.settings.schema);
         let inputs = derived.as_ref().map_or(&query, |derived| &derived.inputs);
@@ -398,6 +396,24 @@ impl QueryService {
             caller_timeout.map_or(self.settings.timeout, |timeout| timeout.min(self.settings.timeout)),
         )
     }
+}
+
+/// Checks the syntax of usual ranges, goals and facts of pages. Returns the plain query that stands for this one when it is parsed and
+/// authorized; `None` if it is plain itself.
+pub(crate) fn stand_in(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>, QueryError> {
+    if !Query::is_within_limits(query) {
+        // The parser refuses it.
+        return Ok(None);
+    }
+    let mut plain = None;
+    for simplify in [usual::stand_in, without_goal, fields::stand_in] {
+        plain = simplify(plain.as_ref().unwrap_or(query), schema)?.or(plain);
+    }
+    Ok(plain)
+}
+
+fn without_goal(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>, QueryError> {
+    Ok(GoalQuery::parse(query, schema)?.map(|asked| asked.stand_in(schema)))
 }
 
 /// Ends a computation whose caller has gone. No caller sees the error.

@@ -6,7 +6,7 @@
 use super::past::{self, AnyValue, Key, Loaded, Owner};
 use super::repeats::Repeats;
 use super::stamps::Stamps;
-use super::{is_lasting, lock};
+use super::{ScreenService, is_lasting, lock};
 use crate::admission::{Held, Job, Lease, Turn, rows_bytes, run_in_place};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
@@ -45,7 +45,7 @@ pub(crate) struct Asker {
 }
 
 struct Evaluation {
-    service: Arc<QueryService>,
+    screens: Arc<ScreenService>,
     job: Job,
     scope: Option<v1::Filter>,
     now: EventTime,
@@ -76,15 +76,15 @@ struct Repeat<F> {
 impl Asker {
     /// Starts an evaluation. `scope` is the filter of a shared link.
     pub(crate) fn new(
-        service: &Arc<QueryService>,
+        screens: &Arc<ScreenService>,
         job: Job,
         scope: Option<v1::Filter>,
         caller_timeout: Option<Duration>,
     ) -> Self {
-        let time_limit = service.timeout().max(LONG_TIMEOUT).saturating_mul(LONG_QUERIES);
+        let time_limit = screens.queries.timeout().max(LONG_TIMEOUT).saturating_mul(LONG_QUERIES);
         let evaluation = Evaluation {
-            service: Arc::clone(service),
-            now: service.now(),
+            screens: Arc::clone(screens),
+            now: screens.queries.now(),
             started: Instant::now(),
             time_limit: caller_timeout.map_or(time_limit, |timeout| timeout.min(time_limit)),
             memory: job.empty_lease(),
@@ -102,7 +102,11 @@ impl Asker {
     }
 
     pub(crate) fn service(&self) -> &QueryService {
-        &self.evaluation.service
+        &self.screens().queries
+    }
+
+    pub(super) fn screens(&self) -> &ScreenService {
+        &self.evaluation.screens
     }
 
     pub(crate) fn job(&self) -> &Job {
@@ -325,7 +329,7 @@ impl Asker {
             turns.insert(query.from, Arc::downgrade(&turn));
             turn
         };
-        let waiting = self.service().past.reads.turn(self.job().reader());
+        let waiting = self.screens().past.reads.turn(self.job().reader());
         let remaining = self.evaluation.time_limit.saturating_sub(self.evaluation.started.elapsed());
         timeout(remaining, turn.get_or_init(|| waiting)).await.ok()?;
         Some(turn)
@@ -365,7 +369,7 @@ impl Asker {
             let Loaded { value, bytes, is_lasting } = load.await?;
             Ok(Loaded { value: Arc::new(value) as AnyValue, bytes, is_lasting })
         });
-        downcast(self.service().past.get_or_load(key, stamp, load).await?)
+        downcast(self.screens().past.get_or_load(key, stamp, load).await?)
     }
 }
 

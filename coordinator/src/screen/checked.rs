@@ -7,10 +7,10 @@
 
 use super::references::{self, Reference};
 use super::repeats::Repeats;
-use super::{Asker, add_gaps, goals, is_lasting, stand_in, usual};
+use super::{Asker, ScreenService, add_gaps, goals, is_lasting, usual};
 use crate::admission::{Held, rows_bytes, run_in_place};
 use crate::query::link_scope::{LinkQuery, LinkScope, redact_error};
-use crate::query::{AnswerError, QueryService, RefreshCache, has_long_range, request_bytes};
+use crate::query::{AnswerError, RefreshCache, has_long_range, request_bytes, stand_in};
 use futures::future::BoxFuture;
 use prost::Message as _;
 use std::future::poll_fn;
@@ -35,7 +35,7 @@ pub(crate) struct CheckedQuery {
     link_scope: Option<LinkScope>,
 }
 
-impl QueryService {
+impl ScreenService {
     /// Checks a query. `earlier` has the queries before it, if it is a part of a screen.
     pub(crate) fn check(
         &self,
@@ -45,10 +45,10 @@ impl QueryService {
     ) -> Result<CheckedQuery, AnswerError> {
         let mut query = query.clone();
         let references = references::take(&mut query, earlier.unwrap_or_default())?;
-        let wire = self.restrict(&query, caller)?.into_owned();
-        let parsed = self.parse(&wire)?;
-        self.authorize(&parsed, caller)?;
-        let is_plain = stand_in(&wire, self.schema())?.is_none();
+        let wire = self.queries.restrict(&query, caller)?.into_owned();
+        let parsed = self.queries.parse(&wire)?;
+        self.queries.authorize(&parsed, caller)?;
+        let is_plain = stand_in(&wire, self.queries.schema())?.is_none();
         Ok(CheckedQuery {
             is_long: has_long_range(&parsed),
             is_direct: is_plain && references.is_empty(),

@@ -126,7 +126,7 @@ impl<'a> Lookup<'a> {
     fn new(asker: &'a Asker, site: &str) -> Self {
         Self {
             asker,
-            cache: &asker.service().page_facts,
+            cache: &asker.screens().page_facts,
             key: SiteKey::new(site, asker.scope()),
             source: FactSource::new(site, asker.schema(), asker.calendar(site), asker.now()),
         }

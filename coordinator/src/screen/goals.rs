@@ -11,21 +11,16 @@ use futures::future::OptionFuture;
 use prost::Message as _;
 use std::sync::Arc;
 use tidemark_model::data::schema::Schema;
+use tidemark_model::query::MAX_PART_LIMIT;
 use tidemark_model::query::answer::size::VALUE_BYTES;
 use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_model::query::stories::conversions::Conversions;
 use tidemark_model::query::stories::goal::GoalQuery;
 use tidemark_model::query::stories::hints::hints;
 use tidemark_model::query::stories::reach::Reach;
-use tidemark_model::query::{MAX_PART_LIMIT, QueryError};
 use tidemark_proto::v1;
 use tokio::time::timeout_at;
 use tonic::Code;
-
-/// Returns the query without its goal; `None` if it has none.
-pub(super) fn stand_in(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>, QueryError> {
-    Ok(GoalQuery::parse(query, schema)?.map(|asked| asked.stand_in(schema)))
-}
 
 /// Answers a query that may name a goal.
 pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {

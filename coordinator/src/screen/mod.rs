@@ -1,6 +1,6 @@
 //! Screens: the queries of one request, in the whole query language. A single query is a screen of one.
 //!
-//! Owns: the order of the layers, and the facts that pass from an inner answer to the outer one.
+//! Owns: the state of all screens, and the facts that pass from an inner answer to the outer one.
 //! Does not own: plain queries, which nodes understand (`crate::query`), the times at which a screen is repeated (`crate::live`).
 //!
 //! ```text
@@ -24,30 +24,30 @@ mod usual;
 
 pub(crate) use asker::Asker;
 pub(crate) use checked::{CheckedQuery, LiveQuery};
-pub(crate) use facts::FactsCache;
-pub(crate) use past::{Loaded, PastCache, is_lasting};
+pub(crate) use past::{Loaded, is_lasting};
 pub(crate) use references::{Reference, source_failed};
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use tidemark_model::data::schema::Schema;
-use tidemark_model::query::{Query, QueryError};
+use crate::query::QueryService;
+use facts::FactsCache;
+use past::PastCache;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidemark_proto::v1;
 
 /// Most queries of a screen.
 pub(crate) const MAX_QUERIES: usize = 64;
 
-/// Checks the syntax of all layers. Returns the plain query that stands for this one when it is parsed and authorized; `None` if it is
-/// plain itself.
-pub(crate) fn stand_in(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>, QueryError> {
-    if !Query::is_within_limits(query) {
-        // No layer has to read it: the parser refuses it.
-        return Ok(None);
+/// Answers screens, and keeps the caches that all of them share.
+pub(crate) struct ScreenService {
+    pub(crate) queries: Arc<QueryService>,
+    past: PastCache,
+    page_facts: FactsCache,
+}
+
+impl ScreenService {
+    pub(crate) fn new(queries: Arc<QueryService>) -> Self {
+        let past = PastCache::new((queries.memory().total() / 8) as usize);
+        Self { queries, past, page_facts: FactsCache::default() }
     }
-    let mut plain = None;
-    for layer in [usual::stand_in, goals::stand_in, pages::stand_in] {
-        plain = layer(plain.as_ref().unwrap_or(query), schema)?.or(plain);
-    }
-    Ok(plain)
 }
 
 /// Makes an answer as incomplete as one that it rests on.

@@ -5,9 +5,9 @@
 //!
 //! The queries about one site are one job, with one permit. They start in one task, so that they reach the nodes together.
 
-use super::{Asker, CheckedQuery, MAX_QUERIES, source_failed};
+use super::{Asker, CheckedQuery, MAX_QUERIES, ScreenService, source_failed};
 use crate::admission::{Held, Reader};
-use crate::query::{AnswerError, QueryService, link_scope};
+use crate::query::{AnswerError, link_scope};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 type Outcome = Result<Held<v1::Answer>, AnswerError>;
 type Askers = BTreeMap<String, Result<Asker, AnswerError>>;
 
-impl QueryService {
+impl ScreenService {
     /// Answers a query. `caller_timeout` shortens the configured time limit.
     pub(crate) async fn answer(
         self: &Arc<Self>,
@@ -36,7 +36,7 @@ impl QueryService {
             query.answer(&self.asker(&query, caller, caller_timeout)?, &[]).await
         });
         let outcome: Outcome = answering.await;
-        self.count(outcome.as_ref(), start);
+        self.queries.count(outcome.as_ref(), start);
         outcome
     }
 
@@ -65,13 +65,14 @@ impl QueryService {
     ) -> Result<Held<v1::ScreenReply>, AnswerError> {
         let mut root = Step::default();
         if screen.explain {
-            self.authorize_sites(None, caller)?;
+            self.queries.authorize_sites(None, caller)?;
             root = Step::root();
         }
         let answers = root.run(self.answer_all(&screen.queries, caller, caller_timeout)).await?;
         // The first site pays for the reply.
         let first = answers.iter().flatten().next();
-        let job = first.map_or_else(|| self.job(&Reader::without_site(caller)), |answer| answer.job.clone());
+        let job = first
+            .map_or_else(|| self.queries.job(&Reader::without_site(caller)), |answer| answer.job.clone());
         let memory = job.empty_lease();
         let mut outcomes = Vec::new();
         for answer in answers {
@@ -100,10 +101,11 @@ impl QueryService {
         caller_timeout: Option<Duration>,
     ) -> Result<Vec<Outcome>, AnswerError> {
         let start = Instant::now();
-        let queries = self.check_all(queries, caller).inspect_err(|error| self.count(Err(error), start))?;
+        let queries =
+            self.check_all(queries, caller).inspect_err(|error| self.queries.count(Err(error), start))?;
         let askers = self
             .askers(&queries, caller, caller_timeout)
-            .inspect_err(|error| self.count(Err(error), start))?;
+            .inspect_err(|error| self.queries.count(Err(error), start))?;
         let outcomes: Vec<SetOnce<Outcome>> = queries.iter().map(|_| SetOnce::new()).collect();
         let mut answering = Vec::new();
         for (at, query) in queries.iter().enumerate() {
@@ -112,7 +114,7 @@ impl QueryService {
             let place = &outcomes[at];
             answering.push(async move {
                 let outcome = step.run(outcome).await;
-                self.count(outcome.as_ref(), start);
+                self.queries.count(outcome.as_ref(), start);
                 // Only this future sets the place.
                 let _ = place.set(outcome);
             });
@@ -167,7 +169,7 @@ impl QueryService {
         caller: &Caller,
         caller_timeout: Option<Duration>,
     ) -> Result<Asker, AnswerError> {
-        let job = self.admit_for(&Reader::new(query.site.name(), caller))?;
+        let job = self.queries.admit_for(&Reader::new(query.site.name(), caller))?;
         Ok(Asker::new(self, job, link_scope::filter(caller), caller_timeout))
     }
 }

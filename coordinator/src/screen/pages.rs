@@ -3,13 +3,12 @@
 //! Owns: the order of its queries and lookups, and passing on their gaps.
 //! Does not own: the queries and the rows (`tidemark_model::query::stories`), the lookup (`facts`).
 
-pub(super) use tidemark_model::query::stories::fields::stand_in;
-
 use super::{Asker, add_gaps, facts};
 use crate::query::{AnswerError, Merged};
 use futures::future::{BoxFuture, try_join_all};
 use std::sync::Arc;
 use tidemark_model::query::Query;
+use tidemark_model::query::stories::fields::stand_in;
 use tidemark_model::query::stories::fields::{KnownPages, WantedPages};
 use tidemark_model::query::stories::labels::Labels;
 use tidemark_model::query::stories::regroup::{PageRows, Regrouping};

@@ -5,8 +5,6 @@
 
 mod stories;
 
-pub(super) use tidemark_model::usual::stand_in;
-
 use super::{Asker, add_gaps, goals};
 use crate::admission::{rows_bytes, run_in_place};
 use crate::query::AnswerError;

@@ -199,13 +199,14 @@ fn every_serial_test_waits_for_its_turn() {
 
 #[test]
 fn a_module_of_the_coordinator_uses_only_those_below_it() {
-    const TOP_DOWN: [&str; 11] = [
+    const TOP_DOWN: [&str; 12] = [
         "config",
         "api",
         "check",
         "live",
         "health",
         "events",
+        "screen",
         "query",
         "cluster",
         "output",

@@ -12,6 +12,7 @@ use crate::live::Subscriptions;
 use crate::metrics::CoordinatorMetrics;
 use crate::query::QueryService;
 use crate::query::similar_sites::SimilarSites;
+use crate::screen::ScreenService;
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, Mutex};
 use tidemark_model::cluster::member::NodeId;
@@ -22,6 +23,7 @@ use tidemark_server::work::budget::Budget;
 pub(crate) struct AppState {
     pub(crate) similar_sites: Arc<SimilarSites>,
     pub(crate) queries: Arc<QueryService>,
+    pub(crate) screens: Arc<ScreenService>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     pub(crate) flow: Arc<FlowMonitor>,
     pub(crate) schema: Arc<Schema>,

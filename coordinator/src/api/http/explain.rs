@@ -33,6 +33,6 @@ pub(super) async fn post(
 }
 
 async fn explain(app: &AppState, query: &v1::Query, caller: &Caller) -> Result<Response, ApiError> {
-    let explanation = app.queries.explain(query, caller, None).await?;
+    let explanation = app.screens.explain(query, caller, None).await?;
     json_response(explanation, |explanation| serde_json::to_vec(&ExplanationJson::new(explanation))).await
 }

@@ -85,7 +85,7 @@ pub(super) fn single_page(
     caller: Caller,
 ) -> PageStream {
     let page = async move {
-        let answer = app.queries.answer(&query, &caller, None).await?;
+        let answer = app.screens.answer(&query, &caller, None).await?;
         typed_page(&app, answer, layout).await
     };
     stream::once(page).boxed()
@@ -129,7 +129,7 @@ impl Export {
         let is_link = matches!(self.caller, Caller::Link(_));
         let mut has_shrunk = false;
         while let Some(query) = self.pages.next_query() {
-            let ask = || self.app.queries.answer(&query, &self.caller, None);
+            let ask = || self.app.screens.answer(&query, &self.caller, None);
             let answer = with_retries(self.is_complete.is_some(), ask).await;
             let answer = match answer {
                 Ok(answer) => answer,

@@ -163,7 +163,7 @@ async fn answer(
     if csv.is_some() {
         query.fill = query.fill.or(Some(true));
     }
-    let mut answer = app.queries.answer(&query, caller, None).await?;
+    let mut answer = app.screens.answer(&query, caller, None).await?;
     app.similar_sites.suggest(&mut answer.value, &query.site, caller).await;
     if let Some(csv) = csv {
         let facts = answer.value.facts.as_ref();

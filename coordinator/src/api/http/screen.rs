@@ -20,6 +20,6 @@ pub(super) async fn post(
     body: Body,
 ) -> Result<Response, ApiError> {
     let (screen, _memory) = read_query::<v1::Screen>(&app, &caller, &headers, body).await?;
-    let reply = app.queries.answer_screen(&screen, &caller, None).await?;
+    let reply = app.screens.answer_screen(&screen, &caller, None).await?;
     json_response(reply, |reply| serde_json::to_vec(&ScreenJson::new(reply))).await
 }
