@@ -112,7 +112,13 @@ impl CheckedQuery {
             answer = keep_viewed(asker, query, answer).await?;
         }
         if !query.versus.is_empty() {
-            Box::pin(usual::check_basis(asker, query, &mut answer.value)).await;
+            let checking = Box::pin(usual::check_basis(asker, query, &mut answer.value));
+            if self.is_in_screen || asker.is_live() {
+                checking.await;
+            } else {
+                // Past days have a longer time limit than the caller of a single query expects.
+                _ = tokio::time::timeout(asker.timeout(), checking).await;
+            }
         }
         goals::add_hints(query, asker.schema(), &mut answer.value);
         if let Some(scope) = self.link_scope {

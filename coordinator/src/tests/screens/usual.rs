@@ -1,6 +1,7 @@
 //! Comparisons with the usual. It is Sunday, 12:02:30 UTC. Clocks in Berlin went back four weeks ago.
 
 use crate::CoordinatorConfig;
+use crate::tests::support::fake_node::Behavior;
 use crate::tests::support::paused_cluster::{PausedCluster, paused_config};
 use crate::tests::support::test_cluster::{event, now, rules};
 use axum::http::Method;
@@ -163,6 +164,18 @@ async fn weeks_are_compared_by_the_clocks_of_the_site() {
     assert_eq!(site.rows(change.clone(), columns).await, ["20 20 5"]);
     change["versus"] = json!("usual:sum");
     assert_eq!(site.rows(change, columns).await, [vec!["0 0 5"; 11], vec!["20 20 5"; 14]].concat());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_comparison_does_not_wait_long_for_the_check_of_its_basis() {
+    let mut past = Past::default();
+    past.daily([7], "09:00", 1);
+    past.daily([0], "09:00", 9);
+    let site = past.serve().await;
+    site.0.nodes[0].set_behavior(Behavior::HangsOnDays);
+    let started = tokio::time::Instant::now();
+    assert_eq!(site.rows(json!({"versus": "week"}), "views versus.").await, ["9 1"]);
+    assert_eq!(started.elapsed().as_secs(), paused_config().query_timeout.as_secs());
 }
 
 #[tokio::test(start_paused = true)]

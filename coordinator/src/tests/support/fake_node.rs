@@ -54,6 +54,8 @@ pub(crate) enum Behavior {
     Slow(Duration),
     /// Never replies to queries that are not limited to a part of the values.
     HangsOnWholeSites,
+    /// Never replies to queries with steps of a day.
+    HangsOnDays,
     Fails(Status),
     NotReadyFor(Vec<u32>),
     /// Has no data, and says that it cannot read history.
@@ -304,7 +306,9 @@ impl Cluster for FakeNodeState {
         let call = if request.folds.is_empty() { NodeCall::Partial } else { NodeCall::FoldedPartial };
         let is_part =
             request.query.iter().flat_map(|query| &query.filters).any(|filter| filter.part.is_some());
+        let has_days = request.query.as_ref().is_some_and(|query| query.granularity == "1d");
         let reply = match self.enter(call).await? {
+            Behavior::HangsOnDays if has_days => future::pending().await,
             Behavior::HangsOnWholeSites if !is_part => future::pending().await,
             Behavior::NotReadyFor(lacks) => self.partial(&request, &lacks),
             Behavior::ReportsMissing(missing_nodes) => {
