@@ -3,7 +3,7 @@
 //! Owns: the facts, the rule that chooses them from a page's views (`rule`), and the plain queries that apply it (`search`, `question`).
 //! Does not own: asking and caching (`tidemark-coordinator`), fields like `url.author` (`query`).
 //!
-//! Invariant: the facts of a page are a function of its events. They depend on no range, no other page, and no stored form that keeps events.
+//! Invariant: the facts of a page are a function of its events and the date. They depend on no range, no other page, and no stored form that keeps events.
 
 mod question;
 mod rule;

@@ -101,6 +101,32 @@ fn one_sender_does_not_outvote_two_readers() {
 }
 
 #[test]
+fn open_tabs_give_one_sender_no_quorum() {
+    // A new hour, an earlier one of today and of yesterday, and a new day.
+    for (read, forged) in [(1, 0), (5, 4), (DAY + 1, DAY), (11, 10)] {
+        let mut all = events("/a", Fact::Title, &[(forged, 0..20, "Real")]);
+        for event in &mut all {
+            event.kind = "engage".to_owned();
+        }
+        let mut views = vec![(forged, 99..100, "Fake"); 30];
+        views.push((read, 0..20, "Real"));
+        all.extend(events("/a", Fact::Title, &views));
+        assert_eq!(Site::new(&all).chosen(Fact::Title), "Real", "{forged}");
+    }
+}
+
+#[test]
+fn each_question_has_a_form_with_only_the_measures_of_the_schema() {
+    let mut site = Site::new(&events("/a", Fact::Title, &[(5, 0..20, "Old"), (4, 0..10, "New")]));
+    assert_eq!(site.chosen(Fact::Title), "New");
+    let source = FactSource::new(SITE, &site.schema, Calendar::default(), now());
+    for query in site.asked {
+        let query = source.without_kinds(query.clone()).unwrap_or(query);
+        assert!(!Query::parse(&query, &site.schema, now()).unwrap().has_ad_hoc_names(), "{query:?}");
+    }
+}
+
+#[test]
 fn three_readers_decide_for_a_page_that_is_rarely_read() {
     let old = (100 * DAY, 0..40, "Old");
     assert_eq!(title(&[old.clone(), (30 * DAY, 0..1, "New"), (0, 1..3, "New")]), "New");

@@ -4,6 +4,7 @@
 //! Does not own: their order and meaning (`search`).
 //!
 //! They use measures of the schema and no filter on kinds, so that totals, the sums of earlier releases, and nodes of these releases can answer.
+//! Hours and today have no totals, so their readers are only the visitors with a view. Otherwise open tabs would give one sender a quorum.
 
 use super::rule::Tally;
 use super::{ByFact, Fact};
@@ -19,6 +20,7 @@ use v1::value::Kind;
 const FIRST_DAY: EventTime = EventTime::from_unix_ms(86_400_000);
 /// Longer lists are asked like the page of an export, which gets more rows and time, and is not ranked in a pass of its own.
 const FEW_PAGES: usize = 256;
+const VIEWERS: &str = "unique(visitor, view)";
 
 /// Views of a site, up to the end of today.
 #[derive(Debug)]
@@ -30,6 +32,8 @@ pub struct FactSource {
     pub(super) facts: Vec<Fact>,
     views: String,
     visitors: String,
+    /// False if another measure stands in for views.
+    has_views: bool,
 }
 
 /// Query of a [`Search`](super::Search).
@@ -87,6 +91,7 @@ impl FactSource {
                 .collect(),
             views: measure_name(schema, "count(view)", &Aggregate::Count),
             visitors: measure_name(schema, "unique(visitor)", &Aggregate::Unique),
+            has_views: equivalent_measure(schema, "count(view)").is_some(),
         }
     }
 
@@ -105,6 +110,15 @@ impl FactSource {
         self.views_by_url(&(FIRST_DAY..self.today().end), filter.clone())
     }
 
+    /// Returns the query of a question for data and nodes that know no kinds; `None` if it is the same.
+    pub fn without_kinds(&self, query: v1::Query) -> Option<v1::Query> {
+        if query.order_by != VIEWERS {
+            return None;
+        }
+        let measures = vec![self.views.clone(), self.visitors.clone()];
+        Some(v1::Query { measures, order_by: self.visitors.clone(), ..query })
+    }
+
     pub(super) fn step(&self, granularity: Granularity, time: EventTime) -> Range<EventTime> {
         let bucket = BucketStart::containing(time);
         self.calendar.step_start(granularity, bucket).time()..self.calendar.step_end(granularity, bucket)
@@ -121,8 +135,11 @@ impl FactSource {
         query.granularity = question.granularity.name().to_owned();
         query.group_by.extend(self.grouped_facts(question).iter().map(|fact| fact.name().to_owned()));
         if matches!(question.topic, Topic::Readers | Topic::Votes(_)) {
-            query.measures.push(self.visitors.clone());
-            query.order_by.clone_from(&self.visitors);
+            let reads_events =
+                question.granularity == Granularity::Hour || question.range.start >= self.today().start;
+            query.order_by =
+                if reads_events && self.has_views { VIEWERS.to_owned() } else { self.visitors.clone() };
+            query.measures.push(query.order_by.clone());
         }
         if question.pages.len() > FEW_PAGES {
             let part = Some("0/1".to_owned());
@@ -180,9 +197,13 @@ impl FactSource {
 
 /// Returns the measure for a definition. A schema without it, such as one of orders, has its first measure of that sort stand in.
 fn measure_name(schema: &Schema, definition: &str, sort: &Aggregate) -> String {
-    let same = Measure::from_definition(definition).and_then(|measure| schema.equivalent_measure(&measure));
+    let same = equivalent_measure(schema, definition);
     let position = same.or_else(|| schema.measures().iter().position(|measure| measure.aggregate == *sort));
     position.map_or(definition, |at| schema.measures()[at].name.as_str()).to_owned()
+}
+
+fn equivalent_measure(schema: &Schema, definition: &str) -> Option<usize> {
+    schema.equivalent_measure(&Measure::from_definition(definition)?)
 }
 
 fn text(cell: Option<&v1::Value>) -> &str {

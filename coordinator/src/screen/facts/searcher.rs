@@ -42,7 +42,7 @@ impl<'a> Searcher<'a> {
                     && running.len() < CONCURRENT_QUESTIONS
                     && let Some(question) = waiting.pop()
                 {
-                    running.push_back(ask(self.asker, search.query(&question), question));
+                    running.push_back(ask(self.asker, self.source, search.query(&question), question));
                 }
                 let Some((question, result)) = running.next().await else { break };
                 if is_too_large(&result)
@@ -99,8 +99,24 @@ impl<'a> Searcher<'a> {
 
 type Reply = Result<Held<v1::Answer>, AnswerError>;
 
-async fn ask(asker: &Asker, query: v1::Query, question: Question) -> (Question, Reply) {
-    (question, asker.ask_uncached(&query).await)
+async fn ask(asker: &Asker, source: &FactSource, query: v1::Query, question: Question) -> (Question, Reply) {
+    let mut result = asker.ask_uncached(&query).await;
+    if may_lack_kinds(&result)
+        && let Some(query) = source.without_kinds(query)
+    {
+        result = asker.ask_uncached(&query).await;
+    }
+    (question, result)
+}
+
+/// Nodes before 0.4.0 refuse a measure outside the schema, and their sums leave a gap.
+fn may_lack_kinds(result: &Reply) -> bool {
+    match result {
+        Ok(answer) => answer.value.facts.as_ref().is_some_and(|facts| {
+            !facts.complete && facts.missing.iter().all(|missing| missing.cause() != Cause::TimedOut)
+        }),
+        Err(error) => matches!(error, AnswerError::Refused { .. }) && error.retry_after().is_none(),
+    }
 }
 
 fn is_too_large(result: &Reply) -> bool {
