@@ -330,9 +330,12 @@ impl Asker {
             turn
         };
         let waiting = self.screens().past.reads.turn(self.job().reader());
-        let remaining = self.evaluation.time_limit.saturating_sub(self.evaluation.started.elapsed());
-        timeout(remaining, turn.get_or_init(|| waiting)).await.ok()?;
+        timeout(self.remaining(), turn.get_or_init(|| waiting)).await.ok()?;
         Some(turn)
+    }
+
+    fn remaining(&self) -> Duration {
+        self.evaluation.time_limit.saturating_sub(self.evaluation.started.elapsed())
     }
 
     fn keep<F: Form>(&self, Held { value, lease, .. }: Held<F>) -> Arc<Answered<F>> {
@@ -365,11 +368,17 @@ impl Asker {
             kind: TypeId::of::<T>(),
             name,
         };
-        let load = Box::pin(async move {
+        let mut load: BoxFuture<'_, Result<Loaded<AnyValue>, AnswerError>> = Box::pin(async move {
             let Loaded { value, bytes, is_lasting } = load.await?;
             Ok(Loaded { value: Arc::new(value) as AnyValue, bytes, is_lasting })
         });
-        downcast(self.screens().past.get_or_load(key, stamp, load).await?)
+        let sharing = self.screens().past.get_or_load(key, stamp, Box::pin(&mut load));
+        let shared = timeout(self.remaining(), sharing).await;
+        // The load of another reader may have more time. The own one then reports the gaps.
+        downcast(match shared {
+            Ok(value) => value?,
+            Err(_) => load.await?.value,
+        })
     }
 }
 

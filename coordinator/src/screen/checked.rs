@@ -7,7 +7,7 @@
 
 use super::references::{self, Reference};
 use super::repeats::Repeats;
-use super::{Asker, ScreenService, add_gaps, goals, is_lasting, usual};
+use super::{Asker, ScreenService, add_gaps, goals, usual};
 use crate::admission::{Held, rows_bytes, run_in_place};
 use crate::query::link_scope::{LinkQuery, LinkScope, redact_error};
 use crate::query::{AnswerError, RefreshCache, has_long_range, request_bytes, stand_in};
@@ -17,6 +17,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_model::query::SiteSelection;
+use tidemark_model::usual::USUAL;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 
@@ -113,7 +114,7 @@ impl CheckedQuery {
         }
         if !query.versus.is_empty() {
             let checking = Box::pin(usual::check_basis(asker, query, &mut answer.value));
-            if self.is_in_screen || asker.is_live() {
+            if self.is_in_screen {
                 checking.await;
             } else {
                 // Past days have a longer time limit than the caller of a single query expects.
@@ -121,6 +122,8 @@ impl CheckedQuery {
             }
         }
         goals::add_hints(query, asker.schema(), &mut answer.value);
+        // Before the redaction, which hides the causes of gaps.
+        asker.poll_unless_lasting(answer.value.facts.as_ref());
         if let Some(scope) = self.link_scope {
             answer.value = scope.redact_answer(answer.value);
         }
@@ -139,11 +142,14 @@ pub(crate) struct LiveQuery {
     cache: RefreshCache,
     /// Those of all inner queries.
     repeats: Arc<Repeats>,
+    /// True until the first answer of a query that needs earlier weeks or other stories.
+    is_cold: bool,
 }
 
 impl LiveQuery {
     pub(crate) fn new(checked: CheckedQuery) -> Self {
-        Self { checked, cache: RefreshCache::default(), repeats: Arc::default() }
+        let is_cold = checked.wire.versus.starts_with(USUAL);
+        Self { checked, is_cold, cache: RefreshCache::default(), repeats: Arc::default() }
     }
 
     /// Answers again. Returns `None` if the answer is known to be the last one.
@@ -159,6 +165,7 @@ impl LiveQuery {
             self.checked.compose(&asker, sources).await.map(Some)
         };
         self.repeats.drop_unused();
+        self.is_cold &= answer.is_err();
         answer.map_err(|error| self.checked.redact(error))
     }
 
@@ -170,10 +177,9 @@ impl LiveQuery {
         let Some(answer) = refreshed else { return Ok(None) };
         asker.poll_unless_lasting(answer.value.facts.as_ref());
         let answer = self.checked.finish(asker, query, answer).await?;
-        if self.checked.link_scope.is_some()
-            && answer.value.facts.as_ref().is_none_or(|facts| !facts.complete)
-        {
-            // The next attempt can give more rows from the same partials.
+        let has_further_queries = self.checked.link_scope.is_some() || !query.versus.is_empty();
+        if has_further_queries && self.repeats.needs_polling.load(Ordering::Relaxed) {
+            // The next attempt can give more rows or facts from the same partials.
             self.cache.forget_answer();
         }
         Ok(Some(answer))
@@ -187,15 +193,12 @@ impl LiveQuery {
 
     /// Returns true if the answer that was just returned can change without a notification from the own nodes.
     pub(crate) fn needs_polling(&self, answer: &v1::Answer) -> bool {
-        let is_final = answer
-            .facts
-            .as_ref()
-            .is_some_and(|facts| is_lasting(facts) && (facts.complete || self.checked.is_in_screen));
+        let is_final = self.checked.is_in_screen || answer.facts.as_ref().is_some_and(|facts| facts.complete);
         self.repeats.needs_polling.swap(false, Ordering::Relaxed) || !is_final
     }
 
     pub(crate) fn is_slow(&self) -> bool {
-        self.checked.is_long || self.cache.is_slow()
+        self.checked.is_long || self.is_cold || self.cache.is_slow()
     }
 }
 

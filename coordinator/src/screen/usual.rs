@@ -44,10 +44,12 @@ pub(super) async fn answer(asker: &Asker, wire: &v1::Query) -> Result<v1::Answer
 pub(super) async fn check_basis(asker: &Asker, wire: &v1::Query, answer: &mut v1::Answer) {
     let Ok(query) = asker.parse(wire) else { return };
     let Some(doubt) = Doubt::raise(wire, &query, asker.schema(), answer) else { return };
-    if let Ok(days) = asker.ask(&doubt.days_query).await
-        && Completeness::from(&days) != Completeness::Unavailable
-    {
-        answer.facts.get_or_insert_default().versus_hardly_counted = doubt.is_confirmed_by(&days);
+    match asker.ask(&doubt.days_query).await {
+        Ok(days) if Completeness::from(&days) != Completeness::Unavailable => {
+            answer.facts.get_or_insert_default().versus_hardly_counted = doubt.is_confirmed_by(&days);
+        }
+        Err(error) if error.retry_after().is_none() => {}
+        _ => asker.repeat_soon(),
     }
 }
 
