@@ -6,9 +6,10 @@
 use crate::commands::query::condition;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::list::ListDimension;
-use tidemark_model::data::schema::ACTIVE;
+use tidemark_model::data::schema::{ACTIVE, Schema};
 use tidemark_model::query::MAX_LIMIT;
 use tidemark_model::query::stories::fields::FactField;
+use tidemark_model::query::stories::goal::has_goal;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -99,7 +100,11 @@ impl WatchModel {
 
     /// Returns the query, and the one for sparklines as the second if there are any.
     pub(super) fn queries(&self) -> Vec<v1::Query> {
-        [Some(self.query.clone()), self.trend_query()].into_iter().flatten().collect()
+        [Some(self.query.clone()), self.trend_query()]
+            .into_iter()
+            .flatten()
+            .map(with_default_measure)
+            .collect()
     }
 
     fn trend_query(&self) -> Option<v1::Query> {
@@ -134,7 +139,7 @@ impl WatchModel {
         })
     }
 
-    /// Returns `None` for the default measure, which the coordinator chooses: a goal has another one.
+    /// Returns `None` for the default measure.
     fn order_measure(&self) -> Option<&String> {
         if self.query.order_by.is_empty() { self.query.measures.first() } else { Some(&self.query.order_by) }
     }
@@ -334,6 +339,14 @@ impl WatchModel {
         self.query.filters.pop();
         self.reset()
     }
+}
+
+/// Asks for views if a query names no measure. For a goal, the coordinator chooses its conversions.
+fn with_default_measure(mut query: v1::Query) -> v1::Query {
+    if query.measures.is_empty() && !has_goal(&query, &Schema::default()) {
+        query.measures.push("views".to_owned());
+    }
+    query
 }
 
 /// Returns the texts that identify a row.

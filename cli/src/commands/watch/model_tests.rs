@@ -160,6 +160,7 @@ fn the_selection_follows_its_row() {
 #[test]
 fn a_typed_goal_gets_its_default_measure_in_the_table_and_the_trend() {
     let mut model = WatchModel::new(v1::Query::default());
+    assert!(model.queries().iter().all(|query| query.measures == ["views"]));
     keys(&mut model, "s/goal=Subscriptions");
     assert_eq!(model.key(Key::Enter), Effect::Subscribe);
     let queries = model.queries();
