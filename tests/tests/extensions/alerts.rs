@@ -130,7 +130,7 @@ async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiv
     // The views of two days ago are those of another weekday. Counting began 36 days ago, in the middle of the day.
     for (days, count) in [(1, 60), (2, 500), (8, 110), (15, 130), (29, 120), (36, 40)] {
         for mut event in views("/", count, days_ago(days)) {
-            event["dimensions"] = json!({ "source": "Bing" });
+            event["dimensions"] = json!({ "source": "Bing", "published_at": "2026-02-01T08:00:00Z" });
             events.push(event);
         }
     }

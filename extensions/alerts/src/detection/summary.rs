@@ -55,6 +55,13 @@ impl SummaryInterval {
         }
     }
 
+    pub(crate) const fn granularity(self) -> Granularity {
+        match self {
+            Self::Daily => Granularity::Day,
+            Self::Weekly => Granularity::Week,
+        }
+    }
+
     /// Returns the last period whose summary became due until `now`.
     pub fn last_due(self, now: EventTime, calendar: &Calendar) -> SummaryPeriod {
         let is_due = calendar.minute_of_day(now) >= SENT_AT_MINUTE;
@@ -65,10 +72,7 @@ impl SummaryInterval {
 
     /// Returns the last period that ended until `now`.
     pub fn last_ended(self, now: EventTime, calendar: &Calendar) -> SummaryPeriod {
-        let granularity = match self {
-            Self::Daily => Granularity::Day,
-            Self::Weekly => Granularity::Week,
-        };
+        let granularity = self.granularity();
         let start = |time| calendar.step_start(granularity, BucketStart::containing(time)).time();
         let to = start(now);
         SummaryPeriod { from: start(to.minus(Duration::from_secs(1))), to }

@@ -62,9 +62,8 @@ struct Usual {
 }
 
 impl Compared {
-    /// Returns the median of earlier weeks.
     fn median(&self) -> Option<u64> {
-        self.usual.filter(|usual| usual.story_views.is_none()).map(|usual| usual.median)
+        self.usual.map(|usual| usual.median)
     }
 
     fn verdict(&self) -> Option<&'static str> {
@@ -76,6 +75,8 @@ impl Compared {
 struct TopEntry {
     views: Compared,
     headline: Option<String>,
+    /// Median of earlier weeks. A story has it too, although its verdict is by age.
+    median: Option<u64>,
 }
 
 /// Reason to send a summary.
@@ -122,10 +123,10 @@ impl Summary {
             });
             totals.insert(total.name.clone(), numbers);
         }
-        let entry = |TopEntry { views, headline }: &TopEntry| {
+        let entry = |TopEntry { views, headline, median }: &TopEntry| {
             json!({
                 group(&self.site): views.name, "views": views.value, "aWeekEarlier": views.week_earlier,
-                "usual": views.median(), "verdict": views.verdict(), "title": headline,
+                "usual": median, "verdict": views.verdict(), "title": headline,
                 "link": self.entry_link(&views.name, dashboard).map(String::from),
             })
         };

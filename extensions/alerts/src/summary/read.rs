@@ -52,6 +52,7 @@ impl Summary {
         let entries = top.iter().map(|row| TopEntry {
             views: Compared::new(row.text(group(site)), row.count(VIEWS)),
             headline: pages::headline(row.text(HEADLINE)),
+            median: None,
         });
         let summary = Self {
             site: site.to_owned(),
@@ -108,7 +109,11 @@ impl Summary {
         list.filters.push(one_of(field, self.top.iter().map(|entry| entry.views.name.clone()).collect()));
         let usual = ask_versus(api, &list, USUAL).await?;
         let last_week = ask_versus(api, &list, "week").await?;
-        for TopEntry { views, .. } in &mut self.top {
+        // As one time step, the period stands beside earlier weeks for stories as well.
+        list.granularity = self.interval.granularity().name().to_owned();
+        let weeks = ask_versus(api, &list, USUAL).await?;
+        for TopEntry { views, median, .. } in &mut self.top {
+            *median = weeks.find(field, &views.name).and_then(|row| row.number(&Part::Usual.column(VIEWS)));
             views.week_earlier = last_week.find(field, &views.name).map(|row| row.count("versus.views"));
             views.usual = usual.find(field, &views.name).and_then(|row| Usual::read(row, VIEWS));
         }

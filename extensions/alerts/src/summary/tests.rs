@@ -19,8 +19,11 @@ fn usual(median: u64, verdict: &str) -> Usual {
 
 /// Returns a Monday with 1,200 views.
 fn monday(usual: Option<Usual>) -> Summary {
-    let entry =
-        |url, headline: &str| TopEntry { views: compared(url, 1, None), headline: Some(headline.into()) };
+    let entry = |url, headline: &str| TopEntry {
+        views: compared(url, 1, None),
+        headline: Some(headline.into()),
+        median: None,
+    };
     Summary {
         site: "example.com".to_owned(),
         calendar: Calendar::default(),
@@ -78,7 +81,7 @@ fn a_day_is_compared_with_the_usual_and_says_if_there_are_too_few_weeks() {
 #[test]
 fn a_story_is_compared_by_its_views_since_publication() {
     let by_age = Usual { story_views: Some(900), ..usual(300, "better") };
-    let top = vec![TopEntry { views: compared("/storm", 200, Some(by_age)), headline: None }];
+    let top = vec![TopEntry { views: compared("/storm", 200, Some(by_age)), headline: None, median: None }];
     let message = message_of(&Summary { top, ..monday(None) }, Occasion::Due);
     assert!(
         message.text().contains("200 views, better than usual for its age (+200%)"),
@@ -116,7 +119,7 @@ fn a_week_of_all_sites_links_to_the_numbers_of_each() {
         site: ALL_SITES.to_owned(),
         interval: SummaryInterval::Weekly,
         period: SummaryPeriod { from: at("2026-12-14T00:00:00Z"), to: at("2026-12-21T00:00:00Z") },
-        top: vec![TopEntry { views: compared("a.example", 5, None), headline: None }],
+        top: vec![TopEntry { views: compared("a.example", 5, None), headline: None, median: None }],
         ..monday(None)
     };
     let message = message_of(&week, Occasion::Due);
