@@ -18,7 +18,7 @@ function story(title: string, author: string, section: string, tag: string, publ
 }
 
 /**
- * Today: 88 views of stories that are read now, 221 of older stories and 6 of /thanks, by 309 visitors.
+ * Today: 88 views of stories that are read now, 221 of older pages and 6 of /thanks, by 309 visitors.
  * Six of them subscribe, one twice. The same weekdays before had 1,000 (last week), 110, 100, 90 and 80 views.
  */
 function events(now: number): Event[] {
@@ -88,8 +88,9 @@ function events(now: number): Event[] {
       time: now,
       dimensions: { ...derby, ...from("Newsletter", "/derby"), ...loyal },
     }),
-    // Counting begins with the first story. The others have 10, 12, ... 30 views.
-    ...older("/first", 1, now - 8 * HOUR),
+    // This view proves that the older stories were counted from their start. As a story, it would be their peer only at some hours.
+    { url: "/first", visitor: "/first 0", time: now - 8 * HOUR },
+    // 10, 12, ... 30 views.
     ...Array.from({ length: 11 }, (_, n) => older(`/older/${n}`, 10 + 2 * n, now - 5 * HOUR)).flat(),
     ...[0, 1, 2].flatMap((n) => buy(`budget ${n}`, "/budget", "Google", "/")),
     ...buy("budget 0", "/budget", "Google", "/").slice(1),
