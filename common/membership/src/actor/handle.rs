@@ -88,7 +88,12 @@ impl Membership {
         let knew_others = !state.nodes.is_empty();
         let persisted = config.folder.clone().map(|folder| {
             let (sender, receiver) = watch::channel(state);
-            tokio::spawn(persister::run(folder, receiver, stored));
+            // The port stays taken until the last write, so that a successor in this process has the folder to itself.
+            let port = Arc::clone(&parts.datagrams);
+            tokio::spawn(async move {
+                persister::run(folder, receiver, stored).await;
+                drop(port);
+            });
             sender
         });
         let own = config.gossip.to_string();
