@@ -25,7 +25,7 @@ static SET_BITS: [([u32; 8], u8); 256] = {
 };
 
 /// Set of the positions below a length. It also has a word for the position at that length.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Bitmap(Vec<u64>);
 
 impl Bitmap {
@@ -48,6 +48,14 @@ impl Bitmap {
         Self(words)
     }
 
+    /// The same for a test without vector instructions. Its results stay in a register: reading eight single bytes as a word stalls the processor.
+    pub(super) fn from_lookups<T: Copy>(values: &[T], passes: impl Fn(T) -> bool) -> Self {
+        let word =
+            |values: &[T]| values.iter().rfold(0_u64, |word, &value| word << 1 | u64::from(passes(value)));
+        let (whole, rest) = values.as_chunks::<WORD>();
+        Self(whole.iter().map(|values| word(values)).chain([word(rest)]).collect())
+    }
+
     pub(super) fn insert(&mut self, positions: Range<usize>) {
         let first = positions.start / WORD;
         let last = positions.end / WORD;
@@ -64,6 +72,12 @@ impl Bitmap {
         }
     }
 
+    pub(super) fn unite(&mut self, other: &Self) {
+        for (word, other) in self.0.iter_mut().zip(&other.0) {
+            *word |= other;
+        }
+    }
+
     pub(super) fn subtract(&mut self, other: &Self) {
         for (word, other) in self.0.iter_mut().zip(&other.0) {
             *word &= !other;
@@ -72,6 +86,10 @@ impl Bitmap {
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.iter().all(|&word| word == 0)
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        size_of_val(self.0.as_slice())
     }
 
     pub(super) fn count(&self) -> usize {

@@ -20,6 +20,9 @@ const MAX_RATIO: u64 = 32 << 10;
 /// Room for a text with its length. URLs are the longest ones.
 const MAX_BYTES_PER_TEXT: u64 = 2 * MAX_URL_BYTES as u64;
 
+/// Size from which a plane is worth a code of its own.
+const LARGE_PLANE_BYTES: usize = 4 << 10;
+
 const MALFORMED: &str = "a chunk is malformed";
 
 /// Returns the size of a chunk before compression; `None` if it cannot have the size that it states.
@@ -51,6 +54,9 @@ impl Encoder {
         for byte in 0..width {
             planes.extend(numbers.iter().map(|number| (number >> (8 * byte)) as u8));
         }
+        if width > 1 && numbers.len() >= LARGE_PLANE_BYTES {
+            return Ok(shorter_form(&planes, &self.0.compress_parts(&planes, numbers.len())?));
+        }
         self.chunk(&planes, Content::Numbers)
     }
 
@@ -76,14 +82,18 @@ impl Encoder {
     }
 
     fn chunk(&mut self, bytes: &[u8], content: Content) -> io::Result<Vec<u8>> {
-        let mut chunk = Vec::new();
-        if !bytes.is_empty() {
-            let compressed = self.0.compress(bytes, content)?;
-            encode_varint(bytes.len() as u64, &mut chunk);
-            chunk.extend_from_slice(if compressed.len() < bytes.len() { &compressed } else { bytes });
+        if bytes.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(chunk)
+        Ok(shorter_form(bytes, &self.0.compress(bytes, content)?))
     }
+}
+
+fn shorter_form(bytes: &[u8], compressed: &[u8]) -> Vec<u8> {
+    let mut chunk = Vec::new();
+    encode_varint(bytes.len() as u64, &mut chunk);
+    chunk.extend_from_slice(if compressed.len() < bytes.len() { compressed } else { bytes });
+    chunk
 }
 
 pub(super) struct Decoder(zstd::bulk::Decompressor<'static>);
@@ -177,6 +187,17 @@ mod tests {
             encode_varint(size, &mut chunk);
             chunk.resize(chunk.len() + (64 << 10), 0);
             assert_eq!(plain_bytes(&chunk).is_some(), is_possible);
+        }
+    }
+
+    #[test]
+    fn planes_with_their_own_blocks_come_back() {
+        let mut encoder = Encoder::new().unwrap();
+        for len in [LARGE_PLANE_BYTES, LARGE_PLANE_BYTES - 1, 140_000] {
+            let numbers: Vec<u64> = (0..len as u64).map(|at| at * at % 70_001).collect();
+            let chunk = encoder.numbers(&numbers).unwrap();
+            assert!(chunk.len() < 3 * len);
+            assert!(Decoder::new().unwrap().numbers(&chunk, len).unwrap().to_wide() == numbers);
         }
     }
 

@@ -7,6 +7,9 @@ use super::bitmap::Bitmap;
 use std::ops::{BitOrAssign, Range, Shl};
 use std::sync::Arc;
 
+/// Numbers up to which a search for each is faster than a lookup for each position.
+const FEW_NUMBERS: usize = 4;
+
 /// Some consecutive numbers of a chunk. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Numbers {
@@ -91,20 +94,35 @@ impl Numbers {
 
     /// Returns the positions of some of the numbers below `count`; `None` if the numbers have more than 32 bits. `wanted` ascends.
     pub(super) fn find_all(&self, wanted: &[u32], count: usize) -> Option<Bitmap> {
-        if let [only] = *wanted {
-            return Some(self.find(only));
+        if wanted.len() <= FEW_NUMBERS.min(count / 2) {
+            return Some(self.find_each(wanted.iter().copied()));
         }
-        if wanted.len() + 1 == count {
-            let excluded = (0_u32..).zip(wanted).take_while(|(at, number)| at == *number).count();
-            let mut positions = Bitmap::full(self.range.len());
-            positions.subtract(&self.find(excluded as u32));
-            return Some(positions);
-        }
-        let mut is_wanted = vec![false; count];
+        let mut is_wanted = vec![false; count.max(1 << u8::BITS)];
         for &number in wanted {
             is_wanted[number as usize] = true;
         }
-        Some(Bitmap::from_values(&self.to_narrow()?, |number| is_wanted.get(number as usize) == Some(&true)))
+        if count - wanted.len() <= FEW_NUMBERS {
+            let mut positions = Bitmap::full(self.range.len());
+            positions
+                .subtract(&self.find_each((0..count as u32).filter(|&number| !is_wanted[number as usize])));
+            return Some(positions);
+        }
+        if let ([plane], Some(by_byte)) =
+            (&self.planes().collect::<Vec<_>>()[..], is_wanted.first_chunk::<256>())
+        {
+            return Some(Bitmap::from_lookups(plane, |byte| by_byte[usize::from(byte)]));
+        }
+        Some(Bitmap::from_lookups(&self.to_narrow()?, |number| {
+            is_wanted.get(number as usize).copied().unwrap_or(false)
+        }))
+    }
+
+    fn find_each(&self, numbers: impl Iterator<Item = u32>) -> Bitmap {
+        let mut positions = Bitmap::empty(self.range.len());
+        for number in numbers {
+            positions.unite(&self.find(number));
+        }
+        positions
     }
 
     fn planes(&self) -> impl ExactSizeIterator<Item = &[u8]> {
@@ -163,7 +181,7 @@ mod tests {
         fn planes_are_filtered_and_gathered_like_plain_numbers(
             small in prop::collection::vec(0..5_u64, 1..200),
             factor in prop::sample::select(vec![0_u64, 1, 128]),
-            listed in prop::collection::vec(prop::sample::select(vec![0_u32, 1, 2, 128, 256, 512]), 0..3),
+            listed in prop::collection::vec(prop::sample::select(vec![0_u32, 1, 2, 5, 6, 128, 256, 512]), 0..12),
             is_negated: bool,
         ) {
             let plain: Vec<u64> = small.iter().map(|number| number * factor).collect();

@@ -3,6 +3,7 @@
 //! Owns: reading the source that the planner chose for each slice, and the facts of that read.
 //! Does not own: the choice (`plan`), the order of the work (`batch`), single events (`events`), totals (`totals`), the rows of a site (`rows`).
 
+mod event_rows;
 mod events;
 mod filters;
 mod rows;

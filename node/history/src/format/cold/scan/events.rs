@@ -1,6 +1,7 @@
 //! Scans the events of a slice: selects them, finds their rows, and adds them to the measures.
 
 use super::SiteScan;
+use super::event_rows::EventRows;
 use super::filters::Condition;
 use super::selection::{KeyCounts, Selection};
 use crate::format::SegmentError;
@@ -10,18 +11,11 @@ use crate::format::cold::numbers::gather;
 use crate::format::cold::section::SharedList;
 use crate::format::cold::slice::KIND;
 use std::collections::{BTreeMap, BTreeSet};
-use tidemark_model::data::allowance::MemoryMeter;
-use tidemark_model::data::measure::distribution::Distribution;
-use tidemark_model::data::measure::unique::{PendingHashes, Unique};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::TextList as _;
 use tidemark_model::data::schema::Aggregate;
 use tidemark_model::query::scan::Groups;
 
-/// Events per row from which visitors are gathered by row first. A set that takes them one by one sorts them several times.
-const MANY_EVENTS_PER_ROW: usize = 16;
-/// Adjacent events of one row from which their values are recorded together.
-const LONG_RUN: usize = 1_024;
 /// Temporary bytes for each selected event: at least, and for each field of the request.
 const SCRATCH_BYTES: usize = 16;
 const SCRATCH_BYTES_PER_FIELD: usize = 4;
@@ -59,7 +53,9 @@ impl SiteScan<'_, '_> {
                 self.filter(&mut events, condition, slice, place)?;
             }
             if !events.is_empty() {
-                self.add_selection(&Selection::new(slice, place, events), &measures)?;
+                let selected = self.filters.take_selection(events, place);
+                self.add_selection(&Selection::new(slice, place, &selected), &measures)?;
+                plan.allowed(self.filters.keep_selection(selected))?;
             }
         }
         Ok(place.events.range.len())
@@ -112,18 +108,18 @@ impl SiteScan<'_, '_> {
         let _scratch = plan.allowed(plan.allowance.reserve(events.len * event_bytes))?;
         let only_counts =
             measures.iter().all(|&at| plan.measures[at].definition.aggregate == Aggregate::Count);
-        // Without `counts`, there is a row for each event.
-        let (rows, counts) = match (plan.only_span(events.slice), &self.grouped_fields()[..]) {
-            (Some(span), []) if only_counts => {
-                (vec![self.state.rows.row(span, &[])], Some(vec![events.len as u32]))
-            }
-            (Some(span), []) => (vec![self.state.rows.row(span, &[]); events.len], None),
-            (Some(span), &[field]) if only_counts => {
+        let rows = match (plan.only_span(events.slice), &self.grouped_fields()[..]) {
+            (Some(span), []) => EventRows::Runs {
+                rows: vec![self.state.rows.row(span, &[])],
+                counts: vec![events.len as u32],
+            },
+            // Counts do not depend on the order of the events.
+            (Some(span), &[field]) if only_counts || events.are_sorted_by(field) => {
                 let KeyCounts { keys, counts } = events.count_by_key(self.section, field)?;
-                (self.rows_of_keys(span, events.slice, field, &keys)?, Some(counts))
+                EventRows::Runs { rows: self.rows_of_keys(span, events.slice, field, &keys)?, counts }
             }
-            (Some(span), &[field]) => (self.rows_by_field(span, events, field)?, None),
-            (_, grouped) => (self.rows_by_fields(events, grouped)?, None),
+            (Some(span), &[field]) => EventRows::Single(self.rows_by_field(span, events, field)?),
+            (_, grouped) => EventRows::Single(self.rows_by_fields(events, grouped)?),
         };
         plan.allowed(self.state.rows.reserve())?;
         for (at, (column, pending)) in
@@ -132,20 +128,15 @@ impl SiteScan<'_, '_> {
             plan.check()?;
             let value = plan.value_of(&plan.measures[at].definition);
             let values = value.map(|value| events.values(self.section, value)).transpose()?;
-            match (column, values.as_deref(), &counts) {
-                (_, Some([]), _) => {}
-                (MeasureColumn::Integers(sums), None, Some(counts)) => {
-                    add_amounts(&rows, counts.iter().map(|&count| u64::from(count)), sums);
+            match (column, values.as_deref()) {
+                (_, Some([])) => {}
+                (MeasureColumn::Integers(sums), None) => rows.count(sums),
+                (MeasureColumn::Integers(sums), Some(values)) => rows.add_values(values, sums),
+                (MeasureColumn::Distributions(distributions), values) => {
+                    rows.record_values(values.unwrap_or_default(), distributions, pending.memory());
                 }
-                (MeasureColumn::Integers(sums), None, None) => add_amounts(&rows, std::iter::repeat(1), sums),
-                (MeasureColumn::Integers(sums), Some(values), _) => {
-                    add_amounts(&rows, values.iter().map(|plus_one| plus_one.saturating_sub(1)), sums);
-                }
-                (MeasureColumn::Distributions(distributions), values, _) => {
-                    record_values(&rows, values.unwrap_or_default(), distributions, pending.memory());
-                }
-                (MeasureColumn::Uniques(sets), ..) => {
-                    add_visitors(&rows, &events.visitors(self.section)?, sets, pending)
+                (MeasureColumn::Uniques(sets), _) => {
+                    rows.add_visitors(events.visitors(self.section)?, sets, pending)
                 }
             }
         }
@@ -258,52 +249,5 @@ impl SiteScan<'_, '_> {
             rows.resize(last as usize + 1, self.state.rows.row(span, &key));
         }
         Some(rows)
-    }
-}
-
-/// Adds an amount for each entry of `rows`. [`NO_ROW`] is beyond all rows.
-fn add_amounts(rows: &[u32], amounts: impl Iterator<Item = u64>, sums: &mut [u64]) {
-    for (&row, amount) in rows.iter().zip(amounts) {
-        if let Some(sum) = sums.get_mut(row as usize) {
-            *sum = sum.saturating_add(amount);
-        }
-    }
-}
-
-fn record_values(
-    rows: &[u32],
-    plus_one: &[u64],
-    distributions: &mut [Distribution],
-    memory: &mut MemoryMeter,
-) {
-    let mut start = 0;
-    for run in rows.chunk_by(|a, b| a == b) {
-        let values = plus_one[start..][..run.len()].iter().filter_map(|plus_one| plus_one.checked_sub(1));
-        start += run.len();
-        let Some(distribution) = distributions.get_mut(run[0] as usize) else { continue };
-        memory.track(distribution, Distribution::heap_bytes, |distribution| {
-            if run.len() >= LONG_RUN {
-                distribution.record_all(values.collect());
-            } else {
-                for value in values {
-                    distribution.record(value);
-                }
-            }
-        });
-    }
-}
-
-fn add_visitors(rows: &[u32], hashes: &[u64], sets: &mut [Unique], pending: &mut PendingHashes) {
-    let gathered_rows = if rows.len() >= sets.len() * MANY_EVENTS_PER_ROW { sets.len() } else { 0 };
-    let mut by_row = vec![Vec::new(); gathered_rows];
-    for (&row, &hash) in rows.iter().zip(hashes).filter(|&(&row, &hash)| row != NO_ROW && hash != 0) {
-        match (&mut sets[row as usize], by_row.get_mut(row as usize)) {
-            (set @ Unique::Registers(_), _) => set.insert(hash),
-            (_, Some(gathered)) => gathered.push(hash),
-            (_, None) => pending.insert(sets, row, hash),
-        }
-    }
-    for (row, hashes) in (0..).zip(by_row) {
-        pending.insert_all(sets, row, hashes);
     }
 }

@@ -4,6 +4,7 @@
 //! Does not own: testing the texts (`texts`).
 
 use super::SiteScan;
+use super::selection::SelectedEvents;
 use crate::format::SegmentError;
 use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::{EventColumn, EventsPlace, IndexedSlice};
@@ -12,8 +13,11 @@ use crate::format::cold::section::NO_KEY;
 use crate::format::cold::slice::URL;
 use crate::reader::ShardSet;
 use std::sync::Arc;
-use tidemark_model::data::allowance::{Allowance, MemoryMeter};
+use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
 use tidemark_model::query::Predicate;
+
+/// Size of the selections of a slice that are kept for further requests.
+const MAX_SELECTION_BYTES: usize = 4 << 20;
 
 /// By text of a field: true if a request includes it. Not set if it includes all.
 pub(super) type PassingTexts = Option<Arc<Vec<bool>>>;
@@ -56,14 +60,42 @@ pub(super) struct SharedFilters<'a> {
     texts: Vec<(TextFilter<'a>, PassingTexts)>,
     events: Vec<PassingEvents>,
     events_memory: MemoryMeter,
+    /// The least recently used one is first.
+    selections: Vec<SelectedEvents>,
+    selections_memory: MemoryMeter,
 }
 
 impl SharedFilters<'_> {
     pub(super) fn new(allowance: &Allowance) -> Self {
-        Self { texts: Vec::new(), events: Vec::new(), events_memory: allowance.meter() }
+        Self {
+            texts: Vec::new(),
+            events: Vec::new(),
+            events_memory: allowance.meter(),
+            selections: Vec::new(),
+            selections_memory: allowance.meter(),
+        }
+    }
+
+    /// Takes the selection of these events that an earlier request has left, or makes it.
+    pub(super) fn take_selection(&mut self, events: Bitmap, place: &EventsPlace) -> SelectedEvents {
+        match self.selections.iter().position(|selected| selected.are(&events, place)) {
+            Some(position) => self.selections.remove(position),
+            None => SelectedEvents::new(events, place),
+        }
+    }
+
+    pub(super) fn keep_selection(&mut self, selected: SelectedEvents) -> Result<(), Stopped> {
+        self.selections.push(selected);
+        let mut bytes: usize = self.selections.iter().map(SelectedEvents::heap_bytes).sum();
+        while bytes > MAX_SELECTION_BYTES {
+            bytes -= self.selections.remove(0).heap_bytes();
+        }
+        self.selections_memory.set(bytes)
     }
 
     pub(super) fn end_slice(&mut self) {
+        self.selections.clear();
+        self.selections_memory.subtract(self.selections_memory.bytes());
         self.events.clear();
         self.events_memory.subtract(self.events_memory.bytes());
     }

@@ -18,12 +18,47 @@ pub(super) struct Selection<'a> {
     pub(super) slice: &'a IndexedSlice,
     pub(super) len: usize,
     place: &'a EventsPlace,
+    shared: &'a SelectedEvents,
+}
+
+/// Events, and all that requests with the same selection compute only once.
+pub(super) struct SelectedEvents {
+    len: usize,
     events: Bitmap,
+    are_rare: bool,
     /// Counts of all events, and counts by URL, need no positions.
     positions: OnceCell<Vec<u32>>,
+    urls: OnceCell<KeyCounts>,
+    visitors: OnceCell<Vec<u64>>,
+}
+
+impl SelectedEvents {
+    pub(super) fn new(events: Bitmap, place: &EventsPlace) -> Self {
+        Self {
+            len: events.count(),
+            events,
+            are_rare: place.is_rare(),
+            positions: OnceCell::new(),
+            urls: OnceCell::new(),
+            visitors: OnceCell::new(),
+        }
+    }
+
+    pub(super) fn are(&self, events: &Bitmap, place: &EventsPlace) -> bool {
+        self.are_rare == place.is_rare() && self.events == *events
+    }
+
+    /// Returns the size of the bitmap and of the lists that are computed so far.
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.events.heap_bytes()
+            + self.positions.get().map_or(0, |positions| size_of_val(positions.as_slice()))
+            + self.urls.get().map_or(0, |urls| 2 * size_of_val(urls.keys.as_slice()))
+            + self.visitors.get().map_or(0, |visitors| size_of_val(visitors.as_slice()))
+    }
 }
 
 /// The keys that some events have, ascending, and the number of events of each.
+#[derive(Clone, Default)]
 pub(super) struct KeyCounts {
     pub(super) keys: Vec<u32>,
     pub(super) counts: Vec<u32>,
@@ -34,11 +69,29 @@ impl KeyCounts {
         let keys = Bitmap::from_values(by_key, |count| count > 0).positions();
         Self { counts: gather(by_key, &keys), keys }
     }
+
+    /// Counts ascending events, which are before the last one of the ends of all keys.
+    fn search_runs(ends: &[u32], mut events: &[u32]) -> Self {
+        let mut runs = Self::default();
+        while let Some(&first) = events.first() {
+            let key = ends.partition_point(|&end| end <= first);
+            let count = events.iter().take_while(|&&event| event < ends[key]).count();
+            runs.keys.push(key as u32);
+            runs.counts.push(count as u32);
+            events = &events[count..];
+        }
+        runs
+    }
 }
 
 impl<'a> Selection<'a> {
-    pub(super) fn new(slice: &'a IndexedSlice, place: &'a EventsPlace, events: Bitmap) -> Self {
-        Self { slice, len: events.count(), place, events, positions: OnceCell::new() }
+    pub(super) fn new(slice: &'a IndexedSlice, place: &'a EventsPlace, shared: &'a SelectedEvents) -> Self {
+        Self { slice, len: shared.len, place, shared }
+    }
+
+    /// Returns true if the events of each key are adjacent, in the order of the keys.
+    pub(super) fn are_sorted_by(&self, field: usize) -> bool {
+        self.place.has_runs(field) || self.slice.keys[field].range.len() == 1
     }
 
     /// Returns the position of each event's key.
@@ -47,17 +100,9 @@ impl<'a> Selection<'a> {
         if !self.place.has_runs(field) {
             return self.numbers_below(key_count, section, EventColumn::Key(field as u8), NO_KEY);
         }
-        if self.is_sparse(key_count) {
-            let ends = section.url_ends(self.place)?;
-            return Ok(self
-                .positions()
-                .iter()
-                .map(|&event| ends.partition_point(|&end| end <= event) as u32)
-                .collect());
-        }
         let KeyCounts { keys, counts } = self.count_by_url(section)?;
         let mut urls = Vec::with_capacity(self.len);
-        for (url, count) in keys.into_iter().zip(counts) {
+        for (&url, &count) in keys.iter().zip(counts) {
             urls.resize(urls.len() + count as usize, url);
         }
         Ok(urls)
@@ -72,14 +117,14 @@ impl<'a> Selection<'a> {
         if key_count == 1 {
             return Ok(KeyCounts { keys: vec![0], counts: vec![self.len as u32] });
         }
+        if self.place.has_runs(field) {
+            return self.count_by_url(section).cloned();
+        }
         if self.is_sparse(key_count) {
             let mut keys = self.keys(section, field)?;
             keys.sort_unstable();
             let (keys, counts) = keys.chunk_by(|a, b| a == b).map(|run| (run[0], run.len() as u32)).unzip();
             return Ok(KeyCounts { keys, counts });
-        }
-        if self.place.has_runs(field) {
-            return self.count_by_url(section);
         }
         // Neighbours often have the same key. With one counter each would wait for the one before.
         const LANES: usize = 4;
@@ -107,7 +152,15 @@ impl<'a> Selection<'a> {
     }
 
     /// Returns the hash that stands for each event's visitor, or 0.
-    pub(super) fn visitors(&self, section: &mut SectionReader) -> Result<Vec<u64>, SegmentError> {
+    pub(super) fn visitors(&self, section: &mut SectionReader) -> Result<&[u64], SegmentError> {
+        if let Some(visitors) = self.shared.visitors.get() {
+            return Ok(visitors);
+        }
+        let visitors = self.read_visitors(section)?;
+        Ok(self.shared.visitors.get_or_init(|| visitors).as_slice())
+    }
+
+    fn read_visitors(&self, section: &mut SectionReader) -> Result<Vec<u64>, SegmentError> {
         let form = self.slice.head.visitors;
         if self.place.is_rare() {
             let stored = section.column(self.place, EventColumn::Visitor)?.gather(self.positions());
@@ -145,12 +198,17 @@ impl<'a> Selection<'a> {
         if is_valid { Ok(numbers) } else { Err(section.invalid(NO_VISITOR)) }
     }
 
-    fn count_by_url(&self, section: &mut SectionReader) -> Result<KeyCounts, SegmentError> {
+    fn count_by_url(&self, section: &mut SectionReader) -> Result<&KeyCounts, SegmentError> {
         let ends = section.url_ends(self.place)?;
-        let mut before = 0;
-        let ranks = ends.iter().copied().map(self.events.ranks());
-        let counts: Vec<u32> = ranks.map(|rank| rank - std::mem::replace(&mut before, rank)).collect();
-        Ok(KeyCounts::without_zeros(&counts))
+        Ok(self.shared.urls.get_or_init(|| {
+            if self.is_sparse(ends.len()) {
+                return KeyCounts::search_runs(&ends, self.positions());
+            }
+            let mut before = 0;
+            let ranks = ends.iter().copied().map(self.shared.events.ranks());
+            let counts: Vec<u32> = ranks.map(|rank| rank - std::mem::replace(&mut before, rank)).collect();
+            KeyCounts::without_zeros(&counts)
+        }))
     }
 
     fn numbers_below(
@@ -169,6 +227,6 @@ impl<'a> Selection<'a> {
     }
 
     fn positions(&self) -> &[u32] {
-        self.positions.get_or_init(|| self.events.positions())
+        self.shared.positions.get_or_init(|| self.shared.events.positions())
     }
 }
