@@ -31,6 +31,7 @@ export function init(options) {
   if (options.dashboard) dataset.dashboard = options.dashboard;
   if (options.params) dataset.params = options.params.join(",");
   if (options.hash) dataset.hash = "";
+  if (options.links) dataset.links = "";
   if (options.consent) dataset.consent = "";
   if (options.storage) dataset.storage = "";
   for (const [name, text] of Object.entries(options.dimensions ?? {})) dataset[`dim${name}`] = text;

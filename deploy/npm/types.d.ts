@@ -29,6 +29,8 @@ export interface Options extends Page {
   hash?: boolean;
   /** Keeps unanswered posts in `localStorage`, and remembers visits, which tells new, returning and loyal readers apart. */
   storage?: boolean;
+  /** Counts clicks on links to other sites and on downloads. */
+  links?: boolean;
   /** Counts nothing until `consent(true)`. */
   consent?: boolean;
   /** With `ignore`, browsers that ask not to be tracked count too. The edge needs `--do-not-track ignore` as well. */

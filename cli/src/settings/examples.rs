@@ -47,6 +47,7 @@ const REMARKS: &[(&str, &str)] = &[
     ("visit_story", "last story that was viewed in the visit before the event"),
     ("currency", "currency of the revenue, like EUR"),
     ("loyalty", "loyal, if the reader came on 5 of the last 14 days"),
+    ("link_url", "target of a clicked link to another site or to a file"),
     ("views", "events of the kind \"view\""),
     ("visitors", "distinct visitors: small numbers exactly, large ones with a standard error of 0.81 %"),
     ("engaged_ms", "attention, in milliseconds"),
@@ -61,6 +62,8 @@ const REMARKS: &[(&str, &str)] = &[
     ("continued_views", "views that were not the last of their visit"),
     ("link_clicks", "clicks on links to other pages of the site"),
     ("revenue_cents", "revenue in the smallest unit of its currency"),
+    ("depth_gains", "percent of their pages that readers saw, in total"),
+    ("depth_views", "views whose depth was measured"),
 ];
 
 /// Setting with the values that a file shows: its default, or else its example.

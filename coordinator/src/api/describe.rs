@@ -122,12 +122,15 @@ mod tests {
             ("continued_views", "count"),
             ("link_clicks", "count"),
             ("revenue_cents", "sum"),
+            ("depth_gains", "sum"),
+            ("depth_views", "sum"),
             ("bounces", "difference"),
             ("bounce_rate", "ratio"),
             ("exits", "difference"),
             ("exit_rate", "ratio"),
             ("views_per_visit", "ratio"),
             ("visit_duration_ms", "ratio"),
+            ("read_depth", "ratio"),
             ("active", "active"),
         ];
         assert_eq!(kinds, expected);

@@ -23,7 +23,7 @@ const MIN_CROWDED_ARRIVALS: usize = 20;
 /// Findings of one rule, each about another name or host.
 const MAX_NAMES: usize = 5;
 /// Kinds that trackers send by themselves. A schema without a measure for them is intended.
-const AUTOMATIC_KINDS: [&str; 2] = ["engage", "link_click"];
+const AUTOMATIC_KINDS: [&str; 4] = ["engage", "link_click", "outbound_link", "download"];
 
 pub(super) fn findings(events: &[CountedEvent], subject: &Subject) -> Vec<Finding> {
     let mut findings = Vec::new();

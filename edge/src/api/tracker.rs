@@ -104,13 +104,13 @@ mod tests {
     }
 
     #[test]
-    fn the_tracker_has_under_five_kilobytes_compressed() {
+    fn the_tracker_has_under_six_kilobytes_compressed() {
         if TRACKER.contains("\n//") {
             let _ = writeln!(std::io::stderr(), "SKIPPED: the size of the tracker: it was built without npm");
             return;
         }
         let tracker = PageScript::tracker(false);
-        assert!(!tracker.gzip.is_empty() && tracker.gzip.len() < 5_120, "{} bytes", tracker.gzip.len());
+        assert!(!tracker.gzip.is_empty() && tracker.gzip.len() < 6_144, "{} bytes", tracker.gzip.len());
     }
 
     #[test]

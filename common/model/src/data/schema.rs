@@ -21,7 +21,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Dimensions of the default schema. New ones go to the end: see [`SchemaLists`].
-pub const DEFAULT_DIMENSIONS: [&str; 28] = [
+pub const DEFAULT_DIMENSIONS: [&str; 29] = [
     "referrer",
     "channel",
     "campaign",
@@ -50,13 +50,17 @@ pub const DEFAULT_DIMENSIONS: [&str; 28] = [
     VISIT_STORY,
     "currency",
     "loyalty",
+    LINK_URL,
 ];
 
 /// Dimension with the page of the same site whose link a reader followed.
 pub const PREVIOUS_URL: &str = "previous_url";
 
+/// Dimension with the target of a link to another site or to a file.
+pub const LINK_URL: &str = "link_url";
+
 /// Measures of the default schema. New ones go to the end.
-pub const DEFAULT_MEASURES: [&str; 14] = [
+pub const DEFAULT_MEASURES: [&str; 16] = [
     "views=count(view)",
     "visitors=unique(visitor)",
     "engaged_ms=sum(engaged_ms)",
@@ -71,17 +75,19 @@ pub const DEFAULT_MEASURES: [&str; 14] = [
     "continued_views=count(visit_continued|view_continued)",
     "link_clicks=count(link_click)",
     "revenue_cents=sum(revenue_cents)",
+    "depth_gains=sum(depth_gain)",
+    "depth_views=sum(depth_start)",
 ];
 
 /// Default dimensions that senders give. A schema that lacks one still has it as `more.NAME`.
-const GIVEN_DIMENSIONS: [&str; 3] = ["reader", "currency", "loyalty"];
+const GIVEN_DIMENSIONS: [&str; 4] = ["reader", "currency", "loyalty", LINK_URL];
 
 /// Value with the amount of a purchase, and the default measure that sums it.
 const REVENUE: &str = "revenue_cents";
 
 /// Values that edges, trackers and log imports add by themselves.
-const AUTOMATIC_VALUES: [&str; 6] =
-    ["bytes", "engaged_ms", "load_ms", "visit_ms", "visit_start", "visit_view"];
+const AUTOMATIC_VALUES: [&str; 8] =
+    ["bytes", "depth_gain", "depth_start", "engaged_ms", "load_ms", "visit_ms", "visit_start", "visit_view"];
 
 /// Largest number of dimensions.
 pub const MAX_DIMENSIONS: usize = 64;

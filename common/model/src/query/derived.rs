@@ -32,13 +32,14 @@ const fn derived(
     DerivedMeasure { name, sum, minus, per }
 }
 
-static DERIVED: [DerivedMeasure; 6] = [
+static DERIVED: [DerivedMeasure; 7] = [
     derived("bounces", "visits", Some("continued_visits"), None),
     derived("bounce_rate", "visits", Some("continued_visits"), Some("visits")),
     derived("exits", "visit_views", Some("continued_views"), None),
     derived("exit_rate", "visit_views", Some("continued_views"), Some("visit_views")),
     derived("views_per_visit", "visit_views", None, Some("visits")),
     derived("visit_duration_ms", "visit_ms", None, Some("visits")),
+    derived("read_depth", "depth_gains", None, Some("depth_views")),
 ];
 
 impl DerivedMeasure {

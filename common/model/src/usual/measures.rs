@@ -14,9 +14,9 @@ use tidemark_proto::v1;
 const LESS_IS_BETTER: [&str; 9] =
     ["bounces", "bounce_rate", "exit_rate", "load_ms", "lcp_ms", "inp_ms", "fcp_ms", "ttfb_ms", "cls"];
 /// Values that are always 1, so that their sum is a count.
-const FLAGS: [&str; 2] = ["visit_start", "visit_view"];
+const FLAGS: [&str; 3] = ["visit_start", "visit_view", "depth_start"];
 /// Values that come with most views. Stored totals have the number of views, but not that of the values.
-const VALUES_OF_VIEWS: [&str; 3] = ["engaged_ms", "visit_ms", "bytes"];
+const VALUES_OF_VIEWS: [&str; 4] = ["engaged_ms", "visit_ms", "bytes", "depth_gain"];
 const MEAN: Scale = Scale::Mean { variance: VALUE_VARIANCE };
 
 /// Returns the measure of a site's traffic.
@@ -62,7 +62,7 @@ impl Nature {
         let nature = match sides {
             (_, None) => Self::new(Scale::Count, name),
             (_, Some(per)) if matches!(name, "bounce_rate" | "exit_rate") => Self::new(Scale::Fraction, per),
-            (_, Some(per)) if name == "visit_duration_ms" => Self::new(MEAN, per),
+            (_, Some(per)) if matches!(name, "visit_duration_ms" | "read_depth") => Self::new(MEAN, per),
             (sum, Some(per)) => {
                 let sum = Self::find(sum, schema)?;
                 let has_counts = sum.scale == Scale::Count && Self::find(per, schema)?.scale == Scale::Count;

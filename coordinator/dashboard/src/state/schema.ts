@@ -12,7 +12,7 @@ export interface Schema {
 }
 
 /** Names of the cluster's ratios, such as bounce_rate. */
-const RATIO = /_rate$|_per_|^visit_duration_ms$/;
+const RATIO = /_rate$|_per_|^(visit_duration_ms|read_depth)$/;
 
 /** Percentiles and other numbers of a distribution. */
 const DISTRIBUTION = ["p50", "p95", "p99", "mean", "max"] as const;
@@ -26,7 +26,15 @@ export function measuresOf({ measures }: Schema): string[] {
 }
 
 /** Measures that other numbers are computed from, and that say little by themselves. */
-const INGREDIENTS = ["visit_views", "visit_ms", "continued_visits", "continued_views", "link_clicks"];
+const INGREDIENTS = [
+  "visit_views",
+  "visit_ms",
+  "continued_visits",
+  "continued_views",
+  "link_clicks",
+  "depth_gains",
+  "depth_views",
+];
 
 /** Returns the measures that a chart offers. An address can name the others, too. */
 export function offeredMeasuresOf(schema: Schema): string[] {
@@ -62,7 +70,7 @@ export function hasBots({ dimensions, measures }: Schema): boolean {
 
 /** Default measures whose events have the source and the story that they belong to. */
 const OF_READING =
-  /^(views|visitors|requests|engaged_ms|bytes|shares|link_clicks|visits|bounces|exits)$|^(load_ms\.|visit_|views_per|continued_|bounce_|exit_)/;
+  /^(views|visitors|requests|engaged_ms|bytes|shares|link_clicks|visits|bounces|exits|read_depth)$|^(load_ms\.|depth_|visit_|views_per|continued_|bounce_|exit_)/;
 
 /**
  * Returns true for a measure such as purchases, whose events happen some pages after the link and the story that led to

@@ -18,6 +18,7 @@ const TITLES: Record<string, string> = {
   visit_ms: "Time of visits",
   visit_duration_ms: "Time per visit",
   revenue_cents: "Revenue cents, any currency",
+  read_depth: "Read depth",
   link_clicks: "Clicks on links",
 };
 
@@ -49,6 +50,7 @@ export function measureFormat(measure: string): (value: number | null | undefine
   if (isTime(measure)) return duration;
   if (/(^|_)bytes$/.test(measure.split(".")[0] ?? "")) return bytes;
   if (/_rate$/.test(measure)) return (rate) => (typeof rate === "number" ? share(rate) : NONE);
+  if (measure === "read_depth") return (percent) => (typeof percent === "number" ? share(percent / 100) : NONE);
   return isOfDistribution(measure) || measure.includes("_per_") ? fine : exact;
 }
 

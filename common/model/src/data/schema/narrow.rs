@@ -48,7 +48,7 @@ impl Schema {
     /// Returns the placement with this schema.
     pub fn add_to_placement(&self, placement: v1::PlacementReply) -> v1::PlacementReply {
         v1::PlacementReply {
-            // An edge of 0.4.0 would tell senders that these three are ignored.
+            // An edge of 0.4.0 would tell senders that these are ignored.
             dimensions: self.dimensions_within(NARROW_DIMENSIONS, &GIVEN_DIMENSIONS),
             measures: self.measures.iter().map(ToString::to_string).collect(),
             all_dimensions: self.dimensions.clone(),
@@ -87,12 +87,14 @@ mod tests {
 
     #[test]
     fn a_narrow_schema_lacks_the_last_defaults_and_then_the_last_names_of_the_user() {
-        assert!(!with_own(4).is_wide() && with_own(5).is_wide());
-        assert_eq!(with_own(4).narrow(), with_own(4));
-        let wide = with_own(5);
-        assert_eq!(wide.dimensions_beyond(&wide.narrow()), ["loyalty"]);
-        let wide = wide.with_own_defaults(&["loyalty".to_owned()]);
-        assert_eq!(wide.dimensions_beyond(&wide.narrow()), ["currency"]);
+        let free = NARROW_DIMENSIONS - DEFAULT_DIMENSIONS.len();
+        let [.., before_last, last] = DEFAULT_DIMENSIONS;
+        assert!(!with_own(free).is_wide() && with_own(free + 1).is_wide());
+        assert_eq!(with_own(free).narrow(), with_own(free));
+        let wide = with_own(free + 1);
+        assert_eq!(wide.dimensions_beyond(&wide.narrow()), [last]);
+        let wide = wide.with_own_defaults(&[last.to_owned()]);
+        assert_eq!(wide.dimensions_beyond(&wide.narrow()), [before_last]);
         assert_eq!(
             with_own(33).narrow().dimensions(),
             &with_own(32).dimensions()[DEFAULT_DIMENSIONS.len()..]
@@ -105,7 +107,7 @@ mod tests {
             with_own(MAX_DIMENSIONS - DEFAULT_DIMENSIONS.len()).with_own_defaults(&["tag".to_owned()]);
         let placement = schema.add_to_placement(v1::PlacementReply::default());
         assert_eq!(placement.dimensions.len(), NARROW_DIMENSIONS);
-        assert_eq!(placement.dimensions[..5], ["tag", "reader", "currency", "loyalty", "d0"]);
+        assert_eq!(placement.dimensions[..6], ["tag", "reader", "currency", "loyalty", "link_url", "d0"]);
         let received = Schema::from_placement(&placement).unwrap();
         assert_eq!(received, schema);
         assert_eq!(received.own_defaults(), ["tag"]);

@@ -15,7 +15,7 @@ use tidemark_proto::v1;
 use v1::value::Kind;
 
 /// Kinds that happen on the story itself, and the pattern that includes them.
-const READING_KINDS: [&str; 5] = ["view", "engage", "share", "link_click", "*"];
+const READING_KINDS: [&str; 7] = ["view", "engage", "share", "link_click", "outbound_link", "download", "*"];
 
 /// Returns the hints for an answer, as sentences.
 pub fn hints(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Vec<String> {

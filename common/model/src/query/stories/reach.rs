@@ -10,7 +10,7 @@ use super::goal::{CURRENCY_FIELDS, GoalQuery};
 use super::labels::as_label;
 use super::{URL, field_names, first_group, integer, one_of, text, with_all_rows};
 use crate::data::frames::cardinality::OTHER;
-use crate::data::schema::{Aggregate, Schema};
+use crate::data::schema::{Aggregate, LINK_URL, Schema};
 use crate::data::web::visits::{VISIT_ENTRY, VISIT_STORY};
 use crate::pages::Fact;
 use crate::query::{MAX_FILTER_VALUES, MAX_LIMIT, kind_filter_name};
@@ -156,7 +156,8 @@ impl Reach {
 
 /// Returns the field that selects the visitors who correspond to a field of conversions; `None` if all of them do.
 fn field_for_visitors(name: &str, query: &v1::Query, schema: &Schema) -> Option<String> {
-    let is_of_conversion = name == kind_filter_name(schema) || CURRENCY_FIELDS.contains(&name);
+    let is_of_conversion =
+        name == kind_filter_name(schema) || name == LINK_URL || CURRENCY_FIELDS.contains(&name);
     // The readers of a story are on its page, and not on that of the conversion.
     let is_of_checkout = (page_field(name) == URL || Fact::from_name(name).is_some())
         && field_names(query).any(|other| page_field(other) == VISIT_STORY);
