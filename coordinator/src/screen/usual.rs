@@ -81,7 +81,14 @@ async fn compare_shares(
         try_join(ask(asker, &shares.own_query), ask_basis(asker, &shares.earlier_query)).await?;
     add_temporary_gaps(&mut own, std::slice::from_ref(&earlier));
     let bytes = reserve_columns(asker, &own, own.rows.len())? + rows_bytes(&earlier.rows);
-    Ok(run_in_place(bytes, || shares.finish(own, &earlier)))
+    let growth = if let Some(queries) = shares.whole_queries(&own) {
+        let whole = ask_all(asker, &queries).await?;
+        add_temporary_gaps(&mut own, &whole);
+        run_in_place(bytes, || shares.growth(&whole[0], &whole[1]))
+    } else {
+        run_in_place(bytes, || shares.growth(&own, &earlier))
+    };
+    Ok(run_in_place(bytes, || shares.finish(own, &earlier, growth)))
 }
 
 fn ask<'a>(asker: &'a Asker, query: &'a v1::Query) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {

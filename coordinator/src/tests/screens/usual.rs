@@ -266,6 +266,17 @@ async fn links_are_judged_by_their_share_and_one_hit_makes_no_other_weak() {
     let query = |versus: &str| json!({"from": "-15m", "groupBy": ["url"], "versus": versus});
     let links = site.rows(query("usual:share:1h"), "url usual. verdict.").await;
     assert_eq!(links, ["/hit 9 better", "/a 45 usual", "/b 45 usual", "/few 1 null", "/gone 18 weaker"]);
+    let mut first = query("usual:share:1h");
+    first["limit"] = json!(1);
+    assert_eq!(site.rows(first, "url usual. verdict.").await, links[..1]);
+    let mut exported = Vec::new();
+    for part in 0..4 {
+        let mut page = query("usual:share:1h");
+        page["filters"] = json!([{"dimension": "url", "part": format!("{part}/4")}]);
+        exported.extend(site.rows(page, "url usual. verdict.").await);
+    }
+    exported.sort_by_key(|row| links.iter().position(|link| link == row));
+    assert_eq!(exported, links);
     let first_hour = json!({"from": "-1h", "groupBy": ["url"], "versus": "usual:share:1h"});
     assert_eq!(site.rows(first_hour, "reason.").await, ["hardly_counted"; 5]);
     assert_eq!(
