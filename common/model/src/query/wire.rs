@@ -21,6 +21,8 @@ use tidemark_proto::v1;
 
 /// Named offsets. They keep the weekday.
 const NAMED_OFFSETS: [(&str, u64); 3] = [("week", 7), ("month", 28), ("year", 364)];
+/// Start of 1970 in the easternmost time zone.
+const FIRST_MIDNIGHT: EventTime = EventTime::from_unix_ms(-14 * 3_600_000);
 
 impl Query {
     /// Checks a query against the schema. Relative times refer to `now`, which becomes [`Query::as_of`].
@@ -170,8 +172,10 @@ fn parse_range(
     let time = |field: &str, text: &str, default: &str| {
         let text = if text.is_empty() { default } else { text };
         let time = EventTime::parse_in(text, now, calendar).map_err(|error| QueryError::new(field, error))?;
-        let holdable = (EventTime::EPOCH..=EventTime::MAX).contains(&time);
-        holdable.then_some(time).ok_or_else(|| QueryError::new(field, "is not between 1970 and 2106"))
+        let holdable = (FIRST_MIDNIGHT..=EventTime::MAX).contains(&time);
+        holdable
+            .then_some(time.max(EventTime::EPOCH))
+            .ok_or_else(|| QueryError::new(field, "is not between 1970 and 2106"))
     };
     let from = time("from", &wire.from, "-1h")?;
     let to = time("to", &wire.to, "now")?;
@@ -440,6 +444,13 @@ mod tests {
         assert_eq!(query.from.to_string(), "2015-05-17T09:05:00Z");
         assert_eq!(query.to.to_string(), "2015-05-17T10:10:00Z");
         assert_eq!((query.measures[0].name.as_str(), query.limit), ("views", DEFAULT_LIMIT));
+    }
+
+    #[test]
+    fn the_first_day_of_1970_is_valid_in_every_time_zone() {
+        let east = v1::Query { from: "1970-01-01T00:00:00+14:00".to_owned(), ..wire() };
+        assert_eq!(parse(&east).unwrap().from, EventTime::EPOCH);
+        assert_eq!(error(|query| query.from = "1969-12-31T23:59:59+14:00".to_owned()).field, "from");
     }
 
     #[test]

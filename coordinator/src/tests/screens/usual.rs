@@ -348,6 +348,19 @@ async fn lists_and_samples_of_stories_are_bounded() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_range_may_begin_with_1970() {
+    let mut past = Past::default();
+    past.daily([0], "09:00", 5);
+    let site = past.serve().await;
+    for versus in ["", "week", "usual", "usual:age", "usual:previous", "usual:share:7d"] {
+        for zone in ["UTC", "Europe/Berlin"] {
+            let query = json!({"from": "1970-01-01", "timezone": zone, "groupBy": ["url"], "versus": versus});
+            assert_eq!(site.rows(query, "views").await, ["5"], "{versus} in {zone}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_form_that_does_not_fit_is_refused_with_the_remedy() {
     let site = Past::default().serve().await;
     for (query, remedy) in [
