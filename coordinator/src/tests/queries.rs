@@ -302,6 +302,17 @@ async fn an_export_that_is_too_slow_for_one_page_has_smaller_pages() {
 }
 
 #[tokio::test]
+async fn csv_has_its_hints_in_headers() {
+    let cluster = TestCluster::of(1).await;
+    let query = "/v1/query?site=s.de&filter=kind=subscribe&groupBy=author&format=csv";
+    for limit in ["10", "all"] {
+        let head = cluster.get(&format!("{query}&limit={limit}")).await.head;
+        assert_eq!(head.matches("x-tidemark-hint: ").count(), 2, "{head}");
+        assert!(head.contains("use visit_story.author"), "{head}");
+    }
+}
+
+#[tokio::test]
 async fn an_unknown_site_gets_suggestions() {
     let cluster = TestCluster::of(1).await;
     cluster.ingest(vec![event("example.com", "/", "v", &[]), event("other.org", "/", "v", &[])]);

@@ -20,6 +20,8 @@ pub(super) const COMPLETE: HeaderName = HeaderName::from_static("x-tidemark-comp
 pub(super) const TRUNCATED: HeaderName = HeaderName::from_static("x-tidemark-truncated");
 /// Header with the time zone of the answer's days.
 pub(super) const TIMEZONE: HeaderName = HeaderName::from_static("x-tidemark-timezone");
+/// Header that is repeated for each hint of the answer.
+pub(super) const HINT: HeaderName = HeaderName::from_static("x-tidemark-hint");
 
 #[derive(Debug, Default)]
 pub(super) struct FormatParameters {

@@ -40,19 +40,20 @@ struct Export {
     is_complete: Option<bool>,
 }
 
-/// Returns the body of an export as CSV, and whether it is complete. `query` has absolute times.
+/// Returns the body of an export as CSV, and the facts of its first page. `query` has absolute times.
 pub(super) async fn export(
     app: Arc<AppState>,
     query: v1::Query,
     caller: Caller,
     csv: CsvFormat,
-) -> Result<(Body, bool), ApiError> {
+) -> Result<(Body, v1::Facts), ApiError> {
     let mut export = Export { app, caller, pages: Pages::of(query), is_complete: None };
-    let first = match export.next_answer().await? {
+    let first = export.next_answer().await?;
+    let facts = first.as_ref().and_then(|first| first.value.facts.clone()).unwrap_or_default();
+    let first = match first {
         Some(first) => first.render(move |first| csv.begin(answer_to_csv(&first))).await?,
         None => Bytes::new(),
     };
-    let complete = export.is_complete.unwrap_or_default();
     let others = stream::unfold(Some(export), |export| async move {
         let mut export = export?;
         match export.next_rows().await {
@@ -63,7 +64,7 @@ pub(super) async fn export(
             }
         }
     });
-    Ok((Body::from_stream(stream::once(async { Ok(first) }).chain(others)), complete))
+    Ok((Body::from_stream(stream::once(async { Ok(first) }).chain(others)), facts))
 }
 
 /// Returns the pages of an export with typed columns. `query` has absolute times.

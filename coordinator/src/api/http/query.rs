@@ -6,7 +6,7 @@
 
 use super::app_state::AppState;
 use super::body::read_body;
-use super::csv::{CsvFormat, FormatParameters, TIMEZONE, TRUNCATED, accepts_csv, csv_headers, flag};
+use super::csv::{CsvFormat, FormatParameters, HINT, TIMEZONE, TRUNCATED, accepts_csv, csv_headers, flag};
 use super::export::{all_pages, export, single_page};
 use super::params::{self, Pairs};
 use super::typed::TypedRequest;
@@ -20,7 +20,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, Method, Uri};
-use axum::response::{IntoResponse, IntoResponseParts, Response};
+use axum::response::{IntoResponse, Response};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tidemark_model::data::json::shortened;
@@ -110,9 +110,8 @@ pub(super) async fn get(
     };
     query.fill = query.fill.or(Some(true));
     let parsed = parse(&app, &query, &caller)?;
-    let (body, is_complete) = export(app, with_fixed_range(query.clone(), &parsed), caller, csv).await?;
-    let is_truncated = false;
-    Ok((headers_of(&query, &parsed, is_complete, is_truncated), body).into_response())
+    let (body, facts) = export(app, with_fixed_range(query.clone(), &parsed), caller, csv).await?;
+    Ok((headers_of(&query, &parsed, &facts), body).into_response())
 }
 
 /// Returns the query with absolute times, so that all pages of an export have the same range.
@@ -166,9 +165,8 @@ async fn answer(
     let mut answer = app.screens.answer(&query, caller, None).await?;
     app.similar_sites.suggest(&mut answer.value, &query.site, caller).await;
     if let Some(csv) = csv {
-        let facts = answer.value.facts.as_ref();
-        let (complete, truncated) = facts.map_or((false, false), |facts| (facts.complete, facts.truncated));
-        let headers = headers_of(&query, &parse(app, &query, caller)?, complete, truncated);
+        let facts = answer.value.facts.clone().unwrap_or_default();
+        let headers = headers_of(&query, &parse(app, &query, caller)?, &facts);
         let csv = answer.render(move |answer| csv.begin(answer_to_csv(&answer))).await?;
         return Ok((headers, csv).into_response());
     }
@@ -186,16 +184,15 @@ pub(super) async fn json_response<T: Send + 'static>(
     }
 }
 
-fn headers_of(
-    wire: &v1::Query,
-    query: &Query,
-    is_complete: bool,
-    is_truncated: bool,
-) -> impl IntoResponseParts + use<> {
+fn headers_of(wire: &v1::Query, query: &Query, facts: &v1::Facts) -> HeaderMap {
+    let mut headers = HeaderMap::from_iter(csv_headers(file_name::of_query(wire, query), facts.complete));
     let timezone = HeaderValue::from_str(query.calendar.timezone.name());
-    let others =
-        [(TRUNCATED, flag(is_truncated)), (TIMEZONE, timezone.unwrap_or(HeaderValue::from_static("UTC")))];
-    (csv_headers(file_name::of_query(wire, query), is_complete), others)
+    headers.insert(TRUNCATED, flag(facts.truncated));
+    headers.insert(TIMEZONE, timezone.unwrap_or(HeaderValue::from_static("UTC")));
+    for hint in facts.hints.iter().filter_map(|hint| HeaderValue::from_str(hint).ok()) {
+        headers.append(HINT, hint);
+    }
+    headers
 }
 
 /// Parses a query in JSON. Errors name the field, and the position in the body.
