@@ -32,6 +32,18 @@ impl Number {
         }
     }
 
+    /// Returns the share that these visitors have of all.
+    pub(crate) fn share(self, all: Self) -> Self {
+        let (Self::Between(low, high), Self::Between(fewest, most)) = (self, all) else { return Self::Null };
+        if low > most {
+            Self::Null
+        } else if low > 0.0 && high <= fewest {
+            Self::Between(low / most, high / fewest)
+        } else {
+            Self::Any
+        }
+    }
+
     pub(crate) fn lowest(self) -> Option<f64> {
         if let Self::Between(low, _) = self { Some(low) } else { None }
     }
@@ -43,7 +55,8 @@ pub(crate) fn compute(measure: &str, events: &[&Counted], partly: &[&Counted], n
     match measure {
         "visitors" => Number::Between(fewest_visitors(events, i64::MIN), most_visitors(&all, i64::MIN, now)),
         "conversions" => compute("count()", events, partly, now),
-        "converting_visitors" => compute("visitors", events, partly, now),
+        // The model divides the rate afterwards.
+        "converting_visitors" | "conversion_rate" => compute("visitors", events, partly, now),
         "unique(visitor, share)" => compute("visitors", &shares(events), &shares(partly), now),
         "distribution(load_ms, *).p75" => distribution("load_ms.p75", events),
         "active" => {

@@ -5,7 +5,7 @@ use crate::calendar::{BUCKET, DAY, MINUTE, floor};
 use crate::measures::{self, Number};
 use crate::question::{Question, Ranges};
 use crate::settings::FEW_VALUES;
-use crate::stories::GOAL;
+use crate::stories::{GOAL, question_for_reach};
 use crate::traffic::Event;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -135,6 +135,15 @@ impl Model {
         for (key, group) in groups {
             let numbers = group.numbers(question, key.0, now);
             rows.insert(key, numbers);
+        }
+        if let Some(rate) = question.measures.iter().position(|&measure| measure == "conversion_rate") {
+            let mut reached =
+                self.answer(&question_for_reach(question), ranges, limit, expired_before, now)?;
+            reached
+                .retain(|(_, names), _| !matches!(names.first().map(String::as_str), Some("" | "(other)")));
+            for (key, numbers) in &mut rows {
+                numbers[rate] = reached.get(key).map_or(Number::Null, |all| numbers[rate].share(all[0]));
+            }
         }
         Some(rows)
     }

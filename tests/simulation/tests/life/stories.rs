@@ -40,6 +40,21 @@ impl Model {
     }
 }
 
+/// Returns the question for the visitors by which the rate of a goal divides.
+pub(crate) fn question_for_reach(goal: &Question) -> Question {
+    let mut reach = Question { measures: vec!["visitors"], ..goal.clone() };
+    reach.filters.retain(|filter| filter.field != "goal");
+    for field in reach.group_by.iter_mut().chain(reach.filters.iter_mut().map(|filter| &mut filter.field)) {
+        *field = match *field {
+            "visit_story" => "url",
+            "visit_story.title" => "url.title",
+            "visit_story.author" => "author",
+            other => other,
+        };
+    }
+    reach
+}
+
 impl Life<'_> {
     /// Publishes or corrects a story. Its readers subscribe, also for older stories, and one sender tries to rename it.
     pub(crate) fn publish(&mut self) -> Checked {
@@ -102,7 +117,7 @@ impl Life<'_> {
         let (measures, mut filters, [page, title, author]) = self.dice.pick(&[
             (vec!["views", "visitors"], vec![], ["url", "url.title", "url.author"]),
             (
-                vec!["conversions", "converting_visitors"],
+                vec!["conversions", "converting_visitors", "conversion_rate"],
                 vec![is("goal", GOAL.0)],
                 ["visit_story", "visit_story.title", "visit_story.author"],
             ),
