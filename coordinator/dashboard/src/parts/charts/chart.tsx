@@ -272,7 +272,11 @@ function options(
       drag: { x: onSpan.current !== undefined, y: false, setScale: false, dist: DRAG_PIXELS, click: () => undefined },
       points: { size: 7 },
     },
-    scales: { x: { time: !elapsed }, y: { range: (_, __, max) => [0, niceTop(max, emptyTop)] } },
+    scales: {
+      // The library gives a single step an axis of a thousand days.
+      x: { time: !elapsed, range: ({ data }, min, max) => [min, data[0].length === 1 ? min + stepSeconds : max] },
+      y: { range: (_, __, max) => [0, niceTop(max, emptyTop)] },
+    },
     axes: [
       timeAxis,
       {
