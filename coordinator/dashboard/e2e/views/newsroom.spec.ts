@@ -176,6 +176,26 @@ test("the 21st author with several stories has visitors and a rate, too", async 
   await expect(rows(page, "author").filter({ hasText: /21100%$/ })).toHaveCount(21);
 });
 
+test("the stories of a goal are all saved, sorted and shown, however few conversions they have", async ({ page }) => {
+  const site = "archive.example";
+  // Five minutes have a limit on their values.
+  const won = Array.from({ length: 2_002 }, (_, n) => ({
+    ...purchase(site, `/${n}`, "v"),
+    time: Date.now() - (n % 20) * 300_000,
+  }));
+  await cluster.send([...won, ...won.slice(1), purchase(site, "", "v")]);
+  await openPurchases(page, site);
+  const card = page.getByTestId("goal-visit_story");
+  const stories = rows(page, "visit_story");
+  await expect(stories).toContainText(["All others3,989", "Visit not known1"]);
+  expect(readFileSync(await (await saveCsv(page, "Purchases by story")).path(), "utf8")).toContain(",/0,1,1");
+  await page.keyboard.press("Escape");
+  await card.getByRole("button", { name: "Conversions" }).click();
+  await expect(stories.first()).toHaveAttribute("data-value", "/0");
+  for (const name of ["Show all", "Show more"]) await card.getByText(name).click();
+  await expect(stories).toHaveCount(2_003);
+});
+
 test("a goal reaches back, and does not call an unknown visit one without a story", async ({ page }) => {
   await open(page, "view=goals&range=30d");
   await expect(rows(page, "visit_story")).toHaveText([

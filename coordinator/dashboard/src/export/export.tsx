@@ -10,14 +10,17 @@ import type { Entry } from "../answers/answer";
 import { csvOf, fileName } from "./saved-file";
 import { type SheetOptions, sheetOf } from "./spreadsheet";
 
+/** Query for all rows of a table, or a function that loads them. */
+type AllRows = Query | (() => Promise<Entry[]>);
+
 interface Props extends SheetOptions {
   /** Name of the table. */
   name: string;
   /** Site, range and filters, which are part of the file's name. */
   scope: Scope;
   rows: () => Entry[];
-  /** Query for all rows, if `rows` are only the first ones. */
-  all?: Query | undefined;
+  /** Set if `rows` are only the first ones. */
+  all?: AllRows | undefined;
   /** Rows that `all` does not find. */
   extra?: Entry[] | undefined;
 }
@@ -53,7 +56,7 @@ export function Export({ name, scope, rows, all, extra, ...options }: Props) {
 }
 
 interface SaveAllProps extends Pick<Props, "name" | "scope" | "extra"> {
-  all: Query;
+  all: AllRows;
   children: string;
 }
 
@@ -65,7 +68,7 @@ export function SaveAll({ name, scope, all, extra = [], children }: SaveAllProps
   const start = async () => {
     setState("Saving …");
     try {
-      const rows = [...(await allRows(all)), ...extra];
+      const rows = [...(await (typeof all === "function" ? all() : allRows(all))), ...extra];
       save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows, scope))));
       setState("");
     } catch {

@@ -7,6 +7,7 @@ export interface Filter {
   in?: string[];
   notIn?: string[];
   contains?: string;
+  part?: string;
   /** Selects the values that an earlier query lists. */
   rowsOf?: { query: string; first?: number };
 }

@@ -36,5 +36,5 @@ export function useOrder<Row, Column extends string>(
     const ascends = direction ? direction === "descending" : rows.some((row) => typeof keys[column](row) === "string");
     return { direction, onSort: () => choose({ column, direction: ascends ? "ascending" : "descending" }) };
   }
-  return { sorted: sortRows(rows, keys[order.column], order.direction), head };
+  return { sorted: sortRows(rows, keys[order.column], order.direction), head, isChosen: order === chosen };
 }

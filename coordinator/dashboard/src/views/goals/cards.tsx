@@ -1,7 +1,8 @@
 // Cards of a goal: by story, by the story's authors, section and tags, and by properties of the visit.
 
 import { hasValues } from "../../answers/answer";
-import type { Answers } from "../../live";
+import { ifComplete } from "../../answers/completeness";
+import { type Answers, askOnce } from "../../live";
 import type { ViewProps } from "../../parts/problems";
 import { StoryName } from "../../parts/lists/story-name";
 import { Tabs } from "../../parts/tabs";
@@ -11,7 +12,7 @@ import { type Navigate, useNow } from "../../state/hooks";
 import { type Schema, desksOf } from "../../state/schema";
 import { dimensionTitle, valueName } from "../../text/names";
 import type { Scope } from "../../queries";
-import { CONVERSIONS, type Credit, type Goal, type Question } from "./goal";
+import { CONVERSIONS, type Credit, type Goal, type Question, goalQueries } from "./goal";
 import { NO_VISIT, goalRows, listedRows, storyRows } from "./rows";
 import { GoalTable } from "./table";
 
@@ -33,6 +34,7 @@ const CHOICES = {
   ],
 } as const;
 const DESK = "desk";
+const SAVE_MS = 60_000;
 
 type CardName = keyof typeof CHOICES;
 
@@ -67,7 +69,13 @@ function chooser(name: string, navigate: Navigate) {
   return (dimension: string) => navigate(({ panels }) => ({ panels: { ...panels, [name]: dimension } }));
 }
 
-export function StoriesCard({ question, goal, answers, address, navigate }: Props) {
+async function loadAllStories(question: Question, credit: Credit) {
+  const answers = await askOnce(goalQueries({ ...question, cards: {}, desks: [], hasAllStories: true }), SAVE_MS);
+  if (!ifComplete(answers["stories"])) throw new Error("the export is not complete");
+  return storyRows(answers, credit);
+}
+
+export function StoriesCard({ question, goal, answers, address, navigate, onAll }: Props & { onAll: () => void }) {
   const { credit, scope } = question;
   const now = useNow();
   if (!credit) return null;
@@ -81,12 +89,13 @@ export function StoriesCard({ question, goal, answers, address, navigate }: Prop
       tabs={<Tabs options={options("credit", scope.schema)} value={credit} onChoose={chooser("credit", navigate)} />}
       answer={answers["stories"]}
       rows={rows}
+      all={answers["stories"]?.facts?.truncated ? { ask: onAll, load: () => loadAllStories(question, credit) } : undefined}
       hasHeadlines
       name={({ value: url, byline }) => (
         <StoryName page={{ site: "", url, ...byline }} now={now} address={address} navigate={navigate} />
       )}
     >
-      {answers["stories.revenue"]?.facts?.truncated && <span>The smallest amounts count under “All others”.</span>}
+      {answers["stories.revenue"]?.facts?.truncated && rows.some(({ revenue }) => revenue.size > 0) && <span>The smallest amounts count under “All others”.</span>}
       {rows.some(({ remainder }) => remainder === NO_VISIT) && (
         <span>{NO_VISIT}: sent by a server, or counted before visits had stories.</span>
       )}

@@ -21,8 +21,10 @@ export const CONVERTING = "goal.converting_visitors";
 export const RATE = "goal.conversion_rate";
 export const REVENUE = "goal.revenue";
 
-/** Listed stories. Further ones share a row, and still count for their authors. */
-const MAX_STORIES = 2_000;
+/** Stories until the user opens, sorts or saves their list. Each needs its headline and its visitors. */
+const FIRST_STORIES = 100;
+/** Most rows of any answer. It takes a filter for a part of the values, as in an export. */
+const ALL_ROWS = 100_000;
 /** Filters that select the credited pages, and not the page of the conversion. */
 const OF_STORY = ["url", "title", "author", "section", "tag"];
 /** Filters that describe the link to one page. At a conversion, that link is from the checkout. */
@@ -51,6 +53,7 @@ export interface Question {
   cards: Record<string, string>;
   /** Author, section and tag, the chosen one first. The card shows the first that any credited page has. */
   desks: string[];
+  hasAllStories: boolean;
 }
 
 /** Returns the field that a filter of the dashboard means for conversions, or undefined if it means none. */
@@ -59,7 +62,7 @@ export function goalField(dimension: string, credit: Credit | undefined): string
   return OF_LINK.includes(dimension) ? undefined : (OF_VISIT.get(dimension) ?? dimension);
 }
 
-export function goalQueries({ scope, id, credit, cards, desks }: Question): Queries {
+export function goalQueries({ scope, id, credit, cards, desks, hasAllStories }: Question): Queries {
   const { site, range, where, schema } = scope;
   const filters = filtersOf(id === undefined ? { "goal.position": ["1"] } : { "goal.id": [id] });
   for (const filter of filtersOf(where)) {
@@ -73,12 +76,17 @@ export function goalQueries({ scope, id, credit, cards, desks }: Question): Quer
   for (const [name, dimension] of Object.entries(cards))
     tables[name] = { ...totals, groupBy: [dimension], limit: ALL_URLS };
   if (credit) {
-    tables["stories"] = { ...totals, groupBy: pageColumns(scope, [...BYLINE, "tag"], credit), limit: MAX_STORIES };
-    if (credit === "visit_story" && schema.dimensions.includes("visit_entry")) {
-      const uncredited = withFilters(counts, { dimension: credit, in: [""] });
+    const groupBy = pageColumns(scope, [...BYLINE, "tag"], credit);
+    const stories = withFilters({ ...totals, groupBy }, { dimension: credit, notIn: [""] });
+    tables["stories"] = hasAllStories
+      ? withFilters({ ...stories, limit: ALL_ROWS }, { dimension: "site", part: "0/1" })
+      : { ...stories, limit: FIRST_STORIES };
+    const uncredited = withFilters(counts, { dimension: credit, in: [""] });
+    if (credit === "visit_entry") tables["noVisit"] = uncredited;
+    else if (schema.dimensions.includes("visit_entry")) {
       tables["noStory"] = withFilters(uncredited, { dimension: "visit_entry", notIn: [""] });
       tables["noVisit"] = withFilters(uncredited, { dimension: "visit_entry", in: [""] });
-    }
+    } else tables["noStory"] = uncredited;
     // The rate of first pages by author would need the authors of all visits.
     const credited = withFilters(credit === "visit_story" ? totals : counts, { dimension: credit, notIn: [""] });
     for (const [at, desk] of desks.entries())
@@ -110,13 +118,13 @@ export function isAddedUp(range: Range): boolean {
 }
 
 /** Returns the query for the revenue of a table. Events have their currency also if the schema lacks it. */
-function revenueQuery({ groupBy = [], ...table }: Query, { dimensions }: Schema): Query {
+function revenueQuery({ groupBy = [], limit = 0, ...table }: Query, { dimensions }: Schema): Query {
   const currency = dimensions.includes("currency") ? "currency" : "more.currency";
   return {
     ...table,
     measures: [REVENUE],
     groupBy: [...groupBy.slice(0, 1), currency],
-    limit: ALL_URLS,
+    limit: Math.max(limit, ALL_URLS),
     isOptional: true,
   };
 }

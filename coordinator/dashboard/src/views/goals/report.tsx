@@ -2,7 +2,7 @@
 //
 // Owns: the open queries, and the layout. Does not own: their content (goal.ts), the cards (cards.tsx).
 
-import { useMemo } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { entries, figure } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
 import { everyStep, seriesOf } from "../../answers/series";
@@ -49,7 +49,8 @@ interface Props extends ViewProps, Pick<Question, "id"> {
 export function GoalReport({ id, goal, ...props }: Props) {
   const { address, schema, navigate } = props;
   const scope = useScope({ ...address, audience: "people", measure: "" }, schema);
-  const asked = { scope, id, ...chosenDimensions(scope) };
+  const [hasAllStories, setAllStories] = useState(false);
+  const asked = { scope, id, hasAllStories, ...chosenDimensions(scope) };
   const everyMs = scope.range.granularity === "1d" ? DAYS_MS : undefined;
   const screen = useScreen(props, asked, goalQueries(asked), { subject: id, everyMs });
   if (!goal) return null;
@@ -71,7 +72,7 @@ export function GoalReport({ id, goal, ...props }: Props) {
         </p>
       ) : (
         <div class="goal-cards">
-          <StoriesCard {...cards} />
+          <StoriesCard {...cards} onAll={() => setAllStories(true)} />
           <VisitsCard card="origin" {...cards} />
           <GoalChart scope={question.scope} goal={goal} answers={answers} navigate={navigate} />
           <DesksCard {...cards} />

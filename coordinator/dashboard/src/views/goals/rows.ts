@@ -23,7 +23,7 @@ export interface GoalRow {
   revenue: Money;
 }
 
-const OTHERS = "All others";
+export const OTHERS = "All others";
 const NO_STORY = "No story";
 export const NO_VISIT = "Visit not known";
 
@@ -44,9 +44,9 @@ export function listedRows(answers: Answers, name: string, column = ""): GoalRow
     }));
 }
 
-/** Returns the listed rows, and one for the conversions that they lack. */
-export function goalRows(answers: Answers, name: string, column: string): GoalRow[] {
-  const all = listedRows(answers, name, column);
+/** Returns the listed rows, and one for the conversions that both they and `beside` lack. */
+export function goalRows(answers: Answers, name: string, column: string, beside: GoalRow[] = []): GoalRow[] {
+  const all = [...listedRows(answers, name, column), ...beside];
   const rows = all.filter(({ value }) => value !== OTHER);
   // Days from before a dimension existed may have only the total.
   const isPartial = answers[name]?.facts?.complete === false;
@@ -61,14 +61,10 @@ export function goalRows(answers: Answers, name: string, column: string): GoalRo
 
 /** Returns the rows of the credited pages, and names the conversions without one. */
 export function storyRows(answers: Answers, credit: Credit): GoalRow[] {
-  return goalRows(answers, "stories", credit).flatMap((row) => {
-    if (row.value !== "") return row;
-    if (!answers["noVisit"]) return { ...row, rate: null, remainder: credit === "visit_entry" ? NO_VISIT : NO_STORY };
-    return [
-      ...listedRows(answers, "noStory").map((part) => ({ ...part, remainder: NO_STORY })),
-      ...listedRows(answers, "noVisit").map((part) => ({ ...part, remainder: NO_VISIT })),
-    ];
-  });
+  return goalRows(answers, "stories", credit, [
+    ...listedRows(answers, "noStory").map((row) => ({ ...row, remainder: NO_STORY })),
+    ...listedRows(answers, "noVisit").map((row) => ({ ...row, remainder: NO_VISIT })),
+  ]);
 }
 
 /** Returns one row in place of several. Distinct visitors cannot be summed. */

@@ -3,7 +3,7 @@
 // Does not own: the numbers (rows.ts), the names of rows and the choice of the dimension (cards.tsx).
 
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { Export } from "../../export/export";
 import type { Answer } from "../../live";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
@@ -15,13 +15,27 @@ import { NONE, exact } from "../../text/format";
 import { valueName } from "../../text/names";
 import type { Goal } from "./goal";
 import { addMoney, formatMoney, inWholeUnits } from "./money";
-import { type GoalRow, summed } from "./rows";
+import { type GoalRow, OTHERS, summed } from "./rows";
 
 const FIRST_ROWS = 7;
+/** Rows that a click adds. A browser needs seconds to draw ten thousand. */
+const MORE_ROWS = 2_000;
 const RATE = new Intl.NumberFormat("en", { style: "percent", maximumSignificantDigits: 2 });
 
 export function formatRate(rate: number | null): string {
   return rate === null ? NONE : RATE.format(rate);
+}
+
+/** Returns the first rows, one for all further ones, and the remainders. */
+function fold(sorted: GoalRow[], length: number, remainders: GoalRow[]): GoalRow[] {
+  const folded = sorted.slice(length);
+  if (folded.length <= 1) return [...sorted, ...remainders];
+  const others = remainders.filter(({ remainder }) => remainder === OTHERS);
+  return [
+    ...sorted.slice(0, length),
+    { ...summed([...folded, ...others]), remainder: others.length > 0 ? OTHERS : `${exact(folded.length)} more` },
+    ...remainders.filter((row) => !others.includes(row)),
+  ];
 }
 
 interface Props {
@@ -33,6 +47,8 @@ interface Props {
   tabs: ComponentChildren;
   answer: Answer | undefined;
   rows: GoalRow[];
+  /** Set if `rows` are only the first ones: it asks for all from now on, or loads them once. */
+  all?: { ask: () => void; load: () => Promise<GoalRow[]> } | undefined;
   hasHeadlines?: boolean;
   /** Returns the content of a row's first cell. `share` is its size beside the largest row. */
   name: (row: GoalRow, share: number) => ComponentChildren;
@@ -48,13 +64,14 @@ export function GoalTable({
   tabs,
   answer,
   rows,
+  all,
   hasHeadlines = false,
   name,
   children,
 }: Props) {
-  const [isOpened, setOpened] = useState(false);
+  const [length, setLength] = useState(FIRST_ROWS);
   const currencies = [...addMoney(rows.flatMap((row) => [...row.revenue])).keys()];
-  const { sorted, head } = useOrder(
+  const { sorted, head, isChosen } = useOrder(
     rows.filter(({ remainder }) => remainder === undefined),
     {
       name: ({ value, byline }) => byline?.title || valueName(dimension, value),
@@ -67,12 +84,10 @@ export function GoalTable({
   );
   const keys = useArrowKeys();
   const remainders = rows.filter(({ remainder }) => remainder !== undefined);
-  const folded = isOpened ? [] : sorted.slice(FIRST_ROWS);
-  const shown =
-    folded.length > 1
-      ? [...sorted.slice(0, FIRST_ROWS), { remainder: `${exact(folded.length)} more`, ...summed(folded) }]
-      : sorted;
-  const most = Math.max(1, ...sorted.map((row) => row.conversions));
+  const isOpened = length > FIRST_ROWS;
+  const needsAll = all !== undefined && (isOpened || isChosen);
+  useEffect(() => (needsAll ? all.ask() : undefined), [needsAll]);
+  const most = sorted.reduce((most, row) => Math.max(most, row.conversions), 1);
   const hasVisitors = rows.some((row) => row.converting !== null);
   const hasRates = rows.some((row) => row.rate !== null);
   const savedRow = (row: GoalRow) => ({
@@ -96,6 +111,7 @@ export function GoalTable({
             name={`${goal.name} by ${title.toLowerCase()}`}
             scope={scope}
             rows={() => [...sorted, ...remainders].map(savedRow)}
+            all={all && (async () => (await all.load()).map(savedRow))}
           />
         )}
       </div>
@@ -115,7 +131,7 @@ export function GoalTable({
           </tr>
         </thead>
         <tbody>
-          {[...shown, ...remainders].map((row) => (
+          {fold(sorted, length, remainders).map((row) => (
             <tr
               key={`${row.remainder} ${row.value}`}
               class={row.remainder && "muted"}
@@ -139,8 +155,13 @@ export function GoalTable({
       </table>
       <div class="panel-foot facts">
         {sorted.length > FIRST_ROWS + 1 && (
-          <button type="button" class="small-button" aria-expanded={isOpened} onClick={() => setOpened(!isOpened)}>
+          <button type="button" class="small-button" aria-expanded={isOpened} onClick={() => setLength(isOpened ? FIRST_ROWS : MORE_ROWS)}>
             {isOpened ? "Show less" : "Show all"}
+          </button>
+        )}
+        {isOpened && sorted.length > length + 1 && (
+          <button type="button" class="small-button" onClick={() => setLength(length + MORE_ROWS)}>
+            Show more
           </button>
         )}
         {children}
