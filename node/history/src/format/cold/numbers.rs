@@ -117,6 +117,15 @@ impl Numbers {
         }))
     }
 
+    /// Sets some bits in the mark of each number that differs from the next one.
+    pub(super) fn mark_changes(&self, marks: &mut [u8]) {
+        for plane in self.planes() {
+            for ((mark, byte), next) in marks.iter_mut().zip(plane).zip(plane.get(1..).unwrap_or_default()) {
+                *mark |= byte ^ next;
+            }
+        }
+    }
+
     fn find_each(&self, numbers: impl Iterator<Item = u32>) -> Bitmap {
         let mut positions = Bitmap::empty(self.range.len());
         for number in numbers {

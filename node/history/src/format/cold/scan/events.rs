@@ -3,12 +3,11 @@
 use super::SiteScan;
 use super::event_rows::EventRows;
 use super::filters::Condition;
-use super::selection::{KeyCounts, Selection};
+use super::selection::{KeyCounts, KeyRuns, Selection};
 use crate::format::SegmentError;
 use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::IndexedSlice;
 use crate::format::cold::numbers::gather;
-use crate::format::cold::section::SharedList;
 use crate::format::cold::slice::KIND;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
@@ -119,7 +118,11 @@ impl SiteScan<'_, '_> {
                 EventRows::Runs { rows: self.rows_of_keys(span, events.slice, field, &keys)?, counts }
             }
             (Some(span), &[field]) => EventRows::Single(self.rows_by_field(span, events, field)?),
-            (_, grouped) => EventRows::Single(self.rows_by_fields(events, grouped)?),
+            (Some(span), grouped) => match events.runs(self.section, grouped)? {
+                Some(runs) => self.rows_by_run(span, events.slice, grouped, runs)?,
+                None => EventRows::Single(self.rows_by_fields(events, grouped)?),
+            },
+            (None, grouped) => EventRows::Single(self.rows_by_fields(events, grouped)?),
         };
         plan.allowed(self.state.rows.reserve())?;
         for (at, (column, pending)) in
@@ -194,9 +197,6 @@ impl SiteScan<'_, '_> {
             columns.push(events.keys(self.section, field)?);
             texts_by_key.push(self.section.keys(slice, field)?);
         }
-        if !is_divided && let Some(rows) = self.rows_by_run(spans.start, &columns, &texts_by_key) {
-            return Ok(rows);
-        }
 
         let mut groups = Groups::new(events.len);
         if is_divided {
@@ -220,34 +220,24 @@ impl SiteScan<'_, '_> {
         }))
     }
 
-    /// Returns the rows of events if most have the keys of the event before, as with the titles and authors of pages.
     fn rows_by_run(
         &mut self,
         span: usize,
-        columns: &[Vec<u32>],
-        texts_by_key: &[SharedList],
-    ) -> Option<Vec<u32>> {
-        let len = columns.first()?.len();
-        let mut is_last = vec![0_u8; len];
-        *is_last.last_mut()? = 1;
-        for keys in columns {
-            for ((is_last, key), next) in is_last.iter_mut().zip(keys).zip(&keys[1..]) {
-                *is_last |= u8::from(key != next);
-            }
+        slice: &IndexedSlice,
+        grouped: &[usize],
+        runs: KeyRuns,
+    ) -> Result<EventRows, SegmentError> {
+        let mut columns: Vec<Vec<u32>> = Vec::new();
+        for (&field, keys) in grouped.iter().zip(&runs.keys) {
+            columns.push(gather(&self.section.keys(slice, field)?, keys));
         }
-        let lasts = Bitmap::from_values(&is_last, |mark| mark != 0).positions();
-        if lasts.len() > len / 4 {
-            return None;
-        }
-        let mut rows = Vec::with_capacity(len);
+        let mut rows = Vec::with_capacity(runs.counts.len());
         let mut key = Vec::new();
-        for last in lasts {
+        for run in 0..runs.counts.len() {
             key.clear();
-            key.extend(
-                columns.iter().zip(texts_by_key).map(|(keys, texts)| texts[keys[last as usize] as usize]),
-            );
-            rows.resize(last as usize + 1, self.state.rows.row(span, &key));
+            key.extend(columns.iter().map(|texts| texts[run]));
+            rows.push(self.state.rows.row(span, &key));
         }
-        Some(rows)
+        Ok(EventRows::Runs { rows, counts: runs.counts })
     }
 }

@@ -8,11 +8,14 @@ use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::{EventColumn, EventsPlace, IndexedSlice};
 use crate::format::cold::numbers::{are_below, gather};
 use crate::format::cold::section::{NO_BUCKET, NO_KEY, NO_VISITOR, SectionReader, visitor_number};
-use crate::format::cold::slice::Visitors;
+use crate::format::cold::slice::{URL, Visitors};
 use std::cell::OnceCell;
 
 /// Entries of a list for each event, from which a lookup for each event is faster than a pass over the list.
 const SPARSE: usize = 16;
+/// Runs are worth finding if they have this many events on average, or if each URL has at most this many of them.
+const EVENTS_PER_RUN: usize = 4;
+const RUNS_PER_URL: usize = 3;
 
 pub(super) struct Selection<'a> {
     pub(super) slice: &'a IndexedSlice,
@@ -84,6 +87,13 @@ impl KeyCounts {
     }
 }
 
+/// Adjacent events with the same keys in some fields.
+pub(super) struct KeyRuns {
+    /// By field and run.
+    pub(super) keys: Vec<Vec<u32>>,
+    pub(super) counts: Vec<u32>,
+}
+
 impl<'a> Selection<'a> {
     pub(super) fn new(slice: &'a IndexedSlice, place: &'a EventsPlace, shared: &'a SelectedEvents) -> Self {
         Self { slice, len: shared.len, place, shared }
@@ -96,9 +106,8 @@ impl<'a> Selection<'a> {
 
     /// Returns the position of each event's key.
     pub(super) fn keys(&self, section: &mut SectionReader, field: usize) -> Result<Vec<u32>, SegmentError> {
-        let key_count = self.slice.keys[field].range.len();
         if !self.place.has_runs(field) {
-            return self.numbers_below(key_count, section, EventColumn::Key(field as u8), NO_KEY);
+            return self.keys_at(self.positions(), section, field);
         }
         let KeyCounts { keys, counts } = self.count_by_url(section)?;
         let mut urls = Vec::with_capacity(self.len);
@@ -136,11 +145,58 @@ impl<'a> Selection<'a> {
         Ok(KeyCounts::without_zeros(&counts))
     }
 
+    /// Returns the runs of some fields if they are few, as with the titles and authors of pages.
+    pub(super) fn runs(
+        &self,
+        section: &mut SectionReader,
+        fields: &[usize],
+    ) -> Result<Option<KeyRuns>, SegmentError> {
+        let Some(ends) = self.run_ends(section, fields)? else { return Ok(None) };
+        let KeyCounts { keys: runs, counts } = self.count_runs(&ends);
+        let last_events: Vec<u32> = runs.iter().map(|&run| ends[run as usize] - 1).collect();
+        let mut keys = Vec::new();
+        for &field in fields {
+            keys.push(if self.place.has_runs(field) {
+                find_urls(&section.url_ends(self.place)?, &last_events)
+            } else {
+                self.keys_at(&last_events, section, field)?
+            });
+        }
+        Ok(Some(KeyRuns { keys, counts }))
+    }
+
+    /// Returns the ends of the runs of all events, selected or not; `None` if they are many.
+    fn run_ends(
+        &self,
+        section: &mut SectionReader,
+        fields: &[usize],
+    ) -> Result<Option<Vec<u32>>, SegmentError> {
+        let events = self.place.events.range.len();
+        let mut most = events / EVENTS_PER_RUN;
+        let mut marks = vec![0_u8; events + 1];
+        marks[events] = 1;
+        for &field in fields {
+            if self.place.has_runs(field) {
+                most = most.max(RUNS_PER_URL * self.slice.keys[URL].range.len());
+                for &end in section.url_ends(self.place)?.iter() {
+                    marks[end as usize] = 1;
+                }
+            } else {
+                section.column(self.place, EventColumn::Key(field as u8))?.mark_changes(&mut marks[1..]);
+            }
+        }
+        let ends = Bitmap::from_values(&marks, |mark| mark != 0);
+        Ok((ends.count() <= most).then(|| ends.positions()))
+    }
+
     /// Returns the position of each event's bucket.
     pub(super) fn buckets(&self, section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
         if self.place.is_rare() {
             let count = self.slice.head.bucket_count() as usize;
-            return self.numbers_below(count, section, EventColumn::Bucket, NO_BUCKET);
+            let buckets = section.column(self.place, EventColumn::Bucket)?.gather_narrow(self.positions());
+            return buckets
+                .filter(|buckets| are_below(buckets, count))
+                .ok_or_else(|| section.invalid(NO_BUCKET));
         }
         Ok(gather(&section.buckets(self.slice, self.place)?, self.positions()))
     }
@@ -200,26 +256,29 @@ impl<'a> Selection<'a> {
 
     fn count_by_url(&self, section: &mut SectionReader) -> Result<&KeyCounts, SegmentError> {
         let ends = section.url_ends(self.place)?;
-        Ok(self.shared.urls.get_or_init(|| {
-            if self.is_sparse(ends.len()) {
-                return KeyCounts::search_runs(&ends, self.positions());
-            }
-            let mut before = 0;
-            let ranks = ends.iter().copied().map(self.shared.events.ranks());
-            let counts: Vec<u32> = ranks.map(|rank| rank - std::mem::replace(&mut before, rank)).collect();
-            KeyCounts::without_zeros(&counts)
-        }))
+        Ok(self.shared.urls.get_or_init(|| self.count_runs(&ends)))
     }
 
-    fn numbers_below(
+    /// Counts the selected events of each run. The last run ends with the slice.
+    fn count_runs(&self, ends: &[u32]) -> KeyCounts {
+        if self.is_sparse(ends.len()) {
+            return KeyCounts::search_runs(ends, self.positions());
+        }
+        let mut before = 0;
+        let ranks = ends.iter().copied().map(self.shared.events.ranks());
+        let counts: Vec<u32> = ranks.map(|rank| rank - std::mem::replace(&mut before, rank)).collect();
+        KeyCounts::without_zeros(&counts)
+    }
+
+    fn keys_at(
         &self,
-        limit: usize,
+        events: &[u32],
         section: &mut SectionReader,
-        column: EventColumn,
-        error: &'static str,
+        field: usize,
     ) -> Result<Vec<u32>, SegmentError> {
-        let numbers = section.column(self.place, column)?.gather_narrow(self.positions());
-        numbers.filter(|numbers| are_below(numbers, limit)).ok_or_else(|| section.invalid(error))
+        let keys = section.column(self.place, EventColumn::Key(field as u8))?.gather_narrow(events);
+        keys.filter(|keys| are_below(keys, self.slice.keys[field].range.len()))
+            .ok_or_else(|| section.invalid(NO_KEY))
     }
 
     const fn is_sparse(&self, entries: usize) -> bool {
@@ -229,4 +288,17 @@ impl<'a> Selection<'a> {
     fn positions(&self) -> &[u32] {
         self.shared.positions.get_or_init(|| self.shared.events.positions())
     }
+}
+
+/// Returns the URL of each of these ascending events, given the end of each URL's events.
+fn find_urls(ends: &[u32], events: &[u32]) -> Vec<u32> {
+    let mut urls = Vec::with_capacity(events.len());
+    let mut url = 0;
+    for &event in events {
+        while ends[url] <= event {
+            url += 1;
+        }
+        urls.push(url as u32);
+    }
+    urls
 }
