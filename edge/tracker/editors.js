@@ -1,7 +1,7 @@
 // The site's own staff: the switch that leaves a browser out, and the start of the overlay. The dashboard opens a page with a command after #.
 
 import { load, save } from "./device.js";
-import { all } from "./markup.js";
+import { all } from "./elements.js";
 
 const IGNORE = "tidemark_ignore";
 

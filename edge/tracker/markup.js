@@ -1,32 +1,32 @@
 // Collects what a page says about itself. The edge decides what it means (src/story).
 
+import { all, findStory, heading, ofStory } from "./elements.js";
+
 /** Names of `meta` elements, and properties of schema.org, that can describe a story. All others stay on the page. */
 const META_NAMES = /^parsely-p|(title|author|creator|byl(ine)?|section|tags?|keywords|date|issued|published(_time)?)$/i;
 const PROPERTIES = /^(\d?\d?|@(graph|type|id|value)|url|mainEntity.*|publisher|(given|family)?name)$/i;
 const STORY_PROPERTIES = /^(headline|author|creator|articleSection|keywords|date(Published|Created|Posted)|uploadDate)$/i;
 /** Start of a name like `schema:headline`. */
 const PREFIX = /(^|")(schema:|https?:..schema.org.)\b/g;
-/** Plain elements, for themes without other markup. WordPress gives the body of a story the class `single`. */
+/** Plain elements, for themes without other markup. */
 const ELEMENTS = {
-  heading: "main h1,article h1,h1.entry-title",
   published: ".single .wp-block-post-date time,.single time.published",
-  author: ".single .wp-block-post-author__name,.single .wp-block-post-author-name,.single .author .fn,.single [rel=author]",
-  section: ".single [rel~=category],.single .taxonomy-category a",
+  time: "time[pubdate],abbr.published",
+  date: "time,.published,.entry-date,.post-date",
+  author: ".wp-block-post-author__name,.wp-block-post-author-name,.author .fn,a[rel~=author],[itemprop~=author]",
+  byline: ".author,.byline",
+  section: "[rel~=category],.taxonomy-category a",
+  tag: ".tags-links a,.tags a,.taxonomy-post_tag a,[rel~=tag]:not([rel~=category])",
 };
-const LISTS = { tag: ".single .tags-links a,.single .taxonomy-post_tag a", time: "time[pubdate],abbr.published" };
 const ATTRIBUTES = ["title", "author", "section", "tags", "published"];
 const MAX_TEXT = 1e3;
+const MAX_ELEMENTS = 50;
 /** A closing page must be able to send an event with its markup. */
 const MAX_MARKUP = 16e3;
 
 /** Latest content of each part of the markup, and the page on which it appeared. */
 const contents = {};
 const firstPages = {};
-
-/** @returns {any[]} */
-export function all(selector, parent = document) {
-  return [...parent.querySelectorAll(selector)];
-}
 
 function content(element) {
   const text = element.getAttribute("content") || element.getAttribute("datetime") || (element.matches("abbr") && element.title) || element.textContent;
@@ -77,9 +77,14 @@ function microdata() {
 }
 
 function plainElements() {
-  const pairs = [];
-  for (const name in LISTS) for (const element of all(LISTS[name])) pairs.push([`html:${name}`, content(element)]);
-  for (const name in ELEMENTS) for (const element of all(ELEMENTS[name]).slice(0, 1)) pairs.push([`html:${name}`, content(element)]);
+  findStory();
+  const pairs = heading ? [[heading.closest("main,article,.entry-title") ? "html:heading" : "loose:heading", content(heading)]] : [];
+  for (const name in ELEMENTS) {
+    // Of nested elements, the inner one has the value alone.
+    for (const element of ofStory(ELEMENTS[name]).filter((element) => !all(ELEMENTS[name], element)[0]).slice(0, MAX_ELEMENTS)) {
+      pairs.push([(element.closest(`article,.single,${ELEMENTS.time}`) ? "html:" : "loose:") + name, content(element.matches("[itemprop~=author]") ? nameOf(element, "author") : element)]);
+    }
+  }
   return pairs;
 }
 
@@ -126,6 +131,8 @@ export function collect(page, settings) {
     ...ATTRIBUTES.filter((name) => name in settings).map((name) => [`data-${name}`, settings[name]]),
     ...(hasOwnTitle(page) ? [["html:title", document.title]] : []),
     ...metaElements(/^(og:site_|application-)name$/),
+    // WordPress tells the kind of a page in the classes of its body.
+    ["html:kind", all("body[class*=page-id-],body.archive,body.single-product")[0] ? "other" : all("body.single")[0] ? "post" : ""],
     ...own("page", metaElements(/^og:(url|type)$/)),
     ...own("meta", metaElements(META_NAMES)),
     ...own("html", plainElements()),

@@ -4,8 +4,10 @@
 
 import { addVisit, changeVisit, load, save } from "./device.js";
 import { isStaff, obeyDashboard } from "./editors.js";
-import { all, collect, hasOwnTitle, seemsStory } from "./markup.js";
+import { all } from "./elements.js";
+import { collect, hasOwnTitle, seemsStory } from "./markup.js";
 import { outbox } from "./posts.js";
+import { linkKind, noteDepth, takeDepth } from "./reading.js";
 
 const CONSENT = "tidemark_consent";
 const MAX_WAITING = 20;
@@ -206,7 +208,7 @@ export function run(script, honorsRequests) {
 
   function addEngaged() {
     measure();
-    if (engaged >= 1 && !isError()) add("engage", { values: { engaged_ms: Math.round(engaged), load_ms: page.lateLoad } });
+    if (engaged >= 1 && !isError()) add("engage", { values: Object.assign({ engaged_ms: Math.round(engaged), load_ms: page.lateLoad }, takeDepth(page)) });
     engaged = 0;
     page.lateLoad = undefined;
   }
@@ -215,11 +217,20 @@ export function run(script, honorsRequests) {
     activeUntil = performance.now() + ACTIVE_MS;
   }
 
-  /** Sends the place of a link to another page of the site. overlay.js numbers the links in the same way. */
+  function measureDepth() {
+    // Until its view is sent, a page may be incomplete, or a single-page app may still show the previous one.
+    if (page.isSent) noteDepth(page);
+  }
+
+  /** Sends the place of a link to another page of the site, and with data-links the target of others. overlay.js numbers the links in the same way. */
   function clicked(event) {
     const link = event.target.closest && event.target.closest("a");
+    if (!link || event.button > 1 || isError()) return;
+    const kind = "links" in settings && linkKind(link, site);
+    // Parameters can hold tokens. A file that the page has made has only a name.
+    if (kind) add(kind, { dimensions: { link_url: link.host ? link.origin + link.pathname : link.download } });
     const place = [...document.links].slice(0, 1e3).filter((other) => other.host === location.host).indexOf(link) + 1;
-    if (place && event.button < 2 && link.href.split("#")[0] !== location.href.split("#")[0] && !isError()) {
+    if (place && link.href.split("#")[0] !== location.href.split("#")[0]) {
       add("link_click", { dimensions: { link_place: `${place}` } });
     }
   }
@@ -302,7 +313,9 @@ export function run(script, honorsRequests) {
     // Media that plays with sound counts as activity.
     on(document, "timeupdate", (event) => event.target.muted || noteActivity());
     on(document, "click auxclick", clicked);
+    on(window, "scroll", measureDepth);
     setInterval(() => {
+      measureDepth();
       measure();
       if (engaged > ENGAGED_EVERY_MS) addEngaged();
     }, 1e3);

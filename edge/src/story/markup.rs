@@ -1,16 +1,17 @@
 //! Markup of a page as the tracker sends it, and the order of sources for each part of a story.
 //!
 //! `{"meta": [[name, content]], "linked": [JSON-LD], "items": [microdata in the form of JSON-LD]}`. Beside the page's `meta` elements, `meta` has
-//! the tracker's attributes as `data-NAME`, and the texts of plain elements as `html:NAME`.
+//! the tracker's attributes as `data-NAME`, and the texts of plain elements as `html:NAME`. A plain element that may belong to
+//! something else than a story is `loose:NAME`. `html:kind` is `post`, `other` or empty, as the theme says; trackers before 0.5.0 lack it.
 
-use super::Story;
 use super::things::{Class, PageIdentity, Things};
+use super::{Story, byline};
 use Source::{Articles, Meta, Others};
 use serde::Deserialize;
 use serde_json::Value;
-use tidemark_model::data::list::{ListDimension, SEPARATOR};
+use tidemark_model::data::list::{ListDimension, MAX_GROUPED_ITEMS, SEPARATOR, is_full_name};
 use tidemark_model::data::story::date::Publication;
-use tidemark_model::data::story::headline::{SiteNames, as_heading, is_home, path};
+use tidemark_model::data::story::headline::{SiteNames, as_heading, as_last_heading, is_home, path};
 use tidemark_model::data::story::names;
 use tidemark_model::data::story::text::{folded, is_name, readable, shortened};
 
@@ -31,26 +32,21 @@ const TITLE: &[Source] = &[
     Articles("name"),
     Meta("twitter:title citation_title sailthru.title html:title"),
 ];
-const AUTHOR: &[Source] = &[
-    Articles("author creator"),
-    Meta("parsely-author author article:author og:article:author"),
+const AUTHOR: &[Source] = &[Articles("author creator"), Meta("parsely-author")];
+/// Templates often have the site's owner or designer here.
+const PAGE_AUTHOR: &[Source] = &[Meta("author")];
+const OTHER_AUTHOR: &[Source] = &[
+    Meta("article:author og:article:author"),
     Others("author creator"),
-    Meta("byl byline dc.creator dcterms.creator citation_author sailthru.author html:author"),
+    Meta("byl byline dc.creator dcterms.creator citation_author sailthru.author"),
 ];
 const SECTION: &[Source] = &[
     Articles("articleSection"),
     Meta("parsely-section article:section og:article:section"),
     Others("articleSection"),
-    Meta("html:section"),
 ];
-const TAG: &[Source] = &[
-    Articles("keywords"),
-    Meta("parsely-tags article:tag og:article:tag"),
-    Others("keywords"),
-    Meta("news_keywords sailthru.tags html:tag"),
-];
-/// Pages without a time of publication often have the keywords of the whole site.
-const STORY_TAG: &[Source] = &[Meta("keywords")];
+const TAG: &[Source] =
+    &[Articles("keywords"), Meta("parsely-tags article:tag og:article:tag"), Others("keywords")];
 const PUBLISHED: &[Source] = &[
     Articles("datePublished"),
     Meta(
@@ -113,27 +109,20 @@ impl Markup {
 
     pub(super) fn story(&self, site: &str, url: &str) -> Story {
         let page = OwnMarkup::new(self, url);
-        let published = page.published(url);
+        let published = page.published();
+        let is_story = published.is_some();
         let site_names = page.site_names(site, url);
-        let authors = page.first("data-author", AUTHOR, |bylines| {
-            bylines.iter().flat_map(|byline| names::authors(site_names.remove_from_byline(byline))).collect()
-        });
-        let tags = page.first(
-            "data-tags",
-            &[TAG, if published.is_some() { STORY_TAG } else { &[] }].concat(),
-            names::tags,
-        );
-        let sections = page.first("data-section", SECTION, |sections| sections);
         Story {
             title: shortened(&page.headline(&site_names)).to_owned(),
-            author: names::join(ListDimension::Author, &authors),
-            section: sections
-                .first()
-                .map_or("", |section| shortened(names::first_section(section)))
-                .to_owned(),
-            tag: names::join(ListDimension::Tag, &tags),
+            author: names::join(ListDimension::Author, &page.authors(&site_names, is_story)),
+            section: shortened(&page.section(is_story).unwrap_or_default()).to_owned(),
+            tag: names::join(ListDimension::Tag, &page.tags(&site_names, is_story)),
             published_at: published.map(|time| time.to_string()).unwrap_or_default(),
         }
+    }
+
+    fn has(&self, name: &str, content: &str) -> bool {
+        self.contents(name).any(|each| each.trim().eq_ignore_ascii_case(content))
     }
 
     fn contents(&self, name: &str) -> impl Iterator<Item = &str> {
@@ -161,17 +150,24 @@ struct OwnMarkup<'a> {
     markup: &'a Markup,
     articles: Vec<&'a Value>,
     others: Vec<&'a Value>,
+    is_home: bool,
+    /// False for the home page, and for what the theme calls a static page, an archive or a product.
+    may_be_post: bool,
 }
 
 impl<'a> OwnMarkup<'a> {
     fn new(markup: &'a Markup, url: &str) -> Self {
         let titles = ["og:title", "html:title"].into_iter().filter_map(|name| markup.contents(name).next());
         let addresses = [url].into_iter().chain(markup.contents("og:url").next());
+        let may_be_post = !is_home(url) && !markup.has("html:kind", "other");
+        let has_kind = markup.contents("html:kind").next().is_some();
         let page = PageIdentity {
             paths: addresses.map(|address| path(address).to_owned()).collect(),
             is_home: is_home(url),
             titles: titles.map(|title| folded(&readable(title))).collect(),
-            denies_article: markup.contents("og:type").any(|kind| kind == "website"),
+            denies_article: markup.has("og:type", "website"),
+            // Yoast calls a checkout an article, too.
+            claims_article: markup.has("og:type", "article") && has_kind && may_be_post,
         };
         let mut others = markup.items.own(Class::Article, &page);
         let articles = markup.linked.own(Class::Article, &page);
@@ -180,7 +176,7 @@ impl<'a> OwnMarkup<'a> {
             others.extend(markup.linked.own(class, &page));
             others.extend(markup.items.own(class, &page));
         }
-        Self { markup, articles, others }
+        Self { markup, articles, others, is_home: page.is_home, may_be_post }
     }
 
     /// Returns the texts of each place.
@@ -200,20 +196,89 @@ impl<'a> OwnMarkup<'a> {
         })
     }
 
-    /// Returns the items of an attribute, or else those of the first place in which `read` finds any.
-    fn first(
-        &self,
-        attribute: &str,
-        sources: &[Source],
-        read: impl Fn(Vec<String>) -> Vec<String>,
-    ) -> Vec<String> {
-        match self.markup.attribute(attribute) {
-            Some(items) => read(items),
-            None => self.candidates(sources).map(read).find(|items| !items.is_empty()).unwrap_or_default(),
+    /// Returns the texts of the plain elements of a name.
+    fn plain(&self, name: &str, takes_loose: bool) -> Vec<String> {
+        if !self.may_be_post {
+            return Vec::new();
+        }
+        let texts = self.markup.texts(&format!("html:{name}"));
+        if texts.is_empty() && takes_loose { self.markup.texts(&format!("loose:{name}")) } else { texts }
+    }
+
+    fn authors(&self, site_names: &SiteNames<'_>, is_story: bool) -> Vec<String> {
+        let read = |bylines: Vec<String>, split: fn(&str) -> Vec<String>| -> Vec<String> {
+            bylines.iter().flat_map(|text| split(site_names.remove_from_byline(text))).collect()
+        };
+        if let Some(given) = self.markup.attribute("data-author") {
+            return read(given, names::authors);
+        }
+        let [mut lists, of_page, mut others] = [AUTHOR, PAGE_AUTHOR, OTHER_AUTHOR].map(|sources| {
+            self.candidates(sources).map(|bylines| read(bylines, byline::authors)).collect::<Vec<_>>()
+        });
+        // A list of teasers has several bylines.
+        let takes_loose = is_story || self.markup.contents("loose:author").count() == 1;
+        let visible = read(self.plain("author", takes_loose), byline::visible_authors);
+        let of_page = of_page.concat();
+        if !has_full_name(&visible) || have_common_name(&of_page, &visible) {
+            lists.push(of_page);
+        }
+        lists.append(&mut others);
+        lists.push(visible.clone());
+        if is_story {
+            lists.extend(
+                self.plain("byline", true).into_iter().map(|text| read(vec![text], byline::visible_authors)),
+            );
+        }
+        lists.retain(|list| !list.is_empty());
+        let is_site = |list: &[String]| list.iter().all(|name| site_names.contains(name));
+        let Some(first) = lists.first() else { return Vec::new() };
+        // A personal blog has the name of its author, so not any other text replaces the site's name.
+        let people = lists.iter().find(|&list| !is_site(list) && (has_full_name(list) || *list == visible));
+        people.filter(|_| is_site(first)).unwrap_or(first).clone()
+    }
+
+    fn section(&self, is_story: bool) -> Option<String> {
+        if let Some(given) = self.markup.attribute("data-section") {
+            return Some(names::first_section(given.first()?).to_owned());
+        }
+        let links = self.plain("section", is_story);
+        let declared = self.candidates(SECTION).find(|sections| !sections.is_empty()).unwrap_or_default();
+        match &declared[..] {
+            [] => links.into_iter().next(),
+            [only] if !links.contains(only) => Some(names::first_listed_section(only).to_owned()),
+            [first, ..] => Some(names::first_section(first).to_owned()),
         }
     }
 
-    fn published(&self, url: &str) -> Option<Publication> {
+    fn tags(&self, site_names: &SiteNames<'_>, is_story: bool) -> Vec<String> {
+        if let Some(given) = self.markup.attribute("data-tags") {
+            return names::tags(given);
+        }
+        let links = self.plain("tag", is_story);
+        let mut lists: Vec<Vec<String>> = self.candidates(TAG).map(names::tags).collect();
+        lists.extend(["news_keywords", "sailthru.tags"].map(|name| self.keywords(name, site_names)));
+        lists.push(
+            links
+                .iter()
+                .map(|link| link.trim_start_matches('#').trim_matches([',', ' ']).to_owned())
+                .collect(),
+        );
+        // Pages without a time of publication often have the keywords of the whole site.
+        if is_story {
+            lists.push(self.keywords("keywords", site_names));
+        }
+        lists.into_iter().find(|tags| !tags.is_empty()).unwrap_or_default()
+    }
+
+    /// Returns the tags of elements that each have a list. Of several, one that begins with the site's name is that of the whole site.
+    fn keywords(&self, name: &str, site_names: &SiteNames<'_>) -> Vec<String> {
+        let lists = self.markup.texts(name).into_iter().map(|list| names::tags(vec![list]));
+        let (of_site, of_story): (Vec<_>, Vec<_>) =
+            lists.partition(|tags| tags.first().is_some_and(|tag| site_names.contains(tag)));
+        if of_story.is_empty() { of_site.concat() } else { of_story.concat() }
+    }
+
+    fn published(&self) -> Option<Publication> {
         if let Some(given) = self.markup.attribute("data-published")
             && let Some(time) = Publication::parse(given.first()?)
         {
@@ -221,18 +286,38 @@ impl<'a> OwnMarkup<'a> {
         }
         // Several times are those of a list.
         let only_time =
-            Some(self.markup.texts("html:time")).filter(|times| times.len() == 1 && !is_home(url));
-        let is_article =
-            !self.articles.is_empty() || self.markup.contents("og:type").any(|kind| kind == "article");
+            Some(self.markup.texts("html:time")).filter(|times| times.len() == 1 && !self.is_home);
+        let is_article = !self.articles.is_empty() || self.markup.has("og:type", "article");
         let last = self.candidates(if is_article { ARTICLE_PUBLISHED } else { &[] });
         Publication::first(self.candidates(PUBLISHED).chain(only_time).chain(last).flatten())
+            .or_else(|| self.plain_time(is_article))
+    }
+
+    /// Returns the time of publication among elements that do not say what their time is.
+    fn plain_time(&self, is_article: bool) -> Option<Publication> {
+        if self.articles.is_empty() && self.markup.linked.has_articles() {
+            return None;
+        }
+        let texts = self.plain("date", is_article);
+        let times: Vec<_> =
+            texts.iter().filter_map(|text| Publication::parse(text)).map(Publication::time).collect();
+        let is_post = self.markup.has("html:kind", "post") || !self.articles.is_empty();
+        // An update follows the publication, but a list begins with its latest story.
+        let is_of_one_story = times.len() <= 2 && times.is_sorted();
+        Publication::first(texts.into_iter()).filter(|_| is_post || is_of_one_story)
     }
 
     fn site_names<'s>(&self, site: &'s str, url: &str) -> SiteNames<'s> {
         let mut site_names = SiteNames::new(site, url);
-        let declared = self.candidates(&[Meta("og:site_name application-name")]).flatten();
-        for name in declared.chain(self.markup.linked.site_names()) {
+        for name in self.markup.texts("og:site_name").into_iter().chain(self.markup.linked.site_names()) {
             site_names.add(&name);
+        }
+        for name in self.markup.texts("application-name").iter().take(1) {
+            if !self.is_home && self.markup.texts("html:title").contains(name) {
+                site_names.add_from_title(name);
+            } else if !self.markup.texts("html:heading").contains(name) {
+                site_names.add(name);
+            }
         }
         site_names
     }
@@ -245,8 +330,33 @@ impl<'a> OwnMarkup<'a> {
         let title = self.candidates(TITLE).flatten().find(|title| !site_names.contains(title));
         let title = title.or_else(|| self.candidates(TITLE).flatten().next()).unwrap_or_default();
         let headline = site_names.remove_from(&title);
-        let heading =
-            self.markup.texts("html:heading").into_iter().find(|heading| !site_names.contains(heading));
-        heading.and_then(|heading| as_heading(headline, &heading)).unwrap_or(headline).to_owned()
+        self.repeated_heading(headline, site_names).unwrap_or(headline).to_owned()
     }
+
+    /// Returns the part of a title that the page shows as its heading.
+    fn repeated_heading<'t>(&self, title: &'t str, site_names: &SiteNames<'_>) -> Option<&'t str> {
+        let is_other = |heading: &String| !site_names.contains(heading);
+        if let Some(heading) = self.markup.texts("html:heading").into_iter().find(is_other) {
+            return as_heading(title, &heading)
+                .or_else(|| as_last_heading(title, &heading).filter(|_| !self.is_home));
+        }
+        // Outside of the article, a heading may be the site's name, which is mostly the short end of a title.
+        let heading = self.markup.texts("loose:heading").into_iter().find(is_other)?;
+        as_heading(title, &heading)
+            .or_else(|| as_last_heading(title, &heading).filter(|end| 5 * end.len() > 3 * title.len()))
+            .filter(|_| !self.is_home && !site_names.resembles(&heading))
+    }
+}
+
+fn has_full_name(names: &[String]) -> bool {
+    names.iter().any(|name| is_full_name(name))
+}
+
+/// Returns true if a name of one list is a part of a name of the other, like `ann` and `Ann Lee`.
+fn have_common_name(one: &[String], other: &[String]) -> bool {
+    let is_within = |names: &[String], list: &[String]| {
+        let text = folded(&list.concat());
+        names.iter().take(MAX_GROUPED_ITEMS).any(|name| text.contains(&folded(name)))
+    };
+    is_within(one, other) || is_within(other, one)
 }

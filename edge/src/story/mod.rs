@@ -5,6 +5,7 @@
 //!
 //! Markup never costs an event: whatever is unreadable counts as absent.
 
+mod byline;
 mod cache;
 mod markup;
 mod things;

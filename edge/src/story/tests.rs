@@ -152,6 +152,18 @@ fn other_types_have_a_time_except_on_the_home_page() {
 }
 
 #[test]
+fn a_dated_page_is_a_story_only_if_the_tracker_has_looked_at_its_kind() {
+    let linked = json!([{"@type": "WebPage", "@id": URL, "datePublished": "2024-03-12"}]);
+    for (meta, expected) in [
+        (json!([["og:type", "article"], ["html:kind", ""]]), "||||2024-03-12T00:00:00Z"),
+        (json!([["og:type", "article"], ["html:kind", "other"]]), ""),
+        (json!([["og:type", "article"]]), ""),
+    ] {
+        assert_eq!(story(&json!({"linked": linked, "meta": meta})), expected, "{meta}");
+    }
+}
+
+#[test]
 fn invalid_json_with_one_meaning_is_read() {
     for script in [
         r#"//<![CDATA[ {"@type": "Article", "headline": "Ann's"} //]]>"#,
@@ -287,8 +299,8 @@ fn the_same_markup_is_read_again_for_another_page_up_to_a_limit() {
 
 proptest! {
     #[test]
-    fn any_text_is_read_without_a_panic(text in r#"([-|｜–<>/&#;{}\[\]", é]|</?i>|<i |Harbour|by |amp){0,24}"#) {
-        let meta = ["og:title", "og:site_name", "html:heading", "author", "parsely-tags", "og:url"].map(|name| [name, &text]);
+    fn any_text_is_read_without_a_panic(text in r#"([-|｜–<>/&#;{}\[\]", é]|</?i>|<i |Harbour|by |amp|12|:|May | on ){0,24}"#) {
+        let meta = ["og:title", "og:site_name", "html:heading", "html:author", "author", "parsely-tags", "og:url"].map(|name| [name, &text]);
         let story = story_at(&text, &json!({"meta": meta, "linked": [text, article(&text, &text)]}));
         prop_assert!(!story.contains(char::is_control));
     }

@@ -54,6 +54,8 @@ pub(super) struct PageIdentity {
     pub(super) titles: Vec<String>,
     /// True if Open Graph calls the page something else than an article.
     pub(super) denies_article: bool,
+    /// True if Open Graph calls the page an article, and its theme does not contradict that.
+    pub(super) claims_article: bool,
 }
 
 /// Things at the top of a page's markup. Those in lists belong to other pages.
@@ -174,7 +176,8 @@ impl Things {
             .into_iter()
             .map(|name| self.texts(thing, name));
         let label = folded(&labels.flatten().next()?);
-        if class(thing) == Some(Class::Page) && (self.has_many_times(thing) || is_bare_page(thing)) {
+        let is_bare = is_bare_page(thing) && !page.claims_article;
+        if class(thing) == Some(Class::Page) && (self.has_many_times(thing) || is_bare) {
             return None;
         }
         // A short headline is a part of many titles.

@@ -25,7 +25,14 @@ fn the_browser_tests_of_the_tracker_pass() {
     };
     let mut command = Command::new("node");
     command
-        .args(["--test", "--test-reporter", "spec", "tracker.test.mjs", "products.test.mjs"])
+        .args([
+            "--test",
+            "--test-reporter",
+            "spec",
+            "tracker.test.mjs",
+            "blogs.test.mjs",
+            "products.test.mjs",
+        ])
         .current_dir(&tests);
     command.env("CHROMIUM", chromium).env("TIDEMARK_PROGRAM", program()).stdin(Stdio::null());
     assert!(command.status().unwrap().success(), "a browser test failed: see above");

@@ -107,7 +107,7 @@ pub fn readable(text: &str) -> String {
 }
 
 /// Returns true for a text like `Ann Lee` or `Jan van der Berg`, and false for `Lee`, `Ann B.`, `van der Berg` or `Staff Writer`.
-fn is_full_name(text: &str) -> bool {
+pub fn is_full_name(text: &str) -> bool {
     let words: Items<'_> = text.split_whitespace().collect();
     let [first, .., last] = words[..] else { return false };
     let is_name =

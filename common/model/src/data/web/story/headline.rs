@@ -57,6 +57,13 @@ impl<'a> SiteNames<'a> {
         }
     }
 
+    /// Adds the last part of a page's title, unless the title has a known name.
+    pub fn add_from_title(&mut self, title: &str) {
+        if self.remove_from(title) == title {
+            self.add(marks(title).last().map_or(title, |mark| &title[mark.end..]));
+        }
+    }
+
     /// Returns true if a text is one of the names.
     pub fn contains(&self, text: &str) -> bool {
         let text = key(text);
@@ -69,7 +76,7 @@ impl<'a> SiteNames<'a> {
     }
 
     /// Returns true for `Harbour News` on `harbour.example`.
-    fn resembles(&self, text: &str) -> bool {
+    pub fn resembles(&self, text: &str) -> bool {
         let words: Vec<&str> = text.split_whitespace().collect();
         (words.len() <= 3 || self.contains(words[0]))
             && words.iter().all(|word| word.starts_with(char::is_uppercase))
@@ -173,6 +180,12 @@ fn marks(title: &str) -> Vec<Range<usize>> {
 pub fn as_heading<'a>(title: &'a str, heading: &str) -> Option<&'a str> {
     let heading = folded(heading);
     marks(title).iter().map(|mark| title[..mark.start].trim_end()).find(|start| folded(start) == heading)
+}
+
+/// Returns the end of a title that repeats the page's heading after a mark.
+pub fn as_last_heading<'a>(title: &'a str, heading: &str) -> Option<&'a str> {
+    let heading = folded(heading);
+    marks(title).iter().map(|mark| title[mark.end..].trim_start()).find(|end| folded(end) == heading)
 }
 
 fn is_not_found(headline: &str) -> bool {

@@ -58,6 +58,15 @@ pub fn first_section(text: &str) -> &str {
         .map_or(text, |(first, _)| first)
 }
 
+/// Returns the first of `Local, Ferry, Tickets`, too. `Food, Drink & Travel` and `Washington, D.C.` are one name each.
+pub fn first_listed_section(text: &str) -> &str {
+    let text = first_section(text);
+    let Some((first, rest)) = text.split_once(", ") else { return text };
+    let ends_name =
+        CONJUNCTIONS.into_iter().any(|conjunction| rest.contains(conjunction)) || rest.ends_with('.');
+    if ends_name && !rest.replace(", and ", " ").contains(',') { text } else { first }
+}
+
 /// Returns the tags of one source. Commas separate them only if the source is not a list already.
 pub fn tags(values: Vec<String>) -> Vec<String> {
     let [only] = &values[..] else { return values };

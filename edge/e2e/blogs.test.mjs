@@ -1,0 +1,131 @@
+// Tests in a browser of what the pages of blogs and their readers tell: plain markup, read depth, and links that lead out.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { chromium } from "playwright-core";
+import { SITE, World, until } from "./world.mjs";
+
+/** Headless Chromium would count as a bot. */
+const AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
+const FLAGS = [`--user-agent=${AGENT}`, "--no-sandbox", "--disable-gpu", "--disable-background-networking", "--disable-component-update"];
+
+let world;
+let browser;
+let page;
+
+before(async () => {
+  world = await World.start();
+  browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: FLAGS });
+  page = await browser.newPage({ viewport: { width: 800, height: 500 } });
+});
+
+after(async () => {
+  await browser?.close();
+  await world?.end();
+});
+
+/** Makes the tracker send all that it has. */
+const flush = () => page.evaluate(() => dispatchEvent(new Event("pagehide")));
+
+async function open(path, html, attributes = "") {
+  world.ownPages.set(path, `<!doctype html><script src="${world.edgeUrl("/tidemark.js")}" data-site="${SITE}" ${attributes}></script>${html}`);
+  await page.goto(world.origin + path);
+  await page.evaluate(() => dispatchEvent(new Event("online")));
+}
+
+const meta = (name, content) => `<meta name="${name}" content="${content}">`;
+const linked = (data) => `<script type="application/ld+json">${JSON.stringify(data)}</script>`;
+const time = (day) => `<time datetime="2024-03-${day}T10:15:00Z">Tuesday</time>`;
+const link = (rel, text) => `<a rel="${rel}" href="/about">${text}</a>`;
+const teaser = (day) => `<article><h2><a href="/storm-${day}">Storm</a></h2>${time(day)}${link("author", "Di Fox")}${link("tag", "wind")}</article>`;
+const post = (content) => `<article><h1>Ferry line opens</h1>${content}</article>`;
+const YOAST = meta("og:type", "article") + linked({ "@graph": [{ "@type": "WebPage", "@id": "#webpage", datePublished: "2024-03-12T10:15:00Z" }] });
+const DATED = { published_at: "2024-03-12T10:15:00Z" };
+const NO_STORY = { published_at: "", author: "", tag: "" };
+const TITLED = { title: "Ferry line opens" };
+
+/** Name, markup, and the expected dimensions. */
+const PAGES = [
+  ["a plain time", post(time(12)), DATED],
+  ["a time and its update", post(time(12) + time(14)), DATED],
+  ["a time among those of comments and teasers", time(20) + post(`<div id="comments">${time(13)}</div>${time(12)}`) + teaser(11), { ...NO_STORY, ...DATED }],
+  ["a heading above its article", `<h1>Ferry line opens</h1><article>${time(12)}</article>${teaser(11)}`, DATED],
+  ["a list of teasers", `<h1>Travel</h1>${teaser(12)}${teaser(11)}`, NO_STORY],
+  ["a list of one teaser", `<h1>Travel</h1>${teaser(12)}`, NO_STORY],
+  ["a list within one article", `<article><h1>Archive</h1><li>${time(12)}<li>${time(11)}</article>`, NO_STORY],
+  ["the time of an order", `<main><h1>Thanks</h1>${time(12)}</main>`, NO_STORY],
+  ["a post with older Yoast", YOAST, DATED],
+  ["a checkout with Yoast", `${YOAST}<body class="page page-id-7">${post(time(12) + link("author", "admin"))}`, NO_STORY],
+  [
+    "tags beside those of a sidebar",
+    `<body class="single has-sidebar"><h1>Ferry</h1>${link("category tag", "Local")}${link("tag", "ferry")}${link("tag", "#harbour")}
+      <div id="sidebar">${link("tag", "wind")}</div><aside>${link("tag", "rain")}</aside>`,
+    { section: "Local", tag: "ferry+harbour" },
+  ],
+  ["joined sections", linked({ "@type": "Article", articleSection: "Local, Ferry, Harbour, Tickets" }), { section: "Local" }],
+  ["a section with a comma", linked({ "@type": "Article", articleSection: "Food, Drink & Travel" }), { section: "Food, Drink & Travel" }],
+  ["a heading outside of main", "<title>Ferry line opens | Harbour Gazette Online</title><h1>Ferry line opens</h1>", TITLED],
+  ["a heading below the name of its site", "<title>Ferry line opens | Harbour Gazette</title><h1>Harbour Gazette</h1><h2>Ferry line opens</h2>", TITLED],
+  ["a headline after the name of its site", `<title>Harbour Gazette » Ferry line opens</title>${post("")}`, TITLED],
+  ["a title as the application's name", `<title>Ferry line opens - Harbour News</title>${meta("application-name", "Ferry line opens - Harbour News")}`, TITLED],
+  ["an author in a link", `${link("author", "Ann Lee")}<footer>Theme by ${link("author", "Di Fox")}</footer>`, { author: "Ann Lee" }],
+  ["an author in microdata of a blog", '<div itemscope itemtype="https://schema.org/Blog"><b itemprop="author">Ann Lee</b></div>', { author: "Ann Lee" }],
+  ["a site as the author", meta("og:site_name", "Harbour News") + meta("author", "Harbour News") + post(link("author", "Ann")), { author: "Ann" }],
+  ["a designer as the author", meta("author", "Di Fox") + post(link("author", "Ann Lee")), { author: "Ann Lee" }],
+  ["a link to one of two authors", meta("author", "Ann Lee, Bo Chen") + post(link("author", "Ann Lee")), { author: "Ann Lee+Bo Chen" }],
+  ["a link to all posts", post(link("author", "View all posts by Ann Lee")), { author: "Ann Lee" }],
+  ["a byline with a time", post('<p class="byline">Ann Lee, Bo Chen y Cy Diaz <time>12.03.2024 10:15</time></p>'), { author: "Ann Lee+Bo Chen+Cy Diaz" }],
+  [
+    "two lists of keywords",
+    meta("og:site_name", "Harbour News") + meta("keywords", "ferry, harbour") + meta("keywords", "Harbour News, daily") + post(time(12)),
+    { tag: "ferry+harbour" },
+  ],
+];
+
+test("the markup of blogs is read", async (context) => {
+  for (const [at, [, html]] of PAGES.entries()) await open(`/blog/${at}/`, html);
+  await until("all views", async () => (await world.sum("/blog/", "views")) === PAGES.length);
+  for (const [at, [name, , expected]] of PAGES.entries()) {
+    await context.test(name, async () => {
+      for (const [dimension, value] of Object.entries(expected)) {
+        const rows = await world.rows(`/blog/${at}/`, ["views"], [dimension]);
+        assert.equal(rows.map(([text]) => text).sort().join("+"), value, dimension);
+      }
+    });
+  }
+});
+
+test("the read depth is the mean of the deepest points of views, within the story's text", async () => {
+  const html = '<body style="margin: 0"><article style="height: 2000px"></article><div id="comments" style="height: 9000px"></div>';
+  const scrollTo = (top) =>
+    page.evaluate(async (top) => {
+      // The tracker sends the depth with at least a millisecond of reading time.
+      document.dispatchEvent(new Event("visibilitychange"));
+      scroll(0, top);
+      await new Promise((resolve) => addEventListener("scroll", () => setTimeout(resolve, 5), { once: true }));
+    }, top);
+  for (const tops of [[500, 700, 100], [5_000]]) {
+    await open(`/depth/${tops.length}`, html);
+    for (const top of tops) await scrollTo(top);
+    await flush();
+  }
+  await until("all gains", async () => (await world.sum("/depth", "depth_gains")) >= 160);
+  assert.deepEqual(await world.rows("/depth", ["read_depth", "depth_views"], []), [[80, 2]]);
+});
+
+test("clicks on links to other sites and to files count with data-links, and can be goals", async () => {
+  const targets = ["https://ann:secret@other.example/a?token=1#b", "/times.PDF?v=2", "/next", `https://pay.${SITE}/`, "mailto:ann@other.example"];
+  const links = `${targets.map((href) => `<a href="${href}"><b>link</b></a>`).join("")}<a download="fares.csv" href="data:,1"><b>link</b></a>`;
+  for (const attribute of ["", "data-links"]) {
+    await open(`/links/${attribute}`, `<body onclick="return false">${links}`, attribute);
+    await page.evaluate(() => document.querySelectorAll("b").forEach((text) => text.click()));
+    await flush();
+  }
+  await until("the clicks of both pages", async () => (await world.sum("/links", "link_clicks")) === 4);
+  const expected = { outbound_link: ["https://other.example/a"], download: ["fares.csv", `${world.origin}/times.PDF`] };
+  for (const [kind, urls] of Object.entries(expected)) {
+    await fetch(`http://${world.http}/v1/goals?site=${SITE}`, { method: "POST", body: JSON.stringify({ name: kind, kind }) });
+    const rows = await world.query({ filters: [{ dimension: "goal", in: [kind] }], groupBy: ["link_url"], measures: ["conversions"] });
+    assert.deepEqual(rows.sort(), urls.map((url) => [url, 1]));
+  }
+});

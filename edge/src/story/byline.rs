@@ -1,0 +1,180 @@
+//! The people in a byline that has more than names: `View all posts by Ann Lee`, `Ann Lee y Bo Chen, 12 March 2024`.
+//!
+//! Does not own: the normal form of a plain byline (`names::authors`), on which filters for stored values rely.
+
+use tidemark_model::data::list::is_full_name;
+use tidemark_model::data::story::date::Publication;
+use tidemark_model::data::story::names;
+use tidemark_model::data::story::text::folded;
+
+/// Words for "by". Most can be a part of a name, so they count only after one of [`LEADS`] or a number.
+const PREPOSITIONS: &str = "av by da de di door from par por przez van von";
+const LEADS: &str = "\
+    ago article articles articoli artikel artículos beitrag beiträge berichten entradas erstellt escrito gepostet geschreven geschrieben more post \
+    posted posts pubblicato publicado published publié scritto stories story text verfasst veröffentlicht words written écrit";
+/// Words that stand before a colon and the names.
+const LABELS: &str = "auteur author authors autor autore autoren autorin by text von";
+/// Words between the names and a time.
+const FILLERS: &str = "\
+    aktualisiert am ansehen anzeigen at el friday hace il last le monday on op posted published saturday sunday thursday tuesday um updated \
+    veröffentlicht vor wednesday";
+const TIME_UNITS: &str = "day days horas hour hours min mins minuten minutes stunden tagen week weeks";
+const MARKS: [char; 9] = [',', ';', '|', '/', '·', '•', '–', '—', '-'];
+const CONJUNCTIONS: &str = "& + AND and e en et i och og und with y";
+
+fn is_among(words: &str, word: &str) -> bool {
+    words.split(' ').any(|each| each == word)
+}
+
+/// Returns the authors in the text of a property or a `meta` element.
+pub(super) fn authors(byline: &str) -> Vec<String> {
+    let mut authors = Vec::new();
+    for text in names::authors(without_ending(without_opening(byline))) {
+        let people: Vec<String> = parts(&text).into_iter().filter(|part| is_full_name(part)).collect();
+        if people.len() > 1 && !text.contains('(') {
+            authors.extend(people);
+        } else {
+            authors.push(text);
+        }
+    }
+    authors
+}
+
+/// Returns the authors in a visible element. Themes also put jobs, buttons and whole biographies there.
+pub(super) fn visible_authors(byline: &str) -> Vec<String> {
+    const MAX_NAME_WORDS: usize = 5;
+    let mut people = Vec::new();
+    for text in authors(byline) {
+        let text = text.strip_prefix("von ").unwrap_or(&text);
+        let start = text.split([',', '|', '·', '•', '(']).next().filter(|start| is_full_name(start));
+        let name = start.unwrap_or(text).trim();
+        let word = folded(name);
+        if name.split(' ').count() <= MAX_NAME_WORDS && !is_among(LABELS, &word) && !is_among(LEADS, &word) {
+            people.push(name.to_owned());
+        }
+    }
+    people
+}
+
+fn without_opening(byline: &str) -> &str {
+    let mut previous = "";
+    let mut rest = byline;
+    while let Some((word, after)) = rest.split_once(' ') {
+        let is_label = previous.is_empty() && word.ends_with(':') && is_among(LABELS, &folded(word));
+        // `12 de marzo` is a date.
+        let ends_time = previous.contains(|letter: char| letter.is_ascii_digit()) && word != "de";
+        let follows_lead = ends_time || is_among(LEADS, &folded(previous));
+        if is_label || (follows_lead && is_among(PREPOSITIONS, &folded(word))) {
+            return after;
+        }
+        if !word.trim_matches(MARKS).is_empty() {
+            previous = word;
+        }
+        rest = after;
+    }
+    byline.trim_start_matches(['|', '·', '•', '–', '—', ' '])
+}
+
+fn without_ending(byline: &str) -> &str {
+    let before_time = before_time(byline);
+    let mut names = before_time.unwrap_or(byline);
+    loop {
+        names = names.trim_end_matches(|letter: char| MARKS.contains(&letter) || " (→»".contains(letter));
+        let (start, last) = names.rsplit_once(' ').unwrap_or(("", names));
+        // `Ann Le` and `Joe Friday` are names.
+        let is_surname = last.starts_with(char::is_uppercase) && !start.is_empty() && !start.contains(' ');
+        let may_go = if before_time.is_some() { !is_surname } else { matches!(last, "ansehen" | "anzeigen") };
+        if !may_go || !is_among(FILLERS, &folded(last)) {
+            return names;
+        }
+        names = start;
+    }
+}
+
+/// Returns the text before a date, a time of day or an age. The number in `Channel 4 News` is none of them.
+fn before_time(byline: &str) -> Option<&str> {
+    let (before, time) = byline.split_at(byline.find(|letter: char| letter.is_ascii_digit())?);
+    let words: Vec<&str> = time.split(' ').take(5).collect();
+    let is_date = |text: &str| Publication::parse(text).is_some();
+    let first = words[0];
+    let has_numbers =
+        first.split([':', '/', '.', '-']).filter(|part| part.parse::<u16>().is_ok()).count() > 1;
+    if has_numbers && (first.contains(':') || first.len() > "24/7".len()) {
+        return Some(before);
+    }
+    let second = words.get(1)?;
+    // The texts of two elements may have no space between them: `Ann LeeMarch 12, 2024`.
+    let month_at =
+        before.trim_end().rfind(|letter: char| letter == ' ' || letter.is_uppercase()).unwrap_or(0);
+    if is_date(&format!("{} {first} {second}", &before[month_at..])) {
+        return Some(&before[..month_at]);
+    }
+    let has_date = (3..=words.len()).any(|count| is_date(&words[..count].join(" ")));
+    (has_date || is_among(TIME_UNITS, &folded(second))).then_some(before)
+}
+
+/// Divides a text at marks and conjunctions.
+fn parts(text: &str) -> Vec<String> {
+    let spaced = text.replace([',', ';', '|', '/'], " , ");
+    let words: Vec<&str> = spaced.split_whitespace().collect();
+    words
+        .split(|word| word.trim_matches(MARKS).is_empty() || is_among(CONJUNCTIONS, word))
+        .map(|part| part.join(" "))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn words_and_times_around_a_name_are_left_out() {
+        for byline in [
+            "View all posts by Ann Lee →",
+            "Alle Beiträge von Ann Lee anzeigen",
+            "Voir tous les articles par Ann Lee",
+            "Autor: Ann Lee",
+            "Posted on March 12, 2024 by Ann Lee",
+            "12.03.2024 | von Ann Lee",
+            "By Ann Lee on Tuesday, March 12, 2024 | 3 comments",
+            "Ann LeeMarch 12, 2024",
+            "Ann Lee, 12 de marzo de 2024",
+            "Ann Lee · 5 min read",
+            "Ann Lee - Updated 9:15",
+            "Ann Lee (03/04/2024)",
+        ] {
+            assert_eq!(authors(byline), ["Ann Lee"], "{byline}");
+        }
+        assert_eq!(authors("Ann May 12 March 2024"), ["Ann May"]);
+        assert_eq!(authors("Ann Le 12.03.2024"), ["Ann Le"]);
+    }
+
+    #[test]
+    fn each_person_is_an_author() {
+        for byline in [
+            "Ann Lee, Bo Chen y Cy Diaz 12/03/2024 10:15",
+            "Por Ann Lee, Bo Chen e Cy Diaz",
+            "Ann Lee / Bo Chen / Cy Diaz",
+            "By Ann Lee, Bo Chen and Cy Diaz, Staff Writers",
+        ] {
+            assert_eq!(authors(byline), ["Ann Lee", "Bo Chen", "Cy Diaz"], "{byline}");
+        }
+    }
+
+    #[test]
+    fn a_name_keeps_its_particles_and_numbers() {
+        for name in
+            ["José Ortega y Gasset", "Ann von der Lee", "Channel 4 News", "News 24/7", "ann1984", "Lee, Ann"]
+        {
+            assert_eq!(visible_authors(name), [name]);
+        }
+    }
+
+    #[test]
+    fn jobs_labels_and_biographies_on_a_page_are_not_authors() {
+        assert_eq!(visible_authors("Ann Lee, Staff Writer"), ["Ann Lee"]);
+        for text in ["Author", "Posted on 12 March 2024", "She has sailed for many years"] {
+            assert!(visible_authors(text).is_empty(), "{text}");
+        }
+    }
+}
