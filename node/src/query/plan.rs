@@ -159,6 +159,14 @@ pub(super) fn ranks_each_update(query: &Query, snapshot: &Snapshot) -> bool {
         && snapshot.stored_rows >= MANY_ROWS
         && can_rank_urls(query, snapshot.shards)
         && !lists_few_urls(query)
+        && !selects_few_stories(query)
+}
+
+/// Returns true if a filter names an author or a headline. If their pages are too many for the cache after all, they are ranked from then on.
+fn selects_few_stories(query: &Query) -> bool {
+    let mut filters =
+        query.filters.iter().filter(|filter| ["author", "title"].contains(&filter.field.name()));
+    filters.any(|filter| matches!(filter.predicate.on_item(), Predicate::In(names) if names.len() == 1 && !names.contains("")))
 }
 
 /// The bound on omitted pages holds for one spelling of a site.

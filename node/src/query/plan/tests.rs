@@ -139,6 +139,8 @@ fn a_live_list_of_many_large_days_is_ranked_instead_of_cached() {
         ("by=url cold=1 rows=250000", false),
         ("by=url cold=2 rows=249999", false),
         ("by=url cold=2 rows=250000 urls=18", false),
+        ("by=url cold=2 rows=250000 where=author=Ann", false),
+        ("by=url cold=2 rows=250000 where=author!=Ann", true),
         ("by=country cold=2 rows=250000", false),
     ] {
         let (query, snapshot) = parse_case(case);
