@@ -4,13 +4,11 @@
 //! Does not own: the plan and the scan (`cold`), the caches (`memory_cache`, `disk_cache`).
 
 use super::error::ReadError;
-use super::fetch::{ByteSource, FetchedBytes};
+use super::fetch::{ByteSource, take_parts, with_second_try};
 use super::memory_cache::{ColdKey, SegmentKey};
 use super::single_flight::SingleFlight;
 use super::{Inner, ReadBudget, Reader, is_worth_reading_first, unreadable};
 use crate::format::cold::{BatchRows, ColdBatch, ColdFooter, ColdRequest, ColdRows};
-use bytes::Bytes;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_proto::v1;
@@ -131,16 +129,6 @@ impl Reader {
     }
 }
 
-/// Reads once more from the store if the first copy of the bytes may be bad.
-async fn with_second_try<T, F: Future<Output = Result<T, ReadError>>>(
-    read_from: impl Fn(ByteSource) -> F,
-) -> Result<T, ReadError> {
-    match read_from(ByteSource::Nearest).await {
-        Err(error) if error.is_damage() => read_from(ByteSource::Store).await,
-        other => other,
-    }
-}
-
 impl Inner {
     async fn load_cold_footer(
         &self,
@@ -192,9 +180,4 @@ impl Inner {
         self.fetcher.cache(&mut fetched);
         Ok(rows)
     }
-}
-
-/// Takes the bytes of these ranges, each with its start.
-fn take_parts(ranges: &[Range<u64>], fetched: &mut FetchedBytes) -> Vec<(u64, Bytes)> {
-    ranges.iter().map(|range| range.start).zip(std::mem::take(&mut fetched.parts)).collect()
 }

@@ -7,14 +7,15 @@ use super::scan_request::ScanRequest;
 use super::shard_filter::{RowShardFilter, SegmentFilter, ShardFilter};
 use super::shard_set::ShardSet;
 use crate::day::{DAY_SECONDS, DayStart};
-use crate::format::SegmentError;
+use crate::format::scan::read::{FrameRead, read_together};
 use crate::format::scan::{Footer, ReadPlan, Selection};
+use crate::format::{FetchedRanges, SegmentError};
 use crate::store::paths::ObjectPath;
 use bytes::Bytes;
-use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::frame::Frame;
+use tidemark_model::data::rows::builder::RowFilter;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime};
 use tidemark_proto::v1;
@@ -117,47 +118,47 @@ impl OpenSegment {
 #[derive(Debug)]
 pub(super) struct FrameDecoder {
     pub(super) opened: Arc<OpenSegment>,
-    pub(super) plan: ReadPlan,
-    pub(super) filter: Option<RowShardFilter>,
+    pub(super) plans: Vec<ReadPlan>,
+    /// By plan.
+    pub(super) filters: Vec<Option<RowShardFilter>>,
     /// Limit on distinct values per site, dimension and bucket with which the five-minute rows were made.
     pub(super) limit: u32,
     pub(super) allowance: Allowance,
 }
 
-impl FrameDecoder {
-    /// Decodes the frames from the planned bytes.
-    pub(super) fn read(&self, parts: Vec<Bytes>) -> Result<LoadedFrames, SegmentError> {
-        // Rows of days have their cutoffs applied already.
-        let limit = (!self.opened.footer.has_day_rows()).then_some(self.limit);
-        let buckets = match &self.filter {
-            None => self.plan.read_frames(parts, limit, None, &self.allowance)?,
-            Some(filter) => self.plan.read_frames(
-                parts,
-                limit,
-                Some(&|bucket, shard| filter.includes(bucket, shard)),
-                &self.allowance,
-            )?,
-        };
-        Ok(buckets.into_iter().map(Arc::new).collect())
-    }
+/// Frames of a request, with their size.
+#[derive(Clone, Default)]
+pub(super) struct SizedFrames {
+    pub(super) frames: LoadedFrames,
+    pub(super) bytes: usize,
+}
 
-    /// Decodes the frames from all bytes of the segment, which must be verified.
-    pub(super) fn read_whole(&self, bytes: &Bytes) -> Result<LoadedFrames, SegmentError> {
-        let slice = |range: &Range<u64>| {
-            let from = usize::try_from(range.start).ok()?;
-            let to = usize::try_from(range.end).ok()?;
-            (to <= bytes.len()).then(|| bytes.slice(from..to))
-        };
-        let parts: Option<Vec<Bytes>> = self.plan.ranges().iter().map(slice).collect();
-        self.read(parts.ok_or_else(|| SegmentError::WrongRanges {
-            path: self.opened.footer.path().to_owned(),
-            what: "a column lies outside of the fetched bytes".to_owned(),
-        })?)
+impl SizedFrames {
+    fn new(frames: Vec<Frame>) -> Self {
+        let bytes = frames.iter().map(|frame| frame.heap_bytes() + size_of::<Frame>() + 32).sum();
+        Self { frames: frames.into_iter().map(Arc::new).collect(), bytes }
     }
 }
 
-pub(super) fn frames_bytes(frames: &LoadedFrames) -> usize {
-    frames.iter().map(|frame| frame.heap_bytes() + size_of::<Frame>() + 32).sum()
+impl FrameDecoder {
+    /// Decodes the frames of each plan from parts of the segment, each with its start.
+    pub(super) fn read(&self, parts: Vec<(u64, Bytes)>) -> Result<Vec<SizedFrames>, SegmentError> {
+        let fetched = FetchedRanges::of_parts(self.opened.footer.path(), parts);
+        // Rows of days have their cutoffs applied already.
+        let limit = (!self.opened.footer.has_day_rows()).then_some(self.limit);
+        let predicates: Vec<_> =
+            self.filters.iter().map(|filter| filter.as_ref().map(as_predicate)).collect();
+        let mut reads = Vec::new();
+        for (plan, predicate) in self.plans.iter().zip(&predicates) {
+            let keep = predicate.as_ref().map(|predicate| predicate as RowFilter<'_>);
+            reads.push(FrameRead::new(plan, &fetched, limit, keep, &self.allowance)?);
+        }
+        Ok(read_together(reads)?.into_iter().map(SizedFrames::new).collect())
+    }
+}
+
+fn as_predicate(filter: &RowShardFilter) -> impl Fn(BucketStart, ShardId) -> bool {
+    move |bucket, shard| filter.includes(bucket, shard)
 }
 
 pub(super) fn check_whole(segment: &v1::Segment, bytes: &[u8]) -> Result<(), SegmentError> {

@@ -150,3 +150,18 @@ async fn discard(disk: &Arc<DiskCache>, object: u128, ranges: &[Range<u64>]) {
     let ranges = ranges.to_vec();
     tidemark_server::work::run(move || disk.discard(object, &ranges)).await;
 }
+
+/// Reads once more from the store if the first copy of the bytes may be bad.
+pub(super) async fn with_second_try<T, F: Future<Output = Result<T, ReadError>>>(
+    read_from: impl Fn(ByteSource) -> F,
+) -> Result<T, ReadError> {
+    match read_from(ByteSource::Nearest).await {
+        Err(error) if error.is_damage() => read_from(ByteSource::Store).await,
+        other => other,
+    }
+}
+
+/// Takes the bytes of these ranges, each with its start.
+pub(super) fn take_parts(ranges: &[Range<u64>], fetched: &mut FetchedBytes) -> Vec<(u64, Bytes)> {
+    ranges.iter().map(|range| range.start).zip(std::mem::take(&mut fetched.parts)).collect()
+}

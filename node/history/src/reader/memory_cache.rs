@@ -37,7 +37,7 @@ pub(super) struct ColdKey {
 }
 
 /// Borrowed form of [`FramesKey`]. Most lookups are hits, and need no owned key.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct FramesKeyRef<'a> {
     pub(super) segment: &'a v1::Segment,
     pub(super) request: &'a ScanRequest,

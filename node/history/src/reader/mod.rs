@@ -28,6 +28,7 @@ mod decode;
 mod disk_cache;
 mod error;
 mod fetch;
+mod frames;
 mod lru;
 mod memory_cache;
 mod piece;
@@ -45,14 +46,13 @@ pub use shard_set::ShardSet;
 
 use crate::format::SegmentError;
 use crate::format::cold::ColdFooter;
-use crate::format::scan::ReadPlan;
 use crate::store::Store;
 use crate::store::retry::RetryPolicy;
 use bytes::Bytes;
-use decode::{FrameDecoder, LoadedFrames, OpenSegment, check_whole, frames_bytes};
+use decode::{LoadedFrames, OpenSegment};
 use disk_cache::DiskCache;
-use fetch::{ByteSource, Fetcher};
-use memory_cache::{FramesKey, FramesKeyRef, MemoryCache, SegmentKey};
+use fetch::{ByteSource, Fetcher, with_second_try};
+use memory_cache::{FramesKey, MemoryCache, SegmentKey};
 use single_flight::SingleFlight;
 use std::fmt;
 use std::ops::Range;
@@ -122,7 +122,7 @@ struct Inner {
     fetcher: Fetcher,
     memory: MemoryCache,
     footer_loads: SingleFlight<SegmentKey, Result<WithBytes, ReadError>>,
-    frame_loads: SingleFlight<FramesKey, Result<LoadedFrames, ReadError>>,
+    frame_loads: SingleFlight<Vec<FramesKey>, Result<Vec<LoadedFrames>, ReadError>>,
     cold_footer_loads: SingleFlight<SegmentKey, Result<ColdFooter, ReadError>>,
     cold_loads: cold::BatchLoads,
     /// Budget for footers, which the queries of all sites share.
@@ -187,12 +187,7 @@ impl Reader {
         request: &ScanRequest,
         shard_filter: &ShardFilter,
     ) -> Result<Vec<Arc<Frame>>, ReadError> {
-        let (opened, bytes) = self.0.opened(segment).await?;
-        let Some(times) = opened.times(request) else { return Ok(Vec::new()) };
-        let Some(segment_filter) = opened.segment_filter(shard_filter, times) else { return Ok(Vec::new()) };
-        let lookup = FramesKeyRef { segment, request, times, filter: segment_filter.filter.as_ref() };
-        let frames = self.0.frames(&opened, &lookup, bytes, &self.1).await?;
-        Ok(frames.iter().filter(|bucket| !segment_filter.excludes(bucket.start())).cloned().collect())
+        Ok(self.frames_together(segment, &[(request, shard_filter)]).await?.remove(0))
     }
 
     /// Returns an upper bound on the number of rows that a segment has of a site, or of all sites. Reads only the footer.
@@ -260,10 +255,7 @@ impl Inner {
         if let Some(opened) = self.memory.opened(segment) {
             return Ok((opened, None));
         }
-        let (opened, bytes) = match self.open_from(segment, ByteSource::Nearest).await {
-            Err(error) if error.is_damage() => self.open_from(segment, ByteSource::Store).await?,
-            other => other?,
-        };
+        let (opened, bytes) = with_second_try(|source| self.open_from(segment, source)).await?;
         self.memory.insert_segment(segment, &opened);
         Ok((opened, bytes))
     }
@@ -281,132 +273,6 @@ impl Inner {
         let opened = self.common.work(move || OpenSegment::read(&wanted, &footer_bytes, shards)).await?;
         self.fetcher.cache(&mut fetched);
         Ok((Arc::new(opened), is_small(segment).then_some(bytes)))
-    }
-
-    /// Returns decoded frames, from memory if possible. `bytes` are all bytes of the segment, if they are available.
-    async fn frames(
-        &self,
-        opened: &Arc<OpenSegment>,
-        lookup: &FramesKeyRef<'_>,
-        bytes: Option<Bytes>,
-        budget: &ReadBudget,
-    ) -> Result<LoadedFrames, ReadError> {
-        if let Some(frames) = self.memory.frames(lookup) {
-            self.count_hit();
-            return Ok(frames);
-        }
-        self.misses.fetch_add(1, Ordering::Relaxed);
-        self.frame_loads.join_stoppable(lookup.to_key(), self.load(opened, lookup, bytes, budget)).await
-    }
-
-    async fn load(
-        &self,
-        opened: &Arc<OpenSegment>,
-        lookup: &FramesKeyRef<'_>,
-        bytes: Option<Bytes>,
-        budget: &ReadBudget,
-    ) -> Result<LoadedFrames, ReadError> {
-        if let Some(frames) = self.memory.frames(lookup) {
-            return Ok(frames);
-        }
-        let load = FrameLoad { inner: self, budget, segment: lookup.segment, opened, lookup };
-        let loaded = match (is_small(lookup.segment), bytes) {
-            (true, Some(bytes)) => load.whole(bytes).await,
-            (true, None) => load.small(ByteSource::Nearest).await,
-            (false, _) => load.large(ByteSource::Nearest).await,
-        };
-        let (frames, bytes) = match loaded {
-            Err(error) if error.is_damage() && is_small(lookup.segment) => {
-                load.small(ByteSource::Store).await?
-            }
-            Err(error) if error.is_damage() => load.large(ByteSource::Store).await?,
-            other => other?,
-        };
-        self.memory.insert_frames(lookup, &frames, bytes);
-        Ok(frames)
-    }
-}
-
-/// Decoded frames, and their size in bytes.
-type SizedFrames = (LoadedFrames, usize);
-
-struct FrameLoad<'a> {
-    inner: &'a Inner,
-    budget: &'a ReadBudget,
-    segment: &'a v1::Segment,
-    opened: &'a Arc<OpenSegment>,
-    lookup: &'a FramesKeyRef<'a>,
-}
-
-impl FrameLoad<'_> {
-    /// Decodes a small segment from its verified bytes.
-    async fn whole(&self, bytes: Bytes) -> Result<SizedFrames, ReadError> {
-        let decoder = self.decoder(self.plan());
-        self.budget.decode(frames_bytes, move || decoder.read_whole(&bytes)).await
-    }
-
-    /// Fetches and decodes a small segment.
-    async fn small(&self, source: ByteSource) -> Result<SizedFrames, ReadError> {
-        let plan = self.plan();
-        if plan.is_empty() {
-            return Ok(SizedFrames::default());
-        }
-        let decoder = self.decoder(plan);
-        let segment = self.segment.clone();
-        let whole = 0..segment.size_bytes;
-        let mut fetched =
-            self.inner.fetcher.fetch(&segment, std::slice::from_ref(&whole), source, self.budget).await?;
-        let bytes = fetched.parts.pop().unwrap_or_default();
-        let decode = move || check_whole(&segment, &bytes).and_then(|()| decoder.read_whole(&bytes));
-        let frames = self.budget.decode(frames_bytes, decode).await?;
-        self.inner.fetcher.cache(&mut fetched);
-        Ok(frames)
-    }
-
-    /// Fetches and decodes the needed parts of a large segment.
-    async fn large(&self, source: ByteSource) -> Result<SizedFrames, ReadError> {
-        let plan = self.large_plan(source).await?;
-        if plan.is_empty() {
-            return Ok(SizedFrames::default());
-        }
-        let mut fetched = self.inner.fetcher.fetch(self.segment, &plan.ranges(), source, self.budget).await?;
-        let decoder = self.decoder(plan);
-        let parts = std::mem::take(&mut fetched.parts);
-        let frames = self.budget.decode(frames_bytes, move || decoder.read(parts)).await?;
-        self.inner.fetcher.cache(&mut fetched);
-        Ok(frames)
-    }
-
-    fn plan(&self) -> ReadPlan {
-        self.opened.plan(&self.lookup.request.at(self.lookup.times), self.lookup.filter)
-    }
-
-    /// Plans the read of a large segment. Uses bloom filters to exclude row groups, if they are worth their own fetch.
-    async fn large_plan(&self, source: ByteSource) -> Result<ReadPlan, ReadError> {
-        let opened = Arc::clone(self.opened);
-        let request = self.lookup.request.at(self.lookup.times);
-        let filter = self.lookup.filter.cloned();
-        let plan = self.budget.work(move || Ok(opened.plan(&request, filter.as_ref()))).await?;
-        let blooms = plan.bloom_ranges();
-        if !is_worth_reading_first(&blooms, &plan.ranges()) {
-            return Ok(plan);
-        }
-        let mut fetched = self.inner.fetcher.fetch(self.segment, &blooms, source, self.budget).await?;
-        let parts = std::mem::take(&mut fetched.parts);
-        let plan = self.budget.work(move || plan.apply_blooms(parts)).await?;
-        self.inner.fetcher.cache(&mut fetched);
-        Ok(plan)
-    }
-
-    fn decoder(&self, plan: ReadPlan) -> FrameDecoder {
-        let filter = self.lookup.filter.cloned();
-        FrameDecoder {
-            opened: Arc::clone(self.opened),
-            plan,
-            filter,
-            limit: self.inner.limit,
-            allowance: self.budget.allowance.clone(),
-        }
     }
 }
 

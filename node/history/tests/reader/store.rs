@@ -103,6 +103,25 @@ async fn bloom_filters_save_what_holds_none_of_the_urls() {
 }
 
 #[tokio::test]
+async fn requests_that_are_read_together_share_each_fetch() {
+    let made = large(&path(1), 40_000);
+    let (faulty, store) = store_of(&[&made]).await;
+    let reader = reader_of(&store, &made).await;
+    let keep = keep_all(made.shards);
+    let no_shards = ShardFilter::default();
+    let whole = all();
+    let url = made.groups[1].urls[made.groups[1].urls.len() / 2].clone();
+    let one_url = ScanRequest { urls: Some(vec![url]), ..all() };
+    let requests = [(&one_url, &keep), (&whole, &no_shards), (&whole, &keep), (&one_url, &keep)];
+    let by_request = reader.frames_together(&made.segment, &requests).await.unwrap();
+    let rows: Vec<usize> =
+        by_request.iter().map(|frames| frames.iter().map(|frame| frame.row_count()).sum()).collect();
+    assert_eq!(rows, [1, 0, 40_000, 1]);
+    // The footer, the bloom filters, and the rest.
+    assert_eq!((faulty.calls(Operation::Get), reader.usage().misses), (3, 2));
+}
+
+#[tokio::test]
 async fn a_segment_that_is_not_there_is_gone() {
     for made in [small(&path(1)), large(&path(2), 12_000)] {
         let (_, store) = store_of(&[&made]).await;

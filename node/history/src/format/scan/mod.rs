@@ -4,6 +4,7 @@
 //! last footer_bytes ─> Footer::parse ─> plan(Selection) ─> bloom_ranges ─> apply_blooms ─> ranges ─> read
 //! ```
 
+mod decoded;
 mod facts;
 pub(crate) mod footer;
 pub(crate) mod index;

@@ -127,7 +127,7 @@ pub(crate) struct GroupPlan {
 }
 
 /// Contiguous rows of one site.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RowSpan {
     /// Position of the site in the row group.
     pub(crate) site: usize,

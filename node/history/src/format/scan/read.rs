@@ -4,16 +4,18 @@
 //! queries.
 //! Does not own: choosing the ranges (`plan`), columns (`column`), facts (`facts`).
 
+use super::decoded::DecodedColumns;
 use super::facts::{self, GroupFacts};
-use super::plan::{GroupPlan, ReadPlan, RowSpan};
+use super::plan::{GroupPlan, ReadPlan, RowSpan, row_count};
 use super::rows::RowsReader;
 use super::table::TableReader;
 use super::verified_columns::VerifiedColumns;
 use crate::format::parquet::page::NULL;
 use crate::format::{FetchedRanges, SegmentError};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_model::data::allowance::Allowance;
+use tidemark_model::data::allowance::{Allowance, MemoryMeter};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::measure::MeasureColumn;
@@ -57,9 +59,7 @@ impl ReadPlan {
         allowance: &Allowance,
     ) -> Result<Vec<Frame>, SegmentError> {
         let fetched = FetchedRanges::new(&self.segment.path, &self.ranges(), fetched)?;
-        let schema = Arc::clone(&self.projection.schema);
-        let builder = FrameBuilder::new(schema, self.segment.head.shards, limit, keep);
-        read_frames(self, &fetched, builder, allowance)
+        Ok(read_together(vec![FrameRead::new(self, &fetched, limit, keep, allowance)?])?.remove(0))
     }
 }
 
@@ -69,7 +69,7 @@ fn read(plan: &ReadPlan, fetched: &FetchedRanges) -> Result<SegmentRows, Segment
     for group in &plan.groups {
         collector.read_facts(group)?;
         if !group.rows.is_empty() {
-            let rows = collector.read_rows(group)?;
+            let rows = collector.read_rows(group, None)?;
             collector.append(group.group, rows);
         }
     }
@@ -77,41 +77,88 @@ fn read(plan: &ReadPlan, fetched: &FetchedRanges) -> Result<SegmentRows, Segment
     Ok(collector.finish())
 }
 
-/// Reads all planned row groups into frames. Besides the frames, it holds the rows of at most one row group in memory.
-fn read_frames(
-    plan: &ReadPlan,
-    fetched: &FetchedRanges,
-    mut builder: FrameBuilder<'_>,
-    allowance: &Allowance,
-) -> Result<Vec<Frame>, SegmentError> {
-    let stopped = |_| SegmentError::Stopped { path: plan.segment.path.to_string() };
-    let schema = &plan.projection.schema;
-    let row_bytes = ROW_BYTES + COLUMN_BYTES * (schema.dimensions().len() + schema.measures().len());
-    let mut memory = allowance.meter();
-    let mut measured_bytes = 0;
-    let mut collector = RowCollector::new(plan, fetched)?;
-    for group in &plan.groups {
-        allowance.check().map_err(stopped)?;
-        collector.read_facts(group)?;
+/// Returns the frames of several reads of one segment. Besides the frames, it holds the rows of at most one row group in memory.
+pub(crate) fn read_together(mut reads: Vec<FrameRead<'_>>) -> Result<Vec<Vec<Frame>>, SegmentError> {
+    let planned = reads.iter().flat_map(|read| &read.collector.columns.plan.groups);
+    let groups: BTreeSet<usize> = planned.map(|plan| plan.group).collect();
+    for group in groups {
+        let shared = (reads.len() > 1).then(DecodedColumns::default);
+        for read in &mut reads {
+            read.add_group(group, shared.as_ref())?;
+        }
+    }
+    reads.into_iter().map(FrameRead::finish).collect()
+}
+
+/// Frames of a plan while its row groups are read.
+pub(crate) struct FrameRead<'a> {
+    collector: RowCollector<'a>,
+    builder: FrameBuilder<'a>,
+    memory: MemoryMeter,
+    measured_bytes: usize,
+}
+
+impl<'a> FrameRead<'a> {
+    /// `limit` and `keep` are those of [`FrameBuilder::new`].
+    pub(crate) fn new(
+        plan: &'a ReadPlan,
+        fetched: &'a FetchedRanges,
+        limit: Option<u32>,
+        keep: Option<RowFilter<'a>>,
+        allowance: &Allowance,
+    ) -> Result<Self, SegmentError> {
+        Ok(Self {
+            collector: RowCollector::new(plan, fetched)?,
+            builder: FrameBuilder::new(
+                Arc::clone(&plan.projection.schema),
+                plan.segment.head.shards,
+                limit,
+                keep,
+            ),
+            memory: allowance.meter(),
+            measured_bytes: 0,
+        })
+    }
+
+    /// Adds a row group, if the plan has it.
+    fn add_group(&mut self, position: usize, shared: Option<&DecodedColumns>) -> Result<(), SegmentError> {
+        let plan = self.collector.columns.plan;
+        let Ok(at) = plan.groups.binary_search_by_key(&position, |planned| planned.group) else {
+            return Ok(());
+        };
+        let group = &plan.groups[at];
+        let stopped = |_| SegmentError::Stopped { path: plan.segment.path.to_string() };
+        self.memory.allowance().check().map_err(stopped)?;
+        self.collector.read_facts(group)?;
         if group.rows.is_empty() {
-            continue;
+            return Ok(());
         }
         // Measuring reads all rows, so it corrects the estimates only when these have grown by half.
-        if memory.bytes() > measured_bytes + measured_bytes / 2 {
-            measured_bytes = builder.heap_bytes();
-            memory.set(measured_bytes).map_err(stopped)?;
+        if self.memory.bytes() > self.measured_bytes + self.measured_bytes / 2 {
+            self.measured_bytes = self.builder.heap_bytes();
+            self.memory.set(self.measured_bytes).map_err(stopped)?;
         }
-        let count: usize = group.rows.iter().map(|span| span.rows.len()).sum();
-        memory.add(count * row_bytes).map_err(stopped)?;
-        let rows = collector.read_rows(group)?;
-        builder.add(&rows.columns(plan, group.group));
+        let schema = &plan.projection.schema;
+        let row_bytes = ROW_BYTES + COLUMN_BYTES * (schema.dimensions().len() + schema.measures().len());
+        self.memory.add(row_count(&group.rows) * row_bytes).map_err(stopped)?;
+        let rows = self.collector.read_rows(group, shared)?;
+        self.builder.add(&rows.columns(plan, position));
+        Ok(())
     }
-    collector.read_table_facts()?;
-    collector.add_totals(&mut builder)?;
-    for facts in &collector.rows.facts {
-        builder.add_facts(collector.sites.get(facts.site), facts.bucket, facts.shard, &facts.facts);
+
+    fn finish(mut self) -> Result<Vec<Frame>, SegmentError> {
+        self.collector.read_table_facts()?;
+        self.collector.add_totals(&mut self.builder)?;
+        for facts in &self.collector.rows.facts {
+            self.builder.add_facts(
+                self.collector.sites.get(facts.site),
+                facts.bucket,
+                facts.shard,
+                &facts.facts,
+            );
+        }
+        Ok(self.builder.finish())
     }
-    Ok(builder.finish())
 }
 
 /// Collects rows. Texts have ids in the order of their arrival until `finish` replaces the ids by positions.
@@ -140,6 +187,7 @@ pub(crate) enum GroupMeasures {
 }
 
 /// Texts, and the position of each row's text.
+#[derive(Clone, Default)]
 pub(crate) struct TextRows {
     pub(crate) texts: PackedTexts,
     pub(crate) rows: Vec<u32>,
@@ -219,14 +267,16 @@ impl<'a> RowCollector<'a> {
     }
 
     fn table(&self) -> Option<TableReader<'_>> {
-        Some(TableReader { columns: &self.columns, index: self.columns.plan.segment.table()? })
+        Some(TableReader { columns: &self.columns, index: self.columns.plan.segment.table()?, shared: None })
     }
 
     fn read_table_facts(&mut self) -> Result<(), SegmentError> {
         let plan = self.columns.plan;
         let Some(index) = plan.segment.table() else { return Ok(()) };
         for &at in &plan.table_facts {
-            for (bucket, shard, facts) in (TableReader { columns: &self.columns, index }).facts(at)? {
+            for (bucket, shard, facts) in
+                (TableReader { columns: &self.columns, index, shared: None }).facts(at)?
+            {
                 let site = self.sites.intern(&index.sites[at].name);
                 self.rows.facts.push(FactsRow { site, bucket, shard, facts });
             }
@@ -260,9 +310,13 @@ impl<'a> RowCollector<'a> {
         Ok(())
     }
 
-    fn read_rows(&self, group: &GroupPlan) -> Result<GroupRows, SegmentError> {
+    fn read_rows(
+        &self,
+        group: &GroupPlan,
+        shared: Option<&DecodedColumns>,
+    ) -> Result<GroupRows, SegmentError> {
         match self.table() {
-            Some(table) => table.rows(group),
+            Some(table) => TableReader { shared, ..table }.rows(group),
             None => RowsReader { columns: &self.columns }.rows(group),
         }
     }

@@ -3,6 +3,7 @@
 //! Owns: the columns that a selection needs, reading its events as rows, and the facts and totals of sites.
 //! Does not own: choosing row groups and sites (`plan`), adding rows up (`read`).
 
+use super::decoded::{DecodedColumns, decode_once};
 use super::plan::{GroupPlan, ReadPlan, RowSpan, row_count, row_ranges};
 use super::read::{GroupMeasures, GroupRows, TextRows, narrow, retain};
 use super::verified_columns::VerifiedColumns;
@@ -72,6 +73,8 @@ fn reads_visitors(plan: &ReadPlan) -> bool {
 pub(crate) struct TableReader<'a> {
     pub(crate) columns: &'a VerifiedColumns<'a>,
     pub(crate) index: &'a TableIndex,
+    /// Set if other reads need the same row group.
+    pub(crate) shared: Option<&'a DecodedColumns>,
 }
 
 impl TableReader<'_> {
@@ -233,16 +236,15 @@ impl TableReader<'_> {
 
     fn measures(&self, group: usize, spans: &[RowSpan]) -> Result<GroupMeasures, SegmentError> {
         let plan = self.columns.plan;
-        let mut kinds = Dictionary::default();
-        let unset = kinds.intern("");
-        let ids = read_texts(
-            &self.columns.table_chunk(group, TableColumn::Kind)?,
-            &row_ranges(spans),
-            &mut kinds,
-            unset,
-        );
-        let mut events =
-            MeasuredEvents::new(Arc::clone(&plan.projection.schema), kinds, &self.checked(ids, spans)?);
+        let (kinds, ids) =
+            decode_once(self.shared.map(|shared| &shared.kinds), TableColumn::Kind, spans, || {
+                let mut kinds = Dictionary::default();
+                let unset = kinds.intern("");
+                let chunk = self.columns.table_chunk(group, TableColumn::Kind)?;
+                let ids = read_texts(&chunk, &row_ranges(spans), &mut kinds, unset);
+                Ok((kinds, self.checked(ids, spans)?))
+            })?;
+        let mut events = MeasuredEvents::new(Arc::clone(&plan.projection.schema), kinds, &ids);
         if reads_visitors(plan) {
             events.set_visitors(self.integers(group, TableColumn::Visitor, spans)?);
         }
@@ -280,11 +282,17 @@ impl TableReader<'_> {
     }
 
     fn texts(&self, group: usize, column: TableColumn, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
-        let mut texts = TextRows::unset(0);
-        let rows =
-            read_texts(&self.columns.table_chunk(group, column)?, &row_ranges(spans), &mut texts.texts, 0);
-        texts.rows = self.checked(rows, spans)?;
-        Ok(texts)
+        decode_once(self.shared.map(|shared| &shared.texts), column, spans, || {
+            let mut texts = TextRows::unset(0);
+            let rows = read_texts(
+                &self.columns.table_chunk(group, column)?,
+                &row_ranges(spans),
+                &mut texts.texts,
+                0,
+            );
+            texts.rows = self.checked(rows, spans)?;
+            Ok(texts)
+        })
     }
 
     /// Reads integers in the form that [`TableColumn::in_memory`] gives them.
@@ -294,12 +302,14 @@ impl TableReader<'_> {
         column: TableColumn,
         spans: &[RowSpan],
     ) -> Result<Vec<u64>, SegmentError> {
-        let chunk = self.columns.table_chunk(group, column)?;
-        let mut values = Vec::new();
-        let outcome = read_integers(&chunk, column.width(), &row_ranges(spans), |value| {
-            values.push(column.in_memory(value))
-        });
-        self.checked(outcome.map(|()| values), spans)
+        decode_once(self.shared.map(|shared| &shared.integers), column, spans, || {
+            let chunk = self.columns.table_chunk(group, column)?;
+            let mut values = Vec::new();
+            let outcome = read_integers(&chunk, column.width(), &row_ranges(spans), |value| {
+                values.push(column.in_memory(value))
+            });
+            self.checked(outcome.map(|()| values), spans)
+        })
     }
 
     /// Checks that a column has all rows. A shorter one would shift the others.
