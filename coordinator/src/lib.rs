@@ -187,7 +187,7 @@ impl Coordinator {
         let queries =
             QueryService::new(config.query_settings(), Arc::clone(&regions), clock, metrics, access.clone());
         let queries = Arc::new(queries);
-        let screens = Arc::new(ScreenService::new(Arc::clone(&queries)));
+        let screens = Arc::new(ScreenService::new(Arc::clone(&queries), parts.producer.as_u128()));
         let reader_memory = queries.memory();
         if regions.has_others() {
             let regions = Arc::clone(&regions);

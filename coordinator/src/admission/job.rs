@@ -4,7 +4,7 @@ use super::{FairQueue, Lease, MemoryError, Reader};
 use bytes::Bytes;
 use std::num::NonZeroUsize;
 use std::panic::resume_unwind;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tidemark_server::work;
 use tidemark_server::work::budget::{Budget, Reservation};
 use tokio_util::sync::CancellationToken;
@@ -42,7 +42,13 @@ impl ReadResources {
     /// Starts a job. It keeps the permits until its last computation has ended.
     pub(crate) fn job(self: &Arc<Self>, reader: &Reader, permits: Option<Permits>) -> Job {
         let memory = Arc::new(self.memory.empty(reader.owner()));
-        let state = JobState { resources: Arc::clone(self), reader: reader.clone(), memory, permits };
+        let state = JobState {
+            resources: Arc::clone(self),
+            reader: reader.clone(),
+            memory,
+            permits,
+            snapshot: OnceLock::new(),
+        };
         Job { state: Arc::new(state), abandoned: None }
     }
 }
@@ -60,6 +66,7 @@ struct JobState {
     reader: Reader,
     memory: Arc<Reservation>,
     permits: Option<Permits>,
+    snapshot: OnceLock<u64>,
 }
 
 impl Job {
@@ -78,6 +85,15 @@ impl Job {
     /// Returns a number that no other running job has.
     pub(crate) fn id(&self) -> usize {
         Arc::as_ptr(&self.state).addr()
+    }
+
+    /// Returns the name of the snapshot that all its calls to nodes read, or 0 if each reads its own.
+    pub(crate) fn snapshot(&self) -> u64 {
+        self.state.snapshot.get().copied().unwrap_or(0)
+    }
+
+    pub(crate) fn name_snapshot(&self, name: u64) {
+        _ = self.state.snapshot.set(name);
     }
 
     /// Starts another job for the same reader, without permits.

@@ -19,12 +19,13 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns a stamp for each range; `None` if a node cannot tell. Take it before reading the range.
 pub(crate) async fn ask(
     peers: &Peers,
+    snapshot: u64,
     site: &str,
     ranges: &[(EventTime, EventTime)],
     deadline: Deadline,
 ) -> Option<Vec<u64>> {
     let deadline = Deadline::after(TIMEOUT.min(deadline.remaining() / 4));
-    let mut request = v1::StampsRequest { site: site.to_owned(), ranges: Vec::new() };
+    let mut request = v1::StampsRequest { site: site.to_owned(), ranges: Vec::new(), snapshot };
     for (from, to) in ranges {
         request.ranges.push(v1::StampedRange { from_ms: from.as_unix_ms(), to_ms: to.as_unix_ms() });
     }

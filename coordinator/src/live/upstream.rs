@@ -261,6 +261,9 @@ impl UpstreamTask {
         let has_answers = self.publisher.borrow().iter().flatten().any(Result::is_ok);
         let job =
             if has_answers { queries.job(&self.reader) } else { queries.job(&self.reader.subscribing()) };
+        if cards.len() > 1 {
+            self.context.screens.share_snapshot(&job);
+        }
         let asker = Asker::new(&self.context.screens, job, self.scope.clone(), None);
         let running = cards.into_iter().map(|mut card| {
             card.changes = self.changes;

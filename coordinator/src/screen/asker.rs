@@ -237,7 +237,10 @@ impl Asker {
     pub(crate) async fn stamp(&self, site: &str, from: EventTime, to: EventTime) -> Option<u64> {
         // Without its stamps, a live query would read all past ranges again, just when the nodes are busy.
         let deadline = if self.is_live() { Deadline::after(self.long_timeout()) } else { self.deadline() };
-        self.evaluation.stamps.get(self.peers(), &site_key(site), (from, to), deadline).await
+        self.evaluation
+            .stamps
+            .get(self.peers(), self.job().snapshot(), &site_key(site), (from, to), deadline)
+            .await
     }
 
     fn within_scope(&self, query: &v1::Query) -> v1::Query {

@@ -160,6 +160,9 @@ impl ScreenService {
         {
             return Err(refusal);
         }
+        for asker in askers.values().flatten() {
+            self.share_snapshot(asker.job());
+        }
         Ok(askers)
     }
 

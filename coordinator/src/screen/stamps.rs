@@ -39,6 +39,7 @@ impl Stamps {
     pub(super) async fn get(
         &self,
         peers: &Peers,
+        snapshot: u64,
         site: &str,
         range: Range,
         deadline: Deadline,
@@ -49,7 +50,7 @@ impl Stamps {
             // The other queries of the screen add their ranges meanwhile.
             tokio::task::yield_now().await;
             let ranges = lock(&self.0).calls[call].close();
-            stamps::ask(peers, site, &ranges, deadline).await
+            stamps::ask(peers, snapshot, site, &ranges, deadline).await
         });
         asking.await.as_ref()?.get(at).copied()
     }

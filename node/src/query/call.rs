@@ -8,7 +8,7 @@ use super::live_queries::LivePartial;
 use super::partial_cache::{CacheKey, LockedEntry};
 use super::query_context::QueryContext;
 use super::shared_reads::SharedReads;
-use super::watermark::Watermark;
+use super::watermark::{SnapshotName, Watermark};
 use super::{QueryExecutor, QueryRefused};
 use crate::shard::ShardReader;
 use futures::future::join_all;
@@ -46,14 +46,15 @@ impl QueryExecutor {
     pub(crate) async fn answer(
         &self,
         call: &Job,
+        snapshot: SnapshotName,
         queries: Vec<NodeQuery>,
         now: EventTime,
         until: Option<Instant>,
     ) -> Vec<Result<LivePartial, QueryRefused>> {
-        // Before the watermark, so that no other call moves a cached partial beyond it.
+        // Before the watermark, because a cached partial that another call has moved beyond it must be read again.
         let entries = self.lock_entries(&queries, until).await;
-        let watermark = Arc::new(self.common_watermark(call, &queries).await);
-        let reads = SharedReads::new(call);
+        let watermark = Arc::new(self.common_watermark(call, snapshot, &queries).await);
+        let reads = SharedReads::new(call, queries.len());
         let mut seated = Vec::new();
         for NodeQuery { job, shards, query, scan_context, known_version, steps } in queries {
             let ctx = QueryContext {
@@ -111,13 +112,15 @@ impl QueryExecutor {
         entries
     }
 
-    /// A single query has nothing to agree with, and needs no marks.
-    async fn common_watermark(&self, call: &Job, queries: &[NodeQuery]) -> Watermark {
-        let [first, _, ..] = queries else { return Watermark::default() };
+    /// A single query outside of a screen has nothing to agree with, and needs no marks.
+    async fn common_watermark(&self, call: &Job, snapshot: SnapshotName, queries: &[NodeQuery]) -> Watermark {
+        let Some(first) = queries.first().filter(|_| queries.len() > 1 || snapshot.number != 0) else {
+            return Watermark::default();
+        };
         let has_one_site = queries.iter().all(|other| other.query.site == first.query.site);
         let site = first.query.site.only().filter(|_| has_one_site);
         // If a shard does not respond, the queries find that out themselves, and answer for the others.
-        self.watermark(call, &first.shards, site, earliest_time(queries)).await.unwrap_or_default()
+        self.watermark(call, snapshot, &first.shards, site, earliest_time(queries)).await.unwrap_or_default()
     }
 
     async fn answer_in_time(

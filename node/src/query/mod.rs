@@ -55,6 +55,7 @@ use tidemark_model::query::scan::{DistinctCounts, OtherUrls, RankedUrls, order_q
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::OwnedSemaphorePermit;
+use watermark::KeptWatermarks;
 
 /// Tries of a pass. Each change of the commits during a read requires another one.
 const TRIES: usize = 5;
@@ -116,6 +117,7 @@ pub(crate) struct QueryExecutor {
     history: Arc<NodeHistory>,
     resources: Arc<ShardResources>,
     partial_cache: Arc<PartialCache>,
+    watermarks: KeptWatermarks,
     log_throttles: QueryLogThrottles,
 }
 
@@ -145,6 +147,7 @@ impl QueryExecutor {
             resources,
             partial_cache: PartialCache::new(now, budgets.cached.clone()),
             budgets,
+            watermarks: KeptWatermarks::default(),
             log_throttles: QueryLogThrottles::default(),
         }
     }

@@ -40,7 +40,7 @@ pub(crate) struct QueryContext {
     pub job: Job,
     /// End of the events that the queries of its call read.
     pub watermark: Arc<Watermark>,
-    /// Its part in their reads of cold tables.
+    /// Its part in their reads of files.
     pub seat: Arc<Seat>,
 }
 

@@ -14,7 +14,7 @@ use super::partial_cache::ShardBasis;
 use super::pass::ReadPass;
 use super::query_context::QueryContext;
 use super::segment_selection::{SelectedCold, SelectedSegment, SelectedSegments};
-use super::shared_reads::Ticket;
+use super::shared_reads::{ColdTicket, FileRows, SegmentTicket};
 use super::{NodePartial, QueryExecutor, QueryRefused, TRIES};
 use crate::committed::history::HistoryError;
 use crate::shard::ShardReader;
@@ -81,8 +81,8 @@ enum Source<'a> {
     Journal(ShardId, BucketStart),
     /// Committed buckets in memory.
     ClosedTables(Vec<BucketStart>),
-    Segment(&'a SelectedSegment),
-    Cold(&'a SelectedCold, Option<Ticket>),
+    Segment(&'a SelectedSegment, Option<SegmentTicket>),
+    Cold(&'a SelectedCold, Option<ColdTicket>),
 }
 
 impl Source<'_> {
@@ -92,7 +92,7 @@ impl Source<'_> {
             Self::Uncommitted(_) => "memory: uncommitted buckets",
             Self::Journal(..) => "journal",
             Self::ClosedTables(_) => "memory: committed buckets",
-            Self::Segment(_) => "store: segments",
+            Self::Segment(..) => "store: segments",
             Self::Cold(..) => "store: cold tables",
         }
     }
@@ -202,7 +202,11 @@ impl Reading<'_> {
         let active = self.executor.active(std::mem::take(&mut views.active), self.ctx, &self.filter).await?;
 
         let files = self.files(&views).await;
-        let ScanResult { mut partial, distinct } = self.merge(self.sources(&mut views, &files)).await?;
+        let sources = self.sources(&mut views, &files);
+        if self.shares_reads() && files.segments.len() + files.cold.len() > 0 {
+            self.ctx.seat.wait_for_others(&self.pass).await;
+        }
+        let ScanResult { mut partial, distinct } = self.merge(sources).await?;
 
         partial.facts.note_gaps(&files.gaps);
         for (timezone, end_s) in &files.other_days {
@@ -232,7 +236,7 @@ impl Reading<'_> {
         files
     }
 
-    /// Lists the sources by kind, and announces the cold tables. Buckets in memory are divided so that each core has some of each day.
+    /// Lists the sources by kind, and announces the files. Buckets in memory are divided so that each core has some of each day.
     fn sources<'f>(&self, views: &mut ShardViews, files: &'f SelectedSegments) -> Vec<Source<'f>> {
         let mut sources: Vec<_> = views.open.drain(..).map(Box::new).map(Source::Open).collect();
         let closed = views.views.iter_mut().flat_map(|view| view.closed.drain(..));
@@ -242,10 +246,22 @@ impl Reading<'_> {
         }
         let in_tables = self.filter.in_memory.keys().copied();
         sources.extend(self.divide(in_tables, |&start| start).into_iter().map(Source::ClosedTables));
-        sources.extend(files.segments.iter().map(Source::Segment));
-        sources.extend(files.cold.iter().map(|file| Source::Cold(file, self.announce(file))));
-        self.ctx.seat.release_others();
+        let seat = self.shares_reads().then_some(&self.ctx.seat);
+        for file in &files.segments {
+            sources.push(Source::Segment(file, seat.map(|seat| seat.announce_segment(file, &self.filter))));
+        }
+        for file in &files.cold {
+            sources.push(Source::Cold(file, seat.map(|seat| seat.announce_cold(file, &self.cold_requests))));
+        }
+        self.ctx.seat.end_announcements(&self.pass);
         sources
+    }
+
+    /// Returns false if the query is alone, cutoffs divide its requests, or it must save memory.
+    fn shares_reads(&self) -> bool {
+        self.ctx.seat.has_others()
+            && self.ctx.scan_context.cutoffs.is_empty()
+            && !self.ctx.job.is_sequential()
     }
 
     fn divide<T: Clone>(
@@ -280,7 +296,7 @@ impl Reading<'_> {
             Source::Uncommitted(frames) => &[DayStart::of(frames[0].start())],
             Source::Journal(_, bucket) => &[DayStart::of(*bucket)],
             Source::ClosedTables(buckets) => &[DayStart::of(buckets[0])],
-            Source::Segment(file) => &[file.day],
+            Source::Segment(file, _) => &[file.day],
             // An independent day is cut to the limit when all its pieces are there. Otherwise the table is one piece, of its first day.
             Source::Cold(file, _) if self.ctx.query.has_independent_days() => &file.days,
             Source::Cold(file, _) => &file.days[..1],
@@ -344,9 +360,9 @@ impl Reading<'_> {
                     self.scan(move |ctx, pass| pass.scan(table_frames(&buckets, &filter, shards, ctx), ctx));
                 vec![ScannedPiece::committed(scan.await?)]
             }
-            Source::Segment(file) => {
-                self.or_gap(Box::pin(self.read_segment(file)).instrument(note_file(&file.segment)).await)?
-            }
+            Source::Segment(file, ticket) => self.or_gap(
+                Box::pin(self.read_segment(file, ticket)).instrument(note_file(&file.segment)).await,
+            )?,
             Source::Cold(file, ticket) => self.or_gap(
                 Box::pin(self.read_cold(file, ticket, &days)).instrument(note_file(&file.segment)).await,
             )?,
@@ -375,9 +391,21 @@ impl Reading<'_> {
         }
     }
 
-    async fn read_segment(&self, file: &SelectedSegment) -> Result<Vec<ScannedPiece>, ReadError> {
-        let reader = self.executor.reader(&self.ctx.job);
-        let frames = reader.frames(&file.segment, &file.request, &self.filter).await?;
+    async fn read_segment(
+        &self,
+        file: &SelectedSegment,
+        ticket: Option<SegmentTicket>,
+    ) -> Result<Vec<ScannedPiece>, ReadError> {
+        let FileRows { rows, reader: _reserved } =
+            match self.ctx.seat.frames(self.executor, &file.segment, ticket).await {
+                Some(shared) => shared,
+                None => {
+                    let reader = Arc::new(self.executor.reader(&self.ctx.job));
+                    let rows = reader.frames(&file.segment, &file.request, &self.filter).await;
+                    FileRows { rows, reader }
+                }
+            };
+        let frames = rows?;
         // Only the first pass of the first round reports numbers of values.
         let reports_counts =
             !matches!(self.pass, ReadPass::Winners(_)) && self.ctx.scan_context.cutoffs.is_empty();

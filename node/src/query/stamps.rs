@@ -7,7 +7,7 @@
 
 use super::job::Job;
 use super::segment_selection::may_have_site;
-use super::watermark::Watermark;
+use super::watermark::{SnapshotName, Watermark};
 use super::{QueryExecutor, QueryRefused};
 use crate::committed::history::HistoryError;
 use crate::shard::ShardReader;
@@ -35,6 +35,7 @@ impl QueryExecutor {
     pub(crate) async fn stamps(
         &self,
         job: &Job,
+        snapshot: SnapshotName,
         shards: &[ShardReader],
         site: Option<&str>,
         ranges: Vec<Range<EventTime>>,
@@ -42,7 +43,7 @@ impl QueryExecutor {
         let from = ranges.iter().map(|range| range.start).min().unwrap_or(EventTime::MAX);
         // A bucket may leave its shard meanwhile. With the commits before and after, such a stamp equals no other.
         let before = self.loaded_history()?;
-        let watermark = self.watermark(job, shards, site, from).await?;
+        let watermark = self.watermark(job, snapshot, shards, site, from).await?;
         drop(self.history.hand_over.pause().await);
         let after = self.loaded_history()?;
         let site = site.map(str::to_owned);
@@ -75,7 +76,7 @@ fn uncommitted_pieces(watermark: &Watermark, unique: u64) -> Vec<Piece> {
         let shard = u64::from(shard.get());
         // A shard without a mark must not look like an empty one.
         pieces.push(Piece::new(EventTime::EPOCH..EventTime::MAX, &[shard, 0]));
-        for (bucket, position) in mark {
+        for (bucket, position) in mark.as_ref() {
             let times = bucket.time()..bucket.end();
             match position {
                 Some(position) if position.events() == 0 => {}

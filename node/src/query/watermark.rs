@@ -1,6 +1,6 @@
-//! One moment of the shards, which all queries of a call read.
+//! One moment of the shards, which all queries of a screen read.
 //!
-//! Owns: the position of each bucket at that moment, and hiding later events.
+//! Owns: the position of each bucket at that moment, hiding later events, and keeping the positions for further calls.
 //! Does not own: the choice of buckets for a query (`crate::shard`), rewinding one (`tidemark_model::data::frame`).
 //!
 //! A watermark holds no bucket, so shards go on counting without a copy. Later events show only if their bucket is committed, evicted or
@@ -8,12 +8,20 @@
 
 use super::job::Job;
 use super::{QueryExecutor, QueryRefused};
+use crate::replication::routing::ShardRouting;
 use crate::shard::ShardReader;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tidemark_model::data::frame::{Frame, FramePosition};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tokio::time::Instant;
+
+/// Time for which further calls can read a snapshot.
+const KEPT_FOR: Duration = Duration::from_secs(30);
+/// Most shards and buckets in all kept watermarks. Each takes up to a kilobyte.
+const MAX_KEPT_MARKS: usize = 16_384;
 
 /// Positions of a shard's buckets. One that only the journal has is without a position.
 pub(crate) type ShardMark = BTreeMap<BucketStart, Option<FramePosition>>;
@@ -22,7 +30,7 @@ pub(crate) type ShardMark = BTreeMap<BucketStart, Option<FramePosition>>;
 #[derive(Debug, Default)]
 pub(crate) struct Watermark {
     /// Shards that are released or being rebuilt have no mark.
-    pub(super) shards: BTreeMap<ShardId, ShardMark>,
+    pub(super) shards: BTreeMap<ShardId, Arc<ShardMark>>,
 }
 
 impl Watermark {
@@ -41,9 +49,99 @@ impl Watermark {
     }
 }
 
+/// Snapshot that a call asks for.
+pub(crate) struct SnapshotName {
+    /// Chosen by the coordinator; 0 if no further call will ask for it.
+    pub(crate) number: u64,
+    /// Marks from before a shard got its missing blocks would hide these from an answer that counts as complete.
+    pub(crate) routing: Arc<ShardRouting>,
+}
+
+/// Watermarks of named snapshots, the oldest first.
+#[derive(Default)]
+pub(super) struct KeptWatermarks(Mutex<KeptList>);
+
+#[derive(Default)]
+struct KeptList {
+    routing: Option<Arc<ShardRouting>>,
+    entries: VecDeque<KeptWatermark>,
+}
+
+struct KeptWatermark {
+    number: u64,
+    site: String,
+    since: Instant,
+    watermark: Watermark,
+    marks: usize,
+}
+
+impl KeptWatermarks {
+    /// Replaces current marks by those of earlier calls, and keeps the others for later calls.
+    fn first_marks(&self, name: SnapshotName, site: &str, current: Watermark) -> Watermark {
+        let mut list = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !list.routing.as_ref().is_some_and(|routing| routing.is_as_complete_as(&name.routing)) {
+            *list = KeptList { routing: Some(name.routing), entries: VecDeque::new() };
+        }
+        list.first_marks(name.number, site, current)
+    }
+}
+
+impl KeptList {
+    fn first_marks(&mut self, number: u64, site: &str, mut watermark: Watermark) -> Watermark {
+        let now = Instant::now();
+        let entries = &mut self.entries;
+        entries.retain(|kept| now < kept.since + KEPT_FOR);
+        let at = entries
+            .iter()
+            .position(|kept| kept.number == number && kept.site == site)
+            .unwrap_or(entries.len());
+        if at == entries.len() {
+            let site = site.to_owned();
+            entries.push_back(KeptWatermark {
+                number,
+                site,
+                since: now,
+                watermark: Watermark::default(),
+                marks: 0,
+            });
+        }
+        let kept = &mut entries[at];
+        for (shard, mark) in &mut watermark.shards {
+            *mark = Arc::clone(kept.watermark.shards.entry(*shard).or_insert_with(|| Arc::clone(mark)));
+        }
+        kept.marks = kept.watermark.shards.values().map(|mark| 1 + mark.len()).sum::<usize>().max(1);
+        let mut marks: usize = entries.iter().map(|kept| kept.marks).sum();
+        while marks > MAX_KEPT_MARKS
+            && let Some(oldest) = entries.pop_front()
+        {
+            marks -= oldest.marks;
+        }
+        watermark
+    }
+}
+
 impl QueryExecutor {
-    /// Marks the buckets that end after `from`, for one site or for all. The marks include all acknowledged blocks.
+    /// Returns the marks of a snapshot. Those of all sites are too large to keep, so they hold for one call.
     pub(super) async fn watermark(
+        &self,
+        job: &Job,
+        name: SnapshotName,
+        shards: &[ShardReader],
+        site: Option<&str>,
+        from: EventTime,
+    ) -> Result<Watermark, QueryRefused> {
+        match site {
+            Some(only) if name.number != 0 => {
+                // A later call may read any range.
+                let current = self.mark(job, shards, site, EventTime::EPOCH).await?;
+                Ok(self.watermarks.first_marks(name, only, current))
+            }
+            _ => self.mark(job, shards, site, from).await,
+        }
+    }
+
+    /// Marks the buckets that end after `from`, for one site or for all. The marks include all acknowledged blocks.
+    async fn mark(
         &self,
         job: &Job,
         shards: &[ShardReader],
@@ -56,10 +154,40 @@ impl QueryExecutor {
         let shards = shards.to_vec();
         let site = site.map(str::to_owned);
         let marked = job.run(move || {
-            let marks =
-                shards.iter().filter_map(|shard| Some((shard.id(), shard.try_mark(site.as_deref(), from)?)));
+            let marks = shards
+                .iter()
+                .filter_map(|shard| Some((shard.id(), Arc::new(shard.try_mark(site.as_deref(), from)?))));
             Watermark { shards: marks.collect() }
         });
         marked.await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidemark_model::data::sharding::ShardCount;
+
+    /// Offers a shard with this many buckets. Returns the number that the snapshot has.
+    fn offer(list: &mut KeptList, number: u64, buckets: usize) -> usize {
+        let first = BucketStart::containing(EventTime::EPOCH);
+        let starts = std::iter::successors(Some(first), |start| Some(start.next())).take(buckets);
+        let mark: ShardMark = starts.map(|start| (start, None)).collect();
+        let shard = ShardCount::DEFAULT.shard_of(0);
+        let current = Watermark { shards: BTreeMap::from([(shard, Arc::new(mark))]) };
+        list.first_marks(number, "example.com", current).shards[&shard].len()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_snapshot_ends_with_its_time_or_one_mark_past_the_limit() {
+        let mut list = KeptList::default();
+        offer(&mut list, 1, 1);
+        offer(&mut list, 2, MAX_KEPT_MARKS - 3);
+        assert_eq!(offer(&mut list, 1, 2), 1);
+        offer(&mut list, 3, 0);
+        assert_eq!(offer(&mut list, 1, 2), 2);
+        assert_eq!(offer(&mut list, 1, 3), 2);
+        tokio::time::advance(KEPT_FOR).await;
+        assert_eq!(offer(&mut list, 1, 3), 3);
     }
 }

@@ -60,6 +60,13 @@ impl ShardRouting {
         }
     }
 
+    /// Returns true if both have the same ready shards, and the same doubts about their blocks.
+    pub(crate) fn is_as_complete_as(&self, other: &Self) -> bool {
+        self.ready == other.ready
+            && self.may_lack == other.may_lack
+            && self.cut_off_from == other.cut_off_from
+    }
+
     /// Returns a copy with the shards that are ready.
     pub(crate) fn with_ready(&self, ownership: &Ownership) -> Self {
         Self {

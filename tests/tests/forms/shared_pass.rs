@@ -55,4 +55,24 @@ async fn old_days_are_decoded_once_for_all_cards_and_not_again_when_the_range_mo
     let (rows, plan) = explain(&cluster, &cards(first.plus(DAY))).await;
     assert_eq!(rows[0], json!([[35]]));
     assert_eq!(count(&plan, "events decoded"), 0, "{plan:?}");
+
+    // Both passes of these rankings are shared.
+    let rankings = ["visitors", "engaged_ms"].map(|measure| {
+        json!({"site": SITE, "from": first.to_string(), "groupBy": ["url"], "measures": ["views", measure]})
+    });
+    let (rows, plan) = explain(&cluster, &rankings).await;
+    assert_eq!(count(&plan, "files read for several queries"), 4, "{plan:?}");
+    assert_eq!([&rows[0][0][1], &rows[1][0][1]], [&json!(30); 2]);
+
+    // A part of a day comes from its Parquet table.
+    let mut mornings = cards(first);
+    for card in &mut mornings {
+        card["to"] = json!(first.plus(DAY / 288).to_string());
+    }
+    let (rows, plan) = explain(&cluster, &mornings).await;
+    assert!(plan.iter().any(|step| step["name"] == "store: segments"), "{plan:?}");
+    assert!(count(&plan, "files read for several queries") > 0, "{plan:?}");
+    assert_eq!(rows[0], json!([[35]]));
+    assert_eq!(rows[1], Value::from_iter((0..7).map(|page| json!([format!("/{page}"), 5]))));
+    assert_eq!(rows[2], Value::from_iter((0..5).map(|device| json!([device.to_string(), 7]))));
 }

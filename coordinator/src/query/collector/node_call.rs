@@ -65,6 +65,7 @@ impl PartialCollector<'_> {
             has_spread_urls: self.query.has_spread_urls,
             explain: Step::current().is_recorded(),
             is_for_link: self.job.is_for_link(),
+            snapshot: self.job.snapshot(),
             ..v1::PartialRequest::default()
         };
         Arc::new(Question { query: Arc::clone(self.query), request, cache: self.cache.cloned() })

@@ -9,6 +9,7 @@ use super::{Inner, schema_mismatch};
 use crate::query::call::NodeQuery;
 use crate::query::job::{Job, JobGuard, JobOwner};
 use crate::query::live_queries::LivePartial;
+use crate::query::watermark::SnapshotName;
 use crate::shard::{ShardHandle, ShardReader};
 use prost::Message as _;
 use std::sync::Arc;
@@ -84,7 +85,14 @@ impl Inner {
         let site = (request.site != "*").then(|| site_name(&request.site));
         let job = self.queries.budgets.start(site.as_deref());
         let shards: Vec<ShardReader> = self.router.local_shards.iter().map(ShardHandle::reader).collect();
-        Ok(v1::StampsReply { stamps: self.queries.stamps(&job, &shards, site.as_deref(), ranges).await? })
+        let snapshot = self.snapshot_name(request.snapshot);
+        Ok(v1::StampsReply {
+            stamps: self.queries.stamps(&job, snapshot, &shards, site.as_deref(), ranges).await?,
+        })
+    }
+
+    fn snapshot_name(&self, number: u64) -> SnapshotName {
+        SnapshotName { number, routing: Arc::clone(&self.router.routing.borrow()) }
     }
 
     /// Starts the job that has the permit of a call.
@@ -101,6 +109,7 @@ impl Inner {
         until: Option<Instant>,
     ) -> Vec<Result<v1::PartialReply, Status>> {
         let now = self.clock.now();
+        let snapshot = requests.first().map_or(0, |first| first.snapshot);
         let mut replies = Vec::new();
         let mut queries = Vec::new();
         let mut pending = Vec::new();
@@ -113,7 +122,7 @@ impl Inner {
                 Err(status) => replies.push(Err(status)),
             }
         }
-        let results = self.queries.answer(call, queries, now, until).await;
+        let results = self.queries.answer(call, self.snapshot_name(snapshot), queries, now, until).await;
         for ((at, pending), result) in pending.into_iter().zip(results) {
             let reply = match result {
                 Ok(partial) => self.finish_reply(pending, partial).await,

@@ -9,7 +9,7 @@ use crate::query::pass::ReadPass;
 use crate::query::plan::first_pages_for_days;
 use crate::query::query_context::QueryContext;
 use crate::query::segment_selection::SelectedCold;
-use crate::query::shared_reads::{TableRows, Ticket};
+use crate::query::shared_reads::{ColdTicket, FileRows};
 use crate::query::value_counts::{late_buckets, with_cut_buckets};
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
@@ -50,32 +50,23 @@ impl ColdRequests {
 }
 
 impl Reading<'_> {
-    /// Offers to share the read of a table, unless cutoffs divide the request, or the query must save memory.
-    pub(super) fn announce(&self, file: &SelectedCold) -> Option<Ticket> {
-        let can_share = self.ctx.scan_context.cutoffs.is_empty() && !self.ctx.job.is_sequential();
-        can_share.then(|| self.ctx.seat.announce(file, &self.cold_requests))
-    }
-
     pub(super) async fn read_cold(
         &self,
         file: &SelectedCold,
-        ticket: Option<Ticket>,
+        ticket: Option<ColdTicket>,
         days: &[DayStart],
     ) -> Result<Vec<ScannedPiece>, ReadError> {
         let executor = self.executor;
-        let shared = match ticket {
-            Some(ticket) => self.ctx.seat.rows(executor, &file.segment, ticket).await,
-            None => None,
-        };
+        let shared = self.ctx.seat.cold_rows(executor, &file.segment, ticket).await;
         let mut request = self.cold_requests.for_days(&file.days);
         let late = late_buckets(self.ctx, &file.days, &self.uncommitted, &request);
         let cut_request = executor.split_off_cut_buckets(&mut request, self.ctx);
-        let TableRows { rows, reader } = match shared {
+        let FileRows { rows, reader } = match shared {
             Some(shared) => shared,
             None => {
                 let reader = Arc::new(executor.reader(&self.ctx.job));
                 let rows = reader.cold_rows(&file.segment, request).await;
-                TableRows { rows, reader }
+                FileRows { rows, reader }
             }
         };
         let mut rows = rows?;

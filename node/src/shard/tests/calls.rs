@@ -77,7 +77,7 @@ async fn until_commits(cluster: &TestCluster, count: usize) {
 
 /// Returns the stamps of ranges, which are in hours from now.
 async fn stamps(cluster: &TestCluster, hours: &[(i64, i64)]) -> Result<Vec<u64>, Status> {
-    let mut request = v1::StampsRequest { site: "example.com".into(), ranges: Vec::new() };
+    let mut request = v1::StampsRequest { site: "example.com".into(), ..Default::default() };
     for (from, to) in hours {
         request
             .ranges
@@ -110,6 +110,32 @@ async fn the_answers_of_a_call_add_up_while_events_arrive() {
     let all = async { tokio::join!(write, read(once), read(live), read(mixed)) };
     let ((), once, live, mixed) = tokio::time::timeout(6 * PATIENCE, all).await.unwrap();
     assert_eq!([once, live, mixed], [Some(BATCHES * 40); 3]);
+}
+
+#[tokio::test]
+async fn later_calls_of_a_snapshot_read_and_stamp_the_events_of_its_first_call() {
+    let cluster = TestCluster::of(&["a"], |_| {}).await;
+    until_commits(&cluster, 0).await;
+    let ask = async |snapshot: u64, group_by: &[&str], live: bool| {
+        views(&cluster, &[v1::PartialRequest { snapshot, ..request(group_by, live) }]).await.unwrap()[0]
+    };
+    let stamp = async |snapshot: u64| {
+        let ranges = vec![v1::StampedRange { from_ms: NOW_MS - HOUR_MS, to_ms: NOW_MS + HOUR_MS }];
+        let request = v1::StampsRequest { site: "example.com".into(), ranges, snapshot };
+        connect(&cluster).await.stamp_ranges(request).await.unwrap().into_inner().stamps
+    };
+    cluster.rows(0, vec![batch(1, pages(10))]).await;
+    assert_eq!(ask(7, &[], false).await, Some(10));
+    let first_stamp = stamp(0).await;
+
+    cluster.rows(0, vec![batch(2, pages(10))]).await;
+    assert_eq!(ask(7, &["url"], false).await, Some(10));
+    assert_eq!(stamp(7).await, first_stamp);
+    assert_ne!(stamp(8).await, first_stamp);
+    // Screens share a cached partial, which is ahead of the older snapshot.
+    for (snapshot, expected) in [(8, 20), (7, 10), (0, 20)] {
+        assert_eq!(ask(snapshot, &[], true).await, Some(expected));
+    }
 }
 
 #[tokio::test]

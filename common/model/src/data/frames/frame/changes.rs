@@ -41,7 +41,7 @@ impl Frame {
     }
 
     /// Returns the events after `position`, of one site or of all as [`position`](Self::position) does. `None` if the position belongs to an earlier
-    /// copy of the bucket, which was rebuilt since.
+    /// copy of the bucket, which was rebuilt since, or if the frame is [rewound](Self::rewind) to an earlier position.
     pub fn changes_since(&self, position: &FramePosition, site: Option<&str>) -> Option<Self> {
         if !Arc::ptr_eq(&self.identity, &position.identity) {
             return None;
@@ -52,6 +52,9 @@ impl Frame {
             let at = id as usize;
             let before = position.sites.get(&id).cloned().unwrap_or_default();
             let now = &self.sites[at];
+            if now.facts.is_behind(&before) {
+                return None;
+            }
             if now.facts != before {
                 let among_all_rows = || self.columns.rows_of(id).skip(before.counted as usize);
                 let later = self.columns.rows_since(position.rows, id).unwrap_or_else(among_all_rows);

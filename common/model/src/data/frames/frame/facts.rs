@@ -43,6 +43,13 @@ impl SiteFacts {
         }
     }
 
+    /// Returns true if these facts of a growing bucket lack something that the others have.
+    pub(crate) fn is_behind(&self, other: &Self) -> bool {
+        self.counted < other.counted
+            || self.duplicate < other.duplicate
+            || self.rejected_total() < other.rejected_total()
+    }
+
     /// Returns the number of rejected events, for all reasons.
     pub fn rejected_total(&self) -> u64 {
         self.rejected.values().sum()
