@@ -5,6 +5,7 @@
 
 use super::SiteScan;
 use super::selection::SelectedEvents;
+use super::texts::KnownTexts;
 use crate::format::SegmentError;
 use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::{EventColumn, EventsPlace, IndexedSlice};
@@ -57,6 +58,8 @@ struct PassingEvents {
 }
 
 pub(super) struct SharedFilters<'a> {
+    /// Lists of pages, each with those that the section has.
+    pub(super) listed_pages: Vec<(Vec<&'a str>, KnownTexts)>,
     texts: Vec<(TextFilter<'a>, PassingTexts)>,
     events: Vec<PassingEvents>,
     events_memory: MemoryMeter,
@@ -68,6 +71,7 @@ pub(super) struct SharedFilters<'a> {
 impl SharedFilters<'_> {
     pub(super) fn new(allowance: &Allowance) -> Self {
         Self {
+            listed_pages: Vec::new(),
             texts: Vec::new(),
             events: Vec::new(),
             events_memory: allowance.meter(),

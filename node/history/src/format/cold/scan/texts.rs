@@ -20,6 +20,7 @@ use std::sync::Arc;
 use tidemark_model::data::hot_keys::{pages_of, unsalted_url, url_of};
 use tidemark_model::data::rows::builder::{PackedTexts, TextList};
 use tidemark_model::data::sharding::page_hash;
+use tidemark_model::query::Predicate;
 
 /// Number of texts that can be tested while all salted pages of one URL are looked up.
 const TEXTS_PER_LOOKUP: usize = 32;
@@ -88,7 +89,7 @@ impl SiteScan<'_, '_> {
         }
         let index = Arc::clone(&self.section.index);
         let pages = match (field, self.section_plan.names, &index.summary) {
-            (URL, PageNames::Listed, Some(summary)) => self.find_listed_pages(summary)?,
+            (URL, PageNames::Listed, Some(summary)) => self.listed_pages(summary)?,
             (URL, PageNames::Largest | PageNames::LargestOrAll, Some(summary)) => {
                 let (positions, names) = self.section.named_pages(summary)?;
                 KnownTexts::with_positions(positions, names, summary)
@@ -146,7 +147,12 @@ impl SiteScan<'_, '_> {
                 Some(urls) if urls.len() * TEXTS_PER_LOOKUP <= texts.count => {
                     Box::new(urls.into_iter().flat_map(pages_of).filter_map(|page| find(&page)))
                 }
-                _ => Box::new(texts.iter()),
+                _ => match predicates.first().filter(|_| field != URL) {
+                    Some(Predicate::In(values)) if values.len() * TEXTS_PER_LOOKUP <= texts.count => {
+                        Box::new(values.iter().map(String::as_str).filter_map(find))
+                    }
+                    _ => Box::new(texts.iter()),
+                },
             };
         for (at, text) in candidates {
             plan.check()?;
@@ -178,9 +184,20 @@ impl SiteScan<'_, '_> {
         Ok(())
     }
 
-    fn find_listed_pages(&mut self, summary: &SummaryPlace) -> Result<KnownTexts, SegmentError> {
+    /// Returns the pages that the request lists. The cards of one page all list the same.
+    fn listed_pages(&mut self, summary: &SummaryPlace) -> Result<KnownTexts, SegmentError> {
         let plan = self.plan;
-        let listed = plan.listed_pages().into_iter().flatten().filter(|page| unsalted_url(page).is_none());
+        let listed = plan.listed_pages().unwrap_or_default();
+        if let Some((_, pages)) = self.filters.listed_pages.iter().find(|(other, _)| *other == listed) {
+            return Ok(pages.clone());
+        }
+        let pages = self.find_pages(&listed, summary)?;
+        self.filters.listed_pages.push((listed, pages.clone()));
+        Ok(pages)
+    }
+
+    fn find_pages(&mut self, listed: &[&str], summary: &SummaryPlace) -> Result<KnownTexts, SegmentError> {
+        let listed = listed.iter().copied().filter(|page| unsalted_url(page).is_none());
         let by_hash: BTreeMap<u64, &str> = listed.map(|page| (page_hash(self.site, page), page)).collect();
         // By the lowest bits of a hash. Nearly all pages end here.
         let mut may_be_listed = vec![false; 1 << u16::BITS];
