@@ -55,7 +55,7 @@ fn urls_by<'a, Keys: IntoIterator<Item = String>>(
     groups
 }
 
-fn browser_views(events: &[CountedEvent]) -> impl Iterator<Item = &CountedEvent> {
+pub(super) fn browser_views(events: &[CountedEvent]) -> impl Iterator<Item = &CountedEvent> {
     events.iter().filter(|event| event.is_browser_view && !event.row.visitor.is_empty())
 }
 

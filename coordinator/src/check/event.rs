@@ -25,6 +25,7 @@ pub(super) struct CountedEvent {
     pub(super) has_tracker_fields: bool,
     /// The view did not follow a link of the site.
     pub(super) is_arrival: bool,
+    pub(super) starts_visit: bool,
     /// A measure counts the event by its kind or by one of its values.
     pub(super) is_measured: bool,
     pub(super) personal_fields: Vec<PersonalField>,
@@ -98,6 +99,7 @@ impl CountedEvent {
             is_browser_view,
             has_tracker_fields: !dimension("title").is_empty() || has_value("load_ms"),
             is_arrival: outcome == Outcome::View && dimension("channel") != "internal",
+            starts_visit: has_value(VISIT_START),
             is_measured: measures.iter().any(is_specific),
             personal_fields: personal::fields(event, subject),
             request: cut(dimension("request")),

@@ -1,7 +1,7 @@
 //! Check of a site: judges if its recent events are counted right. `tidemark check` and the dashboard show the same [`Report`].
 //!
 //! Owns: the sample of recent events, and the order of the rules.
-//! Does not own: the rules (`counting`, `pages`, `personal`, `refusal`), fetching events (`feed`), the routes (`http::check`).
+//! Does not own: the rules (`counting`, `pages`, `personal`, `refusal`, `visits`), fetching events (`feed`), the routes (`http::check`).
 //!
 //! Invariants:
 //! * A report is a function of the sample and the time. Only `feed` has I/O.
@@ -16,6 +16,7 @@ mod refusal;
 mod report;
 #[cfg(test)]
 mod tests;
+mod visits;
 
 pub(crate) use feed::{CheckRequest, CheckSources, reports};
 pub use report::{Counts, EventRow, Finding, Outcome, PageRow, Report, Severity, Verdict};
@@ -121,6 +122,7 @@ impl Sample {
 
         let mut findings = refusal::findings(&refusals, events, estimated_total(events, since, now), subject);
         findings.extend(counting::findings(events, subject));
+        findings.extend(visits::split_visits(events));
         findings.extend(pages::findings(&pages, events, &subject.schema, now));
         findings.extend(personal::findings(events));
         findings.extend(self.circumstances(has_readers));

@@ -347,3 +347,34 @@ fn own_names_of_the_schema_can_be_personal() {
         assert_eq!(names(&report).iter().filter(|name| *name == "personal-values").count(), expected);
     }
 }
+
+/// Returns two views of each reader. The second one of the first `split` readers starts a visit, and its hash is larger by `hash_offset`.
+fn two_views_each(readers: u64, split: u64, hash_offset: u64) -> Vec<Sent> {
+    let mut views = Vec::new();
+    for reader in 1..=readers {
+        views.push(Sent::pixel("/").by(reader).ago(60).value("visit_start", 1));
+        let next = Sent::pixel("/next").by(reader).with("channel", "internal").with("previous_url", "/");
+        views.push(if reader <= split {
+            next.by(reader + hash_offset).value("visit_start", 1)
+        } else {
+            next
+        });
+    }
+    views
+}
+
+#[test]
+fn visitors_who_start_again_within_their_visits_are_a_problem() {
+    assert_eq!(findings(two_views_each(40, 2, 0)), ["split-visits!"]);
+    assert_eq!(findings(two_views_each(41, 2, 0)), NONE);
+    assert_eq!(findings(two_views_each(1, 1, 0)), NONE);
+    let campaigns = two_views_each(9, 9, 0).into_iter().map(|view| view.with("channel", "email"));
+    assert_eq!(findings(campaigns.collect()), NONE);
+}
+
+#[test]
+fn many_visits_that_start_with_a_link_of_the_site_are_a_notice() {
+    assert_eq!(findings(two_views_each(25, 5, 100)), ["split-visits"]);
+    assert_eq!(findings(two_views_each(26, 5, 100)), NONE);
+    assert_eq!(findings(two_views_each(4, 4, 100)), NONE);
+}
