@@ -50,7 +50,7 @@ const tab = (page: Page, dimension: string) => page.locator(`[data-testid=panel-
 test("the board shows what is read now, and Escape leaves it", async ({ page }) => {
   const dashboard = await Dashboard.open(page, cluster, "&where.source=Google", "board");
   const board = page.getByTestId("board");
-  await expect(board.getByTestId("board-filters")).toContainText("OnlySource Google");
+  await expect(board.getByTestId("board-filters")).toContainText("OnlySource of the view Google");
   await expect(board.getByTestId("active")).toHaveText("5");
   await dashboard.chip("Google").click();
   await expect(board).toContainText(PAGE);
@@ -70,6 +70,27 @@ test("sources, sections and time spent are there, and the site's own pages are a
   await tab(page, "channel").click();
   await expect(dashboard.entry("search")).toContainText("Search");
   await expect(page).toHaveURL(/panel\.sources=channel/);
+});
+
+test("Sources are those of visits in every view, and of single views if events have no visits", async ({ page }) => {
+  const visit = { site: "paid.example", visitor: "a" };
+  await cluster.send([
+    { ...visit, url: "/", dimensions: { source: "Google", channel: "search", visit_source: "Google" } },
+    { ...visit, url: "/pay", dimensions: { channel: "internal", visit_source: "Google" } },
+    { ...visit, url: "/thanks", dimensions: { source: "pay.example", channel: "link", visit_source: "Google" } },
+    { site: "posted.example", url: "/thanks", dimensions: { source: "Bing" } },
+  ]);
+  await useAssets(page);
+  const sources = page.getByRole("region", { name: "Sources", exact: true });
+  for (const view of ["now", "days", "url&url=/thanks", "traffic"]) {
+    await page.goto(cluster.url(`/?site=posted.example&view=${view}`));
+    await expect(sources, view).toContainText("Bing1");
+    await page.goto(cluster.url(`/?site=${visit.site}&view=${view}`));
+    await expect(sources, view).toContainText(view.startsWith("url") ? "Google1" : "Google3");
+    await expect(sources, view).not.toContainText(/pay\.example|From this site/);
+  }
+  await sources.getByTestId("entry").click();
+  await expect(page).toHaveURL(/where\.visit_source=Google/);
 });
 
 test("entry and exit pages are there with their rates, also on a phone", async ({ page }) => {
@@ -271,7 +292,7 @@ test("a campaign is two clicks away", async ({ page }) => {
   ]);
   const dashboard = await Dashboard.openSite(page, cluster, site);
   await expect(dashboard.total()).toHaveText("3");
-  await tab(page, "campaign").click();
+  await tab(page, "visit_campaign").click();
   await dashboard.entry("morning-letter").click();
   await expect(dashboard.total()).toHaveText("2");
   await expect(dashboard.rows()).toHaveCount(1);

@@ -212,7 +212,7 @@ test("one command gives each number of a story", async ({ page }) => {
   await expect(page.locator(".percentiles dd")).toHaveText(
     [50, 95, 99].map((rank) => duration(Number(row[`load_ms.p${rank}`]))),
   );
-  for (const field of ["source", "country", "device", "reader"])
+  for (const field of ["visit_source", "country", "device", "reader"])
     await expect(page.getByTestId(`table-${field}`).getByTestId("count")).toHaveText(
       query(`${story} --by ${field}`).map(({ views }) => `${views}`),
     );

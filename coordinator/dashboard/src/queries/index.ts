@@ -8,7 +8,7 @@ import type { Range } from "../state/ranges";
 import { type Schema, mainMeasure, measuresOf } from "../state/schema";
 import { isPerCount } from "../text/measures";
 import { pageColumns } from "./pages";
-import { type PanelChoice, canDivide, isSource, substitutes } from "./panels";
+import { type PanelChoice, canDivide, isOfLink, substitutes } from "./panels";
 import { canHaveUsual, versusUsual } from "./usual";
 
 /** Number of rows of the table of URLs, and of the other tables. */
@@ -130,15 +130,14 @@ export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string
   const queries: Queries = {};
   for (const panel of panels) {
     const limit = opened === panel.name ? MORE_VALUES : TOP_VALUES + 1;
-    if (isApart(scope, panel.dimension)) {
-      const whole = countQuery(scope);
-      const filters = [...whole.filters, { dimension: "channel", in: ["internal"] }];
-      queries[`internal.${panel.name}`] = { ...whole, measures: [scope.measure], filters };
-    }
     let fallbackFor: string | undefined;
     for (const dimension of [panel.dimension, ...substitutes(panel, scope)]) {
       const name = `panel.${panel.name}.${dimension}`;
       queries[name] = { ...valuesQuery(scope, dimension, limit), fallbackFor };
+      if (isApart(scope, dimension)) {
+        const whole = { ...countQuery(scope), measures: [scope.measure], fallbackFor };
+        queries[`internal.${panel.name}`] ??= withFilters(whole, { dimension: "channel", in: ["internal"] });
+      }
       fallbackFor = name;
     }
   }
@@ -154,7 +153,7 @@ export function valuesQuery(scope: Scope, dimension: string, limit = MORE_VALUES
 
 /** Returns true if visitors who come from another page of the site are listed apart. */
 function isApart({ schema, where }: Scope, dimension: string): boolean {
-  return isSource(dimension) && schema.dimensions.includes("channel") && !where["channel"];
+  return isOfLink(dimension) && schema.dimensions.includes("channel") && !where["channel"];
 }
 
 /** Returns the measures of the tables of URLs. */

@@ -16,9 +16,12 @@ export interface PanelChoice {
   dimension: string;
 }
 
-const SOURCES = ["source", "channel", "campaign", "referrer", "referrer_url"];
-/** Sources of whole visits. They also hold for pages that readers reached from another page of the site. */
-const VISIT_SOURCES = ["visit_source", "visit_campaign"];
+const SOURCES = ["visit_source", "channel", "visit_campaign", "referrer", "referrer_url", "source", "campaign"];
+/** Sources of whole visits, each with the dimension that stands in for it if events have no visits. */
+export const STAND_INS = new Map([
+  ["visit_source", "source"],
+  ["visit_campaign", "campaign"],
+]);
 const PLACES = ["country", "subdivision", "region", "city", "language"];
 const DEVICES = ["device", "browser", "os"];
 const READERS = ["reader", "visitor_type", "loyalty"];
@@ -35,7 +38,7 @@ export const VISIT_PAGES = ["visit_entry", "visit_story"];
  */
 const OF_GOALS = ["currency", ...VISIT_PAGES];
 /** Dimensions that are the same for all events of a visit, unless its reader signs in. */
-const OF_VISIT = [...VISIT_SOURCES, ...PLACES, ...DEVICES, ...READER_DIMENSIONS, "visit_entry"];
+const OF_VISIT = [...STAND_INS.keys(), ...PLACES, ...DEVICES, ...READER_DIMENSIONS, "visit_entry"];
 /** Measures of whole visits. Pages and sources have only a part of a visit's time and views. */
 const PER_VISIT = ["visit_duration_ms", "views_per_visit"];
 /** A schema can have more dimensions than a request has room for. */
@@ -50,7 +53,7 @@ export function panelsOf(
   const has = (names: string[]) => names.filter((name) => known.includes(name));
   const configured = known.filter(
     (name) =>
-      ![SOURCES, VISIT_SOURCES, PLACES, DEVICES, READERS, REQUESTS, BYLINE, UNLISTED, OF_GOALS, "title"]
+      ![SOURCES, PLACES, DEVICES, READERS, REQUESTS, BYLINE, UNLISTED, OF_GOALS, "title"]
         .flat()
         .includes(name),
   );
@@ -70,10 +73,7 @@ export function panelsOf(
           ["places", has(PLACES)],
         ]
       : [
-          [
-            "sources",
-            has(isConversion(schema, measure) ? [...VISIT_SOURCES, ...SOURCES] : [...SOURCES, ...VISIT_SOURCES]),
-          ],
+          ["sources", has(SOURCES.map((name) => (known.includes(name) ? name : (STAND_INS.get(name) ?? name))))],
           ["sites", site === "*" ? ["site"] : []],
           ["content", content],
           ["places", has(PLACES)],
@@ -98,9 +98,12 @@ export function choosePanel(name: string, dimensions: string[], panels: Scope["p
  */
 export function substitutes(panel: PanelChoice, scope: Scope): string[] {
   const { dimensions, dimension } = panel;
-  if (isWanted(panel, scope) || (dimension === "visit_source" && isConversion(scope.schema, scope.measure))) return [];
+  const standIn = STAND_INS.get(dimension);
+  // The link to a conversion is from the checkout.
+  if (Object.hasOwn(scope.where, dimension) || (standIn && isConversion(scope.schema, scope.measure))) return [];
+  if (isWanted(panel, scope)) return dimensions.filter((name) => name === standIn);
   if (["source", "visit_source"].includes(dimension))
-    return dimensions.filter((name) => name !== dimension && ["source", "referrer"].includes(name));
+    return ["source", "referrer"].filter((name) => name !== dimension && dimensions.includes(name));
   return dimensions
     .filter((name) => name !== dimension && !["title", ...VISIT_PAGES, ...REQUESTS].includes(name))
     .slice(0, MAX_SUBSTITUTES);
@@ -116,7 +119,7 @@ export function canDivide(measure: string, dimension: string): boolean {
   return !PER_VISIT.includes(measure) || OF_VISIT.includes(dimension);
 }
 
-/** Returns true for dimensions that say where readers come from. Pages of the site itself are listed apart for them. */
-export function isSource(dimension: string): boolean {
-  return SOURCES.includes(dimension);
+/** Returns true for dimensions of the link to a single view. Pages of the site itself are listed apart for them. */
+export function isOfLink(dimension: string): boolean {
+  return SOURCES.includes(dimension) && !STAND_INS.has(dimension);
 }

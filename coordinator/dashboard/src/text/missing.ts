@@ -1,5 +1,6 @@
 // Explanations for dimensions that no view of a site has.
 
+const NO_CAMPAIGNS = "No campaigns. Links that are tagged with the name of a campaign show here.";
 const NO_LINKS = "No links from other sites.";
 
 export const MISSING: Record<string, string> = {
@@ -7,7 +8,8 @@ export const MISSING: Record<string, string> = {
     "No countries yet. Readers who are counted by the tracker have one; access logs and private networks have none.",
   subdivision: "No states or provinces. Your administrator can turn them on: see “Count places” in the manual.",
   city: "No cities. Your administrator can turn them on: see “Count places” in the manual.",
-  campaign: "No campaigns. Links that are tagged with the name of a campaign show here.",
+  campaign: NO_CAMPAIGNS,
+  visit_campaign: NO_CAMPAIGNS,
   section: "No sections yet. The tracker finds them in pages that name their section for search engines.",
   author: "No authors yet. The tracker finds them in pages that name their authors for search engines.",
   tag: "No tags yet. The tracker finds them in pages that name their keywords for search engines.",

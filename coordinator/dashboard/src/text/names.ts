@@ -8,11 +8,11 @@ import { placeName } from "./places";
 const TITLES: Record<string, [one: string, many: string]> = {
   url: ["Page", "Pages"],
   site: ["Site", "Sites"],
-  source: ["Source", "Sources"],
+  source: ["Source of the view", "View sources"],
   channel: ["Channel", "Channels"],
   referrer: ["Linking site", "Linking sites"],
   referrer_url: ["Linking page", "Linking pages"],
-  campaign: ["Campaign", "Campaigns"],
+  campaign: ["Campaign of the view", "View campaigns"],
   section: ["Section", "Sections"],
   title: ["Headline", "Headlines"],
   author: ["Author", "Authors"],
@@ -35,8 +35,8 @@ const TITLES: Record<string, [one: string, many: string]> = {
   visit_story: ["Last story of the visit", "Last stories"],
   request: ["Kind of request", "Kinds of requests"],
   status: ["Status", "Status codes"],
-  visit_source: ["Source of the visit", "Visit sources"],
-  visit_campaign: ["Campaign of the visit", "Visit campaigns"],
+  visit_source: ["Source", "Sources"],
+  visit_campaign: ["Campaign", "Campaigns"],
 };
 
 /** Names of values that differ from the value with a capital letter. */

@@ -2,7 +2,7 @@
 
 import { own } from "../../data/own";
 import type { Answer } from "../../live";
-import type { PanelChoice } from "../../queries/panels";
+import { type PanelChoice, STAND_INS } from "../../queries/panels";
 import { type Scope, TOP_VALUES, valuesQuery } from "../../queries";
 import type { Navigate } from "../../state/hooks";
 import { toggleFilter } from "../../state/address";
@@ -77,14 +77,15 @@ export const Breakdown = memo((props: Props) => {
   const internal = figure(props.internal, measure);
   const all = moreRows(answer, () => valuesQuery(scope, dimension));
   const most = Math.max(...shown.map((row) => sortKeys.size(row) ?? 0), 0) || 1;
-  const title = titleOf(dimension, scope);
+  const tab = STAND_INS.get(panel.dimension) === dimension ? panel.dimension : dimension;
+  const title = titleOf(tab, scope);
   const row = (value: number | null) => <Numbers value={value} total={total} measure={measure} />;
   return (
     <section class="panel" aria-label={title} data-testid={`table-${dimension}`} data-panel={name}>
       <div class="panel-head">
         <Choice
           panel={panel}
-          dimension={dimension}
+          dimension={tab}
           scope={scope}
           onChoose={(dimension) => navigate(({ panels }) => ({ panels: { ...panels, [name]: dimension } }))}
         />
@@ -99,7 +100,7 @@ export const Breakdown = memo((props: Props) => {
       <ul class={isOpened ? "entries opened" : "entries"} {...keys}>
         {shown.length > 0 && (
           <li class="entries-head">
-            <SortButton title={dimensionTitle(dimension)} {...head("name")} />
+            <SortButton title={dimensionTitle(tab)} {...head("name")} />
             <SortButton title={scope.audience === "bots" ? "Requests" : measureTitle(measure)} {...head("size")} />
           </li>
         )}

@@ -9,8 +9,9 @@ import { useScreen } from "../../parts/screen";
 import { LAST_MINUTES, type Scope, countOf, countQuery, figuresOf, pagesQuery, valuesQuery } from "../../queries";
 import { pageOf, readTitle } from "../../queries/pages";
 import { useScope } from "../../queries/scope";
+import { ORIGIN } from "../now/rows";
 import { UrlName } from "../traffic/url-name";
-import { type Entry, entries, number, text, trend } from "../../answers/answer";
+import { type Entry, entries, hasValues, number, text, trend } from "../../answers/answer";
 import { Export } from "../../export/export";
 import { Chart } from "../../parts/charts/chart";
 import { ifComparable, ifComplete } from "../../answers/completeness";
@@ -54,7 +55,9 @@ function queriesOf({ scope, later, earlier, hasHours }: Days): Queries {
     ...dayQueries(scope, later, range.end !== undefined),
   };
   if (hasHours) queries["hours"] = { ...day, granularity: "1h", versus };
-  if (schema.dimensions.includes("source")) queries["sources"] = { ...valuesQuery(scope, "source", ROWS), versus };
+  const sources = ORIGIN.filter((name) => schema.dimensions.includes(name));
+  for (const [at, name] of sources.entries())
+    queries[name] = { ...valuesQuery(scope, name, ROWS), versus, fallbackFor: sources[at - 1] };
   return queries;
 }
 
@@ -119,8 +122,10 @@ function Comparison({ days, obstacle, ...props }: ViewProps & { days: Days; obst
       </p>
     );
   const { scope } = shown;
-  const { totals, hours, pages, sources } = answers;
+  const { totals, hours, pages } = answers;
   const count = countOf(scope);
+  const source = answers["visit_source"] && !hasValues(answers["source"], "source", count) ? "visit_source" : "source";
+  const sources = answers[source];
   const title = measureTitle(count);
   const step = STEP_SECONDS["1h"];
   const series = hours && seriesOf(hours, { column: count, range: scope.range, step, absent: 0, nowSeconds });
@@ -204,7 +209,7 @@ function Comparison({ days, obstacle, ...props }: ViewProps & { days: Days; obst
             title="Sources"
             days={shown}
             answer={sources}
-            rows={countRows(sources, (row) => <bdi>{valueName("source", text(row, "source"))}</bdi>)}
+            rows={countRows(sources, (row) => <bdi>{valueName(source, text(row, source))}</bdi>)}
           />
         )}
       </div>

@@ -8,7 +8,7 @@ import { figure, hasValues } from "../../answers/answer";
 import type { Answers } from "../../live";
 import { Breakdown } from "../../parts/lists/breakdown";
 import { type Scope, panelQueries } from "../../queries";
-import { isWanted, panelsOf, substitutes } from "../../queries/panels";
+import { isOfLink, isWanted, panelsOf, substitutes } from "../../queries/panels";
 import type { Navigate } from "../../state/hooks";
 
 /** Returns the settings of the cards, with their queries. */
@@ -39,7 +39,7 @@ export function panelCards(
         scope={scope}
         dimension={dimension}
         answer={answer}
-        internal={answers[`internal.${panel.name}`]}
+        internal={isOfLink(dimension) ? answers[`internal.${panel.name}`] : undefined}
         total={figure(answers["totals"], scope.measure)}
         isOpened={opened === panel.name}
         onOpened={setOpened}
