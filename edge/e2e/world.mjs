@@ -27,18 +27,18 @@ export async function until(what, condition, within = PATIENCE_MS) {
 }
 
 /** Starts a command of the program, and waits until it logs `ready`. That line has its address. */
-async function start(args, ready) {
-  const child = spawn(process.env.TIDEMARK_PROGRAM, args, { stdio: ["ignore", "ignore", "pipe"] });
+export async function start(args, ready, environment) {
+  const child = spawn(process.env.TIDEMARK_PROGRAM, args, { stdio: ["ignore", "ignore", "pipe"], env: { ...process.env, ...environment } });
   let logged = "";
   child.stderr.setEncoding("utf8").on("data", (text) => (logged += text));
   const line = await until(`${args.join(" ")} says: ${ready}`, async () => {
     if (child.exitCode !== null) throw new Error(logged);
     return logged.split("\n").find((line) => line.includes(ready));
   });
-  const kill = async () => {
+  const kill = async (signal = "SIGKILL") => {
     if (child.exitCode !== null || child.signalCode !== null) return;
     const gone = new Promise((resolve) => child.once("exit", resolve));
-    child.kill("SIGKILL");
+    child.kill(signal);
     await gone;
   };
   return { kill, address: line.match(/address=(\S+)/)?.[1], logged: () => logged };

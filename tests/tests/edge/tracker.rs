@@ -14,6 +14,16 @@ use tidemark_tests::clusters::processes::program;
 #[test]
 #[ignore = "takes minutes: `tests/long` runs it"]
 fn the_browser_tests_of_the_tracker_pass() {
+    run(&["tracker.test.mjs", "products.test.mjs"]);
+}
+
+#[test]
+#[ignore = "needs Chromium: `tests/long` runs it"]
+fn each_sale_has_the_credit_that_a_plain_model_of_readers_gives_it() {
+    run(&["readers/readers.test.mjs"]);
+}
+
+fn run(files: &[&str]) {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("edge/e2e");
     let chromium = match ready(&tests, Path::new(env!("CARGO_TARGET_TMPDIR"))) {
         Ok(chromium) => chromium,

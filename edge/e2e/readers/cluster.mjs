@@ -1,0 +1,96 @@
+// A real node and real edges, whose time of day the test sets.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { Agent, request } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import { start, until } from "../world.mjs";
+
+class Edge {
+  /** Edge with the same key, which gets the orders of servers. */
+  twin = this;
+
+  constructor(flags, environment) {
+    Object.assign(this, { flags, environment });
+  }
+
+  async start() {
+    this.process = await start(["edge", "--listen", "127.0.0.1:0", ...this.flags], "the edge is listening", this.environment);
+    this.agent = new Agent({ keepAlive: true, timeout: 2_000 });
+    await until("the edge is ready", async () => (await this.#get("/readyz")).ok);
+    this.script ??= await (await this.#get("/tidemark.js")).text();
+  }
+
+  async restart() {
+    this.agent.destroy();
+    await this.process.kill("SIGTERM");
+    await this.start();
+  }
+
+  async hasDelivered() {
+    return /^tidemark_edge_spool_events 0$/m.test(await (await this.#get("/metrics")).text());
+  }
+
+  #get(path) {
+    return fetch(`http://${this.process.address}${path}`);
+  }
+
+  /** Returns a reply like that of `fetch`, which takes much more CPU time. */
+  async post(body, headers) {
+    const [reply] = await once(request(`http://${this.process.address}/v1/collect`, { method: "POST", headers, agent: this.agent }).end(body), "response");
+    const answer = await text(reply);
+    if (process.env.TIDEMARK_READERS_TRACE) console.log(this.process.address, body, answer);
+    assert.ok(reply.statusCode < 300, `${answer} for ${body}`);
+    return { status: reply.statusCode, headers: new Map(Object.entries(reply.headers)), text: async () => answer };
+  }
+}
+
+export class Cluster {
+  #folder = mkdtempSync(join(tmpdir(), "tidemark-readers-"));
+  #environment = { LD_PRELOAD: join(this.#folder, "clock.so"), READERS_CLOCK: join(this.#folder, "clock") };
+  #node;
+  /** `first` and `second` have one key for visitors, and `keyless` has none. */
+  edges = {};
+
+  async start(sites, time) {
+    execFileSync("cc", ["-shared", "-fPIC", "-o", this.#environment.LD_PRELOAD, fileURLToPath(new URL("clock.c", import.meta.url)), "-ldl"]);
+    writeFileSync(this.#environment.READERS_CLOCK, "");
+    this.setTime(time);
+    // The clock may skip weeks while a block is on its way.
+    const node = "node --single --listen 127.0.0.1:0 --http 127.0.0.1:0 --shards 1 --add-dimensions sale --accept-late 40d".split(" ");
+    this.#node = await start([...node, "--data", join(this.#folder, "node")], "coordinator is listening", this.#environment);
+    const [, address] = this.#node.logged().match(/the node serves.*address=(\S+)/);
+    const origins = sites.flatMap((site) => [`${site}=http://${site}`, `${site}=http://checkout.${site}`]);
+    const flags = `--to http://${address} --sites ${origins} --trusted-proxies 1 --address-rate 0 --sync interval --batch-age 1ms`.split(" ");
+    for (const name of ["first", "second", "keyless"]) {
+      const key = name === "keyless" ? [] : ["--visitor-key", "a made-up key that two edges share"];
+      this.edges[name] = new Edge([...flags, ...key, "--spool", join(this.#folder, name)], this.#environment);
+      await this.edges[name].start();
+    }
+    this.edges.first.twin = this.edges.second;
+    this.edges.second.twin = this.edges.first;
+  }
+
+  async end() {
+    await Promise.all([this.#node, ...Object.values(this.edges).map((edge) => edge.process)].map((process) => process?.kill()));
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  setTime(time) {
+    writeFileSync(this.#environment.READERS_CLOCK, BigInt64Array.of(BigInt(time)), { flag: "r+" });
+  }
+
+  /** Returns the coordinator's answer, once the node has all events. */
+  async ask(path, parameters) {
+    for (const edge of Object.values(this.edges)) await until("the spool is empty", () => edge.hasDelivered());
+    const reply = await fetch(`http://${this.#node.address}${path}?${new URLSearchParams(parameters)}`);
+    const answer = await reply.json();
+    assert.ok(reply.ok, JSON.stringify(answer));
+    return answer;
+  }
+}

@@ -1,0 +1,27 @@
+// Plain model of a reader: the credit for each sale of a walk. It knows nothing of posts, edges, markup or referrers.
+
+import { DAY, MINUTE } from "./walk.mjs";
+
+/** Returns the sales of a walk by their ids. */
+export function expectedSales({ steps }, hasStorage) {
+  const sales = {};
+  let visit;
+  let lastStory;
+  for (const { at, link, seen, sale } of steps) {
+    if (!link && !seen && !sale) continue;
+    const isNewCampaign = link?.campaign && link.campaign !== visit?.campaign;
+    if (!visit || at - visit.at > 30 * MINUTE || isNewCampaign) visit = { source: "", campaign: "", entry: "", story: "", ...link };
+    visit.at = at;
+    if (seen && !seen.isError) visit.entry ||= seen.path;
+    if (seen?.isStory) {
+      visit.story = seen.path;
+      lastStory = { at, path: seen.path };
+    }
+    if (sale) {
+      const { source, campaign, entry, story } = visit;
+      const recent = hasStorage && at - lastStory?.at <= 30 * DAY ? lastStory.path : "";
+      sales[sale.id] ??= [{ source, campaign, entry, story, recent, conversions: 1, cents: sale.cents }];
+    }
+  }
+  return sales;
+}

@@ -1,0 +1,104 @@
+// Seeded walks of readers, with the real tracker and real edges. Each sale must get the credit that the plain model gives it.
+//
+// All walks share one clock, but no page or address. So a seed gives the same result alone.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { chromium } from "playwright-core";
+import { ChromiumProfile } from "./chromium.mjs";
+import { Cluster } from "./cluster.mjs";
+import { expectedSales } from "./model.mjs";
+import { Reader } from "./reader.mjs";
+import { SmallBrowser } from "./small-browser.mjs";
+import { DAY, EVENINGS, MINUTE, START, Walk } from "./walk.mjs";
+
+const { TIDEMARK_READERS_FIRST = 1, TIDEMARK_READERS_SEEDS = 20, TIDEMARK_READERS_CHROMIUM = 2, CHROMIUM = "/usr/bin/chromium" } = process.env;
+const FLAGS = ["--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update"];
+
+const walks = (first, count) => Array.from({ length: Number(count) }, (_, at) => new Walk(Number(first) + at));
+const SMALL = { Browser: SmallBrowser, walks: walks(TIDEMARK_READERS_FIRST, TIDEMARK_READERS_SEEDS) };
+const REAL = { Browser: ChromiumProfile, walks: SMALL.walks.slice(0, Number(TIDEMARK_READERS_CHROMIUM)) };
+const COUNTED = [
+  { site: "one-edge.example", edges: ["first"], ...SMALL },
+  { site: "restarts.example", edges: ["keyless"], ...SMALL },
+  { site: "storage-one-edge.example", edges: ["first"], hasStorage: true, ...SMALL },
+  { site: "storage-two-edges.example", edges: ["first", "second"], hasStorage: true, ...SMALL },
+  { site: "storage-restarts.example", edges: ["keyless"], hasStorage: true, ...SMALL },
+  { site: "chromium-restarts.example", edges: ["keyless"], ...REAL, walks: REAL.walks.slice(0, 1) },
+  { site: "chromium-storage-two-edges.example", edges: ["first", "second"], hasStorage: true, ...REAL },
+];
+/** The warning goes by shares, so it gets the same crowd in every run. */
+const CROWD = { Browser: SmallBrowser, walks: walks(1, 20), end: START + DAY / 2 };
+const CHECKED = [
+  { site: "split.example", edges: ["first", "second"], warning: "problem", ...CROWD },
+  { site: "split-without-key.example", edges: ["first", "keyless"], warning: "notice", ...CROWD },
+  { site: "whole.example", edges: ["first"], ...CROWD },
+  { site: "whole-by-storage.example", edges: ["first", "second"], hasStorage: true, ...CROWD },
+];
+/** Restarts of the edge `keyless`, before and after midnight. No step has these times. */
+const RESTARTS = EVENINGS.flatMap((evening) => [5, 9, 12].map((minutes) => evening + minutes * MINUTE - 1));
+
+const cluster = new Cluster();
+const readers = [];
+const findings = {};
+
+/** Returns the actions of the month by their times. */
+function schedule() {
+  const actions = new Map(RESTARTS.map((time) => [time, [() => cluster.edges.keyless.restart()]]));
+  actions.set(CROWD.end, CHECKED.map(({ site }) => async () => (findings[site] = (await cluster.ask("/v1/check", { site, since: "24h" })).findings)));
+  for (const { walks, edges, end = Infinity, ...setup } of [...COUNTED, ...CHECKED]) {
+    for (const walk of walks) {
+      const reader = new Reader(walk, { ...setup, edges: edges.map((name) => cluster.edges[name]) });
+      readers.push(reader);
+      for (const step of walk.steps.filter(({ at }) => at < end)) actions.set(step.at, [...(actions.get(step.at) ?? []), () => reader.take(step)]);
+    }
+  }
+  return [...actions].sort(([one], [other]) => one - other);
+}
+
+before(async () => {
+  await cluster.start([...COUNTED, ...CHECKED].map(({ site }) => site), START);
+  if (REAL.walks.length > 0) ChromiumProfile.chromium = await chromium.launch({ executablePath: CHROMIUM, args: FLAGS });
+  for (const [time, actions] of schedule()) {
+    cluster.setTime(time);
+    await Promise.all(actions.map((act) => act()));
+  }
+  cluster.setTime(EVENINGS.at(-1) + DAY / 2);
+});
+
+after(async () => {
+  await cluster.end();
+  for (const { browser } of readers) await browser.close();
+  await ChromiumProfile.chromium?.close();
+});
+
+/** Returns the rows of each sale by its seed and id. A sale that counts twice may have two. */
+async function countedSales(site) {
+  const groupBy = "sale,visit_source,visit_campaign,visit_entry,visit_story,recent_story";
+  const measures = "count(purchase|signup),revenue_cents";
+  const { rows, facts } = await cluster.ask("/v1/query", { site, from: "-40d", groupBy, measures, filter: "currency=EUR", limit: 10_000 });
+  assert.ok(facts.complete && !facts.truncated, JSON.stringify(facts));
+  const seeds = {};
+  for (const [id, source, campaign, entry, story, recent, conversions, cents] of rows) {
+    const sales = (seeds[Number.parseInt(id, 10)] ??= {});
+    (sales[id] ??= []).push({ source, campaign, entry, story, recent, conversions, cents });
+  }
+  return seeds;
+}
+
+for (const { site, walks, hasStorage } of COUNTED.filter(({ walks }) => walks.length > 0)) {
+  test(`each sale has the credit of the model at ${site}`, async (context) => {
+    const counted = await countedSales(site);
+    const wrong = walks.filter((walk) => !isDeepStrictEqual(counted[walk.seed], expectedSales(walk, hasStorage)));
+    context.diagnostic(`${walks.length} seeds, ${Object.values(counted).flatMap(Object.keys).length} sales`);
+    const reports = wrong.slice(0, 3).map((walk) => `${walk}\nmodel   ${JSON.stringify(expectedSales(walk, hasStorage))}\ncounted ${JSON.stringify(counted[walk.seed])}`);
+    assert.ok(wrong.length === 0, `wrong seeds: ${wrong.map(({ seed }) => seed)}\n${reports.join("\n\n")}`);
+  });
+}
+
+for (const { site, warning } of CHECKED) {
+  test(`the check has ${warning ? `a ${warning}` : "no finding"} about split visits at ${site}`, () => {
+    assert.equal(findings[site].find(({ name }) => name === "split-visits")?.severity, warning, JSON.stringify(findings[site]));
+  });
+}
