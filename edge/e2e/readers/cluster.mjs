@@ -33,7 +33,7 @@ class Edge {
   }
 
   async hasDelivered() {
-    return /^tidemark_edge_spool_events 0$/m.test(await (await this.#get("/metrics")).text());
+    return /^tidemark_edge_events_spooled 0$/m.test(await (await this.#get("/metrics")).text());
   }
 
   #get(path) {

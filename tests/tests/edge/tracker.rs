@@ -14,7 +14,7 @@ use tidemark_tests::clusters::processes::program;
 #[test]
 #[ignore = "takes minutes: `tests/long` runs it"]
 fn the_browser_tests_of_the_tracker_pass() {
-    run(&["tracker.test.mjs", "products.test.mjs"]);
+    run(&["tracker.test.mjs", "blogs.test.mjs", "products.test.mjs"]);
 }
 
 #[test]
@@ -34,16 +34,7 @@ fn run(files: &[&str]) {
         }
     };
     let mut command = Command::new("node");
-    command
-        .args([
-            "--test",
-            "--test-reporter",
-            "spec",
-            "tracker.test.mjs",
-            "blogs.test.mjs",
-            "products.test.mjs",
-        ])
-        .current_dir(&tests);
+    command.args(["--test", "--test-reporter", "spec"]).args(files).current_dir(&tests);
     command.env("CHROMIUM", chromium).env("TIDEMARK_PROGRAM", program()).stdin(Stdio::null());
     assert!(command.status().unwrap().success(), "a browser test failed: see above");
 }
