@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::canonical;
+use tidemark_model::data::order::order_hash;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
 
@@ -107,7 +108,8 @@ impl RegionRoutes {
 
     /// Returns the positions of the regions that get a copy of a block that this node has acknowledged.
     pub(crate) fn for_copies(&self, block: &v1::Block, acknowledged_by: &str) -> Vec<usize> {
-        if self.0.len() == 1 || self.region_of_block(block).is_some() {
+        // Another region might choose another copy of an order, so it pulls the one that counts.
+        if self.0.len() == 1 || self.region_of_block(block).is_some() || order_hash(block).is_some() {
             return Vec::new();
         }
         let lacks = |position: &usize| {

@@ -62,6 +62,7 @@ pub struct Producer {
     id: ProducerId,
     shards: ShardCount,
     numbers: SequenceNumbers,
+    sends_orders: bool,
     next_batch: u64,
     /// Sequence number from which on the next reservation is requested.
     reserve_at: u64,
@@ -142,6 +143,7 @@ impl Producer {
                 id,
                 shards,
                 numbers: SequenceNumbers::from(next_seq, shards),
+                sends_orders: false,
                 next_batch: recovery.blocks,
                 reserve_at: 0,
                 commands,
@@ -161,6 +163,14 @@ impl Producer {
     /// Id of the producer. With a spool that was used before, it is the one in the folder.
     pub fn id(&self) -> ProducerId {
         self.id
+    }
+
+    /// Sends each event with an id as an order: those with the same site, kind and id count once, whatever their URL and time. Each costs a
+    /// block. By default, a producer ignores ids.
+    #[must_use]
+    pub fn with_orders(mut self) -> Self {
+        self.sends_orders = true;
+        self
     }
 
     /// Blocks that were in the spool at the start.
@@ -380,7 +390,12 @@ impl Producer {
     }
 
     /// Converts events into blocks with the next sequence numbers. The numbers stay unused until the blocks are delivered.
-    fn seal(&self, events: Vec<v1::Event>, sealed_at: EventTime) -> Result<SealedBatch, SendError> {
+    fn seal(&self, mut events: Vec<v1::Event>, sealed_at: EventTime) -> Result<SealedBatch, SendError> {
+        if !self.sends_orders {
+            for event in &mut events {
+                event.id.clear();
+            }
+        }
         let routes = self.routes.borrow().clone();
         let rules = SplitRules {
             // Its names come first, so that names which anybody sends cannot take their columns.

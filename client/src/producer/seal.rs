@@ -10,6 +10,7 @@ use crate::placement::region_routes::RegionRoutes;
 use crate::producer::ticket::BatchOutcome;
 use std::collections::BTreeMap;
 use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
+use tidemark_model::data::order::mark_order;
 use tidemark_model::data::split::{BatchError, SplitBatch, SplitRules, divide_block, group_by_names, split};
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::IgnoredWhy;
@@ -27,18 +28,14 @@ pub(crate) struct SealedBatch {
     pub(crate) outcome: BatchOutcome,
 }
 
-/// Converts events into blocks without sequence numbers. Removes event ids: see `Event.id`.
+/// Converts events into blocks without sequence numbers. Each event with an id becomes an order.
 pub(crate) fn seal(
-    mut events: Vec<v1::Event>,
+    events: Vec<v1::Event>,
     producer: ProducerId,
     sealed_at: EventTime,
     rules: &SplitRules<'_>,
     routes: &RegionRoutes,
 ) -> Result<SealedBatch, SendError> {
-    // Events with ids would give their block another identity. The spool needs the producer's own sequence numbers.
-    for event in &mut events {
-        event.id.clear();
-    }
     let batch =
         v1::EventBatch { producer: producer.to_wire(), seq: 0, sealed_at_ms: sealed_at.as_unix_ms(), events };
     let split = match split_by_site(&batch, rules, routes) {
@@ -51,9 +48,11 @@ pub(crate) fn seal(
         outcome.rejected_at.push((rejection.index, rejection.reason()));
     }
     let mut blocks = Vec::with_capacity(split.blocks.len());
-    for block in split.blocks {
+    for mut block in split.blocks {
+        mark_order(&mut block, producer);
         divide_block(block, MAX_BATCH_BYTES - BLOCK_OVERHEAD_BYTES, rules.shards, &mut blocks);
     }
+    blocks.sort_by_key(|block| block.shard);
     let bytes = blocks.iter().map(|block| block.columns.len()).sum();
     Ok(SealedBatch { events: batch.events, blocks, bytes, outcome })
 }

@@ -29,11 +29,11 @@ pub(crate) mod wire;
 
 pub use crate::released::{bucket, table};
 pub use blocks::{
-    block, checksum, coverage, derived_id, event_table, hot_keys, sharding, site_events, slice, split,
+    block, checksum, coverage, derived_id, event_table, hot_keys, order, sharding, site_events, slice, split,
     time_filter,
 };
 pub use events::{
-    event, event_id, event_ref, json, list, post, properties, rejection, sender_clock, timestamp,
+    event, event_id, event_ref, json, list, post, properties, refund, rejection, sender_clock, timestamp,
 };
 pub use frames::{active, cardinality, dictionary, frame, measure, rows, shard};
 pub use web::{canonical, enrich, story, visitor, visits};

@@ -399,6 +399,7 @@ proptest! {
             property_lengths: next(),
             is_reduced: false,
             is_timed_by_receiver: false,
+            order_hash: 0,
         };
         let block = v1::Block { producer: vec![0; 16].into(), event_count, columns: columns.encode_to_vec().into(), ..Default::default() };
         apply_twice(&block);

@@ -18,6 +18,8 @@ use tidemark_proto::v1;
 use tidemark_refused::MAX_CONTENT_BYTES;
 use v1::event::{DimensionsEntry, ValuesEntry};
 
+const PUBLISHED_AT: &str = "published_at";
+
 /// Maximum number of unknown names that are listed. Further ones are counted under the empty name.
 const MAX_UNKNOWN_NAMES: usize = 64;
 /// Maximum length of an unknown name, in bytes. Longer names are truncated.
@@ -54,6 +56,8 @@ pub(crate) struct EventBody {
     pub(crate) rounded: BTreeMap<String, u32>,
     /// Values that were `NaN` or infinite, with the number of events.
     pub(crate) not_finite: BTreeMap<String, u32>,
+    /// Dimensions that should have a time and have another text, with the number of events. They are stored as sent.
+    pub(crate) not_a_time: BTreeMap<String, u32>,
 }
 
 /// Element that is not an event.
@@ -120,6 +124,9 @@ impl EventBody {
     fn add(&mut self, index: u32, element: &str, post: &JsonPost<'_>) {
         match parse(element, post) {
             Ok(parsed) => {
+                if parsed.event.dimensions.iter().any(lacks_time) {
+                    count_name(&mut self.not_a_time, PUBLISHED_AT);
+                }
                 self.events.push(parsed.event);
                 self.indexes.push(index);
                 for name in &parsed.unknown {
@@ -182,6 +189,16 @@ impl EventBody {
         });
         (self.indexes, self.not_allowed) = (kept, others);
     }
+}
+
+/// Returns true for a time of publication that is neither a date nor a time of ISO 8601.
+fn lacks_time(dimension: &DimensionsEntry) -> bool {
+    if dimension.key != PUBLISHED_AT {
+        return false;
+    }
+    let text = String::from_utf8_lossy(dimension.value.trim_ascii());
+    let mut completed = ["", "Z", "T00:00:00Z"].iter().map(|rest| format!("{text}{rest}"));
+    !text.is_empty() && completed.all(|time| EventTime::parse_rfc3339(&time).is_err())
 }
 
 fn count_name(counts: &mut BTreeMap<String, u32>, name: &str) {

@@ -123,7 +123,12 @@ fn text_of(cell: &Kind) -> Option<&str> {
 }
 
 fn integer_of(cell: &Kind) -> Option<i64> {
-    if let Kind::Integer(integer) = cell { i64::try_from(*integer).ok() } else { None }
+    match cell {
+        Kind::Integer(integer) => i64::try_from(*integer).ok(),
+        // Refunds can exceed the sales.
+        Kind::Number(number) if *number < 0.0 => Some(*number as i64),
+        Kind::Number(_) | Kind::Text(_) => None,
+    }
 }
 
 fn float_of(cell: &Kind) -> Option<f64> {

@@ -66,6 +66,11 @@ impl PlaceDatabase {
         Some(Self { reader, name: "IP to Country Lite by DB-IP (db-ip.com, CC BY 4.0)".to_owned() })
     }
 
+    /// Returns the code of an address's country, like `DE`.
+    pub fn country(&self, address: IpAddr) -> Option<String> {
+        self.find(address).map(|place| place.country)
+    }
+
     pub(super) fn find(&self, address: IpAddr) -> Option<Place> {
         let record = self.reader.lookup(address).ok()?;
         let [country, subdivision, city] = [COUNTRY, SUBDIVISION, CITY].map(|paths| {

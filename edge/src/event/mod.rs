@@ -25,6 +25,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_model::data::canonical::{self, CanonicalUrl, KeepParams};
 use tidemark_model::data::enrich::{self, AgentCache, ClientHints, LinkTags, PageLoad, UserAgent};
 use tidemark_model::data::event::{OTHER_REQUEST, TimeRules, check_kind, check_value};
+use tidemark_model::data::refund::stored_value;
 use tidemark_model::data::schema::PREVIOUS_URL;
 use tidemark_model::data::sender_clock::time_by_receiver;
 use tidemark_model::data::time::EventTime;
@@ -179,6 +180,7 @@ impl EventBuilder {
         for (name, value) in &posted.dimensions {
             dimensions.push(DimensionsEntry { key: texts.add(name), value: texts.add(value) });
         }
+        let id = texts.add(posted.order_id().filter(|_| is_of_person).unwrap_or_default());
         let mut posted_values = posted.values;
         if !is_of_person && !is_page {
             // Bots are not engaged.
@@ -210,7 +212,7 @@ impl EventBuilder {
             dimensions,
             values,
             properties: texts.add(&posted.properties),
-            ..v1::Event::default()
+            id,
         };
         let bot = (!client.bot_class.is_empty()).then_some(client.browser);
         let visit = match (rejected, posted.visit) {
@@ -264,7 +266,9 @@ fn check(
 ) -> Result<(), Reason> {
     check_kind(kind)?;
     context.times.check(EventTime::from_unix_ms(time_ms), context.now)?;
-    values.values().copied().try_for_each(check_value)
+    values
+        .iter()
+        .try_for_each(|(name, &value)| check_value(stored_value(kind.as_bytes(), name.as_bytes(), value)))
 }
 
 #[cfg(test)]

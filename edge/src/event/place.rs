@@ -120,7 +120,7 @@ impl Place {
 
     /// Returns false if an event names another country, so that the finer parts cannot be its own.
     pub(super) fn agrees_with(&self, posted: &PostedEvent<'_>) -> bool {
-        posted.dimensions.get("country").is_none_or(|country| *country == self.country)
+        posted.dimensions.get("country").is_none_or(|country| country.eq_ignore_ascii_case(&self.country))
     }
 }
 

@@ -203,7 +203,7 @@ pub(crate) fn forgetting(
 
 fn memory_bytes(event: &v1::Event) -> usize {
     let texts = event.site.len() + event.url.len() + event.kind.len() + event.visitor.len();
-    let texts = texts + event.properties.len();
+    let texts = texts + event.properties.len() + event.id.len();
     let dimensions: usize = event.dimensions.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
     let values: usize = event.values.iter().map(|entry| entry.key.len() + 8).sum();
     EVENT_OVERHEAD_BYTES + texts + dimensions + values
@@ -242,7 +242,7 @@ async fn begin(
         let connecting = Producer::connect_with(config.clone(), work.producer, parts);
         let Some(connected) = shutdown.run_until_cancelled(connecting).await else { return Ok(None) };
         match connected {
-            Ok(producer) => return Ok(Some(producer)),
+            Ok(producer) => return Ok(Some(producer.with_orders())),
             Err(error @ (ClientError::Spool(_) | ClientError::Address { .. })) => return Err(error),
             Err(error) => {
                 if !std::mem::replace(&mut is_logged, true) {

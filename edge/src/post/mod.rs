@@ -7,6 +7,7 @@
 //! `"address"`. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
 
 mod copies;
+mod ids;
 pub(crate) mod new_values;
 pub(crate) mod post_result;
 pub(crate) mod refused_events;
@@ -53,6 +54,8 @@ type Dimensions<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PostedEvent<'a> {
     pub(crate) kind: Cow<'a, str>,
+    /// Id of an order; empty if the event has none.
+    pub(crate) id: String,
     pub(crate) url: Cow<'a, str>,
     pub(crate) referrer: Cow<'a, str>,
     /// By the client's clock.
@@ -177,6 +180,7 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
             referrer: json.take_text("referrer")?.into(),
             user_agent: json.take_text("userAgent")?.into(),
             address: json.take_text("address")?.into(),
+            id: ids::parse(json.take("id")),
             kind: json.kind.into(),
             url: json.url.into(),
             time_ms: json.time_ms,
@@ -226,6 +230,7 @@ pub(crate) fn from_query<'a>(query: &'a str, referer: Option<&'a str>) -> Post<'
             },
         }
     }
+    posted.id = post.id.as_deref().unwrap_or_default().to_owned();
     if posted.url.is_empty() {
         posted.url = Cow::Borrowed(referer.unwrap_or_default());
     }

@@ -70,6 +70,8 @@ impl<'a> StrictEvent<'a> {
     fn into_posted(self, clock: SenderClock) -> Option<PostedEvent<'a>> {
         Some(PostedEvent {
             kind: self.kind.0,
+            // Orders are rare, so the lenient reader gets them.
+            id: String::new(),
             url: self.url.0,
             referrer: self.referrer.0,
             time_ms: self.time.map(|time| clock.time_ms("time", &time)).transpose().ok()?,

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidemark_model::data::json::{self, WrongValue};
 use tidemark_model::data::list::ListDimension;
+use tidemark_model::data::refund::is_refund;
 use url::{Url, form_urlencoded};
 
 /// Most properties of an event that become dimensions. Blocks have a limited number of columns, which all events of a batch share.
@@ -86,6 +87,19 @@ pub(super) fn with_campaign(url: String, tags: [String; 5]) -> String {
     tagged.into()
 }
 
+/// Gives an address the parameter `names[0]`, from the first of these names that its query or fragment has.
+pub(super) fn with_tag(url: String, names: &[&str]) -> String {
+    let (page, fragment) = url.split_once('#').unwrap_or((&url, ""));
+    let query = form(page.split_once('?').map_or("", |(_, query)| query).as_bytes());
+    let fragment = form(fragment.rsplit('?').next().unwrap_or_default().as_bytes());
+    let mut values = names.iter().filter_map(|name| query.get(*name).or_else(|| fragment.get(*name)));
+    let value = values.find(|value| !value.is_empty());
+    let Some(value) = value.filter(|value| query.get(names[0]) != Some(*value)) else { return url };
+    let separator = if page.contains('?') { '&' } else { '?' };
+    let value: String = form_urlencoded::byte_serialize(value.as_bytes()).collect();
+    format!("{page}{separator}{}={value}", names[0])
+}
+
 /// Adds properties to the event, and those that are not nested also as dimensions.
 pub(super) fn add_properties(event: &mut PostedEvent<'_>, properties: &Map<String, Value>) {
     if properties.is_empty() {
@@ -134,13 +148,15 @@ pub(super) fn add_revenue(event: &mut PostedEvent<'_>, amount: &str, currency: &
     if amount.parse::<f64>().is_ok_and(|amount| !amount.is_finite()) {
         event.not_finite.push("revenue_cents".to_owned());
     }
-    let amount = amount_of(amount).map(|amount| (amount * 10_f64.powi(decimals(&currency))).round() as i64);
+    let amount =
+        if is_refund(&event.kind) { amount.replacen(['-', '−'], "", 1) } else { amount.to_owned() };
+    let amount = amount_of(&amount).map(|amount| (amount * 10_f64.powi(decimals(&currency))).round() as i64);
     event.values.extend(amount.map(|amount| ("revenue_cents".to_owned(), amount)));
     add_dimension(event, "currency", currency);
     amount.is_some()
 }
 
-/// Reads an amount as programs and shops write it: `1234.5`, `1,234.50`, `1.234,50 €`. Refunds are no revenue.
+/// Reads an amount as programs and shops write it: `1234.5`, `1,234.50`, `1.234,50 €`. A negative one is none.
 fn amount_of(text: &str) -> Option<f64> {
     let amount = text.trim().parse().ok().or_else(|| written_amount(text));
     amount.filter(|amount: &f64| amount.is_finite() && *amount >= 0.0)

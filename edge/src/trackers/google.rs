@@ -7,13 +7,14 @@ use super::fields::{
     wrong,
 };
 use super::{
-    TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, order_id,
+    TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, set_order,
 };
 use crate::post::PostedEvent;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
+use tidemark_model::data::refund::is_refund;
 
 /// Parameters that have a place of their own in an event.
 const NO_PROPERTIES: [&str; 5] =
@@ -81,10 +82,11 @@ fn parse_protocol(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String>
     let parse = |posted_event: &Value| {
         let empty = Value::Object(Map::new());
         let parameters = posted_event.get("params").unwrap_or(&empty);
-        let url = text(parameters, "page_location");
+        let kind = kind(&text(posted_event, "name"));
+        let url = request.page(text(parameters, "page_location"), kind == "view");
         let site = request.site_of("page_location", &url)?;
         let mut event = PostedEvent {
-            kind: kind(&text(posted_event, "name")).into(),
+            kind: kind.into(),
             url: url.into(),
             referrer: text(parameters, "page_referrer").into(),
             visitor: visitor.clone().into(),
@@ -123,7 +125,7 @@ fn add_parameters(
     };
     let currency = first([currency.to_owned(), parameter(&parameters, "currency").unwrap_or_default()]);
     let is_purchase = event.kind == "purchase";
-    if is_purchase
+    if (is_purchase || is_refund(&event.kind))
         && let Some(value) = parameter(&parameters, "value")
         && add_revenue(event, &value, &currency)
     {
@@ -134,7 +136,12 @@ fn add_parameters(
         parameters.remove(name);
     }
     add_properties(event, &parameters);
-    order_id("google", &parameter(&parameters, "transaction_id").unwrap_or_default()).filter(|_| is_purchase)
+    let order = parameter(&parameters, "transaction_id").filter(|id| !id.is_empty())?;
+    if is_refund(&event.kind) {
+        // The partial refunds of an order all have its id.
+        event.id = format!("{order} {}", event.values.get("revenue_cents")?);
+    }
+    if is_purchase { set_order(event, "google", order) } else { None }
 }
 
 fn kind(name: &str) -> String {

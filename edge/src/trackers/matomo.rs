@@ -3,10 +3,11 @@
 //! Facts from Matomo's *Tracking HTTP API*, and from `core/Tracker`, which decides what a request is.
 
 use super::fields::{
-    add_dimension, add_properties, add_revenue, add_value, first, flat, form, parse_json, time_ms, wrong,
+    add_dimension, add_properties, add_revenue, add_value, first, flat, form, parse_json, time_ms, with_tag,
+    wrong,
 };
 use super::{
-    TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, order_id,
+    TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, set_order,
 };
 use crate::api::http::pixel_reply;
 use crate::post::PostedEvent;
@@ -17,6 +18,21 @@ use std::collections::BTreeMap;
 
 /// Times of a page view, which add up to its load time.
 const LOAD_TIMES: [&str; 6] = ["pf_net", "pf_srv", "pf_tfr", "pf_dm1", "pf_dm2", "pf_onl"];
+
+/// Names of the parameters of a link. Matomo also reads them after `#`.
+const TAGS: [&[&str]; 3] = [
+    &[
+        "utm_campaign",
+        "mtm_campaign",
+        "pk_campaign",
+        "matomo_campaign",
+        "piwik_campaign",
+        "mtm_cpn",
+        "pk_cpn",
+    ],
+    &["utm_source", "mtm_source", "pk_source"],
+    &["utm_medium", "mtm_medium", "pk_medium"],
+];
 
 type Fields = BTreeMap<String, String>;
 
@@ -65,12 +81,12 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
     let referrer = parameter("urlref");
     // An image without a script has only the page that shows it.
     let shown_by = if referrer.is_empty() { request.referer } else { "" };
-    let url = first([parameter("url"), target.clone(), shown_by.to_owned()]);
+    let url = request.page(first([parameter("url"), target.clone(), shown_by.to_owned()]), kind == "view");
     // Servers send the target of a link as its page, also if it belongs to another company.
     let linking = if url == target { request.known_site(&[&url, &referrer]) } else { None };
     let site = linking.map_or_else(|| request.site_of("url", &url), Ok)?;
     let mut event = PostedEvent {
-        url: url.into(),
+        url: TAGS.iter().fold(url, |url, names| with_tag(url, names)).into(),
         referrer: referrer.into(),
         visitor: first([parameter("uid"), parameter("cid"), parameter("_id")]).into(),
         user_agent: parameter("ua").into(),
@@ -91,7 +107,7 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
     let mut id = None;
     match kind {
         "purchase" => {
-            id = order_id("matomo", &parameter("ec_id"));
+            id = set_order(&mut event, "matomo", parameter("ec_id"));
             add_revenue(&mut event, &parameter("revenue"), "");
         }
         "goal" => {

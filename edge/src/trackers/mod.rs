@@ -46,6 +46,9 @@ const REASON: HeaderName = HeaderName::from_static("x-tidemark-reason");
 /// Most bytes in all copies of the texts that the events of a request share: 8 KiB for each of the most events.
 const MAX_COPIED_BYTES: usize = EdgeConfig::MAX_EVENTS * (8 << 10);
 
+/// URL of events that happened on no page, such as the purchases that a server reports.
+const NO_PAGE: &str = "/(no-page)";
+
 /// Products whose requests the edge accepts.
 const FORMATS: [TrackerFormat; 6] = [
     TrackerFormat {
@@ -126,6 +129,11 @@ impl TrackerRequest<'_> {
         host_of(page).or(only_site).ok_or_else(|| wrong(field, page, takes))
     }
 
+    /// Returns the page of an event. Only a view needs one, if the edge has a single site.
+    fn page(&self, url: String, is_view: bool) -> String {
+        if url.is_empty() && !is_view && self.sites.only().is_some() { NO_PAGE.to_owned() } else { url }
+    }
+
     /// Returns the site of the first page that belongs to one of the edge, or its only site.
     fn known_site(&self, pages: &[&str]) -> Option<String> {
         let site = pages.iter().find_map(|page| self.sites.known(&host_of(page)?));
@@ -161,9 +169,10 @@ fn host_of(page: &str) -> Option<String> {
     Url::parse(page).ok()?.host_str().map(str::to_owned)
 }
 
-/// Returns the id of an order, by which it counts once although a page may report it again. `None` if the order has no id.
-fn order_id(product: &str, id: &str) -> Option<String> {
-    (!id.is_empty()).then(|| format!("{product} order {id}"))
+/// Makes an event an order, which counts once although a page may report it again. Returns the id for its post, if the order has one.
+fn set_order(event: &mut PostedEvent<'_>, product: &str, id: String) -> Option<String> {
+    event.id = id;
+    (!event.id.is_empty()).then(|| format!("{product} order {}", event.id))
 }
 
 #[derive(Debug, Default, PartialEq)]

@@ -4,7 +4,8 @@
 //! long and a short name.
 
 use super::fields::{
-    add_dimension, add_engaged, add_properties, add_revenue, first, parse_json, text, with_route, wrong,
+    add_dimension, add_engaged, add_properties, add_revenue, first, parse_json, text, with_route, with_tag,
+    wrong,
 };
 use super::{
     TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, text_reply,
@@ -37,7 +38,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
     };
     let mut event = PostedEvent {
         kind: kind.to_owned().into(),
-        url: url.clone().into(),
+        url: with_tag(url, &["utm_source", "source", "ref"]).into(),
         referrer: either("r", "referrer").into(),
         ..PostedEvent::default()
     };

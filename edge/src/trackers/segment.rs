@@ -3,11 +3,12 @@
 //! Facts from Segment's documentation, *HTTP Tracking API*, *Spec: Common Fields* and *Spec: V2 Ecommerce Events*.
 
 use super::fields::{add_properties, add_revenue, first, parse_json, text, time_ms, with_campaign, wrong};
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, collect_events, order_id};
+use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, collect_events, set_order};
 use crate::post::PostedEvent;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use tidemark_model::data::refund::is_refund;
 
 /// Calls by name, and by the first letter, as browsers send them.
 pub(super) const PATHS: &[&str] = &[
@@ -29,8 +30,7 @@ pub(super) const PATHS: &[&str] = &[
 ];
 
 /// Events of an order that repeat its revenue before or after *Order Completed*.
-const OTHER_ORDER_EVENTS: [&str; 4] =
-    ["Checkout Started", "Order Updated", "Order Cancelled", "Order Refunded"];
+const OTHER_ORDER_EVENTS: [&str; 3] = ["Checkout Started", "Order Updated", "Order Cancelled"];
 
 pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String> {
     let posted = parse_json(request.body)?;
@@ -66,7 +66,7 @@ fn event(
         let of_context = text_at(&format!("/context/page/{name}"));
         first(if is_view { [of_properties, of_context] } else { [of_context, of_properties] })
     };
-    let url = page("url");
+    let url = request.page(page("url"), is_view);
     let site = request.site_of("context.page.url", &url)?;
     let campaign = ["name", "source", "medium", "term", "content"];
     let url = with_campaign(url, campaign.map(|name| text_at(&format!("/context/campaign/{name}"))));
@@ -88,7 +88,8 @@ fn event(
     };
     let fields = Value::Object(properties.clone());
     if !OTHER_ORDER_EVENTS.contains(&name.as_str()) {
-        let names = if kind == "purchase" { &["revenue", "total"][..] } else { &["revenue"] };
+        let names =
+            if kind == "purchase" || is_refund(kind) { &["revenue", "total"][..] } else { &["revenue"] };
         let amount = names.iter().find(|name| !text(&fields, name).is_empty());
         if let Some(amount) = amount
             && add_revenue(&mut event, &text(&fields, amount), &text(&fields, "currency"))
@@ -105,7 +106,8 @@ fn event(
         }
     }
     add_properties(&mut event, &properties);
-    let order = order_id("segment", &text(&fields, "order_id")).filter(|_| kind == "purchase");
+    let order =
+        if kind == "purchase" { set_order(&mut event, "segment", text(&fields, "order_id")) } else { None };
     let id = order.or_else(|| Some(text_at("/messageId")).filter(|id| !id.is_empty()));
     Ok(TrackedEvent { site, id, sent_ms: self::sent_ms(posted).or(sent_ms), event })
 }

@@ -6,7 +6,7 @@ use super::fields::{
     add_dimension, add_properties, add_revenue, add_value, first, flat, form, parse_json, text, wrong,
 };
 use super::{
-    TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, order_id,
+    TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, set_order,
     text_reply,
 };
 use crate::api::http::pixel_reply;
@@ -40,7 +40,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
 fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<TrackedEvent>, String> {
     let parameter = |name: &str| fields.get(name).cloned().unwrap_or_default();
     let ms = |name: &str| fields.get(name).and_then(|ms| ms.parse::<i64>().ok());
-    let url = first([parameter("url"), request.referer.to_owned()]);
+    let url = request.page(first([parameter("url"), request.referer.to_owned()]), parameter("e") == "pv");
     let site = request.site_of("url", &url)?;
     // The application has set a true timestamp by a clock that it trusts.
     let (time_ms, sent_ms) = match ms("ttm") {
@@ -75,7 +75,7 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
         }
         "tr" => {
             add_revenue(&mut event, &parameter("tr_tt"), &parameter("tr_cu"));
-            order = order_id("snowplow", &parameter("tr_id"));
+            order = set_order(&mut event, "snowplow", parameter("tr_id"));
             "purchase".to_owned()
         }
         "ti" => return Ok(None),
@@ -86,16 +86,17 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
                 add_properties(&mut event, properties);
             }
             let name = schema_name(&data)?;
-            if name == "snowplow_ecommerce_action"
-                && event.dimensions.get("type").is_some_and(|action| action == "transaction")
-            {
-                let contexts = described_contexts(fields);
-                let transaction =
-                    contexts.iter().find(|one| schema_name(one).is_ok_and(|schema| schema == "transaction"));
-                let transaction = transaction.and_then(|one| one.get("data")).cloned().unwrap_or_default();
+            let action =
+                if name == "snowplow_ecommerce_action" { text(&data["data"], "type") } else { String::new() };
+            if action == "transaction" {
+                let transaction = entity(fields, "transaction");
                 add_revenue(&mut event, &text(&transaction, "revenue"), &text(&transaction, "currency"));
-                order = order_id("snowplow", &text(&transaction, "transaction_id"));
+                order = set_order(&mut event, "snowplow", text(&transaction, "transaction_id"));
                 "purchase".to_owned()
+            } else if action == "refund" {
+                let refund = entity(fields, "refund");
+                add_revenue(&mut event, &text(&refund, "refund_amount"), &text(&refund, "currency"));
+                action
             } else {
                 name
             }
@@ -119,10 +120,12 @@ fn described(fields: &Fields, plain: &str, encoded: &str) -> Result<Value, Strin
         .map_err(|error| format!("{encoded}: {error}"))
 }
 
-/// Returns the entities that describe an event further.
-fn described_contexts(fields: &Fields) -> Vec<Value> {
-    let contexts = described(fields, "co", "cx").ok();
-    contexts.and_then(|contexts| contexts.get("data")?.as_array().cloned()).unwrap_or_default()
+/// Returns the data of an entity that describes an event further; null if it has none of this name.
+fn entity(fields: &Fields, name: &str) -> Value {
+    let contexts = described(fields, "co", "cx").unwrap_or_default();
+    let mut entities = contexts["data"].as_array().into_iter().flatten();
+    let named = entities.find(|one| schema_name(one).is_ok_and(|schema| schema == name));
+    named.map(|one| one["data"].clone()).unwrap_or_default()
 }
 
 /// Returns the name in `iglu:VENDOR/NAME/jsonschema/VERSION`.

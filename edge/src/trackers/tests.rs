@@ -186,10 +186,11 @@ const RECORDED: &[(&str, &str, &[&str])] = &[
     ),
     (
         "/mp/collect?measurement_id=G-1&api_secret=x",
-        r#"{"client_id":"11.22","timestamp_micros":"1700000000000000","events":[{"name":"purchase","params":{"page_location":"https://example.com/a","value":5,"currency":"EUR","transaction_id":"t2"}},{"name":"signup","params":{"page_location":"/b","engagement_time_msec":"100"}},{"name":"x"}]}"#,
+        r#"{"client_id":"11.22","timestamp_micros":"1700000000000000","events":[{"name":"purchase","params":{"page_location":"https://example.com/a","value":5,"currency":"EUR","transaction_id":"t2"}},{"name":"signup","params":{"page_location":"/b","engagement_time_msec":"100"}},{"name":"x"},{"name":"page_view"}]}"#,
         &[
             "example.com purchase https://example.com/a by=11.22 id=google order t2 time=1700000000000 revenue_cents=500 currency=EUR transaction_id=t2",
             "example.com signup /b by=11.22 time=1700000000000 engaged_ms=100",
+            "example.com x /(no-page) by=11.22 time=1700000000000",
             r#"error: page_location is "": give the address of a page, like https://example.com/"#,
         ],
     ),
@@ -220,7 +221,17 @@ const RECORDED: &[(&str, &str, &[&str])] = &[
             r#"error: type is "": give track, page"#,
         ],
     ),
+    (
+        "/v1/track",
+        r#"{"event":"Order Refunded","userId":"ann","properties":{"order_id":"7","total":-9.9,"currency":"eur"}}"#,
+        &["example.com Order Refunded /(no-page) by=ann revenue_cents=990 currency=EUR order_id=7"],
+    ),
     // Snowplow
+    (
+        "/com.snowplowanalytics.snowplow/tp2",
+        r#"{"data":[{"e":"ue","url":"/a","ue_pr":"{\"data\":{\"schema\":\"iglu:x/snowplow_ecommerce_action/\",\"data\":{\"type\":\"refund\"}}}","co":"{\"data\":[{\"schema\":\"iglu:x/refund/\",\"data\":{\"refund_amount\":5,\"currency\":\"GBP\"}}]}"}]}"#,
+        &["example.com refund /a revenue_cents=500 currency=GBP type=refund"],
+    ),
     (
         "/com.snowplowanalytics.snowplow/tp2",
         r#"{"schema":"iglu:com.snowplowanalytics.snowplow/payload_data/jsonschema/1-0-4","data":[

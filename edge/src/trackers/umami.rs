@@ -5,7 +5,7 @@
 use super::fields::{
     add_dimension, add_engaged, add_properties, add_revenue, parse_json, text, time_ms, with_route, wrong,
 };
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, collect_events, order_id};
+use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, collect_events, set_order};
 use crate::post::PostedEvent;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -66,7 +66,7 @@ fn event(request: &TrackerRequest<'_>, posted: &Value, is_engagement: bool) -> R
         let mut properties = properties.clone();
         let data = Value::Object(properties.clone());
         let order = data.get("commerce").filter(|order| !text(order, "orderId").is_empty());
-        id = order.and_then(|order| order_id("umami", &text(order, "orderId")));
+        id = order.and_then(|order| set_order(&mut event, "umami", text(order, "orderId")));
         let revenue = text(&data, "revenue");
         if !revenue.is_empty() && add_revenue(&mut event, &revenue, &text(&data, "currency")) {
             properties.remove("revenue");

@@ -14,6 +14,7 @@ mod reads;
 mod schema_mismatch;
 
 use crate::api::grpc::ingest::earlier_releases::EarlierReleases;
+use crate::api::grpc::ingest::orders::OrderLocks;
 use crate::api::notes::NoteService;
 use crate::committed::history::NodeHistory;
 use crate::ingest::acceptance::Acceptance;
@@ -68,6 +69,7 @@ pub(crate) struct Inner {
     pub(crate) acceptance: Arc<Acceptance>,
     /// Releases that may have counted batches before the upgrade.
     pub(crate) earlier_releases: EarlierReleases,
+    pub(crate) orders: OrderLocks,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: NodeMeter,
     pub(crate) timeout: Duration,

@@ -5,6 +5,7 @@
 
 use super::storage::Storage;
 use super::{NodeParts, StartError};
+use crate::api::grpc::ingest::orders::OrderLocks;
 use crate::api::grpc::{Inner, Services};
 use crate::api::http;
 use crate::api::serve::{limits, routes, serve};
@@ -177,6 +178,7 @@ impl RunningParts {
             keep_params: config.keep_params.clone(),
             acceptance: storage.acceptance,
             earlier_releases: storage.earlier_releases,
+            orders: OrderLocks::default(),
             clock: Arc::clone(clock),
             metrics: meter.clone(),
             timeout: config.query_timeout,

@@ -6,8 +6,11 @@ use crate::settings::sources::SourceSettings;
 use crate::settings::values;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use std::net::IpAddr;
 use std::path::PathBuf;
-use tidemark_logs::log::{Definition, LogFormat, ParseOptions};
+use std::sync::Arc;
+use tidemark_edge::PlaceDatabase;
+use tidemark_logs::log::{Countries, Definition, LogFormat, ParseOptions};
 use tidemark_model::data::calendar::Timezone;
 
 /// Options that `tidemark import` and `tidemark replay` share.
@@ -72,6 +75,10 @@ pub(super) struct LogOptions {
     #[command(flatten)]
     pub(super) sources: SourceSettings,
 
+    /// Database of countries in MaxMind's format (.mmdb), or none [default: built-in countries, as at an edge]
+    #[arg(long, value_name = "FILE")]
+    pub(super) geo: Option<PathBuf>,
+
     /// Print the report of each log as one line of JSON
     #[arg(long)]
     pub(super) json: bool,
@@ -81,9 +88,17 @@ impl LogOptions {
     /// Returns the options for reading lines.
     ///
     /// # Errors
-    /// If the table of sources cannot be read.
+    /// If the table of sources or of countries cannot be read.
     pub(super) fn parse_options(&self) -> Result<ParseOptions, UsageError> {
+        let database = match &self.geo {
+            None => PlaceDatabase::built_in(),
+            Some(file) if file.as_os_str() == "none" => None,
+            Some(file) => {
+                Some(PlaceDatabase::open(file).map_err(|error| UsageError::new(format!("--geo {error}")))?)
+            }
+        };
         Ok(ParseOptions {
+            countries: database.map(|database| Arc::new(EdgeCountries(database)) as Arc<dyn Countries>),
             keep_query: self.keep_query,
             client: self.client.clone(),
             definition: self.log_format.clone(),
@@ -92,6 +107,15 @@ impl LogOptions {
             sources: self.sources.load()?,
             ..ParseOptions::new(self.format, self.site.clone())
         })
+    }
+}
+
+#[derive(Debug)]
+struct EdgeCountries(PlaceDatabase);
+
+impl Countries for EdgeCountries {
+    fn country(&self, address: IpAddr) -> Option<String> {
+        self.0.country(address)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::producer::ticket::DeliveryError;
 use rand::RngExt as _;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::data::order::order_hash;
 use tidemark_proto::v1::RefusalReason;
 use tokio::time::Instant;
 
@@ -211,12 +212,18 @@ impl DeliveryScheduler {
         }
         let Some(pending) = self.pending.get(&key) else { return };
         let regions = self.routes.for_block(&pending.block);
-        let nearest = regions.first().filter(|_| pending.sends == 0);
-        let choice =
-            match nearest.and_then(|routes| self.relay.choose(routes, &self.streams, pending.bytes, now)) {
-                Some(relay) => Choice::Send(relay),
-                None => self.streams.choose(&regions, key.shard, pending.skipped_nodes, now),
-            };
+        // All copies of an order meet at one node, which accepts them one at a time.
+        let order_shard =
+            order_hash(&pending.block).and_then(|hash| Some(regions.first()?.shards()?.shard_of(hash).get()));
+        let nearest = regions.first().filter(|_| pending.sends == 0 && order_shard.is_none());
+        let choice = match nearest
+            .and_then(|routes| self.relay.choose(routes, &self.streams, pending.bytes, now))
+        {
+            Some(relay) => Choice::Send(relay),
+            None => {
+                self.streams.choose(&regions, order_shard.unwrap_or(key.shard), pending.skipped_nodes, now)
+            }
+        };
         match choice {
             Choice::Send(address) => {
                 let bytes = pending.bytes;

@@ -9,6 +9,7 @@ pub mod coverage;
 pub mod derived_id;
 pub mod event_table;
 pub mod hot_keys;
+pub mod order;
 pub mod sharding;
 pub mod site_events;
 pub mod slice;

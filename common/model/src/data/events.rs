@@ -10,6 +10,7 @@ pub mod json;
 pub mod list;
 pub mod post;
 pub mod properties;
+pub mod refund;
 pub mod rejection;
 pub mod sender_clock;
 pub mod timestamp;

@@ -83,7 +83,7 @@ pub const DEFAULT_MEASURES: [&str; 16] = [
 const GIVEN_DIMENSIONS: [&str; 4] = ["reader", "currency", "loyalty", LINK_URL];
 
 /// Value with the amount of a purchase, and the default measure that sums it.
-const REVENUE: &str = "revenue_cents";
+pub(crate) const REVENUE: &str = "revenue_cents";
 
 /// Values that edges, trackers and log imports add by themselves.
 const AUTOMATIC_VALUES: [&str; 8] =

@@ -113,6 +113,9 @@ impl<'a> Hit<'a> {
         if let Some(url) = previous_url.flatten() {
             event.set(PREVIOUS_URL, url.into_bytes());
         }
+        if let Some(country) = options.country(client) {
+            event.set("country", country.into_bytes());
+        }
         web::set_agent(&mut event, &agent);
         if self.status != 0 {
             event.set("status", enrich::status_class(self.status).as_bytes());

@@ -30,7 +30,7 @@ pub use definition::{Definition, DefinitionError};
 pub use event::LogEvent;
 pub use fault::LineFault;
 pub use hosts::LogHosts;
-pub use options::{LogFormat, ParseOptions};
+pub use options::{Countries, LogFormat, ParseOptions};
 pub use parser::LineParser;
 
 use parser::{is_blank, without_carriage_return};

@@ -4,6 +4,7 @@ use super::client::Client;
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
+use std::sync::Arc;
 use tidemark_model::data::calendar::Timezone;
 use tidemark_model::data::enrich::Sources;
 use tidemark_model::data::visitor::{self, Salt};
@@ -50,6 +51,12 @@ impl FromStr for LogFormat {
     }
 }
 
+/// Table of the countries of addresses.
+pub trait Countries: fmt::Debug + Send + Sync {
+    /// Returns the code of an address's country, like `DE`.
+    fn country(&self, address: IpAddr) -> Option<String>;
+}
+
 /// Options of a parser.
 #[derive(Clone, Debug)]
 pub struct ParseOptions {
@@ -74,6 +81,8 @@ pub struct ParseOptions {
     pub salt: Option<Salt>,
     /// Names and channels of sources.
     pub sources: Sources,
+    /// Countries of clients. Without them, requests have none.
+    pub countries: Option<Arc<dyn Countries>>,
 }
 
 impl ParseOptions {
@@ -89,7 +98,13 @@ impl ParseOptions {
             timezone: None,
             salt: None,
             sources: Sources::default(),
+            countries: None,
         }
+    }
+
+    pub(super) fn country(&self, client: Client<'_>) -> Option<String> {
+        let Client::Address(address) = client else { return None };
+        self.countries.as_ref()?.country(address)
     }
 
     /// Returns the hash of a visitor: of the client's address or host name, and its user agent.

@@ -9,6 +9,7 @@ mod earlier_limits;
 pub(crate) mod earlier_releases;
 mod future_events;
 mod identities;
+pub(crate) mod orders;
 mod permitted_events;
 mod repetitions;
 mod rows;

@@ -16,6 +16,7 @@ use sha2::{Digest as _, Sha256};
 const PRODUCERS: u64 = 16;
 const EVENTS_WITH_TIME: u64 = 1 << 32;
 pub(crate) const EVENTS_WITHOUT_TIME: u64 = 2 << 32;
+const ORDERS: u64 = 3 << 32;
 
 /// Producer and sequence number that are derived from a key or id. The shard follows from the events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -43,6 +44,12 @@ impl DerivedId {
             None => EVENTS_WITHOUT_TIME | ((hash >> 64) as u64 % PRODUCERS),
         };
         Self { producer: ProducerId::derived(part), seq: hash as u64 }
+    }
+
+    /// Returns the identity of an order, which depends on neither its URL nor its time.
+    pub(super) fn for_order(site: &str, kind: &str, order_hash: u64) -> Self {
+        let seq = Self::of_event(site, &[&order_hash.to_be_bytes()[..], kind.as_bytes()].concat(), None).seq;
+        Self { producer: ProducerId::derived(ORDERS | (seq % PRODUCERS)), seq }
     }
 }
 

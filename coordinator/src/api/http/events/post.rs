@@ -202,9 +202,12 @@ fn reply(ack: v1::BatchAck, body: &EventBody) -> Reply {
         events: ignored.events,
     });
     let mut ignored: Vec<IgnoredName> = by_node.collect();
-    for (why, names) in
-        [("unknown_field", &body.unknown), ("rounded", &body.rounded), ("not_finite", &body.not_finite)]
-    {
+    for (why, names) in [
+        ("unknown_field", &body.unknown),
+        ("rounded", &body.rounded),
+        ("not_finite", &body.not_finite),
+        ("not_a_time", &body.not_a_time),
+    ] {
         for (name, &events) in names {
             ignored.push(IgnoredName { name: name.clone(), why: why.to_owned(), events });
         }

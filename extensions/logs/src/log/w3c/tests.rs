@@ -28,7 +28,7 @@ fn cloudfront_encodes_percent_signs_once_more() {
     let events = read(&[fields], &agents.map(line));
     for event in events {
         assert_eq!(&event.url[..], b"/caf%C3%A9/");
-        assert_eq!(dimension(&event, "campaign"), "Spring sale");
+        assert_eq!(dimension(&event, "campaign"), "spring sale");
         assert_eq!(dimension(&event, "referrer_url"), "https://a.example/x%20y");
         assert_eq!(&event.host[..], b"example.com");
         let visitor = format!("192.0.2.7\0{AGENT}");

@@ -7,6 +7,7 @@ use super::Inner;
 use super::block_scope::{BlockScope, ScopesBySites};
 use super::earlier_limits::AgedBlock;
 use super::identities::{Candidates, Lookup};
+use super::orders::AdmittedOrder;
 use crate::ingest::admission::{Permit, main_site};
 use crate::ingest::refusal::{refusal, refuse};
 use crate::replication::router::{AdmittedBlock, SenderPace, SettledBlock};
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::canonical;
 use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::order::Order;
 use tidemark_model::data::site_events::SiteEvents;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::time_filter::{FilteredBlock, filter_by_time};
@@ -123,6 +125,7 @@ impl BlockSender {
         let lower_limits = inner.lower_limits(times, now);
         let mut aged = Vec::new();
         let mut outdated = Vec::new();
+        let mut orders = Vec::new();
         let mut early_acks = Vec::new();
         let mut admitted = Vec::with_capacity(blocks.len());
         let mut received = Vec::with_capacity(blocks.len());
@@ -139,6 +142,7 @@ impl BlockSender {
                         ids = candidates.others;
                         ids.push(candidates.own);
                     }
+                    ids.extend(Order::from_block(&block, inner.rules.shards).map(|order| order.id));
                     outdated.push(OutdatedBlock { block, ids, refusal });
                     continue;
                 }
@@ -146,6 +150,14 @@ impl BlockSender {
                 (Ok(_), Some(refusal)) => refuse(&block, refusal.clone()),
                 (Ok((given, permit)), None) => {
                     let (candidates, needed) = self.scope.candidates(&inner, given, &block, now, &mut scopes);
+                    if let Some(order) = Order::from_block(&block, inner.rules.shards)
+                        && times.check(order.time, EventTime::from_unix_ms(block.sealed_at_ms)).is_ok()
+                    {
+                        let mut numbered = candidates.others;
+                        numbered.push(candidates.own);
+                        orders.push(AdmittedOrder { order, sent: block, numbered, permit });
+                        continue;
+                    }
                     if !candidates.others.is_empty() {
                         lookup = lookup.max(needed);
                     }
@@ -166,6 +178,9 @@ impl BlockSender {
         if !outdated.is_empty() {
             self.answer_outdated(outdated, Arc::clone(&slot));
         }
+        if !orders.is_empty() {
+            self.answer_orders(orders, Arc::clone(&slot));
+        }
         if admitted.is_empty() {
             return;
         }
@@ -176,6 +191,19 @@ impl BlockSender {
             // The stream must not wait for one slow owner.
             tokio::spawn(group.look_up_and_replicate(inner, identities, lookup, aged));
         }
+    }
+
+    /// Orders wait for all nodes, and the stream must not.
+    fn answer_orders(&self, orders: Vec<AdmittedOrder>, slot: Arc<OwnedSemaphorePermit>) {
+        let inner = Arc::clone(&self.inner);
+        let stream = self.acks.clone();
+        tokio::spawn(async move {
+            let acks = inner.accept_orders(orders).await;
+            for ack in &acks {
+                inner.count_ack(1, ack);
+            }
+            _ = stream.send(GroupAcks { acks, _slot: slot });
+        });
     }
 
     /// Answers for blocks that are too old to count. Their commits may have to be loaded, and the stream must not wait for the store.

@@ -26,6 +26,7 @@ const PROPERTIES: u64 = key(13, WireType::LengthDelimited);
 const PROPERTY_LENGTHS: u64 = key(14, WireType::LengthDelimited);
 const IS_REDUCED: u64 = key(15, WireType::Varint);
 const IS_TIMED_BY_RECEIVER: u64 = key(16, WireType::Varint);
+const ORDER_HASH: u64 = key(17, WireType::Varint);
 /// Fields of a dimension or value.
 const NAME: u64 = key(1, WireType::LengthDelimited);
 const DATA: u64 = key(2, WireType::LengthDelimited);
@@ -49,6 +50,7 @@ pub(crate) struct ColumnsRef<'a> {
     pub(crate) rejected: Vec<v1::Rejected>,
     pub(crate) is_reduced: bool,
     pub(crate) is_timed_by_receiver: bool,
+    pub(crate) order_hash: u64,
 }
 
 pub(crate) type NamedColumns<'a> = SmallVec<[NamedColumn<'a>; 16]>;
@@ -83,7 +85,8 @@ impl<'a> ColumnsRef<'a> {
                 REJECTED => self.rejected.push(v1::Rejected::decode(take_bytes(input)?).ok()?),
                 IS_REDUCED => self.is_reduced = take_varint(input)? != 0,
                 IS_TIMED_BY_RECEIVER => self.is_timed_by_receiver = take_varint(input)? != 0,
-                other => skip(other, 16, input)?,
+                ORDER_HASH => self.order_hash = take_varint(input)?,
+                other => skip(other, 17, input)?,
             }
         }
         Some(())
@@ -159,6 +162,7 @@ mod tests {
             rejected: columns.rejected.clone(),
             is_reduced: columns.is_reduced,
             is_timed_by_receiver: columns.is_timed_by_receiver,
+            order_hash: columns.order_hash,
         }
     }
 
@@ -181,6 +185,7 @@ mod tests {
             rejected: vec![v1::Rejected { site: "s".to_owned(), bucket_start_s: 300, reason: 1, events: 12 }],
             is_reduced: dimensions.is_multiple_of(2),
             is_timed_by_receiver: true,
+            order_hash: 7,
         };
         columns.encode_to_vec()
     }

@@ -9,6 +9,7 @@ use crate::data::blocks::sharding::{ShardCount, ShardId, page_hash};
 use crate::data::events::event::{MAX_DIMENSION_BYTES, TimeRules, check_kind, check_value, visitor_hash};
 use crate::data::events::event_ref::{AsEventRef, EventRef, as_text};
 use crate::data::events::properties;
+use crate::data::events::refund::stored_value;
 use crate::data::events::sender_clock::ReceiverClock;
 use crate::data::frames::dictionary::{Dictionary, mix};
 use crate::data::schema::Schema;
@@ -277,7 +278,8 @@ impl<'a> BatchReader<'a> {
 
     fn read_values(&mut self, event: &EventRef<'a>) -> Result<(), Reason> {
         for (at, &(name, value)) in event.values.iter().enumerate() {
-            // The check does not depend on the name, so that the result is the same with any schema.
+            let value = stored_value(event.kind, name, value);
+            // The result is the same with any schema.
             if let Err(reason) = check_value(value) {
                 return as_text(name).and(Err(reason));
             }

@@ -19,15 +19,19 @@ enum Meaning {
 }
 
 /// Parameters by name, in lower case.
-const PARAMETERS: [(&str, Meaning); 50] = [
+const PARAMETERS: [(&str, Meaning); 54] = [
     ("utm_source", Meaning::Source),
     ("mtm_source", Meaning::Source),
+    ("pk_source", Meaning::Source),
     ("utm_medium", Meaning::Medium),
     ("mtm_medium", Meaning::Medium),
+    ("pk_medium", Meaning::Medium),
     ("utm_campaign", Meaning::Campaign),
     ("mtm_campaign", Meaning::Campaign),
     ("pk_campaign", Meaning::Campaign),
     ("piwik_campaign", Meaning::Campaign),
+    ("mtm_cpn", Meaning::Campaign),
+    ("pk_cpn", Meaning::Campaign),
     ("gclid", Meaning::Advertisement("Google")),
     ("gbraid", Meaning::Advertisement("Google")),
     ("wbraid", Meaning::Advertisement("Google")),
@@ -114,7 +118,7 @@ impl LinkTags {
         let Some(&(_, meaning)) = PARAMETERS.iter().find(|(parameter, _)| *parameter == name) else {
             return PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         };
-        let text = || Some(value.trim().to_owned()).filter(|value| !value.is_empty());
+        let text = || Some(one_spelling(value)).filter(|value| !value.is_empty());
         match meaning {
             Meaning::Source => self.source = text(),
             Meaning::Medium => self.medium = text(),
@@ -125,6 +129,11 @@ impl LinkTags {
         }
         true
     }
+}
+
+/// Returns a value in lower case and with single spaces. Different people type the links of one campaign.
+fn one_spelling(value: &str) -> String {
+    value.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase()
 }
 
 #[cfg(test)]
@@ -151,7 +160,7 @@ mod tests {
             let tags = LinkTags::in_query(query.as_bytes());
             assert_eq!(
                 (tags.source.as_deref(), tags.campaign.as_deref()),
-                (Some("letter"), Some("Spring sale"))
+                (Some("letter"), Some("spring sale"))
             );
         }
         assert_eq!(LinkTags::in_query(b"utm_campaign=100%25%20off").campaign.as_deref(), Some("100% off"));

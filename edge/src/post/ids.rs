@@ -1,0 +1,81 @@
+//! Ids by which nodes count an event once, at whichever edges it arrives.
+//!
+//! Owns: the id of an order, and the ids of a post's other conversions.
+//! Does not own: recognising them (`tidemark_model::data::order`), retries at one edge (`retries`).
+
+use super::{Post, PostedEvent};
+use serde_json::value::RawValue;
+use xxhash_rust::xxh3::xxh3_128;
+
+/// Texts that templates and scripts write for a missing id. They would make one order of all.
+const PLACEHOLDERS: [&str; 9] =
+    ["", "0", "undefined", "null", "none", "nan", "false", "(not set)", "[object Object]"];
+/// Each id costs a block, so the bulk posts of servers get none. The tracker's posts are smaller.
+const MAX_NAMED_EVENTS: usize = 32;
+
+/// Reads the field `id`. Anything but a text or a number is from a sender that has its own use for the name.
+pub(super) fn parse(id: Option<&RawValue>) -> String {
+    let json = id.map_or("", RawValue::get);
+    if json.starts_with(|first: char| first.is_ascii_digit()) {
+        // As written, so that a long number keeps its digits.
+        return json.strip_suffix(".0").unwrap_or(json).to_owned();
+    }
+    if json.starts_with('"') { serde_json::from_str(json).unwrap_or_default() } else { String::new() }
+}
+
+impl PostedEvent<'_> {
+    /// Returns the id by which the event counts once.
+    pub(crate) fn order_id(&self) -> Option<&str> {
+        let id = self.id.trim();
+        (self.may_convert() && !PLACEHOLDERS.iter().any(|text| id.eq_ignore_ascii_case(text))).then_some(id)
+    }
+
+    fn may_convert(&self) -> bool {
+        !self.is_view() && !matches!(self.kind.trim(), "engage" | "link_click")
+    }
+}
+
+impl Post<'_> {
+    /// Gives each conversion without an id one that a retry of the post has as well.
+    pub(crate) fn name_conversions(&mut self) {
+        let Some(post) = self.id.as_deref().filter(|_| self.events.len() <= MAX_NAMED_EVENTS) else { return };
+        for (at, event) in self.events.iter_mut().flatten().enumerate() {
+            if event.may_convert() && event.order_id().is_none() {
+                event.id = format!("{:x} {at} {}", xxh3_128(post.as_bytes()), event.time_ms.unwrap_or(0));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::post::from_body;
+    use std::collections::BTreeSet;
+
+    fn ids(post_id: &str, events: &str) -> Vec<String> {
+        let body = format!(r#"{{"site":"a","id":"{post_id}","events":[{events}]}}"#);
+        let mut post = from_body(body.as_bytes()).unwrap();
+        post.name_conversions();
+        post.events.iter().filter_map(|event| event.as_ref().unwrap().order_id()).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn an_id_is_a_text_or_a_number_and_never_a_placeholder() {
+        for id in ["1017", "1017.0", r#""1017""#, r#"" 1017 ""#] {
+            assert_eq!(ids("", &format!(r#"{{"kind":"purchase","id":{id}}}"#)), ["1017"]);
+        }
+        for id in ["null", "true", "{}", "[7]", "0", r#""""#, r#""undefined""#, r#""None""#] {
+            assert!(ids("", &format!(r#"{{"kind":"purchase","id":{id}}}"#)).is_empty(), "{id}");
+        }
+        assert!(ids("p", r#"{"id":"story-7"},{"kind":"engage","id":"story-7"}"#).is_empty());
+    }
+
+    #[test]
+    fn each_conversion_of_a_small_post_has_its_own_id() {
+        for (events, expected) in [(MAX_NAMED_EVENTS, MAX_NAMED_EVENTS), (MAX_NAMED_EVENTS + 1, 0)] {
+            let ids = ids("p", &vec![r#"{"kind":"signup"}"#; events].join(","));
+            assert_eq!(BTreeSet::from_iter(ids).len(), expected);
+        }
+    }
+}
