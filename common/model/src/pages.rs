@@ -84,7 +84,7 @@ impl PageFacts {
 
     /// Returns the time of publication, if it is readable.
     pub fn published(&self) -> Option<EventTime> {
-        Publication::parse(self.values(Fact::PublishedAt).first()?).map(Publication::time)
+        publication_time(self.value(Fact::PublishedAt))
     }
 
     /// Returns true if an event with these facts would satisfy a condition, which comes from [`Predicate::for_field`].
@@ -115,6 +115,12 @@ impl<'a> FromIterator<(Fact, &'a str)> for PageFacts {
         }
         facts
     }
+}
+
+/// Reads a stored time of publication.
+pub fn publication_time(text: &str) -> Option<EventTime> {
+    // The parser would try all its forms on these.
+    if is_name(text) { Publication::parse(text).map(Publication::time) } else { None }
 }
 
 /// Returns false for the texts that stand for no value or for many.

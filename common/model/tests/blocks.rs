@@ -429,7 +429,7 @@ proptest! {
                 v1::MeasureColumn::default(),
                 v1::MeasureColumn { sketch_lengths: lengths.into(), sketches: sketches.into(), ..Default::default() },
             ],
-            facts: None,
+            ..Default::default()
         };
         if let Some(partial) = Partial::from_wire(wire, &query) {
             let mut merged = Partial::new(&query);

@@ -39,6 +39,7 @@ struct Site {
     cluster: Cluster,
     schema: Schema,
     calendar: Calendar,
+    facts: &'static [Fact],
     asked: Vec<v1::Query>,
 }
 
@@ -48,11 +49,17 @@ impl Site {
         let mut cluster = Cluster::with_times(2, 4, 10_000, TimeRules::ANY_AGE);
         cluster.hot_keys = HotKeySplitting { at_least_events: 8, times_average: 1 };
         fill(&mut cluster, events, 16, &[]);
-        Self { cluster, schema: Schema::default(), calendar: Calendar::default(), asked: Vec::new() }
+        Self {
+            cluster,
+            schema: Schema::default(),
+            calendar: Calendar::default(),
+            facts: &Fact::ALL,
+            asked: Vec::new(),
+        }
     }
 
     fn search(&mut self, urls: &[&str], days: Days) -> Vec<Finding> {
-        let source = FactSource::new(SITE, &self.schema, self.calendar.clone(), now());
+        let source = FactSource::new(SITE, &self.schema, self.calendar.clone(), now()).only(self.facts);
         let mut search = Search::new(&source, urls, days);
         while let Some(questions) = search.next_round() {
             for question in &questions {
@@ -92,8 +99,8 @@ fn a_correction_wins_with_its_tenth_reader() {
 fn one_sender_does_not_outvote_two_readers() {
     for age in [0, 3, 40 * DAY, 500 * DAY] {
         let mut views = vec![(age, 0..2, "Real")];
-        // The sender has a new id on each of 30 days.
-        for day in 0..30_u32 {
+        // The sender has a new id on each of 35 days.
+        for day in 0..35_u32 {
             views.extend(vec![(i64::from(day) * DAY, 100 + day..101 + day, "Fake"); 3]);
         }
         assert_eq!(title(&views), "Real", "{age}");
@@ -101,9 +108,30 @@ fn one_sender_does_not_outvote_two_readers() {
 }
 
 #[test]
+fn one_sender_does_not_outvote_one_reader_a_day() {
+    for fact in [Fact::Title, Fact::Author] {
+        let mut views = vec![(200 * DAY + 1, 0..40, "Typo"), (200 * DAY, 40..50, "Real")];
+        for day in 0..12 {
+            views.extend([(day * DAY, 0..1, "Real"), (day * DAY, 1..2, "Fake"), (day * DAY, 1..2, "Fake")]);
+        }
+        assert_eq!(chosen(fact, &views), "Real");
+    }
+}
+
+#[test]
+fn a_search_reads_only_the_wanted_facts() {
+    let mut site = Site::new(&events("/a", Fact::Author, &[(DAY, 0..3, "Ann")]));
+    site.facts = &[Fact::Author];
+    assert_eq!(site.chosen(Fact::Author), "Ann");
+    assert!(
+        site.asked.iter().flat_map(|query| &query.group_by).all(|name| name == "url" || name == "author")
+    );
+}
+
+#[test]
 fn open_tabs_give_one_sender_no_quorum() {
-    // A new hour, an earlier one of today and of yesterday, and a new day.
-    for (read, forged) in [(1, 0), (5, 4), (DAY + 1, DAY), (11, 10)] {
+    // A new hour, an earlier one of today and of yesterday, and a new day that is today or has ended.
+    for (read, forged) in [(1, 0), (5, 4), (DAY + 1, DAY), (11, 10), (DAY + 11, DAY + 10)] {
         let mut all = events("/a", Fact::Title, &[(forged, 0..20, "Real")]);
         for event in &mut all {
             event.kind = "engage".to_owned();
@@ -193,8 +221,8 @@ fn days_are_those_of_the_site() {
 }
 
 #[test]
-fn only_the_period_of_a_page_is_read_by_its_facts() {
-    for (age, from, to) in [(0, "17T10", "17T11"), (3 * DAY, "14T00", "15T00")] {
+fn only_the_period_of_a_page_and_the_day_before_are_read_by_its_facts() {
+    for (age, from, to) in [(0, "17T10", "17T11"), (3 * DAY, "13T00", "15T00")] {
         let mut site = Site::new(&events("/a", Fact::Tag, &[(5 * DAY, 0..40, "old"), (age, 0..10, "a+b")]));
         assert_eq!(site.chosen(Fact::Tag), "a+b");
         site.asked.retain(|query| query.group_by != ["url"]);
@@ -244,6 +272,8 @@ proptest! {
         let mut site = Site::new(&[events("/a", Fact::Author, &own), events("/b", Fact::Author, &other)].concat());
         let alone = site.search(&["/a"], Days::All).remove(0);
         let [all, today, past] = [Days::All, Days::Today, Days::Past].map(|days| site.search(&["/a", "/b"], days).remove(0));
+        let [week, older] = [Days::Week, Days::Older].map(|days| site.search(&["/a", "/b"], days).remove(0));
+        prop_assert_eq!(&week.with_past(&older).unwrap_or(&past).facts, &past.facts);
         prop_assert_eq!(&all.facts, &alone.facts);
         prop_assert_eq!(&today.with_past(&past).unwrap_or(&all).facts, &alone.facts);
     }

@@ -197,12 +197,17 @@ impl Asker {
         self.ask_nodes(&query, Arc::new(self.parse(&query)?)).await
     }
 
-    /// Returns the rows of a plain query before they are ordered and cut.
-    pub(crate) async fn partial(&self, query: &v1::Query) -> Result<Arc<Merged>, AnswerError> {
+    /// Returns the rows of a plain query before they are ordered and cut. See [`Query::packs_pages`].
+    pub(crate) async fn partial(
+        &self,
+        query: &v1::Query,
+        packs_pages: bool,
+    ) -> Result<Arc<Merged>, AnswerError> {
         let query = self.within_scope(query);
         let mut parsed = self.parse(&query)?;
         // Otherwise nodes send only the first URLs.
         parsed.has_spread_urls = true;
+        parsed.packs_pages = packs_pages;
         let answered = self.plain::<Merged>(&query, Arc::new(parsed)).await?;
         self.poll_unless_lasting(Some(&answered.value.facts));
         Ok(Arc::clone(&answered.value))
@@ -254,7 +259,7 @@ impl Asker {
         query: &v1::Query,
         parsed: Arc<Query>,
     ) -> Result<Arc<Answered<F>>, AnswerError> {
-        self.memoized(query.encode_to_vec(), Box::pin(self.fetch(query, parsed))).await
+        self.memoized(result_name(query, &parsed), Box::pin(self.fetch(query, parsed))).await
     }
 
     async fn fetch<F: Form>(
@@ -267,16 +272,18 @@ impl Asker {
             && let Some(stamp) = self.stamp(&query.site, from, to).await
         {
             let range = parsed.range();
-            let name =
+            let absolute =
                 v1::Query { from: range.start.to_string(), to: range.end.to_string(), ..query.clone() };
+            let name = result_name(&absolute, &parsed);
             let load = Box::pin(self.load_past(query, parsed));
-            return self.cached(name.encode_to_vec(), &query.site, (from, to), stamp, load).await;
+            return self.cached(name, &query.site, (from, to), stamp, load).await;
         }
         let _turn = self.turn_if_past(&parsed).await;
         let Some(repeats) = &self.repeats else {
             return Ok(self.keep(self.ask_nodes(query, parsed).await?));
         };
-        let mut repeat: Repeat<F> = repeats.take(query.encode_to_vec()).unwrap_or_else(|| Repeat {
+        let name = result_name(query, &parsed);
+        let mut repeat: Repeat<F> = repeats.take(name.clone()).unwrap_or_else(|| Repeat {
             cache: RefreshCache::default(),
             last: None,
             _request: request,
@@ -285,7 +292,7 @@ impl Asker {
             repeat.last = Some(self.keep(result));
         }
         let answered = repeat.last.clone().ok_or(AnswerError::Failed);
-        repeats.keep(query.encode_to_vec(), repeat);
+        repeats.keep(name, repeat);
         answered
     }
 
@@ -383,6 +390,13 @@ impl Asker {
             Err(_) => load.await?.value,
         })
     }
+}
+
+/// Returns the name of a query's result in the caches.
+fn result_name(query: &v1::Query, parsed: &Query) -> Vec<u8> {
+    let mut name = query.encode_to_vec();
+    name.push(parsed.packs_pages.into());
+    name
 }
 
 /// Returns the same name for all spellings of a site, and `*` as it is.

@@ -3,7 +3,7 @@
 //! Owns: the choice between cached facts and a search, and the gaps of a lookup.
 //! Does not own: the rule and its queries (`tidemark_model::pages`), asking them (`searcher`), keeping the results (`cache`).
 //!
-//! Today and the days before it are searched apart. So a new event costs a look at today, and history is read again only if it has changed.
+//! Today, the week before it and older days are searched apart. So a new event costs a look at today, and a late one a look at the week.
 
 mod cache;
 mod searcher;
@@ -61,13 +61,18 @@ impl Pages {
     }
 }
 
-/// Returns the facts of pages, whose URLs are spelled as in the rows of answers.
-pub(super) async fn lookup(asker: &Asker, site: &str, urls: &[&str]) -> Result<Pages, AnswerError> {
+/// Returns some facts of pages, whose URLs are spelled as in the rows of answers.
+pub(super) async fn lookup(
+    asker: &Asker,
+    site: &str,
+    urls: &[&str],
+    facts: &[Fact],
+) -> Result<Pages, AnswerError> {
     let mut urls = urls.to_vec();
     urls.retain(|url| is_name(url));
     urls.sort_unstable();
     urls.dedup();
-    let lookup = Lookup::new(asker, site);
+    let lookup = Lookup::new(asker, site, facts);
     let mut pages = Pages::default();
     for batch in urls.chunks(PAGES_AT_ONCE) {
         Box::pin(lookup.add_pages(batch.to_vec(), &mut pages)).await?;
@@ -92,7 +97,8 @@ pub(super) async fn matching(
     let Some(narrowing) = conditions.iter().position(|(_, predicate)| !predicate.passes_on(site, "")) else {
         return Ok(None);
     };
-    let query = Lookup::new(asker, site).source.candidates_query(&filters[narrowing]);
+    let wanted: Vec<Fact> = conditions.iter().map(|(fact, _)| *fact).collect();
+    let query = Lookup::new(asker, site, &wanted).source.candidates_query(&filters[narrowing]);
     let v1::Answer { rows, facts, .. } = match asker.ask(&query).await {
         Err(error) if error.is_too_large() => return Ok(None),
         answer => answer?,
@@ -108,7 +114,7 @@ pub(super) async fn matching(
             urls.push(url.as_str());
         }
     }
-    let mut pages = lookup(asker, site, &urls).await?;
+    let mut pages = lookup(asker, site, &urls, &wanted).await?;
     pages
         .by_url
         .retain(|_, facts| conditions.iter().all(|(fact, predicate)| facts.passes(site, *fact, predicate)));
@@ -123,12 +129,12 @@ struct Lookup<'a> {
 }
 
 impl<'a> Lookup<'a> {
-    fn new(asker: &'a Asker, site: &str) -> Self {
+    fn new(asker: &'a Asker, site: &str, facts: &[Fact]) -> Self {
         Self {
             asker,
             cache: &asker.screens().page_facts,
-            key: SiteKey::new(site, asker.scope()),
-            source: FactSource::new(site, asker.schema(), asker.calendar(site), asker.now()),
+            key: SiteKey::new(site, asker.scope(), facts),
+            source: FactSource::new(site, asker.schema(), asker.calendar(site), asker.now()).only(facts),
         }
     }
 
@@ -156,13 +162,14 @@ impl<'a> Lookup<'a> {
     }
 
     async fn stamps(&self) -> Stamps {
-        let past = self.source.past();
-        let today = self.source.today();
-        let (past, today) = futures::join!(
-            self.asker.stamp(&self.key.site, past.start, past.end),
-            self.asker.stamp(&self.key.site, today.start, today.end),
-        );
-        Stamps { past, today }
+        let (older, past, today) =
+            futures::join!(self.stamp(Days::Older), self.stamp(Days::Past), self.stamp(Days::Today));
+        Stamps { older, past, today }
+    }
+
+    async fn stamp(&self, days: Days) -> Option<u64> {
+        let range = self.source.range(days);
+        self.asker.stamp(&self.key.site, range.start, range.end).await
     }
 
     /// Moves the pages with usable entries from `urls` to `pages`.
@@ -185,30 +192,25 @@ impl<'a> Lookup<'a> {
     async fn search(&self, urls: &[&str], stamps: Stamps) -> Result<Vec<Entry>, AnswerError> {
         let started = Instant::now();
         let mut searcher = Searcher::new(self.asker, &self.source);
-        let mut findings = searcher.run(urls, Days::Today).await?;
-
-        let cached = self.cache.get(&self.key, urls);
-        let mut pasts: Vec<Option<Finding>> =
-            cached.into_iter().map(|entry| entry?.into_past(stamps)).collect();
-        let unknown: Vec<usize> =
-            (0..urls.len()).filter(|&at| !findings[at].is_final && pasts[at].is_none()).collect();
-        let found = searcher.run(&pick(urls, &unknown), Days::Past).await?;
-        for (at, past) in unknown.into_iter().zip(found) {
-            pasts[at] = Some(past);
+        let mut pasts = Vec::new();
+        let mut olders = Vec::new();
+        for entry in self.cache.get(&self.key, urls) {
+            pasts.push(entry.as_ref().and_then(|entry| entry.current_past(stamps)));
+            olders.push(entry.and_then(|entry| entry.current_older(stamps)));
         }
 
-        let mut disputed = Vec::new();
-        for (at, (finding, past)) in findings.iter_mut().zip(&pasts).enumerate() {
-            let Some(past) = past else { continue };
-            match finding.with_past(past).cloned() {
-                Some(joined) => *finding = joined,
-                None => disputed.push(at),
-            }
-        }
-        let found = searcher.run(&pick(urls, &disputed), Days::All).await?;
-        for (at, finding) in disputed.into_iter().zip(found) {
-            findings[at] = finding;
-        }
+        let mut findings = vec![None; urls.len()];
+        let all = Vec::from_iter(0..urls.len());
+        searcher.fill(&mut findings, urls, &all, Days::Today).await?;
+        let without_past = lacking_earlier(&findings, &pasts, &all);
+        searcher.fill(&mut pasts, urls, &without_past, Days::Week).await?;
+        let without_older = lacking_earlier(&pasts, &olders, &without_past);
+        searcher.fill(&mut olders, urls, &without_older, Days::Older).await?;
+
+        let disputed = join_earlier(&mut pasts, &olders, &without_past);
+        searcher.fill(&mut pasts, urls, &disputed, Days::Past).await?;
+        let disputed = join_earlier(&mut findings, &pasts, &all);
+        searcher.fill(&mut findings, urls, &disputed, Days::All).await?;
 
         let gap = searcher.gap.map(Arc::new);
         // Stamps describe all events of the own region.
@@ -219,15 +221,44 @@ impl<'a> Lookup<'a> {
         let stamps = if is_exact { stamps } else { Stamps::default() };
         let reuse = if is_exact { REUSE_FACTOR * started.elapsed() } else { Duration::ZERO };
         let reused_until = Instant::now() + reuse.clamp(MIN_REUSE, MAX_REUSE);
-        let entries = findings.into_iter().zip(pasts);
+        let entries = findings.into_iter().flatten().zip(pasts).zip(olders);
         Ok(entries
-            .map(|(finding, past)| Entry { finding, past, stamps, gap: gap.clone(), reused_until })
+            .map(|((finding, past), older)| Entry {
+                finding,
+                past,
+                older,
+                stamps,
+                gap: gap.clone(),
+                reused_until,
+            })
             .collect())
     }
 }
 
-fn pick<'a>(urls: &[&'a str], positions: &[usize]) -> Vec<&'a str> {
-    positions.iter().map(|&at| urls[at]).collect()
+/// Returns those of some pages whose findings need one of the earlier days, and have none.
+fn lacking_earlier(findings: &[Option<Finding>], earlier: &[Option<Finding>], pages: &[usize]) -> Vec<usize> {
+    let mut pages = pages.to_vec();
+    pages.retain(|&at| {
+        earlier[at].is_none() && findings[at].as_ref().is_some_and(|finding| !finding.is_final)
+    });
+    pages
+}
+
+/// Joins the findings of some pages with those of the earlier days. Returns the pages for which that takes another search.
+fn join_earlier(
+    findings: &mut [Option<Finding>],
+    earlier: &[Option<Finding>],
+    pages: &[usize],
+) -> Vec<usize> {
+    let mut disputed = Vec::new();
+    for &at in pages {
+        let (Some(finding), Some(earlier)) = (&mut findings[at], &earlier[at]) else { continue };
+        match finding.with_past(earlier).cloned() {
+            Some(joined) => *finding = joined,
+            None => disputed.push(at),
+        }
+    }
+    disputed
 }
 
 fn lost_facts() -> v1::Facts {

@@ -65,7 +65,8 @@ async fn select_and_regroup(
 /// Replaces filters on facts by a list of pages, if that pays. Returns the gaps of the search.
 async fn select(asker: &Asker, query: &mut v1::Query, parsed: &Query) -> Result<Vec<v1::Facts>, AnswerError> {
     let Some(mut selection) = Selection::plan(query, parsed) else { return Ok(Vec::new()) };
-    let listings = try_join_all(selection.listings.iter().map(|listing| asker.partial(listing))).await?;
+    let listings =
+        try_join_all(selection.listings.iter().map(|listing| asker.partial(listing, false))).await?;
     let mut gaps = Vec::new();
     for listed in listings {
         asker.reserve(selection.add_candidates(&listed.partial))?;
@@ -84,7 +85,7 @@ async fn select(asker: &Asker, query: &mut v1::Query, parsed: &Query) -> Result<
 }
 
 async fn regroup(asker: &Asker, plan: Regrouping) -> Result<v1::Answer, AnswerError> {
-    let merged = asker.partial(&plan.by_page).await?;
+    let merged = asker.partial(&plan.by_page, plan.packs_pages()).await?;
     let mut wanted = WantedPages::default();
     plan.add_pages(&merged.partial, &mut wanted);
     if let Some(probed) = &merged.probe {
@@ -92,7 +93,8 @@ async fn regroup(asker: &Asker, plan: Regrouping) -> Result<v1::Answer, AnswerEr
     }
     let Lookup { pages, gaps, lost } = Lookup::run(asker, wanted).await?;
     let rows = Arc::clone(&merged);
-    let merging = asker.job().compute(merged.partial.len() * ROW_BYTES, move |job| {
+    let bytes = merged.partial.counted_bytes().max(merged.partial.len() * ROW_BYTES);
+    let merging = asker.job().compute(bytes, move |job| {
         let lease = job.empty_lease();
         plan.answer(page_rows(&rows), rows.probe.as_deref().map(page_rows), &pages, &|bytes| {
             if job.is_abandoned() {
@@ -127,12 +129,14 @@ struct Lookup {
 impl Lookup {
     async fn run(asker: &Asker, wanted: WantedPages) -> Result<Self, AnswerError> {
         let mut lookup = Self::default();
+        let names = Vec::from_iter(wanted.facts);
         let mut sites: Vec<(&str, Vec<&str>)> = Vec::new();
-        for (site, urls) in &wanted.0 {
+        for (site, urls) in &wanted.urls {
             sites.push((site.as_str(), urls.iter().map(String::as_str).collect()));
         }
         for sites in sites.chunks(SITES_AT_ONCE) {
-            let asking: Vec<_> = sites.iter().map(|(site, urls)| facts::lookup(asker, site, urls)).collect();
+            let asking: Vec<_> =
+                sites.iter().map(|(site, urls)| facts::lookup(asker, site, urls, &names)).collect();
             let found = try_join_all(asking).await?;
             for (&(site, _), pages) in sites.iter().zip(found) {
                 lookup = lookup.with(site.to_owned(), pages);

@@ -135,7 +135,9 @@ pub(super) fn can_rank(query: &Query, shards: ShardScope) -> bool {
 }
 
 fn can_rank_urls(query: &Query, shards: ShardScope) -> bool {
-    ranks_urls_by_sums(query) && (shards.asked == shards.all || !query.has_spread_urls)
+    ranks_urls_by_sums(query)
+        && !query.needs_all_rows()
+        && (shards.asked == shards.all || !query.has_spread_urls)
 }
 
 fn can_rank_rows(query: &Query, shards: ShardScope) -> bool {

@@ -95,7 +95,13 @@ pub(super) fn with_cut_buckets(rows: &ColdRows, cut: &ColdRows) -> Arc<ColdRows>
     let mut facts = rows.facts.clone();
     facts.merge(&cut.facts);
     let salted_urls = &rows.salted_urls | &cut.salted_urls;
-    Arc::new(ColdRows { frames, facts, left_out: rows.left_out.clone(), salted_urls })
+    Arc::new(ColdRows {
+        frames,
+        facts,
+        left_out: rows.left_out.clone(),
+        salted_urls,
+        page_lists: rows.page_lists.clone(),
+    })
 }
 
 /// Returns the requested buckets of these days that have events beside their cold tables.

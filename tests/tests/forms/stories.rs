@@ -109,6 +109,8 @@ async fn check_pages(http: &Http, range: &str) {
             "groupBy=author&measures=url.stories,url.new_stories,url.count,views",
             json!([["Ann Lee", 2, 1, 2, 6], ["Bo Chen", 1, 1, 1, 4], ["", 0, 0, 2, PLAIN_VIEWS + 2]]),
         ),
+        ("filter=url^=/s&measures=url.stories,url.new_stories,views", json!([[1, 0, 2]])),
+        ("filter=published_at!=&measures=url.count,visitors&site=*", json!([[2, 5]])),
     ];
     check(http, range, &cases).await;
 }
@@ -191,6 +193,27 @@ async fn every_form_of_a_day_has_the_same_stories_and_conversions() {
         check_steps(&cluster.http, day).await;
     };
     case.run(&mut cluster, check).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_page_counts_once_in_a_summary_and_beside_it() {
+    let day = days_before(clock().now(), 40);
+    let story = json!({"author": "Ann Lee", "published_at": day.to_string()});
+    // Enough pages for a summary. Half of the views go to one page.
+    let pages = 1_100;
+    let urls = (0..PLAIN_VIEWS).map(|at| format!("/{}", at % 2 * (at / 2 % pages)));
+    let mut cluster = start(&urls.map(|url| view(&url, "", day, &story)).collect::<Vec<_>>()).await;
+    let undated = ["/0", "/7", "/about"]
+        .map(|url| view(url, "", clock().now().minus(10 * MINUTE), &json!({"author": "Ann Lee"})));
+    let check = async |cluster: &Cluster, _: Form| {
+        assert_eq!(cluster.http.post("/v1/events", json!(undated).to_string()).await.1["accepted"], 3);
+        let cases = [(
+            "measures=url.count,url.stories,url.new_stories",
+            json!([["Ann Lee", pages + 1, pages, pages]]),
+        )];
+        check(&cluster.http, &format!("from={day}&groupBy=author"), &cases).await;
+    };
+    Case { forms: &[Form::NewDays, Form::Months], ..Case::ONE_DAY }.run(&mut cluster, check).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

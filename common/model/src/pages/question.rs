@@ -4,15 +4,16 @@
 //! Does not own: their order and meaning (`search`).
 //!
 //! They use measures of the schema and no filter on kinds, so that totals, the sums of earlier releases, and nodes of these releases can answer.
-//! Hours and today have no totals, so their readers are only the visitors with a view. Otherwise open tabs would give one sender a quorum.
+//! Hours, today and votes have no totals, so their readers are only the visitors with a view. Otherwise open tabs would give one sender a quorum.
 
 use super::rule::Tally;
-use super::{ByFact, Fact};
+use super::{ByFact, Days, Fact};
 use crate::data::calendar::Calendar;
 use crate::data::schema::{Aggregate, Measure, Schema};
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::query::{MAX_LIMIT, MAX_PART_LIMIT};
 use std::ops::Range;
+use std::time::Duration;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -20,6 +21,8 @@ use v1::value::Kind;
 const FIRST_DAY: EventTime = EventTime::from_unix_ms(86_400_000);
 /// Longer lists are asked like the page of an export, which gets more rows and time, and is not ranked in a pass of its own.
 const FEW_PAGES: usize = 256;
+/// Length of [`Days::Week`].
+pub(super) const WEEK_DAYS: i64 = 7;
 const VIEWERS: &str = "unique(visitor, view)";
 
 /// Views of a site, up to the end of today.
@@ -28,7 +31,7 @@ pub struct FactSource {
     site: String,
     calendar: Calendar,
     pub(super) now: EventTime,
-    /// Facts that the schema has.
+    /// Wanted facts that the schema has.
     pub(super) facts: Vec<Fact>,
     views: String,
     visitors: String,
@@ -56,6 +59,8 @@ pub(super) enum Topic {
     Views,
     /// Readers by step and by the value of a fact.
     Votes(Fact),
+    /// The same for the days before an undecided vote.
+    EarlierVotes(Fact),
 }
 
 pub(super) struct Row<'a> {
@@ -95,19 +100,33 @@ impl FactSource {
         }
     }
 
+    /// Leaves out all other facts. Headlines and times have a text for each page, so they cost much more than authors.
+    #[must_use]
+    pub fn only(mut self, facts: &[Fact]) -> Self {
+        self.facts.retain(|fact| facts.contains(fact));
+        self
+    }
+
     /// Returns the site's current day.
-    pub fn today(&self) -> Range<EventTime> {
+    pub(super) fn today(&self) -> Range<EventTime> {
         self.step(Granularity::Day, self.now)
     }
 
-    /// Returns all days before today.
-    pub fn past(&self) -> Range<EventTime> {
-        FIRST_DAY..self.today().start
+    /// Returns the time of some days.
+    pub fn range(&self, days: Days) -> Range<EventTime> {
+        let today = self.today();
+        match days {
+            Days::Today => today,
+            Days::Week => self.days_ago(WEEK_DAYS)..today.start,
+            Days::Older => FIRST_DAY..self.days_ago(WEEK_DAYS),
+            Days::Past => FIRST_DAY..today.start,
+            Days::All => FIRST_DAY..today.end,
+        }
     }
 
     /// Returns the query for the pages that have an event which passes a filter.
     pub fn candidates_query(&self, filter: &v1::Filter) -> v1::Query {
-        self.views_by_url(&(FIRST_DAY..self.today().end), filter.clone())
+        self.views_by_url(&self.range(Days::All), filter.clone())
     }
 
     /// Returns the query of a question for data and nodes that know no kinds; `None` if it is the same.
@@ -129,14 +148,19 @@ impl FactSource {
         self.step(Granularity::Day, self.calendar.add_days(self.now, -days)).start.max(FIRST_DAY)
     }
 
+    pub(super) fn day_before(&self, day: EventTime) -> EventTime {
+        self.step(Granularity::Day, day.minus(Duration::from_secs(1))).start.max(FIRST_DAY)
+    }
+
     pub(super) fn query(&self, question: &Question, urls: Vec<String>) -> v1::Query {
         let listed = v1::Filter { dimension: "url".to_owned(), r#in: urls, ..v1::Filter::default() };
         let mut query = self.views_by_url(&question.range, listed);
         query.granularity = question.granularity.name().to_owned();
         query.group_by.extend(self.grouped_facts(question).iter().map(|fact| fact.name().to_owned()));
-        if matches!(question.topic, Topic::Readers | Topic::Votes(_)) {
-            let reads_events =
-                question.granularity == Granularity::Hour || question.range.start >= self.today().start;
+        if !matches!(question.topic, Topic::Variants | Topic::Views) {
+            let reads_events = question.topic != Topic::Readers
+                || question.granularity == Granularity::Hour
+                || question.range.start >= self.today().start;
             query.order_by =
                 if reads_events && self.has_views { VIEWERS.to_owned() } else { self.visitors.clone() };
             query.measures.push(query.order_by.clone());
@@ -176,7 +200,7 @@ impl FactSource {
         match &question.topic {
             Topic::Readers | Topic::Views => &[],
             Topic::Variants => &self.facts,
-            Topic::Votes(fact) => std::slice::from_ref(fact),
+            Topic::Votes(fact) | Topic::EarlierVotes(fact) => std::slice::from_ref(fact),
         }
     }
 

@@ -1,8 +1,9 @@
 //! The rule that chooses the facts of a page: its latest readers decide.
 //!
 //! 1. Go back through the page's days until they have ten readers. A day with a single reader does not count toward them.
-//! 2. If an hour of these days had ten readers, the last such hour decides alone.
-//! 3. The value with the most readers wins.
+//! 2. If no value had two readers on one of these days, the last day on which one had takes their place.
+//! 3. If an hour of these days had ten readers, the last such hour decides alone.
+//! 4. The value with the most readers wins.
 //!
 //! The first step needs only totals by URL. So a lookup reads the events of a few days, however long a page has been read.
 
@@ -16,7 +17,7 @@ use std::time::Duration;
 
 /// Readers who decide.
 const QUORUM: u64 = 10;
-/// Readers who decide for a page that is rarely read. Two of them outvote a single sender. Ten would take all history to find.
+/// Readers who decide for a page that is rarely read. Two of them must be of one day, and outvote a single sender. Ten would take all history to find.
 const SMALL_QUORUM: u64 = 3;
 /// Distance from a page's last day from which the small quorum applies: 30 days, even if clocks were set forward.
 const SMALL_QUORUM_AFTER: Duration = Duration::from_secs((30 * 24 - 1) * 3_600);
@@ -28,13 +29,25 @@ pub(super) struct Tally {
     confirmed: u64,
     readers: u64,
     pub(super) views: u64,
+    /// Some step names no visitors. An edge names one for every view, so these come from the site's own servers.
+    is_from_server: bool,
 }
 
 impl Tally {
     /// Weighs the events of one day or hour. Totals count the visitors of all kinds of events, and some senders name no visitors.
     pub(super) fn new(views: u64, visitors: u64) -> Self {
         let readers = visitors.max(1).min(views);
-        Self { confirmed: if readers > 1 { readers } else { 0 }, readers, views }
+        Self {
+            confirmed: if readers > 1 { readers } else { 0 },
+            readers,
+            views,
+            is_from_server: visitors == 0,
+        }
+    }
+
+    /// Returns false if one stranger can have sent all the views.
+    fn is_credible(self) -> bool {
+        self.confirmed > 0 || self.is_from_server
     }
 
     fn has_quorum(self) -> bool {
@@ -47,11 +60,12 @@ impl AddAssign for Tally {
         self.confirmed = self.confirmed.saturating_add(other.confirmed);
         self.readers = self.readers.saturating_add(other.readers);
         self.views = self.views.saturating_add(other.views);
+        self.is_from_server |= other.is_from_server;
     }
 }
 
 /// The days or the hour whose views decide the facts of a page.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Period {
     /// Starts of the days with views, descending, or the start of the hour.
     steps: Vec<EventTime>,
@@ -80,9 +94,10 @@ impl Period {
         self.steps.push(start);
         self.tally += day;
         let is_rarely_read = self.steps[0].since(start) >= SMALL_QUORUM_AFTER;
+        let has_small_quorum = self.tally.readers >= SMALL_QUORUM && self.tally.is_credible();
         if day.has_quorum() {
             self.state = PeriodState::DaysOrHour;
-        } else if self.tally.has_quorum() || (is_rarely_read && self.tally.readers >= SMALL_QUORUM) {
+        } else if self.tally.has_quorum() || (is_rarely_read && has_small_quorum) {
             self.state = PeriodState::Days;
         }
     }
@@ -99,10 +114,6 @@ impl Period {
         self.state == PeriodState::Open
     }
 
-    pub(super) fn may_narrow(&self) -> bool {
-        self.state == PeriodState::DaysOrHour
-    }
-
     pub(super) fn steps(&self) -> &[EventTime] {
         &self.steps
     }
@@ -110,9 +121,69 @@ impl Period {
     pub(super) fn granularity(&self) -> Granularity {
         if self.state == PeriodState::Hour { Granularity::Hour } else { Granularity::Day }
     }
+}
 
-    /// Returns the winning values of a fact, given the tally of each value in this period.
-    pub(super) fn winners<'a>(&self, fact: Fact, votes: &'a BTreeMap<String, Tally>) -> Vec<&'a str> {
+/// Vote on a fact whose values differ. It has its own period, so that no other fact changes its result.
+#[derive(Debug)]
+pub(super) struct Ballot {
+    pub(super) period: Period,
+    /// Empty until the period is counted.
+    votes: BTreeMap<String, Tally>,
+}
+
+impl Ballot {
+    pub(super) const fn new(period: Period) -> Self {
+        Self { period, votes: BTreeMap::new() }
+    }
+
+    pub(super) fn needs_votes(&self) -> bool {
+        self.votes.is_empty()
+    }
+
+    /// Counts the readers of a value in a step, if the period has that step.
+    pub(super) fn add_votes(&mut self, step: EventTime, value: &str, tally: Tally) {
+        if self.period.steps.contains(&step) {
+            *self.votes.entry(value.to_owned()).or_default() += tally;
+        }
+    }
+
+    /// Returns true if one sender would win, and a day from `start` on may prevent that.
+    pub(super) fn needs_day_from(&self, start: EventTime) -> bool {
+        self.is_undecided() && self.period.steps.last().is_some_and(|&earliest| start < earliest)
+    }
+
+    /// Returns true if the days have enough readers, but no two of a day agree.
+    pub(super) fn is_undecided(&self) -> bool {
+        matches!(self.period.state, PeriodState::Days | PeriodState::DaysOrHour)
+            && !self.needs_votes()
+            && self.votes.values().all(|tally| !tally.is_credible())
+    }
+
+    /// Moves an undecided vote to an earlier day, given the tally of one of its values. Later days must be offered first.
+    pub(super) fn offer_day(&mut self, start: EventTime, tally: Tally) {
+        // The largest value stands for all readers of the day.
+        let is_larger = self.needs_votes() && self.period.steps == [start] && tally > self.period.tally;
+        if tally.is_credible() && (is_larger || self.needs_day_from(start)) {
+            *self = Self::new(Period { steps: vec![start], tally, state: PeriodState::DaysOrHour });
+        }
+    }
+
+    pub(super) fn may_narrow(&self) -> bool {
+        self.period.state == PeriodState::DaysOrHour && self.votes.len() > 1
+    }
+
+    /// See [`Period::offer_hour`].
+    pub(super) fn offer_hour(&mut self, start: EventTime, hour: Tally) {
+        if self.may_narrow() {
+            self.period.offer_hour(start, hour);
+            if self.period.state == PeriodState::Hour {
+                self.votes.clear();
+            }
+        }
+    }
+
+    pub(super) fn winners(&self, fact: Fact) -> Vec<&str> {
+        let Self { period, votes } = self;
         let named = votes.iter().filter(|(value, _)| is_name(value));
         let mut ranking: Vec<_> = named.map(|(value, &tally)| (Reverse(tally), value.as_str())).collect();
         ranking.sort_unstable();
@@ -122,7 +193,7 @@ impl Period {
             return Vec::new();
         }
         ranking.retain(|&(Reverse(tally), _)| {
-            tally == best || tally.confirmed > self.tally.confirmed / 2 || tally.views == self.tally.views
+            tally == best || tally.confirmed > period.tally.confirmed / 2 || tally.views == period.tally.views
         });
         ranking.truncate(if fact.list().is_some() { MAX_GROUPED_ITEMS } else { 1 });
         ranking.into_iter().map(|(_, value)| value).collect()

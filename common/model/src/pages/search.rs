@@ -5,10 +5,10 @@
 //!
 //! Each round is about the pages that still need it. Most lists need two: one finds the periods, and one reads their values.
 
-use super::question::{FactSource, Question, Topic};
-use super::rule::{Period, Tally};
+use super::question::{FactSource, Question, Row, Topic, WEEK_DAYS};
+use super::rule::{Ballot, Period, Tally};
 use super::variants::Variants;
-use super::{ByFact, Fact, PageFacts};
+use super::{Fact, PageFacts};
 use crate::data::time::{EventTime, Granularity};
 use crate::query::MAX_FILTER_VALUES;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -18,21 +18,25 @@ use std::time::Duration;
 use tidemark_proto::v1;
 
 /// Ages in days up to which the rounds of totals go back. A last round reads the rest.
-const AGES: [i64; 6] = [1, 7, 35, 90, 180, 400];
+const AGES: [i64; 6] = [1, WEEK_DAYS, 35, 90, 180, 400];
 /// Ages in days that divide the questions about events, as months do. Pages that are still read have many events on the days before their period.
-const RECENT_AGES: [i64; 3] = [0, 1, 7];
+const RECENT_AGES: [i64; 3] = [0, 2, WEEK_DAYS + 1];
 /// Limits on the URLs of a query. A shared link adds a value of its own.
 const MAX_URLS: usize = MAX_FILTER_VALUES - 1;
 const MAX_URL_BYTES: usize = 1 << 20;
 
-/// Days that a search reads. Findings about the past stay valid while today's events arrive.
+/// Days that a search reads. Findings about earlier days stay valid while later ones change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Days {
     /// The site's current day.
     Today,
-    /// All days before it.
+    /// The seven days before it, which still get late events and are compacted.
+    Week,
+    /// All days before these.
+    Older,
+    /// All days before today.
     Past,
-    /// Both.
+    /// The past and today.
     All,
 }
 
@@ -55,13 +59,13 @@ enum Basis {
 }
 
 impl Finding {
-    /// Joins the finding of today with that of the past; `None` if that takes a search of [all days](Days::All).
+    /// Joins a finding with that of all days before its own; `None` if that takes a search of both together.
     pub fn with_past<'a>(&'a self, past: &'a Self) -> Option<&'a Self> {
         match (self.basis, past.basis) {
             _ if self.is_final => Some(self),
             (Basis::NoViews, _) => Some(past),
             (_, Basis::NoViews) => Some(self),
-            // Today's readers can only shorten the period of the past.
+            // Later readers can only shorten the period of the past.
             (Basis::Agreement, Basis::Agreement) if self.facts == past.facts => Some(past),
             _ => None,
         }
@@ -81,8 +85,12 @@ enum Round {
     Variants,
     /// Counts the views of pages with several authors or tags, in the ranges of these questions.
     Views(Vec<Question>),
+    /// Opens a vote for each fact whose values differ.
+    Ballots,
     /// Counts the readers of values that differ, for periods with such steps.
     Votes(Granularity),
+    /// Moves undecided votes to one of these days.
+    EarlierVotes(Range<EventTime>),
     /// Narrows the periods within which values differ.
     Hours,
 }
@@ -91,8 +99,8 @@ enum Round {
 struct Page {
     period: Period,
     variants: Variants,
-    /// Empty for the facts on which all views agree.
-    votes: ByFact<BTreeMap<String, Tally>>,
+    /// Without the facts on which all views agree.
+    ballots: BTreeMap<Fact, Ballot>,
 }
 
 /// Search in progress. Answer all questions of a round before asking for the next.
@@ -108,27 +116,19 @@ impl<'a> Search<'a> {
     /// Starts a search for distinct URLs, which are spelled as in the rows of answers.
     pub fn new(source: &'a FactSource, urls: &'a [&'a str], days: Days) -> Self {
         let mut rounds = VecDeque::new();
-        if days != Days::Past {
+        if matches!(days, Days::Today | Days::All) {
             // Busy pages are decided by their last hours, and the rest of their day is never read.
             let today = source.today();
             let last_hour = source.step(Granularity::Hour, source.now.minus(Duration::from_secs(3_600)));
             rounds.push_back(Round::Readers(Granularity::Hour, last_hour.start.max(today.start)..today.end));
             rounds.push_back(Round::Readers(Granularity::Day, today));
         }
-        if days != Days::Today {
-            let Range { start: first, mut end } = source.past();
-            for start in AGES.into_iter().map(|age| source.days_ago(age)).chain([first]) {
-                rounds.push_back(Round::Readers(Granularity::Day, start..end));
-                end = start;
-            }
-        }
-        rounds.extend([
-            Round::Variants,
-            Round::Votes(Granularity::Day),
-            Round::Hours,
-            Round::Votes(Granularity::Hour),
-        ]);
-        if source.facts.is_empty() {
+        let windows = past_windows(source, days);
+        rounds.extend(windows.iter().map(|window| Round::Readers(Granularity::Day, window.clone())));
+        rounds.extend([Round::Variants, Round::Ballots, Round::Votes(Granularity::Day)]);
+        rounds.extend(windows.into_iter().map(Round::EarlierVotes));
+        rounds.extend([Round::Votes(Granularity::Day), Round::Hours, Round::Votes(Granularity::Hour)]);
+        if source.facts.is_empty() || urls.is_empty() {
             rounds.clear();
         }
         Self { source, urls, pages: urls.iter().map(|_| Page::default()).collect(), rounds }
@@ -138,13 +138,12 @@ impl<'a> Search<'a> {
     pub fn next_round(&mut self) -> Option<Vec<Question>> {
         let mut questions = Vec::new();
         match self.rounds.pop_front()? {
-            Round::Readers(_, range) if range.is_empty() => {}
             Round::Readers(granularity, range) => {
-                let pages = (0..self.pages.len()).filter(|&at| self.pages[at].period.is_open()).collect();
+                let pages = self.positions(|page| page.period.is_open());
                 questions.push(Question { topic: Topic::Readers, granularity, range, pages });
             }
             Round::Variants => {
-                questions = self.about_periods(Topic::Variants, Granularity::All, |_| true);
+                questions = self.about_periods(Topic::Variants, Granularity::All, |page| Some(&page.period));
                 self.rounds.push_front(Round::Views(questions.clone()));
             }
             Round::Views(about_variants) => {
@@ -153,19 +152,36 @@ impl<'a> Search<'a> {
                     questions.push(Question { topic: Topic::Views, ..question });
                 }
             }
-            Round::Votes(granularity) => {
-                for page in self.pages.iter_mut().filter(|page| page.period.granularity() == granularity) {
-                    page.votes = Default::default();
+            Round::Ballots => {
+                for page in &mut self.pages {
+                    page.open_ballots(&self.source.facts);
                 }
+            }
+            Round::Votes(granularity) => {
                 for &fact in &self.source.facts {
                     questions.extend(self.about_periods(Topic::Votes(fact), granularity, |page| {
-                        page.period.granularity() == granularity && page.variants.agreed(fact).is_none()
+                        let ballot = page.ballots.get(&fact).filter(|ballot| ballot.needs_votes())?;
+                        (ballot.period.granularity() == granularity).then_some(&ballot.period)
                     }));
+                }
+            }
+            Round::EarlierVotes(range) => {
+                for &fact in &self.source.facts {
+                    let pages = self.positions(|page| {
+                        page.ballots.get(&fact).is_some_and(|ballot| ballot.needs_day_from(range.start))
+                    });
+                    let topic = Topic::EarlierVotes(fact);
+                    questions.push(Question {
+                        topic,
+                        granularity: Granularity::Day,
+                        range: range.clone(),
+                        pages,
+                    });
                 }
             }
             Round::Hours => {
                 questions = self.about_periods(Topic::Readers, Granularity::Hour, |page| {
-                    page.period.may_narrow() && page.votes.iter().any(|votes| votes.len() > 1)
+                    page.ballots.values().filter(|ballot| ballot.may_narrow()).map(|ballot| &ballot.period)
                 });
             }
         }
@@ -187,20 +203,7 @@ impl<'a> Search<'a> {
         let mut bytes = 0;
         for row in self.source.rows(question, answer) {
             let Some(&at) = positions.get(row.url) else { continue };
-            let Page { period, variants, votes } = &mut self.pages[at];
-            match question.topic {
-                Topic::Readers if question.granularity == Granularity::Hour => {
-                    period.offer_hour(row.step, row.tally)
-                }
-                Topic::Readers => period.add_day(row.step, row.tally),
-                Topic::Variants => variants.add_row(row.values, row.tally.views),
-                Topic::Views => variants.add_views(row.tally.views),
-                Topic::Votes(fact) if period.steps().contains(&row.step) => {
-                    *votes[fact as usize].entry(row.values[fact as usize].to_owned()).or_default() +=
-                        row.tally;
-                }
-                Topic::Votes(_) => continue,
-            }
+            self.pages[at].take(question, &row);
             let values = row.values.iter().filter(|value| !value.is_empty());
             bytes += values.map(|value| value.len() + size_of::<(String, Tally)>()).sum::<usize>();
         }
@@ -225,16 +228,23 @@ impl<'a> Search<'a> {
 
     /// Returns questions whose ranges include the periods of some pages. A month is one file, whose texts each query must decode, so its
     /// pages share a question.
-    fn about_periods(
-        &self,
+    fn about_periods<'s, P: IntoIterator<Item = &'s Period>>(
+        &'s self,
         topic: Topic,
         granularity: Granularity,
-        is_wanted: impl Fn(&Page) -> bool,
+        periods: impl Fn(&'s Page) -> P,
     ) -> Vec<Question> {
+        let today = self.source.today().start;
         let mut by_step: BTreeMap<(bool, EventTime), Vec<usize>> = BTreeMap::new();
-        for (at, page) in self.pages.iter().enumerate().filter(|(_, page)| is_wanted(page)) {
-            for &start in page.period.steps() {
-                by_step.entry((page.period.granularity() == Granularity::Hour, start)).or_default().push(at);
+        for (at, page) in self.pages.iter().enumerate() {
+            for period in periods(page) {
+                // Totals take open tabs for readers. The views that opened these tabs are of the day before, and must agree too.
+                let earliest =
+                    period.steps().last().filter(|&&start| topic == Topic::Variants && start < today);
+                let day_before = earliest.map(|&start| self.source.day_before(start));
+                for start in period.steps().iter().copied().chain(day_before) {
+                    by_step.entry((period.granularity() == Granularity::Hour, start)).or_default().push(at);
+                }
             }
         }
 
@@ -245,7 +255,8 @@ impl<'a> Search<'a> {
             let first = recent.into_iter().filter(|&day| day <= start).fold(month, Ord::max);
             let empty = Question { topic, granularity, range: start..start, pages: Vec::new() };
             let question = questions.entry((is_hour, first)).or_insert(empty);
-            question.range.end = self.source.step(self.pages[pages[0]].period.granularity(), start).end;
+            let step = if is_hour { Granularity::Hour } else { Granularity::Day };
+            question.range.end = self.source.step(step, start).end;
             question.pages.extend(pages);
         }
         for question in questions.values_mut() {
@@ -253,6 +264,10 @@ impl<'a> Search<'a> {
             question.pages.dedup();
         }
         questions.into_values().collect()
+    }
+
+    fn positions(&self, is_wanted: impl Fn(&Page) -> bool) -> Vec<usize> {
+        (0..self.pages.len()).filter(|&at| is_wanted(&self.pages[at])).collect()
     }
 
     fn within_limits(&self, question: &Question) -> Vec<Question> {
@@ -266,22 +281,67 @@ impl<'a> Search<'a> {
     }
 }
 
+/// Divides those of some days that are before today, the latest first.
+fn past_windows(source: &FactSource, days: Days) -> Vec<Range<EventTime>> {
+    let range = source.range(days);
+    let mut end = range.end.min(source.today().start);
+    let mut windows = Vec::new();
+    for start in AGES.into_iter().map(|age| source.days_ago(age)).chain([range.start]) {
+        if (range.start..end).contains(&start) {
+            windows.push(start..end);
+            end = start;
+        }
+    }
+    windows
+}
+
 impl Page {
-    fn finding(&self) -> Finding {
-        let mut basis = Basis::Agreement;
-        let mut values = Vec::new();
-        for fact in Fact::ALL {
-            if let Some(agreed) = self.variants.agreed(fact) {
-                values.extend(agreed.iter().map(|value| (fact, value.as_str())));
-            } else {
-                basis = Basis::Votes;
-                let winners = self.period.winners(fact, &self.votes[fact as usize]);
-                values.extend(winners.into_iter().map(|value| (fact, value)));
+    fn take(&mut self, question: &Question, row: &Row<'_>) {
+        match question.topic {
+            Topic::Readers if question.granularity == Granularity::Hour => {
+                self.period.offer_hour(row.step, row.tally);
+                for ballot in self.ballots.values_mut() {
+                    ballot.offer_hour(row.step, row.tally);
+                }
+            }
+            Topic::Readers => self.period.add_day(row.step, row.tally),
+            Topic::Variants => self.variants.add_row(row.values, row.tally.views),
+            Topic::Views => self.variants.add_views(row.tally.views),
+            Topic::Votes(fact) => {
+                if let Some(ballot) = self.ballots.get_mut(&fact) {
+                    ballot.add_votes(row.step, row.values[fact as usize], row.tally);
+                }
+            }
+            Topic::EarlierVotes(fact) => {
+                if let Some(ballot) = self.ballots.get_mut(&fact) {
+                    ballot.offer_day(row.step, row.tally);
+                }
             }
         }
+    }
+
+    fn open_ballots(&mut self, facts: &[Fact]) {
+        for &fact in facts {
+            if self.variants.agreed(fact).is_none() {
+                self.ballots.insert(fact, Ballot::new(self.period.clone()));
+            }
+        }
+    }
+
+    fn finding(&self) -> Finding {
+        let mut values = Vec::new();
+        for fact in Fact::ALL {
+            values
+                .extend(self.variants.agreed(fact).into_iter().flatten().map(|value| (fact, value.as_str())));
+        }
+        for (&fact, ballot) in &self.ballots {
+            values.extend(ballot.winners(fact).into_iter().map(|value| (fact, value)));
+        }
+        let is_final = !self.period.is_open() && !self.ballots.values().any(Ballot::is_undecided);
+        let mut basis = if self.ballots.is_empty() { Basis::Agreement } else { Basis::Votes };
         if self.variants.is_empty() {
             basis = if self.period.steps().is_empty() { Basis::NoViews } else { Basis::OnlyTotals };
         }
-        Finding { facts: Arc::new(values.into_iter().collect()), is_final: !self.period.is_open(), basis }
+        Finding { facts: Arc::new(values.into_iter().collect()), is_final, basis }
     }
 }

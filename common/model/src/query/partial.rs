@@ -8,9 +8,12 @@
 mod facts;
 mod gaps;
 mod memory;
+mod pages;
 
 pub use facts::{MAX_GAPS, PartialFacts};
 pub use gaps::Gaps;
+pub(crate) use pages::{PAGE_BYTES, PageSet};
+pub use pages::{PageList, counted_hash};
 
 use crate::data::allowance::{Allowance, MemoryMeter, Stopped};
 use crate::data::blocks::hot_keys::pages_of;
@@ -24,6 +27,7 @@ use crate::query::{Field, Query};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use memory::{VALUE_BYTES, row_bytes};
+use pages::PackedPages;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
 
@@ -45,6 +49,8 @@ pub struct Partial {
     pub(crate) time: Vec<u32>,
     pub(crate) groups: Vec<GroupColumn>,
     pub(crate) measures: Vec<MeasureColumn>,
+    /// A partial with these is never truncated.
+    pages: PackedPages,
     index: HashTable<u32>,
     /// New rows are dropped instead of added.
     has_fixed_rows: bool,
@@ -77,6 +83,7 @@ impl Partial {
             memory: MemoryMeter::default(),
             row_bytes: row_bytes(query.group_by.len(), &measures),
             measures,
+            pages: PackedPages::default(),
             index: HashTable::new(),
             has_fixed_rows: false,
             over_limit: false,
@@ -99,6 +106,7 @@ impl Partial {
             time: self.time.clone(),
             groups: self.groups.clone(),
             measures,
+            pages: PackedPages::default(),
             index: self.index.clone(),
             has_fixed_rows: true,
             over_limit: self.is_over_limit(),
@@ -316,7 +324,7 @@ impl Partial {
             self.memory.allowance().check()?;
             mine.merge_rows_deferred(theirs, &rows, waiting);
         }
-        Ok(())
+        self.merge_pages(other, &rows)
     }
 
     /// Keeps the first `query.limit` rows of each time step in the query's order, and all rows of salted URLs.
@@ -349,6 +357,7 @@ impl Partial {
             time: rows.iter().map(|&row| self.time[row as usize]).collect(),
             groups: groups.collect(),
             measures: self.measures.iter().map(|measure| measure.pick(&rows)).collect(),
+            pages: PackedPages::default(),
             index: HashTable::new(),
             has_fixed_rows: self.has_fixed_rows,
             over_limit: self.is_over_limit(),
@@ -364,6 +373,7 @@ impl Partial {
 
     /// Returns the first rows of each time step before `first_open`, and all rows of the others.
     fn top_rows(&self, first_open: u32, query: &Query) -> Vec<u32> {
+        debug_assert!(self.pages.is_empty());
         let keys = self.order_keys(query);
         let (mut kept, mut rows): (Vec<u32>, Vec<u32>) = self.rows_by_salted(query);
         rows.sort_by_key(|&row| self.time[row as usize]);
@@ -449,6 +459,7 @@ impl Partial {
             row_count: self.len() as u32,
             groups: groups.collect(),
             measures: self.measures.iter().map(MeasureColumn::to_wire).collect(),
+            page_sets: self.pages.to_wire(),
             facts: Some(v1::PartialFacts {
                 newest_event_ms: self.facts.newest_event_ms,
                 rollups_from_memory: self.facts.rollups_from_memory,
@@ -502,6 +513,7 @@ impl Partial {
             let aggregate = &query.columns[at % query.columns.len()].aggregate;
             partial.measures[at] = MeasureColumn::from_wire(wire, aggregate, len)?;
         }
+        partial.read_pages(wire.page_sets, query)?;
         let facts = wire.facts.unwrap_or_default();
         partial.facts = PartialFacts {
             newest_event_ms: facts.newest_event_ms,

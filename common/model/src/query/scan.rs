@@ -33,6 +33,7 @@ pub use crate::released::scan_order;
 pub use changes::is_near_limit;
 pub use changes::scan_changes;
 pub use groups::Groups;
+pub(crate) use lists::item_keys;
 pub use result::{ScanContext, ScanResult};
 pub use row_scan::{RowScan, ScanKind};
 use std::sync::Arc;

@@ -75,6 +75,7 @@ impl Query {
             versus: parse_versus(&wire.versus, granularity)?,
             as_of: now,
             has_spread_urls: false,
+            packs_pages: false,
         })
     }
 

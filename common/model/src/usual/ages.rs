@@ -52,6 +52,9 @@ pub(super) fn single_page(query: &v1::Query) -> Option<&str> {
 }
 
 impl Story {
+    /// Facts that [`from_facts`](Self::from_facts) reads.
+    pub const FACTS: [Fact; 2] = [Fact::Section, Fact::PublishedAt];
+
     /// Returns a page as a story without views; `None` if it has no time of publication.
     pub fn from_facts(url: &str, facts: &PageFacts) -> Option<Self> {
         let section = facts.value(Fact::Section).to_owned();

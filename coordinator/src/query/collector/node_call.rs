@@ -63,6 +63,7 @@ impl PartialCollector<'_> {
             stored_urls: self.query.stored_urls.to_wire(),
             derived_order: self.query.derived_order_to_wire(),
             has_spread_urls: self.query.has_spread_urls,
+            packs_pages: self.query.packs_pages,
             explain: Step::current().is_recorded(),
             is_for_link: self.job.is_for_link(),
             snapshot: self.job.snapshot(),

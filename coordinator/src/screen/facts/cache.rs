@@ -7,9 +7,9 @@
 
 use crate::screen::lock;
 use prost::Message as _;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, Weak};
-use tidemark_model::pages::Finding;
+use tidemark_model::pages::{Fact, Finding};
 use tidemark_proto::v1;
 use tokio::time::Instant;
 
@@ -18,22 +18,28 @@ const BUDGET_DIVISOR: u64 = 16;
 /// Searches for up to this many pages have a queue of their own, so that a top list does not wait for the stories of a year.
 const FEW_PAGES: usize = 500;
 
-/// Views that facts come from: those of a site, within the scope of a shared link.
+/// Some facts, and the views that they come from: those of a site, within the scope of a shared link.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SiteKey {
     pub(super) site: String,
     scope: Vec<u8>,
+    facts: BTreeSet<Fact>,
 }
 
 impl SiteKey {
-    pub(super) fn new(site: &str, scope: Option<&v1::Filter>) -> Self {
-        Self { site: site.to_owned(), scope: scope.map(v1::Filter::encode_to_vec).unwrap_or_default() }
+    pub(super) fn new(site: &str, scope: Option<&v1::Filter>, facts: &[Fact]) -> Self {
+        Self {
+            site: site.to_owned(),
+            scope: scope.map(v1::Filter::encode_to_vec).unwrap_or_default(),
+            facts: facts.iter().copied().collect(),
+        }
     }
 }
 
 /// Versions of a site's events, if they are known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Stamps {
+    pub(super) older: Option<u64>,
     pub(super) past: Option<u64>,
     pub(super) today: Option<u64>,
 }
@@ -43,6 +49,8 @@ pub(super) struct Entry {
     pub(super) finding: Finding,
     /// Finding of the days before today, if it was needed.
     pub(super) past: Option<Finding>,
+    /// The same for the days before the last week.
+    pub(super) older: Option<Finding>,
     pub(super) stamps: Stamps,
     pub(super) gap: Option<Arc<v1::Facts>>,
     /// End of the time in which live answers use the entry without a check.
@@ -54,13 +62,18 @@ impl Entry {
         stamps.past.is_some() && stamps.today.is_some() && self.stamps == stamps
     }
 
-    pub(super) fn into_past(self, stamps: Stamps) -> Option<Finding> {
-        self.past.filter(|_| stamps.past.is_some() && self.stamps.past == stamps.past)
+    pub(super) fn current_past(&self, stamps: Stamps) -> Option<Finding> {
+        self.past.clone().filter(|_| stamps.past.is_some() && self.stamps.past == stamps.past)
+    }
+
+    pub(super) fn current_older(&self, stamps: Stamps) -> Option<Finding> {
+        self.older.clone().filter(|_| stamps.older.is_some() && self.stamps.older == stamps.older)
     }
 
     fn bytes(&self, url: &str) -> u64 {
-        let past = self.past.as_ref().filter(|past| !Arc::ptr_eq(&past.facts, &self.finding.facts));
-        let facts = self.finding.facts.bytes() + past.map_or(0, |past| past.facts.bytes());
+        let earlier = self.past.iter().chain(&self.older);
+        let copies = earlier.filter(|earlier| !Arc::ptr_eq(&earlier.facts, &self.finding.facts));
+        let facts: usize = copies.chain([&self.finding]).map(|finding| finding.facts.bytes()).sum();
         // A hash table can be half empty.
         (2 * size_of::<(String, Slot)>() + url.len() + facts) as u64
     }
@@ -159,7 +172,14 @@ mod tests {
         let now = EventTime::from_unix_ms(1_700_000_000_000);
         let source = FactSource::new("a.example", &Schema::default(), Calendar::default(), now);
         let finding = Search::new(&source, &["/"], Days::Today).finish().remove(0);
-        Entry { past: Some(finding.clone()), finding, stamps, gap: None, reused_until: Instant::now() }
+        Entry {
+            older: Some(finding.clone()),
+            past: Some(finding.clone()),
+            finding,
+            stamps,
+            gap: None,
+            reused_until: Instant::now(),
+        }
     }
 
     #[test]
@@ -167,7 +187,8 @@ mod tests {
         let cache = FactsCache::default();
         let entry = entry(Stamps::default());
         let budget = 3 * entry.bytes("/a") * BUDGET_DIVISOR;
-        let [small, large] = ["small.example", "large.example"].map(|site| SiteKey::new(site, None));
+        let [small, large] =
+            ["small.example", "large.example"].map(|site| SiteKey::new(site, None, &Fact::ALL));
         for (site, url) in [(&small, "/a"), (&large, "/a"), (&large, "/b"), (&large, "/b")] {
             cache.insert(site, &[url], vec![entry.clone()], budget);
         }
@@ -177,33 +198,38 @@ mod tests {
         assert!(cache.get(&small, &["/a"])[0].is_some());
 
         let scope = v1::Filter { dimension: "author".to_owned(), ..v1::Filter::default() };
-        assert!(cache.get(&SiteKey::new("small.example", Some(&scope)), &["/a"])[0].is_none());
+        assert!(cache.get(&SiteKey::new("small.example", Some(&scope), &Fact::ALL), &["/a"])[0].is_none());
+        assert!(cache.get(&SiteKey::new("small.example", None, &[Fact::Tag]), &["/a"])[0].is_none());
     }
 
     #[test]
-    fn the_past_outlasts_new_events_but_not_an_unknown_stamp() {
-        let known = Stamps { past: Some(1), today: Some(2) };
-        for (then, now, is_current, has_past) in [
-            (known, known, true, true),
-            (known, Stamps { today: Some(3), ..known }, false, true),
-            (known, Stamps { past: Some(3), ..known }, false, false),
-            (Stamps::default(), Stamps::default(), false, false),
+    fn earlier_days_outlast_new_and_late_events_but_not_an_unknown_stamp() {
+        let known = Stamps { older: Some(0), past: Some(1), today: Some(2) };
+        for (then, now, expected) in [
+            (known, known, [true, true, true]),
+            (known, Stamps { today: Some(3), ..known }, [false, true, true]),
+            (known, Stamps { past: Some(3), ..known }, [false, false, true]),
+            (known, Stamps { past: Some(3), older: Some(4), ..known }, [false, false, false]),
+            (Stamps::default(), Stamps::default(), [false, false, false]),
         ] {
-            assert_eq!(
-                (entry(then).is_current(now), entry(then).into_past(now).is_some()),
-                (is_current, has_past)
-            );
+            let entry = entry(then);
+            let usable = [
+                entry.is_current(now),
+                entry.current_past(now).is_some(),
+                entry.current_older(now).is_some(),
+            ];
+            assert_eq!(usable, expected);
         }
     }
 
     #[test]
     fn a_search_waits_only_for_those_of_its_site_and_size() {
         let cache = FactsCache::default();
-        let site = SiteKey::new("a.example", None);
+        let site = SiteKey::new("a.example", None, &Fact::ALL);
         let queue = cache.queue(&site, 1);
         let _turn = queue.try_lock().unwrap();
         assert!(cache.queue(&site, FEW_PAGES).try_lock().is_err());
         assert!(cache.queue(&site, FEW_PAGES + 1).try_lock().is_ok());
-        assert!(cache.queue(&SiteKey::new("b.example", None), 1).try_lock().is_ok());
+        assert!(cache.queue(&SiteKey::new("b.example", None, &Fact::ALL), 1).try_lock().is_ok());
     }
 }

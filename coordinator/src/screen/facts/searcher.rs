@@ -31,8 +31,23 @@ impl<'a> Searcher<'a> {
         Self { asker, source, gap: None, has_asked_other_region: false, has_timed_out: false }
     }
 
-    /// Returns a finding for each URL.
-    pub(super) async fn run(&mut self, urls: &[&str], days: Days) -> Result<Vec<Finding>, AnswerError> {
+    /// Sets the findings of the URLs at some positions.
+    pub(super) async fn fill(
+        &mut self,
+        findings: &mut [Option<Finding>],
+        urls: &[&str],
+        positions: &[usize],
+        days: Days,
+    ) -> Result<(), AnswerError> {
+        let urls: Vec<&str> = positions.iter().map(|&at| urls[at]).collect();
+        let found = self.run(&urls, days).await?;
+        for (&at, finding) in positions.iter().zip(found) {
+            findings[at] = Some(finding);
+        }
+        Ok(())
+    }
+
+    async fn run(&mut self, urls: &[&str], days: Days) -> Result<Vec<Finding>, AnswerError> {
         let memory = self.asker.job().lease(urls.len() * PAGE_BYTES)?;
         let mut search = Search::new(self.source, urls, days);
         while let Some(mut waiting) = search.next_round() {

@@ -35,7 +35,7 @@ pub(super) async fn judge(
     }
     let urls = ages.pages(&own);
     let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
-    let pages = facts::lookup(asker, ages.site(), &urls).await?;
+    let pages = facts::lookup(asker, ages.site(), &urls, &Story::FACTS).await?;
     pages.add_gaps_to(&mut own);
     let is_complete = Completeness::from(&own) == Completeness::Complete;
     let mut by_day: BTreeMap<EventTime, Vec<Story>> = BTreeMap::new();
@@ -111,7 +111,7 @@ async fn load_sample(
     for listed in &candidates {
         urls.extend(listed.value.iter().map(String::as_str));
     }
-    let pages = facts::lookup(asker, ages.site(), &urls).await?;
+    let pages = facts::lookup(asker, ages.site(), &urls, &Story::FACTS).await?;
 
     let mut gaps = [incomplete_facts(&traffic), pages.gaps.clone()].concat();
     let mut loading = Vec::new();

@@ -6,6 +6,7 @@ use crate::data::frames::measure::NO_ROW;
 use crate::query::partial::Partial;
 use crate::query::{Field, Predicate, Query};
 use smallvec::{SmallVec, smallvec};
+use std::borrow::Cow;
 use std::ops::Range;
 
 /// Size from which a batch of pairs is full. One event can have 2,601 pairs.
@@ -65,9 +66,9 @@ impl<'a> ListTargets<'a> {
             if let Some(kept) = targets {
                 pairs.targets.extend(&self.kept_targets[kept.start as usize..kept.end as usize]);
             } else {
-                pairs
-                    .targets
-                    .extend(keys(self.scan, *url, ids, out).iter().map(|key| out.row(self.step, key)));
+                let texts = self.scan.key_texts(*url, ids).map(|(text, _)| text);
+                let keys = item_keys(self.scan.query, texts, out);
+                pairs.targets.extend(keys.iter().map(|key| out.row(self.step, key)));
                 let start = self.kept_targets.len();
                 if start < MAX_KEPT_TARGETS {
                     self.kept_targets.extend(&pairs.targets[pairs.rows.len()..]);
@@ -83,13 +84,17 @@ impl<'a> ListTargets<'a> {
     }
 }
 
-/// Returns a key for each combination of items.
-fn keys(scan: &SiteScan<'_>, url: u32, ids: &[u32], out: &mut Partial) -> Vec<Ids> {
+/// Returns a key for each combination of items, given the text of each group.
+pub(crate) fn item_keys<'a>(
+    query: &Query,
+    texts: impl Iterator<Item = Cow<'a, str>>,
+    out: &mut Partial,
+) -> Vec<Ids> {
     let mut keys = vec![Ids::new()];
-    for (group, (text, _)) in scan.key_texts(url, ids).enumerate() {
-        let field = &scan.query.group_by[group];
+    for (group, text) in texts.enumerate() {
+        let field = &query.group_by[group];
         let items = field.list().map_or_else(|| smallvec![&*text], |list| list.groups(&text));
-        let items = items.into_iter().filter(|item| is_in_parts(scan.query, field, item));
+        let items = items.into_iter().filter(|item| is_in_parts(query, field, item));
         let ids: Ids = items.filter_map(|item| out.intern(group, item, hash_text(item))).collect();
         keys = keys
             .iter()

@@ -8,7 +8,7 @@
 use crate::data::time::EventTime;
 use std::ops::Range;
 
-/// Number of distinct pages.
+/// Number of distinct pages. Each includes the pages of the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PageCount {
     /// All pages.
@@ -46,11 +46,12 @@ impl PageCount {
         Self::parse(name.strip_prefix("count(")?.strip_suffix(')')?)
     }
 
-    pub(super) fn includes(self, published: Option<EventTime>, range: &Range<EventTime>) -> bool {
-        match self {
-            Self::Pages => true,
-            Self::Stories => published.is_some(),
-            Self::NewStories => published.is_some_and(|time| range.contains(&time)),
+    /// Returns the last of the counts that include a page.
+    pub(crate) fn narrowest(published: Option<EventTime>, range: &Range<EventTime>) -> Self {
+        match published {
+            None => Self::Pages,
+            Some(time) if range.contains(&time) => Self::NewStories,
+            Some(_) => Self::Stories,
         }
     }
 }

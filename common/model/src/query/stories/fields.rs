@@ -79,15 +79,20 @@ impl KnownPages {
     }
 }
 
-/// URLs whose facts an answer needs, by site.
+/// Facts that an answer needs, and their pages.
 #[derive(Debug, Default)]
-pub struct WantedPages(pub BTreeMap<String, BTreeSet<String>>);
+pub struct WantedPages {
+    /// The facts.
+    pub facts: BTreeSet<Fact>,
+    /// URLs by site.
+    pub urls: BTreeMap<String, BTreeSet<String>>,
+}
 
 impl WantedPages {
     pub(super) fn add(&mut self, site: &str, url: &str) {
-        let is_listed = self.0.get(site).is_some_and(|urls| urls.contains(url));
+        let is_listed = self.urls.get(site).is_some_and(|urls| urls.contains(url));
         if !is_listed && is_name(url) {
-            self.0.entry(site.to_owned()).or_default().insert(url.to_owned());
+            self.urls.entry(site.to_owned()).or_default().insert(url.to_owned());
         }
     }
 }

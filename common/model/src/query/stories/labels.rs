@@ -62,6 +62,7 @@ impl Labels {
     /// Returns the pages in the answer to [`rows`](Self::rows).
     pub fn pages(&self, answer: &v1::Answer) -> WantedPages {
         let mut pages = WantedPages::default();
+        pages.facts.extend(self.labels.iter().map(|label| label.field.fact));
         for row in &answer.rows {
             for label in &self.labels {
                 pages.add(self.site(row), text(row, label.page_column));

@@ -12,24 +12,21 @@ use crate::data::events::list::Items;
 use crate::data::frames::dictionary::hash_text;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW};
 use crate::data::schema::{Aggregate, Schema};
-use crate::data::web::story::date::Publication;
-use crate::pages::Fact;
+use crate::data::web::canonical::site_name;
+use crate::pages::{Fact, publication_time};
 use crate::query::answer::answer_within;
 use crate::query::answer::size::row_bytes;
 use crate::query::derived::DerivedQuery;
-use crate::query::partial::{Partial, TooManyRows};
+use crate::query::partial::{PAGE_BYTES, PageSet, Partial, TooManyRows, counted_hash};
 use crate::query::statistic::read;
 use crate::query::versus::add_open_bucket;
 use crate::query::{Field, Predicate, Query, Statistic, kind_filter_name};
 use smallvec::{SmallVec, smallvec};
-use std::collections::HashMap;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
 /// Merges between two reservations of memory.
 const MERGES_PER_CHECK: usize = 256;
-/// Memory that remembers a counted page.
-const COUNTED_PAGE_BYTES: usize = 32;
 
 type Key = SmallVec<[u32; 4]>;
 
@@ -123,10 +120,21 @@ impl Regrouping {
         }
     }
 
+    /// Returns true if the answer needs only the number of the pages, see [`Query::packs_pages`].
+    pub fn packs_pages(&self) -> bool {
+        let grouped = self.groups.iter().map(|group| group.source);
+        let mut sources = grouped.chain(self.conditions.iter().map(|(source, _)| *source));
+        self.url.is_some()
+            && sources
+                .all(|at| ![URL, Fact::PublishedAt.name()].contains(&self.by_page.group_by[at].as_str()))
+    }
+
     /// Adds the pages of these rows whose facts the answer needs.
     pub fn add_pages(&self, rows: &Partial, pages: &mut WantedPages) {
-        let grouped = self.groups.iter().filter(|group| group.fact.is_some()).map(|group| group.source);
-        for source in grouped.chain(self.conditions.iter().map(|(source, _)| *source)) {
+        let grouped = self.groups.iter().filter_map(|group| Some((group.source, group.fact?)));
+        let filtered = self.conditions.iter().map(|(source, condition)| (*source, condition.field));
+        for (source, field) in grouped.chain(filtered) {
+            pages.facts.insert(field.fact);
             for row in 0..rows.len() {
                 pages.add(self.site(rows, row), value(rows, source, row));
             }
@@ -197,7 +205,7 @@ impl Regrouping {
             }
         }
         reserve(merger.new_bytes)?;
-        Ok(merger.merged)
+        Ok(merger.finish())
     }
 
     /// Returns the values of a group in which a row counts. `value` is that of the group's source.
@@ -257,8 +265,8 @@ struct Merger<'a> {
     inputs: Vec<Option<usize>>,
     /// Columns of `merged` that count pages.
     counts: Vec<(usize, PageCount)>,
-    /// Counts that include a page, by merged row, site and URL. A page has a row for each of its times of publication.
-    counted: HashMap<[u32; 3], [bool; PageCount::ALL.len()]>,
+    /// By row of `merged`, if pages are counted.
+    pages: Vec<PageSet>,
     /// Memory that is not reserved yet.
     new_bytes: usize,
 }
@@ -277,7 +285,7 @@ impl<'a> Merger<'a> {
             );
             counts.extend(PageCount::from_stand_in(&column.name).map(|count| (at, count)));
         }
-        Self { plan, source: rows.partial, merged, inputs, counts, counted: HashMap::new(), new_bytes: 0 }
+        Self { plan, source: rows.partial, merged, inputs, counts, pages: Vec::new(), new_bytes: 0 }
     }
 
     fn add(&mut self, row: usize, key: &[u32]) -> Result<(), TooManyRows> {
@@ -296,32 +304,35 @@ impl<'a> Merger<'a> {
             column.merge_entries(&self.source.measures[input], &[row as u32], &[target]);
             self.new_bytes += sketch_bytes(column, target).saturating_sub(bytes_before);
         }
-        self.count_page(row, target);
+        self.add_pages(row, target);
         Ok(())
     }
 
-    fn count_page(&mut self, row: usize, target: u32) {
-        let source = self.source;
-        let Some(url) = self.plan.url else { return };
+    fn add_pages(&mut self, row: usize, target: u32) {
+        let Self { plan, source, .. } = *self;
+        let Some(url) = plan.url.map(|group| value(source, group, row)) else { return };
+        self.pages.resize_with(self.merged.len(), PageSet::default);
+        let pages = &mut self.pages[target as usize];
+        let before = pages.len();
+        if let Some(packed) = source.packed_pages(row) {
+            pages.merge(packed);
+        }
         // Files and errors have rows too, but no views.
-        if read(&source.measures[0], row, Statistic::Count) == Some(Kind::Integer(0)) {
-            return;
+        if !url.is_empty() && read(&source.measures[0], row, Statistic::Count) != Some(Kind::Integer(0)) {
+            let published = plan.published_at.and_then(|group| publication_time(value(source, group, row)));
+            let hash = counted_hash(&site_name(plan.site(source, row)), url);
+            pages.insert(hash, PageCount::narrowest(published, &plan.query.range()));
         }
-        let site = self.plan.site.map_or(0, |group| source.groups[group].ids[row]);
-        let counted = self.counted.entry([target, site, source.groups[url].ids[row]]).or_default();
-        self.new_bytes += COUNTED_PAGE_BYTES;
-        let written =
-            self.plan.published_at.map(|group| value(source, group, row)).filter(|text| !text.is_empty());
-        let published = written.and_then(Publication::parse).map(Publication::time);
-        for (&(column, count), is_counted) in self.counts.iter().zip(counted) {
-            if !*is_counted
-                && count.includes(published, &self.plan.query.range())
-                && let MeasureColumn::Integers(pages) = &mut self.merged.measures[column]
-            {
-                pages[target as usize] += 1;
-                *is_counted = true;
-            }
+        self.new_bytes += (pages.len() - before) * PAGE_BYTES;
+    }
+
+    fn finish(mut self) -> Partial {
+        for (column, count) in self.counts {
+            let numbers = self.pages.iter().map(|pages| pages.count(count));
+            self.merged.measures[column] = MeasureColumn::Integers(numbers.collect());
         }
+        self.merged.fit_measures();
+        self.merged
     }
 }
 

@@ -66,6 +66,7 @@ impl Selection {
     /// Returns the candidates.
     pub fn pages(&self) -> WantedPages {
         let mut pages = WantedPages::default();
+        pages.facts.extend(self.conditions.iter().map(|condition| condition.field.fact));
         for url in &self.candidates {
             pages.add(&self.site, url);
         }

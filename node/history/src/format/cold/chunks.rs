@@ -60,8 +60,10 @@ impl ColdPlan {
     fn page_parts(&self, names: PageNames, summary: &SummaryPlace) -> Vec<FieldPart> {
         let mut parts = match names {
             PageNames::All => vec![FieldPart::Texts],
-            PageNames::Listed if !summary.has_salts => vec![FieldPart::Hashes],
-            PageNames::Listed => vec![FieldPart::Hashes, FieldPart::NamedKeys, FieldPart::Names],
+            PageNames::Listed | PageNames::Salted if !summary.has_salts => vec![FieldPart::Hashes],
+            PageNames::Listed | PageNames::Salted => {
+                vec![FieldPart::Hashes, FieldPart::NamedKeys, FieldPart::Names]
+            }
             PageNames::Largest => vec![FieldPart::NamedKeys, FieldPart::Names],
             PageNames::LargestOrAll => vec![FieldPart::NamedKeys, FieldPart::Names, FieldPart::Texts],
         };

@@ -180,6 +180,7 @@ fn summary_requests(schema: &Schema) -> Vec<ColdRequest> {
         },
         ColdRequest { shards: Some(shards), ..ranking.clone() },
         ColdRequest { pages: pages.clone(), spans: days, ..ranking.clone() },
+        ColdRequest { packs_pages: true, ..by_url.clone() },
         ColdRequest { pages, ..by_url.clone() },
         ranking,
         by_url,

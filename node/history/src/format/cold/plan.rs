@@ -46,6 +46,8 @@ pub(super) enum PageNames {
     LargestOrAll,
     /// Those that the request lists, if it names the URL at all.
     Listed,
+    /// No others: the request only counts them.
+    Salted,
 }
 
 /// Use of a section's summary.
@@ -181,6 +183,7 @@ impl ColdPlan {
             Some(url) if span.is_some() && ranks_named && url.predicates.is_empty() => {
                 PageNames::LargestOrAll
             }
+            Some(url) if url.predicates.is_empty() && self.counts_stored_hashes() => PageNames::Salted,
             Some(_) => PageNames::All,
         };
         SectionPlan {
@@ -190,6 +193,21 @@ impl ColdPlan {
             is_unsalted: !summary.has_salts,
             has_disjoint_keys: false,
         }
+    }
+
+    /// Returns true if pages become lists. Later filters and cutoffs apply only to rows, so the table must have all that the request names.
+    pub(super) fn packs_pages(&self) -> bool {
+        let request = &self.request;
+        request.packs_pages
+            && request.value_limit.is_none()
+            && self.measures.len() == request.measures.len()
+            && self.fields.len() == 1 + request.dimensions().len()
+    }
+
+    /// Returns true if the hashes of a summary identify the packed pages. Those of another spelling of the site would differ.
+    fn counts_stored_hashes(&self) -> bool {
+        let mut spellings = self.sites.iter().map(|&site| self.footer.site(site).name.as_str());
+        self.packs_pages() && spellings.all(|spelling| site_name(spelling) == spelling)
     }
 
     pub(super) fn predicates(&self, field: usize) -> &[Predicate] {

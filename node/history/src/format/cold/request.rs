@@ -66,6 +66,8 @@ pub struct ColdRequest {
     pub shares_totals: bool,
     /// Keeps only this many pages of each site and span, the largest by the first measure, and all salted ones. Rows must differ only in their pages.
     pub first_pages: Option<usize>,
+    /// Allows [lists](super::ColdRows::page_lists) in the place of the rows of pages.
+    pub packs_pages: bool,
     /// Limit on values. If set, each span is one bucket, and its frame takes part in the limit like that of a commit.
     pub value_limit: Option<u32>,
 }
@@ -89,6 +91,7 @@ impl ColdRequest {
             shards: None,
             shares_totals: false,
             first_pages: None,
+            packs_pages: query.packs_pages,
             value_limit: None,
         }
     }
@@ -168,6 +171,7 @@ impl ColdRequest {
             shards: None,
             shares_totals: false,
             first_pages: None,
+            packs_pages: false,
             value_limit: None,
         }
     }

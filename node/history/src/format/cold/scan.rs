@@ -29,7 +29,7 @@ use tidemark_model::data::hot_keys::unsalted_url;
 use tidemark_model::data::rows::builder::{FrameBuilder, TextList as _};
 use tidemark_model::data::schema::{Aggregate, Measure, Schema, is_ad_hoc};
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::partial::PartialFacts;
+use tidemark_model::query::partial::{PageList, PartialFacts};
 use tidemark_proto::v1::Cause;
 
 /// Rows of a cold table.
@@ -43,13 +43,16 @@ pub struct ColdRows {
     pub left_out: BTreeMap<BucketStart, u64>,
     /// URLs with salted pages, which a filter may have removed from the frames. Other shards can still have rows of these URLs.
     pub salted_urls: BTreeSet<String>,
+    /// Pages that have no rows of their own (see [`packs_pages`](super::ColdRequest::packs_pages)).
+    pub page_lists: Vec<PageList>,
 }
 
 impl ColdRows {
     /// Estimates the size on the heap, for caches.
     pub fn heap_bytes(&self) -> usize {
         let frames = self.frames.iter().map(|frame| frame.heap_bytes() + size_of::<Frame>());
-        frames.chain(self.salted_urls.iter().map(|url| url.len() + size_of::<String>())).sum()
+        let lists = self.page_lists.iter().map(PageList::bytes);
+        frames.chain(lists).chain(self.salted_urls.iter().map(|url| url.len() + size_of::<String>())).sum()
     }
 }
 
@@ -264,6 +267,9 @@ impl SiteScan<'_, '_> {
             && self.section.index.slices.iter().any(|slice| plan.reads_events(slice))
         {
             self.note_salted_urls(&mut output.rows.salted_urls)?;
+        }
+        if plan.packs_pages() && !self.state.rows.is_empty() {
+            self.pack_pages(output)?;
         }
         plan.allowed(output.frames_memory.add(self.state.rows.bytes_in_frames()))?;
         self.move_rows(&mut output.frames)

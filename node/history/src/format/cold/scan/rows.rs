@@ -3,6 +3,8 @@
 //! Owns: finding the row of a span and a key, and the measures of the rows.
 //! Does not own: merging rows with equal keys, which the builder of frames does.
 
+mod packing;
+
 use super::texts::KnownTexts;
 use crate::format::cold::plan::ColdPlan;
 use foldhash::fast::RandomState;

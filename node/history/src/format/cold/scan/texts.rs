@@ -89,7 +89,7 @@ impl SiteScan<'_, '_> {
         }
         let index = Arc::clone(&self.section.index);
         let pages = match (field, self.section_plan.names, &index.summary) {
-            (URL, PageNames::Listed, Some(summary)) => self.listed_pages(summary)?,
+            (URL, PageNames::Listed | PageNames::Salted, Some(summary)) => self.listed_pages(summary)?,
             (URL, PageNames::Largest | PageNames::LargestOrAll, Some(summary)) => {
                 let (positions, names) = self.section.named_pages(summary)?;
                 KnownTexts::with_positions(positions, names, summary)

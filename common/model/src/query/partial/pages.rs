@@ -1,0 +1,271 @@
+//! Packed pages: sets of hashes in the place of a row for each page, for queries that only count pages.
+//!
+//! Owns: the sets, their rows in a partial, and their encoding.
+//! Does not own: the lists of a cold table (`tidemark-history`), the counts of an answer (`stories::regroup`).
+//!
+//! A page may be in a set and have a row, too. So each source and each node can choose its form. Among a million pages, two have the same hash
+//! in one count of ten million.
+
+use super::{MAX_PARTIAL_ROWS, Partial};
+use crate::data::allowance::Stopped;
+use crate::data::blocks::hot_keys::url_of;
+use crate::data::blocks::sharding::page_hash;
+use crate::data::frames::dictionary::mix;
+use crate::data::frames::measure::NO_ROW;
+use crate::data::schema::Aggregate;
+use crate::data::time::{BucketStart, EventTime};
+use crate::query::scan::item_keys;
+use crate::query::stories::counts::PageCount;
+use crate::query::{Field, Query};
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use tidemark_proto::v1;
+
+/// Bits of an entry that hold its [`PageCount`].
+const COUNT_BITS: u64 = 0b11;
+/// Memory of a page in a set, whose table can be half empty.
+pub(crate) const PAGE_BYTES: usize = 20;
+const SET_BYTES: usize = 128;
+const MINUTE_MS: i64 = 60_000;
+const UNPUBLISHED: i32 = i32::MIN;
+
+/// Returns the hash by which a page is counted. The site must be a name, and not another spelling.
+pub fn counted_hash(site: &str, page: &str) -> u64 {
+    page_hash(site, url_of(page))
+}
+
+/// Pages with the same time and groups. It depends on no range, so that a cached list outlasts a range that moves.
+#[derive(Clone, Debug)]
+pub struct PageList {
+    start: BucketStart,
+    groups: Vec<(Field, String)>,
+    hashes: Vec<u64>,
+    /// Minutes since the Unix epoch. Ranges are whole minutes.
+    published: Vec<i32>,
+}
+
+impl PageList {
+    /// Starts a list with room for some pages. Groups that it does not name are empty.
+    pub fn new(start: BucketStart, groups: Vec<(Field, String)>, pages: usize) -> Self {
+        Self { start, groups, hashes: Vec::with_capacity(pages), published: Vec::with_capacity(pages) }
+    }
+
+    /// Adds a page by its [`counted_hash`]. It may be listed already.
+    #[inline]
+    pub fn push(&mut self, hash: u64, published: Option<EventTime>) {
+        self.hashes.push(hash);
+        self.published
+            .push(published.map_or(UNPUBLISHED, |time| time.as_unix_ms().div_euclid(MINUTE_MS) as i32));
+    }
+
+    /// Estimates the size in memory.
+    pub fn bytes(&self) -> usize {
+        let groups = self.groups.iter().map(|(field, value)| field.name().len() + value.len());
+        size_of::<Self>()
+            + size_of_val(self.groups.as_slice())
+            + groups.sum::<usize>()
+            + self.hashes.capacity() * (size_of::<u64>() + size_of::<i32>())
+    }
+
+    fn value(&self, field: &Field) -> &str {
+        self.groups.iter().find(|(named, _)| named == field).map_or("", |(_, value)| value.as_str())
+    }
+
+    fn entries(&self, query: &Query) -> Vec<u64> {
+        let range = query.range();
+        let entries = self.hashes.iter().zip(&self.published).map(|(&hash, &minute)| {
+            let time =
+                (minute != UNPUBLISHED).then(|| EventTime::from_unix_ms(i64::from(minute) * MINUTE_MS));
+            entry(hash, PageCount::narrowest(time, &range))
+        });
+        entries.collect()
+    }
+}
+
+fn entry(hash: u64, count: PageCount) -> u64 {
+    (hash & !COUNT_BITS) | count as u64
+}
+
+/// Distinct pages, each with the narrowest count that includes it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PageSet(HashTable<u64>);
+
+impl PageSet {
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn insert(&mut self, hash: u64, count: PageCount) {
+        self.extend(std::iter::once(entry(hash, count)));
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.extend(other.entries());
+    }
+
+    pub(crate) fn count(&self, count: PageCount) -> u64 {
+        self.entries().filter(|entry| (entry & COUNT_BITS) >= count as u64).count() as u64
+    }
+
+    fn entries(&self) -> impl ExactSizeIterator<Item = u64> {
+        self.0.iter().copied()
+    }
+
+    fn extend(&mut self, entries: impl ExactSizeIterator<Item = u64>) {
+        self.0.reserve(entries.len().saturating_sub(self.len()), slot_hash);
+        for new in entries {
+            match self.0.entry(slot_hash(&new), |known| (known ^ new) <= COUNT_BITS, slot_hash) {
+                Entry::Occupied(known) => {
+                    let known = known.into_mut();
+                    *known = new.max(*known);
+                }
+                Entry::Vacant(vacant) => {
+                    vacant.insert(new);
+                }
+            }
+        }
+    }
+}
+
+/// The top bits of a page's hash are its shard, so they hardly differ on one node.
+fn slot_hash(entry: &u64) -> u64 {
+    mix(entry | COUNT_BITS)
+}
+
+/// Sets of a partial, by row.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PackedPages {
+    sets: BTreeMap<u32, PageSet>,
+    /// Pages in all sets. They have the limit of the rows that they stand for.
+    len: usize,
+}
+
+impl PackedPages {
+    pub(super) fn is_empty(&self) -> bool {
+        self.sets.is_empty()
+    }
+
+    pub(super) fn to_wire(&self) -> Vec<v1::PageSet> {
+        self.sets.iter().map(|(&row, set)| v1::PageSet { row, pages: set.entries().collect() }).collect()
+    }
+}
+
+impl Query {
+    /// Returns true if no node may drop a row, because the coordinator regroups all of them.
+    pub fn needs_all_rows(&self) -> bool {
+        self.has_spread_urls && self.is_part()
+    }
+
+    /// Returns true if the query can have [`packs_pages`](Self::packs_pages).
+    pub fn can_pack_pages(&self) -> bool {
+        self.needs_all_rows()
+            && self.group_by.contains(&Field::Url)
+            && self.versus.is_none()
+            && !self.has_minute_steps()
+            && matches!(self.columns[0].aggregate, Aggregate::Count | Aggregate::Sum(_) | Aggregate::Unique)
+    }
+}
+
+impl Partial {
+    /// Adds the pages of lists to their rows. If memory is refused, the partial is over the limit.
+    pub fn add_page_lists(&mut self, lists: &[PageList], query: &Query) {
+        'lists: for list in lists {
+            let step = query.step_of(list.start.time());
+            let entries = list.entries(query);
+            let texts = query.group_by.iter().map(|field| Cow::Borrowed(list.value(field)));
+            for key in item_keys(query, texts, self) {
+                let row = self.row(step, &key);
+                if self.add_pages(row, entries.iter().copied()).is_err() {
+                    break 'lists;
+                }
+            }
+        }
+        self.fit_measures();
+    }
+
+    pub(crate) fn packed_pages(&self, row: usize) -> Option<&PageSet> {
+        self.pages.sets.get(&(row as u32))
+    }
+
+    /// `rows` has the own row for each one of `other`.
+    pub(super) fn merge_pages(&mut self, other: &Self, rows: &[u32]) -> Result<(), Stopped> {
+        for (&row, set) in &other.pages.sets {
+            self.add_pages(rows[row as usize], set.entries())?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn read_pages(&mut self, sets: Vec<v1::PageSet>, query: &Query) -> Option<()> {
+        for v1::PageSet { row, pages } in sets {
+            if !query.packs_pages || row as usize >= self.len() {
+                return None;
+            }
+            self.add_pages(row, pages.into_iter()).ok()?;
+        }
+        Some(())
+    }
+
+    fn add_pages(&mut self, row: u32, entries: impl ExactSizeIterator<Item = u64>) -> Result<(), Stopped> {
+        if row == NO_ROW {
+            return Err(Stopped);
+        }
+        let set = self.pages.sets.entry(row).or_default();
+        let before = set.len();
+        set.extend(entries);
+        let added = set.len() - before;
+        self.pages.len += added;
+        if self.pages.len > MAX_PARTIAL_ROWS {
+            self.over_limit = true;
+            return Err(Stopped);
+        }
+        self.memory.add(added * PAGE_BYTES + if before == 0 { SET_BYTES } else { 0 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::schema::Schema;
+    use std::ops::Range;
+
+    fn query() -> Query {
+        let wire = v1::Query { site: "a.example".into(), group_by: vec!["url".into()], ..Default::default() };
+        let now = EventTime::from_unix_ms(1_700_000_000_000);
+        Query { packs_pages: true, ..Query::parse(&wire, &Schema::default(), now).unwrap() }
+    }
+
+    fn packed(pages: Range<u64>, published: Option<EventTime>) -> Partial {
+        let query = query();
+        let mut list = PageList::new(BucketStart::containing(query.from), Vec::new(), 0);
+        for page in pages {
+            list.push(page << 2, published);
+        }
+        let mut partial = Partial::new(&query);
+        partial.add_page_lists(&[list], &query);
+        partial
+    }
+
+    #[test]
+    fn a_page_of_several_partials_counts_once_with_its_narrowest_count() {
+        let query = query();
+        let just_before = EventTime::from_unix_ms(query.from.as_unix_ms() - 1);
+        let mut all = packed(0..2, Some(query.from));
+        all.merge_all(&[packed(0..9, None), packed(1..4, Some(just_before)), packed(4..5, Some(query.to))]);
+        let mut wire = all.to_wire();
+        let received = Partial::from_wire(wire.clone(), &query).unwrap();
+        assert_eq!(PageCount::ALL.map(|count| received.packed_pages(0).unwrap().count(count)), [9, 5, 2]);
+        wire.page_sets[0].row = 1;
+        assert!(Partial::from_wire(wire, &query).is_none());
+    }
+
+    #[test]
+    fn packed_pages_have_the_limit_of_rows() {
+        let mut all = packed(1..MAX_PARTIAL_ROWS as u64 + 1, None);
+        all.merge(&packed(1..2, None));
+        assert!(!all.is_over_limit());
+        all.merge(&packed(0..1, None));
+        assert!(all.is_over_limit());
+    }
+}
