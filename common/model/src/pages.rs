@@ -14,6 +14,7 @@ pub use question::{FactSource, Question};
 pub use search::{Days, Finding, Search};
 
 use crate::data::events::list::ListDimension;
+use crate::data::events::timestamp::parse_plain_utc;
 use crate::data::frames::cardinality::OTHER;
 use crate::data::time::EventTime;
 use crate::data::web::story::date::Publication;
@@ -119,6 +120,12 @@ impl<'a> FromIterator<(Fact, &'a str)> for PageFacts {
 
 /// Reads a stored time of publication.
 pub fn publication_time(text: &str) -> Option<EventTime> {
+    // A count of a year's stories reads millions, nearly all in the form that an edge writes.
+    if text.starts_with("20")
+        && let Some(ms) = parse_plain_utc(text.as_bytes())
+    {
+        return Some(EventTime::from_unix_ms(ms));
+    }
     // The parser would try all its forms on these.
     if is_name(text) { Publication::parse(text).map(Publication::time) } else { None }
 }

@@ -9,7 +9,8 @@ use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::hot_keys::HotKeySplitting;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::pages::{Days, Fact, FactSource, Finding, PageFacts, Search};
+use tidemark_model::data::story::date::Publication;
+use tidemark_model::pages::{Days, Fact, FactSource, Finding, PageFacts, Search, publication_time};
 use tidemark_model::query::{Field, MAX_FILTER_VALUES, Predicate, Query};
 use tidemark_proto::v1;
 
@@ -266,6 +267,11 @@ fn any_views() -> impl Strategy<Value = Vec<Views<'static>>> {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
+
+    #[test]
+    fn a_stored_time_reads_as_a_written_one(text in "2[02][0-9]{2}-(0[0-9]|1[0-3])-(0[01]|2[89]|3[0-2])T[02][034]:[056][09]:[056]0Z") {
+        prop_assert_eq!(publication_time(&text), Publication::parse(&text).map(Publication::time));
+    }
 
     #[test]
     fn facts_depend_neither_on_other_pages_nor_on_a_cached_past(own in any_views(), other in any_views()) {

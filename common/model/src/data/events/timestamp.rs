@@ -60,6 +60,22 @@ fn parse_rfc_3339(text: &[u8]) -> Option<i64> {
     Some(jiff::tz::TimeZone::UTC.to_timestamp(local).ok()?.as_millisecond())
 }
 
+/// Parses exactly the form `2024-03-12T10:00:00Z`, without the general parser.
+pub(crate) fn parse_plain_utc(text: &[u8]) -> Option<i64> {
+    const SHAPE: &[u8; 20] = b"0000-00-00T00:00:00Z";
+    let text: &[u8; 20] = text.try_into().ok()?;
+    if text.map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }) != *SHAPE {
+        return None;
+    }
+    let [century, year, month, day, hour, minute, second] =
+        [0_usize, 2, 5, 8, 11, 14, 17].map(|at| i64::from((text[at] - b'0') * 10 + (text[at + 1] - b'0')));
+    let year = century * 100 + year;
+    jiff::civil::Date::new(year as i16, month as i8, day as i8).ok()?;
+    let days = days_before_month(year, month as usize - 1) + day - 1;
+    (hour < 24 && minute < 60 && second < 60)
+        .then(|| (((days * 24 + hour) * 60 + minute) * 60 + second) * 1_000)
+}
+
 /// Parses RFC 3339 with a sign and six digits for the year, as JavaScript writes years after 9999: `+010026-12-21T02:30:00Z`.
 fn parse_far_year(text: &[u8]) -> Option<i64> {
     let (year, rest) = std::str::from_utf8(text).ok()?.split_at_checked(7)?;
