@@ -43,6 +43,8 @@ export interface Options extends Page {
 
 /** Content of an event of your own. */
 export interface EventDetails {
+  /** Id of an order. Events with the same kind and id count once. */
+  id?: string | number;
   /** Page of the event. Default: the current one. */
   url?: string;
   /** Texts to filter and group by. */

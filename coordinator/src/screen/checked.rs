@@ -7,7 +7,7 @@
 
 use super::references::{self, Reference};
 use super::repeats::Repeats;
-use super::{Asker, ScreenService, add_gaps, goals, usual};
+use super::{Asker, ScreenService, add_gaps, goals, is_lasting, revenue, usual};
 use crate::admission::{Held, rows_bytes, run_in_place};
 use crate::query::link_scope::{LinkQuery, LinkScope, redact_error};
 use crate::query::{AnswerError, RefreshCache, has_long_range, request_bytes, stand_in};
@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_model::query::SiteSelection;
 use tidemark_model::usual::USUAL;
+use tidemark_model::query::stories::codes::has_odd_codes;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 
@@ -83,6 +84,15 @@ impl CheckedQuery {
         let is_long = parsed.is_part() || (self.is_in_screen && self.is_long);
         let timeout = if is_long { asker.long_timeout() } else { asker.timeout() };
         let answer = asker.service().answer_plain(asker.job(), &self.wire, parsed, timeout).await?;
+        self.finish_direct(asker, answer).await
+    }
+
+    /// Finishes an answer of the nodes. The few with refunds or odd codes need the layers after all.
+    async fn finish_direct(&self, asker: &Asker, mut answer: Held<v1::Answer>) -> Result<Held<v1::Answer>, AnswerError> {
+        if (self.is_in_screen && has_odd_codes(&self.wire, &answer.value)) || revenue::may_have_refunds(asker, &self.wire, &mut answer.value).await? {
+            drop(answer);
+            return Box::pin(self.compose(asker, &[])).await;
+        }
         self.finish(asker, &self.wire, answer).await
     }
 
@@ -176,8 +186,9 @@ impl LiveQuery {
             asker.service().refresh::<v1::Answer>(asker.job(), query, parsed, &mut self.cache).await?;
         let Some(answer) = refreshed else { return Ok(None) };
         asker.poll_unless_lasting(answer.value.facts.as_ref());
-        let answer = self.checked.finish(asker, query, answer).await?;
-        let has_further_queries = self.checked.link_scope.is_some() || !query.versus.is_empty();
+        let was_lasting = answer.value.facts.as_ref().is_some_and(is_lasting);
+        let answer = self.checked.finish_direct(asker, answer).await?;
+        let has_further_queries = was_lasting || self.checked.link_scope.is_some() || !query.versus.is_empty();
         if has_further_queries && self.repeats.needs_polling.load(Ordering::Relaxed) {
             // The next attempt can give more rows or facts from the same partials.
             self.cache.forget_answer();

@@ -3,7 +3,7 @@
 //! Owns: fetching a site's goals, and the order of the queries for conversions and for all visitors.
 //! Does not own: these queries, the numbers and the hints (`tidemark_model::query::stories`).
 
-use super::{Asker, add_gaps, pages};
+use super::{Asker, add_gaps, pages, revenue};
 use crate::admission::run_in_place;
 use crate::cluster::notes::exchange_goals;
 use crate::query::AnswerError;
@@ -18,6 +18,7 @@ use tidemark_model::query::stories::conversions::Conversions;
 use tidemark_model::query::stories::goal::GoalQuery;
 use tidemark_model::query::stories::hints::hints;
 use tidemark_model::query::stories::reach::Reach;
+use tidemark_model::query::stories::revenue::NetRevenue;
 use tidemark_proto::v1;
 use tokio::time::timeout_at;
 use tonic::Code;
@@ -25,7 +26,7 @@ use tonic::Code;
 /// Answers a query that may name a goal.
 pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
     let Some(asked) = GoalQuery::parse(query, asker.schema())? else {
-        return pages::answer(asker, query).await;
+        return revenue::answer(asker, query, NetRevenue::for_query(query, asker.schema())).await;
     };
     let site = asker.parse(query)?.site;
     let goals = site_goals(asker, site.name()).await?;
@@ -34,7 +35,8 @@ pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answe
 
     // Both sides of the rate come from one snapshot.
     let reaching = plan.reach.as_ref().and_then(Reach::all_groups).map(|query| pages::answer(asker, query));
-    let (answer, all_groups) = tokio::join!(pages::answer(asker, &plan.events), OptionFuture::from(reaching));
+    let converting = revenue::answer(asker, &plan.events, plan.net_revenue(goal, &goals, asker.schema()));
+    let (answer, all_groups) = tokio::join!(converting, OptionFuture::from(reaching));
     let mut answer = answer?;
     if plan.needs_all_rows() && is_truncated(&answer) {
         let message =

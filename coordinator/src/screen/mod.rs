@@ -4,8 +4,8 @@
 //! Does not own: plain queries, which nodes understand (`crate::query`), the times at which a screen is repeated (`crate::live`).
 //!
 //! ```text
-//! once, live --> checked --> usual --> goals --> pages --> asker --> nodes
-//!                   '--> references                '--> facts  '--> past
+//! once, live --> checked --> usual --> goals --> revenue --> pages --> asker --> nodes
+//!                   '--> references                            '--> facts  '--> past
 //! ```
 //!
 //! Each layer passes on the queries that do not concern it, and may ask the next one many times.
@@ -19,6 +19,7 @@ mod pages;
 mod past;
 mod references;
 mod repeats;
+mod revenue;
 mod stamps;
 mod usual;
 

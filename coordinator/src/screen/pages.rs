@@ -13,6 +13,7 @@ use tidemark_model::query::stories::fields::{KnownPages, WantedPages};
 use tidemark_model::query::stories::labels::Labels;
 use tidemark_model::query::stories::regroup::{PageRows, Regrouping};
 use tidemark_model::query::stories::selection::Selection;
+use tidemark_model::query::stories::codes::has_odd_codes;
 use tidemark_proto::v1;
 
 /// Rough size of a row by page. It decides whether the rows are merged on another thread.
@@ -27,7 +28,7 @@ pub(super) fn answer<'a>(
 ) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
     Box::pin(async move {
         if stand_in(query, asker.schema())?.is_none() {
-            return asker.ask(query).await;
+            return ask_plain(asker, query).await;
         }
         let parsed = asker.parse(query)?;
         let Some(labels) = Labels::split(query, &parsed.site) else {
@@ -43,6 +44,16 @@ pub(super) fn answer<'a>(
     })
 }
 
+/// Answers a plain query, with one row for all spellings of a code.
+async fn ask_plain(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
+    let answer = asker.ask(query).await?;
+    if !has_odd_codes(query, &answer) {
+        return Ok(answer);
+    }
+    let plan = Regrouping::plan(query, query, asker.parse(query)?, asker.schema());
+    regroup(asker, plan).await
+}
+
 async fn select_and_regroup(
     asker: &Asker,
     mut query: v1::Query,
@@ -54,7 +65,7 @@ async fn select_and_regroup(
             let plan = Regrouping::plan(&query, &plain, asker.parse(&plain)?, asker.schema());
             regroup(asker, plan).await?
         }
-        None => asker.ask(&query).await?,
+        None => ask_plain(asker, &query).await?,
     };
     for gap in &gaps {
         add_gaps(&mut answer, gap);

@@ -5,6 +5,7 @@ mod admission;
 mod as_sent;
 mod counting;
 mod invalid;
+mod orders;
 mod real_pages;
 mod rig;
 mod serving;

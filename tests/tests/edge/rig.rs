@@ -74,7 +74,7 @@ impl TestEdge {
             clock: clock.clone(),
             port: tidemark_server::net::port::Port::Listener(TcpListener::bind("127.0.0.1:0").await.unwrap()),
             connect: Arc::new(Dialer::default()),
-            producer: ProducerId::from_u128(7),
+            producer: ProducerId::from_u128(if cluster.is_some() { 7 } else { 8 }),
             entropy: Arc::new(|bytes| {
                 bytes.fill(7);
                 Ok(())

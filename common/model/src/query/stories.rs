@@ -6,6 +6,7 @@
 //! The facts of pages ([`fields`]) take up to three steps, from the cheapest: [`labels`] for the pages that an answer lists, a [`selection`] of pages
 //! in the place of a filter, and [`regroup`] for the rest. A [`goal`] needs its [`conversions`], and the visitors whom it could [`reach`].
 
+pub mod codes;
 pub mod conversions;
 pub mod counts;
 pub mod fields;
@@ -14,11 +15,14 @@ pub mod hints;
 pub mod labels;
 pub mod reach;
 pub mod regroup;
+pub mod revenue;
 pub mod selection;
 
-use super::{MAX_PART_LIMIT, QueryError, split_ratio};
+use super::derived::Formula;
+use super::{DEFAULT_LIMIT, MAX_PART_LIMIT, QueryError, split_ratio, split_statistic};
 use crate::data::excerpt::quoted;
-use crate::data::time::Granularity;
+use crate::data::schema::Schema;
+use crate::data::time::{EventTime, Granularity};
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -100,10 +104,40 @@ fn integer(row: &v1::Row, column: usize) -> Option<u64> {
     }
 }
 
-fn is_above_zero(value: &v1::Value) -> bool {
+/// Returns true for a count or sum, which is 0 without events.
+fn has_zero(measure: &str, schema: &Schema) -> bool {
+    Formula::parse(measure, schema).is_none() && split_statistic(measure).1.is_none()
+}
+
+fn is_nonzero(value: &v1::Value) -> bool {
+    rank(value).is_normal()
+}
+
+fn rank(value: &v1::Value) -> f64 {
     match value.kind {
-        Some(Kind::Integer(integer)) => integer > 0,
-        Some(Kind::Number(number)) => number > 0.0,
-        Some(Kind::Text(_)) | None => false,
+        Some(Kind::Integer(integer)) => integer as f64,
+        Some(Kind::Number(number)) => number,
+        Some(Kind::Text(_)) | None => f64::NEG_INFINITY,
     }
+}
+
+fn row_limit(query: &v1::Query) -> usize {
+    if query.limit == 0 { DEFAULT_LIMIT } else { query.limit as usize }
+}
+
+/// Orders rows by a measure that nodes do not know, and cuts each time step.
+fn order_and_limit(query: &v1::Query, rows: &mut Vec<v1::Row>, facts: &mut v1::Facts) {
+    let limit = row_limit(query);
+    let order = first_group(query) + query.group_by.len() + order_position(query).unwrap_or(0);
+    let has_steps = first_group(query) > 0;
+    let mut all = std::mem::take(rows);
+    if has_steps {
+        all.sort_by_cached_key(|row| EventTime::parse_rfc3339(text(row, 0)).ok());
+    }
+    for step in all.chunk_by_mut(|a, b| !has_steps || text(a, 0) == text(b, 0)) {
+        step.sort_by(|a, b| rank(&b.values[order]).total_cmp(&rank(&a.values[order])));
+        facts.truncated |= step.len() > limit;
+        rows.extend(step.iter_mut().take(limit).map(std::mem::take));
+    }
+    facts.limit = limit as u32;
 }

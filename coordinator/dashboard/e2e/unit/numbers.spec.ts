@@ -11,6 +11,7 @@ import { publicationOf } from "../../src/text/names";
 import { authorRows } from "../../src/views/authors/queries";
 import { CONVERSIONS, CONVERTING, REVENUE } from "../../src/views/goals/goal";
 import { formatMoney } from "../../src/views/goals/money";
+import { patternOf } from "../../src/views/goals/patterns";
 import { goalRows } from "../../src/views/goals/rows";
 
 function answer(columns: string[], rows: Cell[][], facts: object = {}): Answer {
@@ -150,4 +151,24 @@ test("an amount stays short with many currencies and digits", () => {
   ]);
   expect(formatMoney(money)).toBe("£0.01 + €1B + $999,999,999.99");
   expect(formatMoney(money.set("JPY", 2))).toBe("€1B + $999,999,999.99 + ¥2 + 1 more");
+});
+
+test("the picker replaces the key of an order by a star", () => {
+  for (const [url, pattern] of [
+    ["/checkout/order-received/1013", "/checkout/order-received/*"],
+    ["/checkout/order-received/8301/?key=wc_order_x7Kq", "/checkout/order-received/*"],
+    ["/checkouts/c/9f86d081884c7d65/thank_you", "/checkouts/c/*/thank_you"],
+    ["/thanks?order=A-17", "/thanks?order=*"],
+    ["/thanks", undefined],
+    ["/17", undefined],
+  ] as const)
+    expect(patternOf(url)).toBe(pattern);
+});
+
+test("a source with a refund and no sale has a row", () => {
+  const answers = {
+    sources: answer(["source", CONVERSIONS], [["Google", 2]]),
+    "sources.revenue": answer(["source", "currency", REVENUE], [["Google", "EUR", 1980], ["", "EUR", -990]]),
+  };
+  expect(goalRows(answers, "sources", "source").map((row) => formatMoney(row.revenue))).toEqual(["€19.80", "-€9.90"]);
 });

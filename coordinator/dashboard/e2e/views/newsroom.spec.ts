@@ -249,6 +249,22 @@ test("an editor picks a page or an event as a goal, sees it live, and removes it
   await expect(page.getByTestId("total-conversions")).toHaveText("7");
 });
 
+test("the picker suggests a pattern for the confirmations of a shop", async ({ page }) => {
+  const site = "store.example";
+  await cluster.send([
+    { site, url: "/checkout/order-received/1013", dimensions: { country: "DE" } },
+    { site, url: "/checkout/order-received/1016", dimensions: { country: "de" } },
+  ]);
+  await open(page, "view=goals", site);
+  await page.getByRole("radio", { name: "/checkout/order-received/* 2 views of 2 pages" }).check();
+  await page.getByRole("button", { name: "Save goal" }).click();
+  await expect(page.getByRole("button", { name: /^Order.received$/, pressed: true })).toBeVisible();
+  await expect(page.getByTestId("total-conversions")).toHaveText("2");
+  await expect(rows(page, "country")).toHaveText([/Germany2/]);
+  await open(page, "view=traffic&where.country=DE", site);
+  await expect(page.getByTestId("total-views")).toHaveText("2");
+});
+
 test("the new views fit a small phone, and are accessible in the dark", async ({ page }) => {
   await page.emulateMedia({ colorScheme: "dark" });
   await page.setViewportSize({ width: 320, height: 700 });

@@ -6,6 +6,8 @@ export interface Filter {
   dimension: string;
   in?: string[];
   notIn?: string[];
+  prefix?: string;
+  suffix?: string;
   contains?: string;
   part?: string;
   /** Selects the values that an earlier query lists. */

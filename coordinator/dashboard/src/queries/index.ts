@@ -32,10 +32,23 @@ export interface Scope extends Pick<Address, "site" | "where" | "audience" | "pa
 }
 
 export function filtersOf(where: Filters, audience: Address["audience"] = "people"): Filter[] {
-  const filters: Filter[] = Object.entries(where).map(([dimension, values]) => ({ dimension, in: [...values] }));
+  const filters: Filter[] = Object.entries(where).map(([dimension, values]) => ({ dimension, in: spellings(dimension, values) }));
   return audience === "bots"
     ? [...filters.filter(({ dimension }) => dimension !== "device"), { dimension: "device", in: ["bot"] }]
     : filters;
+}
+
+/** A screen has one row for `DE` and `de`, so its filter must select both. */
+function spellings(dimension: string, values: readonly string[]): string[] {
+  if (!/^(more\.)?(country|subdivision|currency|language)$/.test(dimension)) return [...values];
+  const codes = values.filter((value) => /^\w{2,3}(-\w{1,3})?$/.test(value));
+  return [...new Set([...values, ...codes.flatMap(inAllCases)])];
+}
+
+function inAllCases(code: string): string[] {
+  if (code === "") return [""];
+  const first = code.charAt(0);
+  return inAllCases(code.slice(1)).flatMap((rest) => [first.toUpperCase() + rest, first.toLowerCase() + rest]);
 }
 
 /** Returns the count that all views show: views of people, or requests of bots. */
@@ -129,7 +142,8 @@ export function hasActive({ schema, audience, range }: Pick<Scope, "schema" | "a
 export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string): Queries {
   const queries: Queries = {};
   for (const panel of panels) {
-    const limit = opened === panel.name ? MORE_VALUES : TOP_VALUES + 1;
+    // The coordinator merges the spellings of a country only if the answer shows an unusual one.
+    const limit = opened === panel.name || panel.dimension === "country" ? MORE_VALUES : TOP_VALUES + 1;
     let fallbackFor: string | undefined;
     for (const dimension of [panel.dimension, ...substitutes(panel, scope)]) {
       const name = `panel.${panel.name}.${dimension}`;

@@ -154,7 +154,7 @@ fn regular_readers_and_buyers_prefer_other_stories_and_sources() {
     assert_eq!(share(&purchases, "currency", &["GBP"]), 1.0);
     assert_eq!(share(&purchases, "reader", &["subscriber"]), 0.0);
     assert!(
-        share(&purchases, VISIT_SOURCE, &["Newsletter"]) > 2.0 * share(&views, VISIT_SOURCE, &["Newsletter"])
+        share(&purchases, VISIT_SOURCE, &["newsletter"]) > 2.0 * share(&views, VISIT_SOURCE, &["newsletter"])
     );
     let investigations = views.iter().filter(|view| text(view, "tag").unwrap().contains("Investigation"));
     let urls: Vec<&str> = investigations.map(|view| crate::traffic::text(&view.url)).collect();

@@ -5,15 +5,13 @@
 
 use super::goal::{GoalMeasure, GoalQuery};
 use super::reach::Reach;
+use super::revenue::{AMOUNTS, NetRevenue};
 use super::{
-    URL, first_group, include, integer, is_above_zero, one_of, position, rename_measure, text, with_all_rows,
+    URL, first_group, has_zero, include, integer, order_and_limit, is_nonzero, one_of, position, rename_measure, with_all_rows,
 };
 use crate::data::schema::Schema;
 use crate::query::answer::bounds::is_within_error;
-use crate::query::derived::Formula;
-use crate::query::statistic::order_key;
-use crate::query::{DEFAULT_LIMIT, kind_filter_name, split_statistic};
-use std::cmp::Reverse;
+use crate::query::kind_filter_name;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -45,11 +43,7 @@ impl Conversions {
     /// Plans a query, given its goal.
     pub fn plan(asked: GoalQuery, goal: &v1::Goal, schema: &Schema) -> Self {
         let mut events = v1::Query { measures: Vec::new(), ..asked.wire.clone() };
-        events.filters[asked.filter] = if goal.url.is_empty() {
-            one_of(kind_filter_name(schema), [&goal.kind])
-        } else {
-            one_of(URL, [&goal.url])
-        };
+        events.filters.splice(asked.filter..=asked.filter, goal_filters(goal, schema));
         // Beside this exact number, no estimate of visitors is too high.
         let conversions = include(&mut events.measures, input_name(GoalMeasure::Conversions, goal));
         let mut columns = Vec::new();
@@ -61,7 +55,7 @@ impl Conversions {
             columns.push(Column {
                 measure: GoalMeasure::parse(name, schema),
                 input: include(&mut events.measures, input),
-                has_zero: Formula::parse(input, schema).is_none() && split_statistic(input).1.is_none(),
+                has_zero: has_zero(input, schema),
             });
         }
         events.order_by = events.measures[columns[asked.order].input].clone();
@@ -71,6 +65,13 @@ impl Conversions {
         let converting = position(&events.measures, input_name(GoalMeasure::Converting, goal));
         let reach = if columns.iter().any(Column::needs_reach) { Reach::plan(&asked, schema) } else { None };
         Self { events, reach, asked, columns, conversions, converting }
+    }
+
+    /// Returns the refunds to subtract from [`events`](Self::events), if the query has the revenue. `goals` are those of the site.
+    pub fn net_revenue(&self, goal: &v1::Goal, goals: &[v1::Goal], schema: &Schema) -> Option<NetRevenue> {
+        let mut filters = self.asked.wire.filters.clone();
+        filters.remove(self.asked.filter);
+        NetRevenue::for_goal(&self.events, filters, goal, goals, schema)
     }
 
     /// Returns true if nodes cannot order the rows, so that the answer needs all of them.
@@ -88,7 +89,7 @@ impl Conversions {
             answer.rows.push(self.row_without_events(prefixes.len()));
         } else if !wire.group_by.is_empty() && wire.fill != Some(true) {
             // A goal's page also has events that are not views.
-            answer.rows.retain(|row| row.values.iter().any(is_above_zero));
+            answer.rows.retain(|row| row.values.iter().any(is_nonzero));
         }
         let converting_error = self.rename_errors(&mut facts);
         for row in &mut answer.rows {
@@ -102,7 +103,7 @@ impl Conversions {
             answer.columns.extend(wire.measures.iter().map(|name| format!("{prefix}{name}")));
         }
         if self.needs_all_rows() {
-            self.order_and_limit(&mut answer.rows, &mut facts);
+            order_and_limit(wire, &mut answer.rows, &mut facts);
         }
         v1::Answer { facts: Some(facts), ..answer }
     }
@@ -161,20 +162,6 @@ impl Conversions {
         }
         converting
     }
-
-    fn order_and_limit(&self, rows: &mut Vec<v1::Row>, facts: &mut v1::Facts) {
-        let wire = &self.asked.wire;
-        let limit = if wire.limit == 0 { DEFAULT_LIMIT } else { wire.limit as usize };
-        let order = self.keys() + self.asked.order;
-        let has_steps = first_group(wire) > 0;
-        let mut all = std::mem::take(rows);
-        for step in all.chunk_by_mut(|a, b| !has_steps || text(a, 0) == text(b, 0)) {
-            step.sort_by_key(|row| Reverse(order_key(row.values[order].kind.clone())));
-            facts.truncated |= step.len() > limit;
-            rows.extend(step.iter_mut().take(limit).map(std::mem::take));
-        }
-        facts.limit = limit as u32;
-    }
 }
 
 impl Column {
@@ -183,11 +170,29 @@ impl Column {
     }
 }
 
+/// Returns the filters for a goal's events. The stars of a pattern separate the start of a URL, texts within it, and its end.
+fn goal_filters(goal: &v1::Goal, schema: &Schema) -> Vec<v1::Filter> {
+    if goal.url.is_empty() {
+        return vec![one_of(kind_filter_name(schema), [&goal.kind])];
+    }
+    let Some((start, rest)) = goal.url.split_once('*') else { return vec![one_of(URL, [&goal.url])] };
+    let (within, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let url = v1::Filter { dimension: URL.to_owned(), ..v1::Filter::default() };
+    let mut filters = vec![v1::Filter { prefix: Some(start.to_owned()), ..url.clone() }];
+    for text in within.split('*').filter(|text| !text.is_empty()) {
+        filters.push(v1::Filter { contains: Some(text.to_owned()), ..url.clone() });
+    }
+    if !end.is_empty() {
+        filters.push(v1::Filter { suffix: Some(end.to_owned()), ..url });
+    }
+    filters
+}
+
 /// Returns the measure of the goal's events that a measure needs.
 fn input_name(measure: GoalMeasure, goal: &v1::Goal) -> &'static str {
     let is_page = !goal.url.is_empty();
     match measure {
-        GoalMeasure::Revenue => "sum(revenue_cents)",
+        GoalMeasure::Revenue => AMOUNTS,
         GoalMeasure::Conversions if is_page => "count(view)",
         GoalMeasure::Conversions => "count()",
         _ if is_page => "unique(visitor, view)",

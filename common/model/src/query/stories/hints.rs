@@ -6,7 +6,7 @@
 
 use super::fields::FactField;
 use super::goal::{GoalMeasure, goal_measures, has_goal};
-use super::{URL, field_names, first_group, include, is_above_zero, position, text};
+use super::{URL, field_names, first_group, include, is_nonzero, position, text};
 use crate::data::schema::{MORE_PREFIX, Measure, Schema, is_of_person};
 use crate::data::web::visits::VISIT_STORY;
 use crate::pages::Fact;
@@ -28,7 +28,7 @@ pub fn hints(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Vec<Str
             continue;
         }
         let rows: Vec<&v1::Row> =
-            answer.rows.iter().filter(|row| row.values.get(column).is_some_and(is_above_zero)).collect();
+            answer.rows.iter().filter(|row| row.values.get(column).is_some_and(is_nonzero)).collect();
         for field in field_names(query) {
             let Some(better) = field_of_visit(field, schema) else { continue };
             let is_misleading = match position(&query.group_by, field) {

@@ -5,6 +5,7 @@
 //!
 //! Rows merge before they become numbers. So a visitor of two stories counts once for their author.
 
+use super::codes::CodeField;
 use super::counts::PageCount;
 use super::fields::{FactCondition, FactField, KnownPages, WantedPages, plain_filters};
 use super::{SITE, URL, field_names, first_group, include, with_all_rows};
@@ -63,6 +64,7 @@ pub struct Regrouping {
 struct Group {
     source: usize,
     fact: Option<FactField>,
+    code: Option<CodeField>,
 }
 
 impl Regrouping {
@@ -75,6 +77,7 @@ impl Regrouping {
             groups.push(Group {
                 source: include(&mut group_by, fact.map_or(name.as_str(), |field| field.page)),
                 fact,
+code: CodeField::parse(name),
             });
         }
         let mut conditions = Vec::new();
@@ -101,8 +104,8 @@ impl Regrouping {
             if url.is_some() { String::new() } else { query.measures[query.order_by].name.clone() };
         let filters = plain_filters(wire);
         let mut by_page = v1::Query { group_by, measures, order_by, filters, fill: None, ..wire.clone() };
-        let merges_pages = by_page.group_by != wire.group_by;
-        if merges_pages && query.columns.iter().any(|column| column.aggregate == Aggregate::Unique) {
+        let merges_rows = by_page.group_by != wire.group_by || groups.iter().any(|group| group.code.is_some());
+        if merges_rows && query.columns.iter().any(|column| column.aggregate == Aggregate::Unique) {
             avoid_totals(&mut by_page, schema);
         }
 
@@ -191,7 +194,9 @@ impl Regrouping {
             }
             let mut choices: SmallVec<[Key; 4]> = SmallVec::new();
             for (at, group) in self.groups.iter().enumerate() {
-                let items = self.items(group, facts, site, value(source, group.source, row));
+                let stored = value(source, group.source, row);
+let code = group.code.and_then(|field| field.respell(stored));
+let items = self.items(group, facts, site, code.as_deref().unwrap_or(stored));
                 choices.push(
                     items.iter().filter_map(|item| merger.merged.intern(at, item, hash_text(item))).collect(),
                 );

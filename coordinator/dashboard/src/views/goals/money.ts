@@ -16,7 +16,7 @@ const SHORT_FROM = 1e9;
 export function addMoney(parts: Iterable<readonly [currency: string, amount: number]>): Money {
   const money = new Map<string, number>();
   for (const [currency, amount] of parts) money.set(currency, (money.get(currency) ?? 0) + amount);
-  return new Map([...money].filter(([, amount]) => amount > 0));
+  return new Map([...money].filter(([, amount]) => amount !== 0));
 }
 
 export function readMoney(rows: readonly Entry[], column: string): Money {
@@ -49,7 +49,7 @@ export function formatAmount(amount: number, currency: string): string {
   const units = inWholeUnits(amount, currency);
   const places = decimals(currency);
   const digits: Intl.NumberFormatOptions =
-    units < SHORT_FROM
+    Math.abs(units) < SHORT_FROM
       ? { minimumFractionDigits: places, maximumFractionDigits: places }
       : { notation: "compact", maximumSignificantDigits: 4 };
   return isCode(currency)

@@ -1,19 +1,25 @@
 // Form for a new goal: one of the kinds of events that the site sends, or one of its pages.
 
 import { useEffect, useState } from "preact/hooks";
-import { entries, number, text } from "../../answers/answer";
+import { entries, groupRows, number, sum, text } from "../../answers/answer";
 import { completenessOf } from "../../answers/completeness";
-import { type Answer, type Queries, useLive } from "../../live";
+import { type Answer, type Answers, type Queries, useLive } from "../../live";
 import { type Schema, mainMeasure } from "../../state/schema";
 import { counted } from "../../text/format";
 import { inWords } from "../../text/measures";
 import { linkOf, readableUrl, typedUrl } from "../../text/names";
 import type { Goal, Target } from "./goal";
+import { patternFilters, patternOf } from "./patterns";
 
 /** Kinds that the tracker and imports send by themselves. */
 const AUTOMATIC = ["view", "engage", "link_click", "http_request"];
 const KINDS = 8;
 const PAGES = 5;
+const PATTERNS = 3;
+/** Pages from which patterns are suggested. */
+const SEARCHED_PAGES = 500;
+/** Texts in the addresses of usual confirmations. */
+const CONFIRMATIONS = ["thank", "/order"];
 const TYPING_MS = 250;
 const RENEW_MS = 60_000;
 
@@ -50,13 +56,13 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
   const problem = error ?? (isComplete ? undefined : gap);
   const offers =
     isLoaded || problem !== undefined
-      ? matchingOffers(kindOffers(answers["kinds"]), pageOffers(answers["pages"], mainMeasure(schema)), search).filter(
+      ? matchingOffers(kindOffers(answers["kinds"]), pageOffers(answers, mainMeasure(schema), search), search).filter(
           ({ target }) => goals.every((goal) => targetKey(goal) !== targetKey(target)),
         )
       : undefined;
   const picked = offers?.find(({ target }) => chosen && targetKey(target) === targetKey(chosen.target));
   const suggestion =
-    picked && [...inWords(picked.label.split("/").findLast(Boolean) ?? "Homepage")].slice(0, 60).join("");
+    picked && [...inWords(picked.label.split("/").map((part) => part.replace(/[?*].*/, "")).findLast(Boolean) ?? "Homepage")].slice(0, 60).join("");
   function submit(event: SubmitEvent) {
     event.preventDefault();
     if (picked) onAdd({ ...picked.target, name: name.trim() || suggestion || picked.label });
@@ -65,7 +71,7 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
     <form class="panel goal-picker" data-testid="goal-picker" onSubmit={submit}>
       <h2>{goals.length === 0 ? "Which stories win your subscribers?" : "Add a goal"}</h2>
       <p class="muted">
-        Choose what counts as a success: an event such as a purchase, or a page such as /thanks. The goal also covers
+        Choose what counts as a success: an event such as a purchase, a page such as /thanks, or pages such as /orders/*. The goal also covers
         the past, and your colleagues see it, too.
       </p>
       <input
@@ -116,16 +122,18 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
 
 function offerQueries(site: string, schema: Schema, search: string): Queries {
   const week = { site, from: "-7d" };
-  const filters = [{ dimension: "url", contains: searchedPath(search) || "thank" }];
   // With an interval of its own, a search does not count the kinds again.
-  const pages = {
+  const list = {
     ...week,
     measures: [mainMeasure(schema)],
     groupBy: ["url"],
-    filters,
-    limit: PAGES,
+    limit: SEARCHED_PAGES,
     everyMs: RENEW_MS / 2,
   };
+  const pattern = typedPattern(search);
+  const pages: Queries = {};
+  for (const contains of search ? [searchedPath(search)] : CONFIRMATIONS)
+    pages[`pages ${contains}`] = { ...list, filters: pattern ? patternFilters(pattern) : [{ dimension: "url", contains }] };
   const kinds = {
     ...week,
     measures: ["count()"],
@@ -133,7 +141,7 @@ function offerQueries(site: string, schema: Schema, search: string): Queries {
     filters: [{ dimension: "kind", notIn: AUTOMATIC }],
   };
   // A schema may give `kind` another meaning.
-  return schema.dimensions.includes("kind") || schema.measures.has("kind") ? { pages } : { pages, kinds };
+  return schema.dimensions.includes("kind") || schema.measures.has("kind") ? pages : { ...pages, kinds };
 }
 
 function kindOffers(answer: Answer | undefined): Offer[] {
@@ -146,14 +154,29 @@ function kindOffers(answer: Answer | undefined): Offer[] {
     }));
 }
 
-function pageOffers(answer: Answer | undefined, count: string): Offer[] {
-  return entries(answer)
-    .filter((row) => number(row[count]))
-    .map((row) => ({
-      target: { url: text(row, "url") },
-      label: readableUrl(text(row, "url")),
-      size: counted(Number(row[count]), "views"),
-    }));
+/** Returns the typed pattern, or else those that the pages suggest and then the pages. */
+function pageOffers(answers: Answers, count: string, search: string): Offer[] {
+  const lists = Object.entries(answers).flatMap(([name, answer]) => (name === "kinds" ? [] : [answer]));
+  const viewed = lists.flatMap(entries).filter((row) => number(row[count]));
+  const pages = new Map(viewed.map((row) => [text(row, "url"), row]));
+  const typed = typedPattern(search);
+  const patterns = groupRows([...pages.values()], (row) => typed ?? patternOf(text(row, "url")) ?? "");
+  patterns.delete("");
+  const more = lists.some((answer) => answer?.facts?.truncated) ? " or more" : "";
+  const offers = [...patterns]
+    .sort(([, a], [, b]) => b.length - a.length)
+    .slice(0, PATTERNS)
+    .map(([url, rows]) => pageOffer(url, `${counted(sum(rows, count), "views")} of ${counted(rows.length, "pages")}${more}`));
+  for (const [url, row] of typed ? [] : [...pages].slice(0, PAGES)) offers.push(pageOffer(url, counted(Number(row[count]), "views")));
+  return offers;
+}
+
+function pageOffer(url: string, size: string): Offer {
+  return { target: { url }, label: readableUrl(url), size };
+}
+
+function typedPattern(search: string): string | undefined {
+  return search.includes("*") ? searchedPath(search).replace(/^\/?/, "/") : undefined;
 }
 
 function searchedPath(search: string): string {
@@ -167,10 +190,10 @@ function matchingOffers(kinds: Offer[], pages: Offer[], search: string): Offer[]
   ];
   if (search === "" || offers.length > 0) return offers;
   // A goal may be rare, or set before its first conversion.
-  const url = searchedPath(search);
+  const url = typedPattern(search) ?? searchedPath(search);
   return [
     url.startsWith("/")
-      ? { target: { url }, label: readableUrl(url), size: "page, not found" }
+      ? pageOffer(url, "page, not found")
       : { target: { kind: search }, label: search, size: "event, not found" },
   ];
 }

@@ -3,7 +3,7 @@
 // Invariant: the conversions of a table add up to the total, except that a story counts for each of its authors and
 // tags.
 
-import { entries, groupRows, number, text } from "../../answers/answer";
+import { type Entry, entries, groupRows, number, text } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
 import type { Answers } from "../../live";
 import { type Byline, readByline } from "../../queries/pages";
@@ -31,8 +31,13 @@ export const NO_VISIT = "Visit not known";
 export function listedRows(answers: Answers, name: string, column = ""): GoalRow[] {
   // A part of the revenue would look like a low amount.
   const revenue = groupRows(entries(ifComplete(answers[`${name}.revenue`])), (row) => text(row, column));
-  return entries(answers[name])
-    .filter((row) => row[CONVERSIONS])
+  const converted = entries(answers[name]).filter((row) => row[CONVERSIONS]);
+  // A row with refunds and no sale has only its revenue.
+  const listed = new Set(converted.map((row) => text(row, column)));
+  const refunded: Entry[] = [...revenue]
+    .filter(([value, amounts]) => !listed.has(value) && amounts.some((row) => Number(row[REVENUE]) < 0))
+    .map(([value]) => ({ [column]: value, [CONVERSIONS]: 0 }));
+  return [...converted, ...(ifComplete(answers[name]) && !answers[name]?.facts?.truncated ? refunded : [])]
     .map((row) => ({
       value: text(row, column),
       ...(row[column] === OTHER && { remainder: OTHERS }),

@@ -1,0 +1,200 @@
+//! Revenue less refunds.
+//!
+//! Owns: the refunds that belong to a query or a goal, their queries, and the subtraction.
+//! Does not own: the kinds of refunds (`data::refund`).
+//!
+//! Nodes only add, and a refund has its amount in the same value as a sale. So refunds are a second sum, which only ranges with some need.
+
+use super::{first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, row_limit, text, with_all_rows};
+use crate::data::events::refund::{COMMON_TEXT, KINDS, PREFIX, is_refund};
+use crate::data::schema::{Aggregate, REVENUE, Schema};
+use crate::query::{MAX_LIMIT, kind_filter_name, split_ratio};
+use std::collections::BTreeMap;
+use tidemark_proto::v1;
+use v1::value::Kind;
+
+/// Sum of the stored amounts.
+pub(super) const AMOUNTS: &str = "sum(revenue_cents)";
+
+/// Query with a measure that refunds lower.
+#[derive(Debug)]
+pub struct NetRevenue {
+    asked: v1::Query,
+    /// Name of that measure.
+    revenue: &'static str,
+    /// Queries for the amounts to subtract. A sum that includes refunds has their query twice.
+    pub refunds: Vec<v1::Query>,
+}
+
+/// Refunded amounts of the range and of the earlier one, by time and groups.
+type Refunded<'a> = BTreeMap<Vec<&'a str>, [i128; 2]>;
+
+impl NetRevenue {
+    /// Returns `None` unless a query has the measure `revenue_cents`, with its default definition.
+    pub fn for_query(query: &v1::Query, schema: &Schema) -> Option<Self> {
+        let measure = schema.measure(REVENUE).filter(|measure| measure.event_kind.is_none())?;
+        if !matches!(measure.aggregate, Aggregate::Sum(_)) || measure.aggregate.value() != Some(REVENUE) {
+            return None;
+        }
+        let mut net = Self::new(query, REVENUE)?;
+        net.subtract_included(schema);
+        net.refunds.extend_from_within(..);
+        Some(net)
+    }
+
+    /// Takes the query for a goal's events, and its filters besides the goal. Returns `None` if it has no revenue, or the goal counts refunds.
+    pub(super) fn for_goal(events: &v1::Query, filters: Vec<v1::Filter>, goal: &v1::Goal, goals: &[v1::Goal], schema: &Schema) -> Option<Self> {
+        let mut net = Self::new(events, AMOUNTS).filter(|_| !is_refund(&goal.kind))?;
+        let mut kinds = Vec::new();
+        if goal.url.is_empty() {
+            kinds.push(format!("{PREFIX}{}", goal.kind));
+        } else {
+            net.subtract_included(schema);
+        }
+        if main_goal(goals) == Some(goal) {
+            kinds.extend(KINDS.map(str::to_owned));
+        }
+        if !kinds.is_empty() {
+            net.subtract(filters, one_of(kind_filter_name(schema), kinds));
+        }
+        Some(net)
+    }
+
+    fn new(query: &v1::Query, revenue: &'static str) -> Option<Self> {
+        let is_asked = query.measures.iter().any(|name| sides(name).contains(&revenue));
+        is_asked.then(|| Self { asked: query.clone(), revenue, refunds: Vec::new() })
+    }
+
+    /// Subtracts the refunds that the query's own filters select.
+    fn subtract_included(&mut self, schema: &Schema) {
+        let dimension = kind_filter_name(schema).to_owned();
+        self.subtract(self.asked.filters.clone(), one_of(&dimension, KINDS));
+        self.subtract(self.asked.filters.clone(), v1::Filter { dimension, prefix: Some(PREFIX.to_owned()), ..v1::Filter::default() });
+    }
+
+    fn subtract(&mut self, mut filters: Vec<v1::Filter>, kinds: v1::Filter) {
+        filters.push(kinds);
+        self.refunds.push(with_all_rows(self.amounts(filters)));
+    }
+
+    fn amounts(&self, filters: Vec<v1::Filter>) -> v1::Query {
+        let measures = vec![self.revenue.to_owned()];
+        v1::Query { measures, filters, order_by: String::new(), limit: 0, fill: None, ..self.asked.clone() }
+    }
+
+    /// Returns a query that [has amounts](has_numbers) if the range has refunds. All tables of a screen share it.
+    pub fn probe(&self, schema: &Schema) -> v1::Query {
+        let dimension = kind_filter_name(schema).to_owned();
+        let kinds = v1::Filter { dimension, contains: Some(COMMON_TEXT.to_owned()), ..v1::Filter::default() };
+        v1::Query { group_by: Vec::new(), ..self.amounts(vec![kinds]) }
+    }
+
+    /// Returns false if the answer to the query shows that its events have no amounts.
+    pub fn has_amounts(&self, answer: &v1::Answer) -> bool {
+        answer.columns.iter().enumerate().any(|(at, name)| {
+            name.contains(self.revenue) && answer.rows.iter().any(|row| row.values.get(at).is_some_and(is_nonzero))
+        })
+    }
+
+    /// Returns the query for the numbers before the subtraction, given the answers to [`refunds`](Self::refunds).
+    pub fn gross(&self, refunds: &[v1::Answer]) -> v1::Query {
+        // Each row with a refund may give its place to a further one.
+        let rows = row_limit(&self.asked) + self.refunded(refunds).len();
+        let limit = rows.min(MAX_LIMIT).max(row_limit(&self.asked)) as u32;
+        v1::Query { measures: self.inputs(), limit, ..self.asked.clone() }
+    }
+
+    /// Returns the asked measures, and then both sides of their ratios with the revenue.
+    fn inputs(&self) -> Vec<String> {
+        let mut inputs = self.asked.measures.clone();
+        for side in self.asked.measures.iter().map(|name| sides(name)).filter(|sides| sides.contains(&self.revenue)).flatten() {
+            include(&mut inputs, side);
+        }
+        inputs
+    }
+
+    /// Subtracts the refunds from the answer to [`gross`](Self::gross).
+    pub fn finish(&self, mut answer: v1::Answer, refunds: &[v1::Answer], schema: &Schema) -> v1::Answer {
+        let keys = self.keys();
+        let inputs = self.inputs();
+        let mut facts = answer.facts.take().unwrap_or_default();
+        let mut refunded = self.refunded(refunds);
+        let gross_rows = std::mem::take(&mut answer.rows);
+        for row in &gross_rows {
+            let amounts = refunded.remove(&self.key(row)).unwrap_or_default();
+            answer.rows.push(self.net_row(&row.values, &inputs, amounts));
+        }
+        if !facts.truncated {
+            // These groups have refunds, and no sales.
+            for (key, amounts) in refunded {
+                let groups = key.into_iter().map(|text| Some(Kind::Text(text.to_owned())));
+                let zeros = inputs.iter().map(|name| has_zero(name, schema).then_some(Kind::Integer(0)));
+                let cells = groups.chain(zeros.cycle()).take(answer.columns.len());
+                let values: Vec<v1::Value> = cells.map(|kind| v1::Value { kind }).collect();
+                answer.rows.push(self.net_row(&values, &inputs, amounts));
+            }
+        }
+        for range in answer.columns.split_off(keys).chunks(inputs.len()) {
+            answer.columns.extend(range.iter().take(self.asked.measures.len()).cloned());
+        }
+        order_and_limit(&self.asked, &mut answer.rows, &mut facts);
+        v1::Answer { facts: Some(facts), ..answer }
+    }
+
+    fn refunded<'a>(&self, refunds: &'a [v1::Answer]) -> Refunded<'a> {
+        let mut refunded = Refunded::new();
+        for row in refunds.iter().flat_map(|answer| &answer.rows).filter(|row| row.values.iter().any(is_nonzero)) {
+            for (column, amount) in (self.keys()..).zip(refunded.entry(self.key(row)).or_default()) {
+                *amount += i128::from(integer(row, column).unwrap_or(0));
+            }
+        }
+        refunded
+    }
+
+    fn net_row(&self, gross: &[v1::Value], inputs: &[String], refunded: [i128; 2]) -> v1::Row {
+        let (keys, numbers) = gross.split_at(self.keys());
+        let mut values = keys.to_vec();
+        for (numbers, refunded) in numbers.chunks(inputs.len()).zip(refunded) {
+            let net = |name: &str| {
+                let (_, value) = inputs.iter().zip(numbers).find(|(input, _)| *input == name)?;
+                let Some(Kind::Integer(sum)) = value.kind else { return None };
+                Some(i128::from(sum) - if name == self.revenue { refunded } else { 0 })
+            };
+            for (name, value) in self.asked.measures.iter().zip(numbers) {
+                let kind = match split_ratio(name) {
+                    _ if !sides(name).contains(&self.revenue) => value.kind.clone(),
+                    // Integers have no sign on the wire.
+                    None => net(name).map(|sum| u64::try_from(sum).map_or(Kind::Number(sum as f64), Kind::Integer)),
+                    Some((sum, per)) => net(sum).zip(net(per).filter(|&per| per != 0)).map(|(sum, per)| Kind::Number(sum as f64 / per as f64)),
+                };
+                values.push(v1::Value { kind });
+            }
+        }
+        v1::Row { values }
+    }
+
+    /// Returns the number of columns before the measures.
+    fn keys(&self) -> usize {
+        first_group(&self.asked) + self.asked.group_by.len()
+    }
+
+    fn key<'a>(&self, row: &'a v1::Row) -> Vec<&'a str> {
+        (0..self.keys()).map(|column| text(row, column)).collect()
+    }
+}
+
+/// Returns true if an answer has a number other than 0.
+pub fn has_numbers(answer: &v1::Answer) -> bool {
+    answer.rows.iter().flat_map(|row| &row.values).any(is_nonzero)
+}
+
+/// Returns the goal that gets the refunds which name no kind. The choice must not depend on the range, or days would not add up.
+fn main_goal(goals: &[v1::Goal]) -> Option<&v1::Goal> {
+    goals.iter().filter(|goal| !is_refund(&goal.kind)).min_by_key(|goal| !goal.kind.eq_ignore_ascii_case("purchase"))
+}
+
+/// Returns both sides of a ratio, and any other measure twice.
+fn sides(measure: &str) -> [&str; 2] {
+    split_ratio(measure).map_or([measure; 2], |(sum, per)| [sum, per])
+}
+

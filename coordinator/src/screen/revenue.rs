@@ -1,0 +1,57 @@
+//! The layer for refunds.
+//!
+//! Owns: the order of its queries.
+//! Does not own: these queries and the subtraction (`tidemark_model::query::stories::revenue`).
+
+use super::{Asker, add_gaps, is_lasting, pages};
+use crate::admission::{rows_bytes, run_in_place};
+use crate::query::AnswerError;
+use futures::future::{try_join, try_join_all};
+use tidemark_model::query::MAX_PART_LIMIT;
+use tidemark_model::query::partial::ASK_FOR_LESS;
+use tidemark_model::query::stories::revenue::{NetRevenue, has_numbers};
+use tidemark_proto::v1;
+
+/// Answers a query, less the refunds of `net`.
+pub(super) async fn answer(asker: &Asker, query: &v1::Query, net: Option<NetRevenue>) -> Result<v1::Answer, AnswerError> {
+    let Some(net) = net else { return pages::answer(asker, query).await };
+    let probe = net.probe(asker.schema());
+    let (mut answer, probed) = try_join(pages::answer(asker, query), pages::answer(asker, &probe)).await?;
+    if has_numbers(&probed) {
+        answer = subtract(asker, &net).await?;
+    }
+    add_temporary_gaps(&mut answer, &probed);
+    Ok(answer)
+}
+
+/// Returns true if the answer of the nodes may have added refunds to the revenue.
+pub(super) async fn may_have_refunds(asker: &Asker, query: &v1::Query, answer: &mut v1::Answer) -> Result<bool, AnswerError> {
+    let Some(net) = NetRevenue::for_query(query, asker.schema()).filter(|net| net.has_amounts(answer)) else { return Ok(false) };
+    let probed = pages::answer(asker, &net.probe(asker.schema())).await?;
+    add_temporary_gaps(answer, &probed);
+    Ok(has_numbers(&probed))
+}
+
+async fn subtract(asker: &Asker, net: &NetRevenue) -> Result<v1::Answer, AnswerError> {
+    let asking: Vec<_> = net.refunds.iter().map(|query| pages::answer(asker, query)).collect();
+    let refunds = try_join_all(asking).await?;
+    if refunds.iter().any(|answer| answer.facts.as_ref().is_some_and(|facts| facts.truncated)) {
+        let message = format!("over {MAX_PART_LIMIT} rows have refunds: {ASK_FOR_LESS}");
+        return Err(AnswerError::OverLimit { message });
+    }
+    let mut gross = pages::answer(asker, &net.gross(&refunds)).await?;
+    let mut bytes = rows_bytes(&gross.rows);
+    for refunded in &refunds {
+        add_temporary_gaps(&mut gross, refunded);
+        bytes += rows_bytes(&refunded.rows);
+    }
+    asker.reserve(bytes)?;
+    Ok(run_in_place(bytes, || net.finish(gross, &refunds, asker.schema())))
+}
+
+/// Leaves out the gaps of days that have lost their kinds. These are older than the measure of revenue.
+fn add_temporary_gaps(answer: &mut v1::Answer, refunds: &v1::Answer) {
+    if let Some(facts) = refunds.facts.as_ref().filter(|facts| !is_lasting(facts)) {
+        add_gaps(answer, facts);
+    }
+}

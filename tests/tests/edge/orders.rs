@@ -1,0 +1,157 @@
+//! Orders, refunds and goals as shops have them.
+
+use super::rig::{NOW, PAGE, TestEdge};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tidemark_edge::Sites;
+use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::http::Http;
+
+const SITE: &str = "shop.example";
+
+async fn start() -> TestEdge {
+    TestEdge::start_with(|config| config.sites = Sites::parse([SITE]).unwrap()).await
+}
+
+fn http(rig: &TestEdge) -> &Http {
+    &rig.cluster.as_ref().unwrap().http
+}
+
+async fn send(rig: &TestEdge, path: &str, body: Value) {
+    let reply = rig.client.post(rig.url(path)).body(body.to_string()).send().await.unwrap();
+    assert!(reply.status().is_success(), "{}", reply.text().await.unwrap());
+}
+
+async fn collect(rig: &TestEdge, events: Value) {
+    send(rig, "/v1/collect", json!({"site": SITE, "events": events})).await;
+}
+
+async fn until_delivered(rig: &TestEdge, events: u64) {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while rig.metric("tidemark_edge_events_delivered_total").await < events {
+        assert!(Instant::now() < deadline, "events are not delivered");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+async fn ask(rig: &TestEdge, query: &str) -> Value {
+    let (status, answer) = http(rig).get(&format!("/v1/query?site={SITE}&from=-2h&{query}")).await;
+    assert_eq!(status, 200, "{answer}");
+    serde_json::from_str::<Value>(&answer).unwrap()["rows"].take()
+}
+
+async fn add_goal(rig: &TestEdge, field: &str, target: &str) {
+    let goal = json!({"name": target, field: target});
+    assert_eq!(http(rig).post(&format!("/v1/goals?site={SITE}"), goal.to_string()).await.0, 200);
+}
+
+fn sale(kind: &str, id: &str, url: &str, cents: i64) -> Value {
+    json!({"kind": kind, "id": id, "url": url, "values": {"revenue_cents": cents}, "dimensions": {"currency": "EUR"}})
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_order_counts_once_at_any_url_time_and_edge() {
+    let clock = TestClock::at(NOW);
+    let cluster = Cluster::start(3, 8, clock.clone(), |_, _| {}).await;
+    let other = TestEdge::start_on(cluster.url(1), None, Arc::clone(&clock), |_| {}).await.ready().await;
+    let rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await.ready().await;
+    let mut of_browsers = Vec::new();
+    let mut of_server = Vec::new();
+    for id in (1001..=1020).map(|id| id.to_string()) {
+        of_browsers.extend(["/thanks", "/thanks", "/account"].map(|url| sale("purchase", &id, url, 990)));
+        let mut copy = sale("purchase", &id, &format!("/hook/{id}"), 990);
+        copy["time"] = json!(NOW.as_unix_ms() - 3_600_000);
+        of_server.push(copy);
+    }
+    tokio::join!(collect(&rig, json!(of_browsers)), collect(&other, json!(of_server)));
+    collect(&rig, json!([sale("donate", "1001", "/thanks", 5)])).await;
+    send(&rig, "/v1/collect", json!({"site": "other.example", "events": [of_browsers[0]]})).await;
+    let params = json!({"page_location": PAGE, "transaction_id": 1001, "value": 9.9});
+    send(&other, "/mp/collect", json!({"events": [{"name": "purchase", "params": params}]})).await;
+    for edge in [&rig, &other] {
+        let signup = json!({"kind": "signup", "url": "/"});
+        send(edge, "/v1/collect", json!({"site": SITE, "id": "retried", "events": [signup, signup]})).await;
+    }
+    tokio::join!(until_delivered(&rig, 64), until_delivered(&other, 23));
+    let query = json!({"site": "*", "from": "-2h", "measures": ["revenue_cents", "count()"], "groupBy": ["site", "kind"]});
+    assert_eq!(
+        json!(http(&rig).rows(query).await),
+        json!([[SITE, "purchase", 19_800, 20], ["other.example", "purchase", 990, 1], [SITE, "donate", 5, 1], [SITE, "signup", 0, 2]])
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refund_of_either_sign_lowers_the_revenue_of_one_goal() {
+    for cents in [-990, 990] {
+        let rig = start().await;
+        let sales = ["1", "2"].map(|id| sale("purchase", id, "/thanks", 990));
+        collect(&rig, json!([sales[0], sales[1], sale("refund", "1", "/admin", cents)])).await;
+        until_delivered(&rig, 3).await;
+        assert_eq!(ask(&rig, "measures=revenue_cents,sum(revenue_cents,refund)").await, json!([[990, 990]]));
+        let gifts = [sale("donate", "", "/give", 5_000), sale("refund:donate", "", "/give", -4_500)];
+        http(&rig).post("/v1/events", json!({"site": SITE, "events": gifts}).to_string()).await;
+        add_goal(&rig, "kind", "donate").await;
+        add_goal(&rig, "kind", "purchase").await;
+        for (query, rows) in [
+            ("measures=revenue_cents&groupBy=url&limit=1", json!([["/thanks", 1_980]])),
+            ("filter=goal=donate&measures=revenue", json!([[500]])),
+            ("filter=goal=purchase&measures=revenue/conversions,conversions", json!([[495.0, 2]])),
+            ("filter=goal=purchase&measures=revenue&groupBy=url&versus=1d", json!([["/thanks", 1_980, 0], ["/admin", -990.0, 0]])),
+        ] {
+            assert_eq!(ask(&rig, &format!("filter=currency=EUR&{query}")).await, rows, "{query}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_goal_can_be_a_pattern_of_pages() {
+    let rig = start().await;
+    let urls = ["/checkout/order-received/8301/", "/checkout/order-received/8302/", "/checkout/order-received/8303/", "/checkout/", "/de/order-received/1013", "/c/7/thanks", "/c/7/pay"];
+    collect(&rig, json!(urls.map(|url| json!({"url": url})))).await;
+    rig.rows(7, &["views"], &[]).await;
+    for (pattern, conversions) in [("/checkout/order-received/*", 3), ("*/order-received/*", 4), ("/c/*/thanks", 1)] {
+        add_goal(&rig, "url", pattern).await;
+        assert_eq!(ask(&rig, &format!("filter=goal={pattern}")).await, json!([[conversions]]), "{pattern}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purchase_without_a_page_has_the_source_of_its_visit() {
+    let rig = start().await;
+    let view = format!("/g/collect?cid=1.2&en=page_view&dl={PAGE}/storm&dr=https://www.google.com/");
+    assert!(TestEdge::status(rig.get(&view)).await.is_success());
+    for (name, value) in [("purchase", 9.9), ("refund", 1.0), ("refund", 1.0), ("refund", 2.0)] {
+        let event = json!({"name": name, "params": {"transaction_id": "7", "value": value}});
+        send(&rig, "/mp/collect", json!({"client_id": "1.2", "events": [event]})).await;
+    }
+    until_delivered(&rig, 5).await;
+    assert_eq!(ask(&rig, "measures=revenue_cents&groupBy=visit_source").await, json!([["Google", 690]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_source_of_a_link_has_one_spelling_under_all_its_names() {
+    let rig = start().await;
+    for query in ["ref=letter", "source=Letter", "utm_source=LETTER&ref=other"] {
+        send(&rig, "/api/event", json!({"n": "pageview", "u": format!("{PAGE}/?{query}")})).await;
+    }
+    let requests = ["?pk_source=letter", "#mtm_source=letter"].map(|tag| json!({"url": format!("{PAGE}/{tag}")}));
+    send(&rig, "/matomo.php", json!({"requests": requests})).await;
+    let links = ["/?utm_source=newsletter&utm_campaign=spring+sale", "/?utm_source=Newsletter&utm_campaign=Spring++Sale"];
+    collect(&rig, json!(links.map(|url| json!({"url": url})))).await;
+    assert_eq!(json!(rig.rows(7, &["views"], &["source", "campaign"]).await), json!([["letter", "", 5], ["newsletter", "spring sale", 2]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn odd_codes_and_times_are_stored_as_sent_and_not_taken_at_face_value() {
+    let rig = start().await;
+    let events = [("DE", "2024-03-12"), ("DE", "2024-03-12T10:15:00+01:00"), ("de", "12.03.2024")]
+        .map(|(country, time)| json!({"site": SITE, "url": "/", "visitor": "ann", "dimensions": {"country": country, "published_at": time}}));
+    let (_, reply) = http(&rig).post("/v1/events", json!(events).to_string()).await;
+    assert_eq!(reply["ignored"], json!([{"name": "published_at", "why": "not_a_time", "events": 1}]));
+    assert_eq!(ask(&rig, "groupBy=country,published_at&filter=country=de").await, json!([["de", "12.03.2024", 1]]));
+    let query = json!({"site": SITE, "measures": ["views", "visitors"], "groupBy": ["country"]});
+    let (_, screen) = http(&rig).post("/v1/screen", json!({"queries": [query]}).to_string()).await;
+    assert_eq!(screen["answers"][0]["rows"], json!([["DE", 3, 1]]));
+}
