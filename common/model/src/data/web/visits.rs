@@ -1,10 +1,11 @@
 //! Visits: which events of a visitor belong together.
 //!
 //! Owns: the recent visits by visitor, and the names of what events get from their visits.
-//! Does not own: identifying visitors (`visitor`), a single visit (`visit`), visits that devices remember (`device`), sending the events, measures (`schema`).
+//! Does not own: identifying visitors (`visitor`), the definition (`visit`), visits that devices carry (`carried`), sending the events, measures (`schema`).
 //!
-//! A visit is a series of events of one visitor without a pause of more than [`PAUSE`]. It starts with a view. Its events stay in the shards of their
-//! URLs, so numbers about visits have to be sums over events. Each event therefore gets values for its place in the visit. A view that continues a
+//! A visit is a series of events of one visitor without a pause of more than [`PAUSE`], and without a new campaign. It starts with a view.
+//! Its events stay in the shards of their URLs, so numbers about visits have to be sums over events.
+//! Each event therefore gets values for its place in the visit. A view that continues a
 //! visit also makes a [mark](is_mark): an event without a visitor at the URL of the previous view. So exits are the views of visits minus these marks.
 //!
 //! Invariants:
@@ -12,12 +13,16 @@
 //! * A mark has the URL and the dimensions of the previous view, and nothing of the next one but its time. If another process has placed the
 //!   previous view, its dimensions are those that all views of the visitor share.
 
+mod carried;
 mod device;
-mod trail;
+mod mark;
+mod pack;
+mod page;
+mod reader;
 mod visit;
 
 use crate::cluster::quota::fair_tables::FairTable;
-use crate::data::events::event::{MAX_AHEAD, OTHER_REQUEST, visitor_hash};
+use crate::data::events::event::{MAX_AHEAD, MAX_DIMENSION_BYTES, OTHER_REQUEST, visitor_hash};
 use crate::data::frames::dictionary::mix;
 use bytes::Bytes;
 pub use device::{DevicePlace, DeviceTrail};
@@ -28,8 +33,13 @@ use tidemark_proto::v1::{
     self,
     event::{DimensionsEntry, ValuesEntry},
 };
-pub use trail::LastStory;
-use visit::Visit;
+pub use visit::LastStory;
+pub use carried::{CarriedVisit, LONGEST_STAY_MS, Session};
+pub use pack::{Packer, Unpacker};
+pub use page::{Link, LinkPlace, Page};
+use mark::KeptView;
+use reader::Reader;
+use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Longest pause between two events of a visit.
@@ -49,13 +59,15 @@ pub const VISIT_CAMPAIGN: &str = "visit_campaign";
 pub const VISIT_ENTRY: &str = "visit_entry";
 /// Dimension with the URL of the last story that was viewed in the visit before the event.
 pub const VISIT_STORY: &str = "visit_story";
+/// Dimension with the URL of the last story that the device has viewed in the 30 days before the event.
+pub const RECENT_STORY: &str = "recent_story";
 /// Kind of the mark at the first view of a visit that has a second one.
 pub const VISIT_CONTINUED: &str = "visit_continued";
 /// Kind of the mark at any later view that was not the last one.
 pub const VIEW_CONTINUED: &str = "view_continued";
 
 /// Largest number of dimensions that an event gets from its visit.
-pub const DIMENSIONS: usize = 4;
+pub const DIMENSIONS: usize = 5;
 /// Largest number of values that an event gets from its visit.
 pub const VALUES: usize = 2;
 
@@ -74,7 +86,8 @@ pub fn is_mark(kind: &str) -> bool {
 /// Recent visits by visitor.
 #[derive(Debug)]
 pub struct VisitTracker {
-    visits: HashMap<u64, Visit>,
+    /// By visitor, and by the session of a device.
+    readers: HashMap<u64, Reader>,
     /// Groups of visits by the arrival of their last event. The latest comes last.
     groups: VecDeque<VisitGroup>,
     bytes: usize,
@@ -87,14 +100,30 @@ struct VisitGroup {
     /// Later groups have higher numbers.
     number: u64,
     from_ms: i64,
-    /// Memory of the visits that were ever in the group, when they joined it.
+    /// Memory of the visits that were ever in the group.
     bytes: usize,
 }
 
-/// State of a visit after an event, and the mark that the event makes.
-struct Step {
-    visit: Visit,
-    mark: Option<v1::Event>,
+/// Facts about an event that only its receiver knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Clues {
+    /// Page that the event opens.
+    pub page: Option<Arc<Page>>,
+    /// Time of the post's arrival, minus the time of sending by a browser's clock.
+    pub lag_ms: Option<i64>,
+    /// Hash of address and browser, if a server gives them beside the name of the visitor.
+    pub address_hash: Option<u64>,
+}
+
+/// Effects of the events of a post on their visits.
+#[derive(Debug, Default)]
+pub struct PlacedPost {
+    /// Time at which the post arrived.
+    pub now_ms: i64,
+    /// Marks for earlier views. They count like any event.
+    pub marks: Vec<v1::Event>,
+    /// Changes in their order.
+    pub changes: Vec<VisitChange>,
 }
 
 /// Change of a visit, which can be [undone](VisitTracker::undo) if its event is not accepted.
@@ -103,7 +132,7 @@ pub struct VisitChange {
     visitor: u64,
     change: u64,
     /// State before the event; `None` if the event started the only visit of the visitor.
-    before: Option<Visit>,
+    before: Option<Reader>,
 }
 
 /// Effect of an event on its visit.
@@ -118,70 +147,100 @@ pub struct PlacedEvent {
 impl VisitTracker {
     /// Creates a tracker that takes up to about `max_bytes` of memory.
     pub fn new(max_bytes: usize) -> Self {
-        Self { visits: HashMap::new(), groups: VecDeque::new(), bytes: 0, max_bytes, changes: 0 }
+        Self { readers: HashMap::new(), groups: VecDeque::new(), bytes: 0, max_bytes, changes: 0 }
     }
 
     /// Adds the place in its visit to an event that arrives at `now_ms`. The event needs a time.
     ///
     /// Requests of bots, events without a visitor and events of the future have no visit. An event that names its place already keeps it.
     pub fn place(&mut self, event: &mut v1::Event, now_ms: i64) -> PlacedEvent {
-        self.place_with(event, now_ms, step_by_time)
+        let page = Page::opened_by(event, || Link::new(event, LinkPlace::Outside, false));
+        // Most errors in a log are missing files and calls of scripts.
+        let page = page.filter(|page| page.is_view || !page.link.is_empty());
+        self.place_with_clues(event, now_ms, &Clues { page: page.map(Arc::new), ..Clues::default() })
     }
 
-    /// Places an event like [`place`](Self::place), in a visit that its device remembers. The event's visitor must stand for this visit.
-    pub fn place_on_device(&mut self, event: &mut v1::Event, now_ms: i64, at: &DevicePlace) -> PlacedEvent {
-        self.place_with_trail(event, now_ms, at, &DeviceTrail::default())
+    /// Places an event of a post like [`place`](Self::place).
+    pub fn place_by_time(&mut self, event: &mut v1::Event, clues: &Clues, post: &mut PlacedPost) {
+        let placed = self.place_with_clues(event, post.now_ms, clues);
+        post.marks.extend(placed.mark);
+        post.changes.extend(placed.change);
     }
 
-    /// Places an event like [`place_on_device`](Self::place_on_device). The trail stands in for views that this tracker has not seen.
-    pub fn place_with_trail(
-        &mut self,
-        event: &mut v1::Event,
-        now_ms: i64,
-        at: &DevicePlace,
-        trail: &DeviceTrail,
-    ) -> PlacedEvent {
-        self.place_with(event, now_ms, |visit, event| at.step(trail, visit, event))
-    }
-
-    fn place_with(
-        &mut self,
-        event: &mut v1::Event,
-        now_ms: i64,
-        step: impl FnOnce(Option<&Visit>, &mut v1::Event) -> Option<Step>,
-    ) -> PlacedEvent {
-        let is_named = event.values.iter().any(|entry| entry.key == VISIT_VIEW.as_bytes());
-        let is_possible = event.kind != OTHER_REQUEST.as_bytes() && event.time_ms <= now_ms + MAX_AHEAD_MS;
-        let Some(visitor) = visitor_of(event).filter(|_| is_possible && !is_named) else {
+    fn place_with_clues(&mut self, event: &mut v1::Event, now_ms: i64, clues: &Clues) -> PlacedEvent {
+        let Some(mut key) = visitor_key(event).filter(|_| is_placeable(event, clues, now_ms)) else {
             return PlacedEvent::default();
         };
-        let group = self.latest_group(now_ms);
-        let current = self.visits.get_mut(&visitor);
-        let Some(Step { mut visit, mark }) = step(current.as_deref(), event) else {
-            return PlacedEvent::default();
-        };
-        self.changes += 1;
-        visit.change = self.changes;
-        visit.group = group;
-        let bytes = visit.bytes();
-        let before = match current {
-            Some(current) => Some(std::mem::replace(current, visit)),
-            None => self.visits.insert(visitor, visit),
-        };
-        self.bytes += bytes;
-        self.bytes -= before.as_ref().map_or(0, Visit::bytes);
-        if before.as_ref().is_none_or(|before| before.group != group)
-            && let Some(group) = self.groups.back_mut()
-        {
-            group.bytes += bytes;
+        if let Some(hash) = clues.address_hash.filter(|_| clues.page.is_none() && !self.readers.contains_key(&key)) {
+            key = key_in_site(event, hash);
         }
-        PlacedEvent { mark, change: Some(VisitChange { visitor, change: self.changes, before }) }
+        let mut mark = None;
+        let change = self.change(key, now_ms, |reader| {
+            let time_ms = reader.align(event.time_ms, clues.lag_ms);
+            match &clues.page {
+                Some(page) => mark = reader.place_page(event, page, time_ms),
+                None => reader.place_action(event, time_ms),
+            }
+        });
+        PlacedEvent { mark, change }
+    }
+
+    /// Makes the visit of a device that of its address and browser, unless these have a later page.
+    fn share_with_address(&mut self, device: u64, event: &v1::Event, post: &mut PlacedPost) {
+        let (Some(key), Some(told)) = (visitor_key(event), self.readers.get(&device)) else { return };
+        let mut told = told.clone();
+        told.last_view = KeptView::default();
+        let change = self.change(key, post.now_ms, |reader| reader.adopt(told));
+        post.changes.extend(change);
+    }
+
+    /// Changes a reader, or a new one. A reader without a page is not kept.
+    fn change(&mut self, key: u64, now_ms: i64, change: impl FnOnce(&mut Reader)) -> Option<VisitChange> {
+        let group = self.latest_group(now_ms);
+        let current = self.readers.get_mut(&key);
+        let mut reader = current.as_deref().cloned().unwrap_or_default();
+        change(&mut reader);
+        reader.latest()?;
+        self.changes += 1;
+        reader.change = self.changes;
+        reader.group = group;
+        let bytes = reader.bytes();
+        let before = match current {
+            Some(current) => Some(std::mem::replace(current, reader)),
+            None => self.readers.insert(key, reader),
+        };
+        let bytes_before = before.as_ref().map_or(0, Reader::bytes);
+        self.bytes = self.bytes + bytes - bytes_before;
+        if let Some(latest) = self.groups.back_mut() {
+            let has_joined = before.as_ref().is_none_or(|before| before.group != group);
+            latest.bytes += if has_joined { bytes } else { bytes.saturating_sub(bytes_before) };
+        }
+        Some(VisitChange { visitor: key, change: self.changes, before })
+    }
+
+    /// Writes all visits, for the next process.
+    pub fn save(&self, out: &mut Packer) {
+        out.number(self.readers.len() as u64);
+        for (key, reader) in &self.readers {
+            out.number(*key);
+            out.bytes(&reader.pack());
+        }
+    }
+
+    /// Adds the visits that were saved at this time. Returns `None` if the input is malformed.
+    pub fn restore(&mut self, input: &mut Unpacker<'_>, saved_ms: i64) -> Option<()> {
+        for _ in 0..input.number()? {
+            let key = input.number()?;
+            let saved = Reader::unpack(input.bytes()?)?;
+            self.change(key, saved_ms, |reader| *reader = saved);
+        }
+        Some(())
     }
 
     /// Undoes changes, the latest first. A visit that has changed again stays as it is.
     pub fn undo(&mut self, changes: Vec<VisitChange>) {
         for VisitChange { visitor, change, before } in changes.into_iter().rev() {
-            let Entry::Occupied(mut entry) = self.visits.entry(visitor) else { continue };
+            let Entry::Occupied(mut entry) = self.readers.entry(visitor) else { continue };
             let visit = entry.get_mut();
             if visit.change != change {
                 continue;
@@ -207,12 +266,12 @@ impl VisitTracker {
 
     /// Returns the number of visits in memory.
     pub fn len(&self) -> usize {
-        self.visits.len()
+        self.readers.len()
     }
 
     /// Returns true if no visit is in memory.
     pub fn is_empty(&self) -> bool {
-        self.visits.is_empty()
+        self.readers.is_empty()
     }
 
     /// Returns the number of the group for visits with an event at this time.
@@ -237,12 +296,12 @@ impl VisitTracker {
     fn forget_groups(&mut self, count: usize) {
         let Some(last) = self.groups.drain(..count).next_back() else { return };
         let bytes = &mut self.bytes;
-        self.visits.retain(|_, visit| {
+        self.readers.retain(|_, visit| {
             let is_kept = visit.group > last.number;
             *bytes -= if is_kept { 0 } else { visit.bytes() };
             is_kept
         });
-        self.visits.shrink_to(2 * self.visits.len());
+        self.readers.shrink_to(2 * self.readers.len());
     }
 }
 
@@ -256,40 +315,50 @@ impl FairTable for VisitTracker {
     }
 }
 
-/// Places an event by its time. Returns `None` if the visitor's current visit stays as it is.
-fn step_by_time(current: Option<&Visit>, event: &mut v1::Event) -> Option<Step> {
-    if let Some(current) = current
-        && event.time_ms.abs_diff(current.last_ms) <= PAUSE_MS.unsigned_abs()
-    {
-        let mut visit = current.clone();
-        let mark = visit.continue_with(event);
-        return Some(Step { visit, mark });
+fn is_placeable(event: &v1::Event, clues: &Clues, now_ms: i64) -> bool {
+    let is_named = event.values.iter().any(|entry| entry.key == VISIT_VIEW.as_bytes());
+    let is_of_person = clues.page.is_some() || event.kind != OTHER_REQUEST.as_bytes();
+    is_of_person && !is_named && event.time_ms <= now_ms + MAX_AHEAD_MS
+}
+
+fn count_view(view: &mut v1::Event, is_start: bool) {
+    if is_start {
+        view.values.push(value(VISIT_START, 1));
     }
-    // A page that was left open may send events after hours. Only a view starts a visit.
-    if !is_view(event) {
-        return None;
+    view.values.push(value(VISIT_VIEW, 1));
+}
+
+/// Adds the time since the previous event of the visit, if any has passed.
+fn add_pause(event: &mut v1::Event, ms: i64) {
+    if ms > 0 {
+        event.values.push(value(VISIT_MS, ms.min(PAUSE_MS)));
     }
-    let visit = Visit::start(event);
-    // If the view arrives after those of a later visit, that one stays the current one.
-    current.is_none_or(|current| current.last_ms < event.time_ms).then_some(Step { visit, mark: None })
+}
+
+fn fits_dimension(value: &[u8]) -> bool {
+    (1..=MAX_DIMENSION_BYTES).contains(&value.len())
 }
 
 fn is_view(event: &v1::Event) -> bool {
     matches!(&event.kind[..], b"" | b"view")
 }
 
-/// Adds a dimension, unless the value is empty or the event has its own.
+/// Adds a dimension, unless the value is empty or too long, or the event has its own.
 fn add_dimension(event: &mut v1::Event, name: &'static str, value: &Bytes) {
-    if !value.is_empty() && dimension(event, name).is_none() {
+    if fits_dimension(value) && dimension(event, name).is_none() {
         let key = Bytes::from_static(name.as_bytes());
         event.dimensions.push(DimensionsEntry { key, value: value.clone() });
     }
 }
 
 /// Returns a key of the event's visitor within its site.
-fn visitor_of(event: &v1::Event) -> Option<u64> {
+fn visitor_key(event: &v1::Event) -> Option<u64> {
     let hash = if event.visitor.is_empty() { event.visitor_hash } else { visitor_hash(&event.visitor) };
-    (hash != 0).then(|| mix(xxh3_64(&event.site)) ^ hash)
+    (hash != 0).then(|| key_in_site(event, hash))
+}
+
+fn key_in_site(event: &v1::Event, hash: u64) -> u64 {
+    mix(xxh3_64(&event.site)) ^ hash
 }
 
 fn value(name: &'static str, value: i64) -> ValuesEntry {

@@ -1,32 +1,17 @@
-//! Visits that devices remember.
+//! Visits that the trackers of 0.4.0 and earlier number by themselves. Caches and bundles keep these scripts for a long time.
 //!
 //! Owns: placing an event by the numbers that its device sends, whichever process gets it, and in whatever order.
-//! Does not own: visits without such numbers, the memory for visits (`visits`).
+//! Does not own: visits of the current tracker (`carried`).
 
-use super::trail::{HOMEPAGE, LastStory, Trail};
-use super::visit::{Origin, Visit, mark, pause};
-use super::{Step, VISIT_CAMPAIGN, VISIT_ENTRY, VISIT_SOURCE, VISIT_START, VISIT_VIEW, is_view, value};
+use super::mark::{KeptView, mark_at};
+use super::page::{HOMEPAGE, Link, LinkPlace, Origin, Page};
+use super::reader::Reader;
+use super::visit::{LastStory, Visit};
+use super::{Clues, PlacedEvent, PlacedPost, VISIT_CAMPAIGN, VISIT_SOURCE, VisitTracker, add_pause, count_view, is_placeable, is_view, key_in_site, visitor_key};
+use crate::data::events::event::visitor_hash;
 use bytes::Bytes;
+use std::sync::Arc;
 use tidemark_proto::v1;
-use v1::event::DimensionsEntry;
-
-/// Dimensions that all views of a visit share. `reader` changes only if the reader signs in or out.
-const OF_VISIT: [&str; 14] = [
-    "device",
-    "browser",
-    "os",
-    "country",
-    "region",
-    "subdivision",
-    "city",
-    "language",
-    "visitor_type",
-    "reader",
-    "loyalty",
-    VISIT_ENTRY,
-    VISIT_SOURCE,
-    VISIT_CAMPAIGN,
-];
 
 /// Place of an event in a visit that its device remembers. It holds whichever process gets the event, and in which order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,86 +33,92 @@ pub struct DeviceTrail {
     pub story: LastStory,
 }
 
+impl VisitTracker {
+    /// Places an event like [`place`](Self::place), in a visit that its device remembers. The event's visitor must stand for this visit.
+    pub fn place_on_device(&mut self, event: &mut v1::Event, now_ms: i64, at: &DevicePlace) -> PlacedEvent {
+        self.place_with_trail(event, now_ms, at, &DeviceTrail::default())
+    }
+
+    /// Places an event like [`place_on_device`](Self::place_on_device). The trail stands in for views that this tracker has not seen.
+    pub fn place_with_trail(&mut self, event: &mut v1::Event, now_ms: i64, at: &DevicePlace, trail: &DeviceTrail) -> PlacedEvent {
+        let mut placed = PlacedEvent::default();
+        if let Some(key) = visitor_key(event).filter(|_| is_placeable(event, &Clues::default(), now_ms)) {
+            placed.change = self.change(key, now_ms, |reader| placed.mark = at.step(trail, reader, event));
+        }
+        placed
+    }
+
+    /// Places an event like [`place_with_trail`](Self::place_with_trail), in the visit with this id. Its visitor's other events join that visit.
+    pub fn place_numbered(&mut self, event: &mut v1::Event, id: &str, at: &DevicePlace, trail: &DeviceTrail, post: &mut PlacedPost) {
+        if is_placeable(event, &Clues::default(), post.now_ms) {
+            let key = key_in_site(event, visitor_hash(id.as_bytes()));
+            let change = self.change(key, post.now_ms, |reader| post.marks.extend(at.step(trail, reader, event)));
+            post.changes.extend(change);
+            self.share_with_address(key, event, post);
+        }
+    }
+}
+
 impl DeviceTrail {
-    /// Returns the trail after this number of views. The visit in memory has precedence if it ends with the last of them.
-    fn merge(&self, current: Option<&Visit>, views: u64) -> Trail {
-        let entry = current.and_then(|visit| visit.trail.entry.as_ref()).or(self.entry.as_ref());
+    /// Returns the visit before an event, which had this number of views. The visit in memory has precedence if it ends with the last of them.
+    fn merge(&self, current: Option<&Visit>, views: u64, event: &v1::Event) -> Visit {
         let story = match (current, &self.story) {
-            (Some(visit), _) if visit.views == views => visit.trail.last_story().clone(),
+            _ if views == 0 && is_view(event) => LastStory::NoStory,
+            (Some(visit), _) if visit.views == views => visit.story.clone(),
             // The device has overlooked a story, and so perhaps a later one as well.
-            (Some(visit), LastStory::NoStory)
-                if visit.views < views && *visit.trail.last_story() != LastStory::NoStory =>
-            {
-                LastStory::Unknown
-            }
+            (Some(visit), LastStory::NoStory) if visit.views < views && visit.story != LastStory::NoStory => LastStory::Unknown,
             (_, LastStory::Url(url)) if url == HOMEPAGE => LastStory::Unknown,
             (_, story) => story.clone(),
         };
-        Trail::new(entry.cloned(), story)
+        let origin = match current {
+            Some(visit) if views > 0 => visit.origin.clone(),
+            _ if is_view(event) && (views == 0 || self.entry.is_none()) => Link::new(event, LinkPlace::Outside, false).origin,
+            // A direct visit stays direct if this view returns from a payment provider.
+            _ => Origin::from_dimensions(event, [VISIT_SOURCE, VISIT_CAMPAIGN]),
+        };
+        let entry = current.map(|visit| &visit.entry).filter(|entry| !entry.is_empty()).or(self.entry.as_ref());
+        Visit { views, origin, entry: entry.cloned().unwrap_or_default(), page: Bytes::new(), story }
     }
 }
 
 impl DevicePlace {
-    /// Places an event. Returns `None` if this process has seen no view of the visit.
-    pub(super) fn step(
-        &self,
-        told: &DeviceTrail,
-        current: Option<&Visit>,
-        event: &mut v1::Event,
-    ) -> Option<Step> {
-        let is_view = is_view(event);
-        let is_start = is_view && self.is_first();
-        let mut trail = if is_start {
-            event.values.push(value(VISIT_START, 1));
-            Trail::starting_with(event)
-        } else {
-            let pause_ms = self.pause_ms.or(current.map(|visit| event.time_ms.saturating_sub(visit.last_ms)));
-            event.values.extend(pause_ms.and_then(pause));
-            told.merge(current, self.views - u64::from(is_view))
-        };
-        let origin = match current {
-            _ if is_start => Origin::from_view(event),
-            Some(visit) => visit.origin(),
-            None if is_view && told.entry.is_none() => Origin::from_view(event),
-            // A direct visit stays direct if this view returns from a payment provider.
-            None => Origin::default(),
-        };
-        origin.add_to(event);
-        trail.follow(event);
-        let mut mark = None;
-        if is_view {
-            event.values.push(value(VISIT_VIEW, 1));
-            mark = self.mark(current, event);
+    /// Places an event, and returns its mark.
+    fn step(&self, told: &DeviceTrail, reader: &mut Reader, event: &mut v1::Event) -> Option<v1::Event> {
+        let latest = reader.latest().cloned();
+        let current = latest.as_ref().map(|stop| &*stop.visit);
+        let last_ms = latest.as_ref().map_or(event.time_ms, |stop| stop.last_ms);
+        let time_ms = last_ms.max(event.time_ms);
+        // These devices start no visit for a campaign, so the link of the page has no effect.
+        let page = Page::opened_by(event, Link::default);
+        let before = told.merge(current, self.views.saturating_sub(page.is_some().into()), event);
+        if page.is_none() || before.views > 0 {
+            add_pause(event, self.pause_ms.unwrap_or(time_ms.saturating_sub(last_ms)));
         }
-        let is_latest_view = is_view && current.is_none_or(|visit| visit.views < self.views);
-        let mut visit = if is_latest_view {
-            Visit::after_view(event, self.views.max(1), &origin, trail)
-        } else {
-            current?.clone()
+        let Some(page) = page else {
+            before.label(event);
+            reader.note(&latest?.visit, Bytes::new(), time_ms);
+            return None;
         };
-        visit.last_ms = current.map_or(event.time_ms, |visit| visit.last_ms.max(event.time_ms));
-        Some(Step { visit, mark })
+        let visit = Visit::after(Some(&before), &page);
+        visit.label_page(event, &page, Some(&before));
+        count_view(event, visit.views == 1);
+        let mark = self.mark(reader, event);
+        if current.is_none_or(|current| current.views < visit.views) {
+            reader.note(&Arc::new(visit), Bytes::new(), time_ms);
+            reader.last_view = KeptView::new(event);
+        }
+        mark
     }
 
-    fn is_first(&self) -> bool {
-        self.views <= 1
-    }
-
-    /// Returns the mark that a view makes for the one before, of which `last_visit` may have the texts.
-    fn mark(&self, last_visit: Option<&Visit>, view: &v1::Event) -> Option<v1::Event> {
-        if self.is_first() {
+    /// Returns the mark that a view makes for the one before, of which the reader may have the texts.
+    fn mark(&self, reader: &Reader, view: &v1::Event) -> Option<v1::Event> {
+        if self.views <= 1 {
             return None;
         }
-        let is_previous = |visit: &&Visit| match self.previous_url {
-            Some(_) => visit.views == self.views - 1,
-            None => visit.views < self.views,
-        };
-        if let Some(visit) = last_visit.filter(is_previous) {
-            return visit.mark(view.time_ms);
+        match (reader.latest().map(|stop| stop.visit.views), &self.previous_url) {
+            (Some(kept), Some(_)) if kept == self.views - 1 => reader.last_view.mark(kept, view),
+            (Some(kept), None) if kept < self.views => reader.last_view.mark(kept, view),
+            (_, url) => mark_at(url.as_ref()?, self.views - 1, view),
         }
-        let of_visit = |entry: &&DimensionsEntry| OF_VISIT.iter().any(|name| entry.key == name.as_bytes());
-        let page = (view.site.clone(), self.previous_url.clone()?);
-        let dimensions = view.dimensions.iter().filter(of_visit).cloned().collect();
-        Some(mark(self.views - 1, page, dimensions, view.time_ms))
     }
 }

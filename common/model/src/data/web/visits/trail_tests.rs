@@ -2,7 +2,6 @@
 
 use super::tests::{MINUTE, NOW, event, tracker};
 use super::*;
-use crate::data::events::event::MAX_DIMENSION_BYTES;
 
 fn on_page(kind: &str, url: &str, time_ms: i64) -> v1::Event {
     let mut event = event(kind, url, 7, time_ms);
@@ -71,7 +70,7 @@ fn a_late_event_never_names_a_later_story() {
             ("signup", "/a", 5, "/a"),
             ("view", "/s1", 10, "/a"),
             ("signup", "/a", 15, "/a /s1"),
-            ("signup", "/a", 5, ""),
+            ("signup", "/a", 5, "/a"),
             ("view", "/s0", -90 * MINUTE, "/s0"),
             ("signup", "/a", 25, "/a /s2"),
         ],
@@ -149,4 +148,15 @@ fn a_view_at_another_process_keeps_the_visit_direct_and_its_mark_has_the_reader(
     assert_eq!(dimension(&view, VISIT_SOURCE), None);
     assert!(shared.iter().all(|name| dimension(&mark, name).is_some()), "{mark:?}");
     assert_eq!(labels(&mark), "/a");
+}
+
+#[test]
+fn an_event_before_the_pages_in_memory_has_no_known_story() {
+    for (pages, expected) in [(reader::MAX_STOPS, "/s1 /s1"), (reader::MAX_STOPS + 1, "")] {
+        let mut visits = tracker();
+        for page in 1..=pages as i64 {
+            visits.place(&mut on_page("view", &format!("/s{page}"), 10 * page), NOW);
+        }
+        check(&mut visits, &[("signup", "/a", 15, expected)]);
+    }
 }

@@ -1,0 +1,239 @@
+//! Visits that devices carry from post to post.
+//!
+//! Owns: the state that a device gets from one edge and hands to the next, and placing events in it.
+//! Does not own: the visit after a page (`visit`), the state as a text (edges).
+//!
+//! A post has the state of an earlier reply and all pages since, so its events need no memory of the edge. Memory adds only the dimensions of
+//! marks, and the way to a host that cannot read the device's state.
+//!
+//! Invariant: the state has nothing from memory but one flag. Other people may share the device's address.
+
+use super::mark::{KeptView, mark_at};
+use super::pack::{Packer, Unpacker};
+use super::page::{LinkPlace, Page, own_story};
+use super::reader::{Reader, Stop};
+use super::visit::{LastStory, Visit};
+use super::{Clues, PlacedPost, RECENT_STORY, VisitTracker, add_dimension, add_pause, count_view, is_placeable, key_in_site, visitor_key};
+use crate::data::frames::dictionary::mix;
+use bytes::Bytes;
+use std::sync::Arc;
+use tidemark_proto::v1;
+
+const DAY_MS: i64 = 86_400_000;
+/// Time for which a story, or a visit that a server has got, can win a conversion.
+const RECENT_MS: i64 = 30 * DAY_MS;
+/// Time after midnight until which a reader keeps the hash of the day before.
+pub const LONGEST_STAY_MS: i64 = 4 * 3_600_000;
+
+/// Events of a device without a long pause. A campaign can start another visit within them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Session {
+    /// Hash of the device's random id.
+    pub id: u64,
+    /// Time since the device's previous event.
+    pub pause_ms: i64,
+    /// True if the device had no room for some pages before this one.
+    pub follows_gap: bool,
+    /// True if the sender names the visitor or the address. It must learn nothing about them.
+    pub is_relayed: bool,
+}
+
+/// State of a device after some of its events.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CarriedVisit {
+    session: u64,
+    visit: Option<Arc<Visit>>,
+    /// True if the session continues a visit that only the edge knows.
+    is_by_address: bool,
+    recent_story: Bytes,
+    recent_ms: i64,
+    /// Hash of the visitor, so that it stays the same at all edges and addresses, and the time at which it was made.
+    visitor: u64,
+    visitor_ms: i64,
+}
+
+impl CarriedVisit {
+    /// Returns true if the visit is that of the device's address, which only the edge knows.
+    pub fn is_by_address(&self) -> bool {
+        self.is_by_address
+    }
+
+    /// Gives the visit and its visitor to an event that a server posts. Returns false if the visit is too old.
+    pub fn credit(&self, event: &mut v1::Event) -> bool {
+        if event.time_ms.saturating_sub(self.visitor_ms) > RECENT_MS {
+            return false;
+        }
+        if let Some(visit) = &self.visit {
+            visit.label(event);
+        }
+        self.label_recent(event);
+        if event.visitor_hash != 0 && self.visitor != 0 {
+            // No hash outlasts its day, but two buyers stay two.
+            let day = (event.time_ms / DAY_MS) as u64;
+            event.visitor_hash = if self.keeps_visitor(event.time_ms) { self.visitor } else { mix(self.visitor ^ day) };
+        }
+        true
+    }
+
+    /// Returns the binary form.
+    pub fn pack(&self) -> Vec<u8> {
+        let mut out = Packer::default();
+        out.number(self.session);
+        out.flag(self.visit.is_some());
+        if let Some(visit) = &self.visit {
+            visit.pack(&mut out);
+        }
+        out.flag(self.is_by_address);
+        out.text(&self.recent_story);
+        out.signed(self.recent_ms);
+        out.number(self.visitor);
+        out.signed(self.visitor_ms);
+        out.finish()
+    }
+
+    /// Reads the binary form, and ignores any bytes after it. Returns `None` if it is malformed.
+    pub fn unpack(packed: &[u8]) -> Option<Self> {
+        let mut input = Unpacker::new(packed);
+        Some(Self {
+            session: input.number()?,
+            visit: if input.flag()? { Some(Arc::new(Visit::unpack(&mut input)?)) } else { None },
+            is_by_address: input.flag()?,
+            recent_story: input.text()?,
+            recent_ms: input.signed()?,
+            visitor: input.number()?,
+            visitor_ms: input.signed()?,
+        })
+    }
+
+    fn keeps_visitor(&self, time_ms: i64) -> bool {
+        self.visitor != 0 && time_ms.saturating_sub(LONGEST_STAY_MS) / DAY_MS <= self.visitor_ms / DAY_MS
+    }
+
+    fn recent_story_at(&self, time_ms: i64) -> Bytes {
+        if time_ms.saturating_sub(self.recent_ms) <= RECENT_MS { self.recent_story.clone() } else { Bytes::new() }
+    }
+
+    fn label_recent(&self, event: &mut v1::Event) {
+        let story = own_story(event).unwrap_or_else(|| self.recent_story_at(event.time_ms));
+        add_dimension(event, RECENT_STORY, &story);
+    }
+
+    fn enter(&mut self, session: Session) {
+        if self.session != session.id {
+            let recent_story = std::mem::take(&mut self.recent_story);
+            *self = Self { session: session.id, recent_story, recent_ms: self.recent_ms, ..Self::default() };
+        }
+        if session.follows_gap {
+            self.recent_story = Bytes::new();
+            if let Some(visit) = &mut self.visit {
+                Arc::make_mut(visit).story = LastStory::Unknown;
+            }
+        }
+    }
+
+    fn open(&mut self, page: &Page, time_ms: i64) {
+        self.visit = Some(Arc::new(Visit::after(self.visit.as_deref(), page)));
+        self.recent_story = self.recent_story_at(time_ms);
+        if page.is_view && page.is_story != Some(false) {
+            self.recent_story = if page.is_story.is_some() { page.url.clone() } else { Bytes::new() };
+            self.recent_ms = time_ms;
+        }
+    }
+}
+
+impl VisitTracker {
+    /// Advances the state of a device by an event, without counting it. Its own post does that.
+    pub fn replay(&self, state: &mut CarriedVisit, event: &v1::Event, session: Session, clues: &Clues) {
+        state.enter(session);
+        let Some(page) = &clues.page else { return };
+        if state.visit.is_none() && !session.is_relayed {
+            state.is_by_address = self.running_at_address(event).is_some_and(|(reader, _)| match page.link.place {
+                LinkPlace::Outside => false,
+                // The page before had no storage, or an earlier tracker.
+                LinkPlace::SameHost => reader.session == 0,
+                LinkPlace::OtherHost => reader.session != session.id,
+            });
+        }
+        state.open(page, event.time_ms);
+    }
+
+    /// Places an event in the state of its device, and advances that state.
+    pub fn place_carried(&mut self, state: &mut CarriedVisit, event: &mut v1::Event, session: Session, clues: &Clues, post: &mut PlacedPost) {
+        if !is_placeable(event, clues, post.now_ms) {
+            return;
+        }
+        state.enter(session);
+        let before = state.clone();
+        self.replay(state, event, session, clues);
+        if state.is_by_address && self.running_at_address(event).is_some() {
+            self.place_by_time(event, clues, post);
+            before.label_recent(event);
+            return;
+        }
+        before.label_recent(event);
+        if let Some(visit) = &state.visit {
+            let page = clues.page.as_deref();
+            match page {
+                Some(page) => visit.label_page(event, page, before.visit.as_deref()),
+                None => visit.label(event),
+            }
+            if page.map_or(visit.views > 0, |page| visit.began_before(page)) {
+                add_pause(event, session.pause_ms);
+            }
+            let is_view = page.is_some_and(|page| page.is_view);
+            if is_view {
+                count_view(event, visit.views == 1);
+                let continued = before.visit.as_deref().filter(|_| visit.views > 1);
+                post.marks.extend(continued.and_then(|before| self.carried_mark(before, event, session)));
+            }
+            let key = key_in_site(event, session.id);
+            let change = self.change(key, post.now_ms, |reader| {
+                reader.session = session.id;
+                let time_ms = reader.align(event.time_ms, clues.lag_ms);
+                if reader.note(visit, state.recent_story_at(event.time_ms), time_ms) && is_view {
+                    reader.last_view = KeptView::new(event);
+                }
+            });
+            post.changes.extend(change);
+            self.share_with_address(key, event, post);
+        }
+        if !state.keeps_visitor(post.now_ms) {
+            state.visitor = if session.is_relayed { 0 } else { event.visitor_hash };
+            state.visitor_ms = post.now_ms;
+        } else if event.visitor_hash != 0 {
+            event.visitor_hash = state.visitor;
+        }
+    }
+
+    /// Returns the visit of an event's visitor for [`CarriedVisit::credit`]. It is from memory, so the sender must not be able to read it.
+    pub fn visit_at_address(&self, event: &v1::Event) -> CarriedVisit {
+        let stop = self.running_at_address(event).map(|(_, stop)| stop);
+        CarriedVisit {
+            visit: stop.map(|stop| Arc::clone(&stop.visit)),
+            recent_story: stop.map(|stop| stop.recent_story.clone()).unwrap_or_default(),
+            recent_ms: event.time_ms,
+            visitor: event.visitor_hash,
+            visitor_ms: event.time_ms,
+            ..CarriedVisit::default()
+        }
+    }
+
+    fn running_at_address(&self, event: &v1::Event) -> Option<(&Reader, &Stop)> {
+        let reader = self.readers.get(&visitor_key(event)?)?;
+        Some((reader, reader.latest().filter(|stop| stop.lasts_until(event.time_ms))?))
+    }
+
+    fn carried_mark(&self, before: &Visit, view: &v1::Event, session: Session) -> Option<v1::Event> {
+        // The reader is back from pages that could not read the state.
+        if let Some((reader, stop)) = self.running_at_address(view)
+            && reader.session == session.id
+            && stop.page.is_some()
+            && stop.visit.views > before.views
+        {
+            return reader.last_view.mark(stop.visit.views, view);
+        }
+        let reader = self.readers.get(&key_in_site(view, session.id));
+        let reader = reader.filter(|reader| reader.latest().is_some_and(|stop| *stop.visit == *before));
+        reader.and_then(|reader| reader.last_view.mark(before.views, view)).or_else(|| mark_at(&before.page, before.views, view))
+    }
+}

@@ -1,0 +1,107 @@
+//! Short binary form of visits, for devices and for restarts.
+//!
+//! Owns: numbers and texts. A repeated text takes one byte, because first page, last page and story are often the same.
+//! Does not own: the order of fields (each type), versions (edges).
+
+use crate::data::wire::{put_varint, take_varint};
+use bytes::Bytes;
+use smallvec::SmallVec;
+use std::ops::Range;
+
+/// Number of texts that later ones can repeat.
+const REPEATABLE: usize = 8;
+
+/// Writes fields.
+#[derive(Debug, Default)]
+pub struct Packer {
+    out: Vec<u8>,
+    texts: SmallVec<[Range<usize>; REPEATABLE]>,
+}
+
+impl Packer {
+    /// Appends a number.
+    pub fn number(&mut self, number: u64) {
+        put_varint(number, &mut self.out);
+    }
+
+    /// Appends a number that may be negative, such as a time.
+    pub fn signed(&mut self, number: i64) {
+        self.number(number as u64);
+    }
+
+    /// Appends a boolean.
+    pub fn flag(&mut self, flag: bool) {
+        self.number(flag.into());
+    }
+
+    /// Appends any bytes.
+    pub fn bytes(&mut self, bytes: &[u8]) {
+        self.number(bytes.len() as u64);
+        self.out.extend_from_slice(bytes);
+    }
+
+    pub(super) fn text(&mut self, text: &[u8]) {
+        let earlier = self.texts.iter().position(|range| self.out[range.clone()] == *text);
+        self.number(earlier.map_or(0, |at| at as u64 + 1));
+        if earlier.is_none() {
+            self.bytes(text);
+            if self.texts.len() < REPEATABLE {
+                self.texts.push(self.out.len() - text.len()..self.out.len());
+            }
+        }
+    }
+
+    /// Returns the written fields.
+    pub fn finish(self) -> Vec<u8> {
+        self.out
+    }
+}
+
+/// Reads the fields of a [`Packer`]. Each method returns `None` if the input is malformed.
+#[derive(Debug)]
+pub struct Unpacker<'a> {
+    rest: &'a [u8],
+    texts: SmallVec<[Bytes; REPEATABLE]>,
+}
+
+impl<'a> Unpacker<'a> {
+    /// Starts at the first field.
+    pub fn new(packed: &'a [u8]) -> Self {
+        Self { rest: packed, texts: SmallVec::new() }
+    }
+
+    /// Reads a number.
+    pub fn number(&mut self) -> Option<u64> {
+        take_varint(&mut self.rest)
+    }
+
+    /// Reads a number that may be negative.
+    pub fn signed(&mut self) -> Option<i64> {
+        Some(self.number()? as i64)
+    }
+
+    /// Reads a boolean.
+    pub fn flag(&mut self) -> Option<bool> {
+        Some(self.number()? != 0)
+    }
+
+    /// Reads any bytes.
+    pub fn bytes(&mut self) -> Option<&'a [u8]> {
+        let len = usize::try_from(self.number()?).ok()?;
+        let (bytes, rest) = self.rest.split_at_checked(len)?;
+        self.rest = rest;
+        Some(bytes)
+    }
+
+    /// Reads UTF-8. Nodes would reject an event with other bytes in a dimension.
+    pub(super) fn text(&mut self) -> Option<Bytes> {
+        if let Some(at) = self.number()?.checked_sub(1) {
+            return self.texts.get(usize::try_from(at).ok()?).cloned();
+        }
+        let text = Bytes::copy_from_slice(str::from_utf8(self.bytes()?).ok()?.as_bytes());
+        if self.texts.len() < REPEATABLE {
+            self.texts.push(text.clone());
+        }
+        Some(text)
+    }
+}

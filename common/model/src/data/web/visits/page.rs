@@ -1,0 +1,182 @@
+//! A page as a step of a visit.
+//!
+//! Owns: the definitions of a story, and of a link that is a source or a campaign.
+//! Does not own: the effect of a page on its visit (`visit`), names of sources (`enrich`).
+
+use super::pack::{Packer, Unpacker};
+use super::{dimension, is_view};
+use crate::data::events::event::{MAX_DIMENSION_BYTES, OTHER_REQUEST};
+use crate::data::schema::PREVIOUS_URL;
+use crate::data::web::canonical::{self, KeepParams};
+use crate::data::web::enrich::ERROR;
+use bytes::Bytes;
+use std::sync::LazyLock;
+use tidemark_proto::v1;
+
+/// Some plug-ins give the homepage a time of publication. It is still not a story.
+pub(super) const HOMEPAGE: &str = "/";
+
+/// Hosts that only send readers back after a payment or a sign-in, with their subdomains. The list matters if the visit has ended meanwhile.
+const PROVIDERS: [&str; 24] = [
+    "accounts.google.com",
+    "adyen.com",
+    "afterpay.com",
+    "appleid.apple.com",
+    "billing.stripe.com",
+    "buy.stripe.com",
+    "chargebee.com",
+    "checkout.stripe.com",
+    "gocardless.com",
+    "hooks.stripe.com",
+    "login.microsoftonline.com",
+    "mollie.com",
+    "paddle.com",
+    "pay.google.com",
+    "pay.klarna.com",
+    "payments.amazon.com",
+    "payments.klarna.com",
+    "paypal.com",
+    "payu.com",
+    "razorpay.com",
+    "recurly.com",
+    "saferpay.com",
+    "sofort.com",
+    "worldpay.com",
+];
+
+/// Senders have removed the parameters that do not make a page.
+static ALL_PARAMETERS: LazyLock<KeepParams> = LazyLock::new(KeepParams::all);
+
+/// Source and campaign of a link, and of the visit that it starts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Origin {
+    pub(super) source: Bytes,
+    pub(super) campaign: Bytes,
+}
+
+impl Origin {
+    /// Copies two dimensions, so that no buffer of a post or log stays alive.
+    pub(super) fn from_dimensions(event: &v1::Event, names: [&str; 2]) -> Self {
+        // Nodes ignore a longer value, and each later event of the visit would copy it.
+        let [source, campaign] = names.map(|name| {
+            let value = dimension(event, name).filter(|value| value.len() <= MAX_DIMENSION_BYTES);
+            value.map_or_else(Bytes::new, |value| Bytes::copy_from_slice(value))
+        });
+        Self { source, campaign }
+    }
+
+    pub(super) fn text_bytes(&self) -> usize {
+        self.source.len() + self.campaign.len()
+    }
+
+    pub(super) fn pack(&self, out: &mut Packer) {
+        out.text(&self.source);
+        out.text(&self.campaign);
+    }
+
+    pub(super) fn unpack(input: &mut Unpacker<'_>) -> Option<Self> {
+        Some(Self { source: input.text()?, campaign: input.text()? })
+    }
+}
+
+/// Place of the link that led to a page.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LinkPlace {
+    /// Another site, or no known page.
+    #[default]
+    Outside,
+    /// The host of the page.
+    SameHost,
+    /// Another host of the site.
+    OtherHost,
+}
+
+/// Link that led to a page.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Link {
+    pub(super) origin: Origin,
+    /// True if the reader has just followed a tagged link from outside.
+    pub(super) is_campaign: bool,
+    pub(super) place: LinkPlace,
+}
+
+impl Link {
+    /// Reads the link from the dimensions of a page's event. With `names_source`, its source is from a tag and not from the referrer.
+    pub fn new(event: &v1::Event, place: LinkPlace, names_source: bool) -> Self {
+        let mut origin = Origin::from_dimensions(event, ["source", "campaign"]);
+        let referrer = dimension(event, "referrer");
+        let is_return = place != LinkPlace::Outside || referrer.is_some_and(|host| is_provider(host));
+        let is_tagged = names_source || dimension(event, "channel").is_some_and(|name| name.starts_with(b"paid"));
+        if is_return && referrer.is_some() && !is_tagged {
+            origin.source = Bytes::new();
+        }
+        // After a reload or Back, the tracker sends an empty previous URL.
+        let is_followed = !is_return && dimension(event, PREVIOUS_URL).is_none();
+        Self { is_campaign: is_followed && (is_tagged || !origin.campaign.is_empty()), origin, place }
+    }
+
+    /// Returns true if the link has neither a source nor a campaign.
+    pub fn is_empty(&self) -> bool {
+        self.origin.text_bytes() == 0
+    }
+}
+
+/// A view, or an error page that a person has seen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Page {
+    pub(super) is_view: bool,
+    /// Empty if it is invalid.
+    pub(super) url: Bytes,
+    /// `None` if the markup of the page is lost.
+    pub is_story: Option<bool>,
+    /// Link that led to the page.
+    pub link: Link,
+}
+
+impl Page {
+    /// Returns the page that an event has opened; `None` for all other events.
+    pub fn opened_by(event: &v1::Event, link: impl FnOnce() -> Link) -> Option<Self> {
+        let is_view = is_view(event);
+        let is_error = event.kind == OTHER_REQUEST && dimension(event, "request").is_some_and(|name| name == ERROR);
+        (is_view || is_error).then(|| Self { is_view, url: page_url(event), is_story: Some(is_on_story(event)), link: link() })
+    }
+
+    /// Packs all but the place of the link, which matters only when the page arrives.
+    pub(super) fn pack(&self, out: &mut Packer) {
+        out.flag(self.is_view);
+        out.text(&self.url);
+        out.flag(self.is_story.is_some());
+        out.flag(self.is_story == Some(true));
+        self.link.origin.pack(out);
+        out.flag(self.link.is_campaign);
+    }
+
+    pub(super) fn unpack(input: &mut Unpacker<'_>) -> Option<Self> {
+        Some(Self {
+            is_view: input.flag()?,
+            url: input.text()?,
+            is_story: input.flag()?.then_some(input.flag()?),
+            link: Link { origin: Origin::unpack(input)?, is_campaign: input.flag()?, place: LinkPlace::Outside },
+        })
+    }
+}
+
+fn is_provider(host: &[u8]) -> bool {
+    let mut fronts = PROVIDERS.iter().filter_map(|provider| host.strip_suffix(provider.as_bytes()));
+    fronts.any(|front| front.is_empty() || front.ends_with(b"."))
+}
+
+fn is_on_story(event: &v1::Event) -> bool {
+    event.url != HOMEPAGE && dimension(event, "published_at").is_some_and(|time| !time.is_empty())
+}
+
+/// Returns the story on which an event other than a view happened. The reader may have opened another one in a second tab meanwhile.
+pub(super) fn own_story(event: &v1::Event) -> Option<Bytes> {
+    (!is_view(event) && is_on_story(event)).then(|| page_url(event))
+}
+
+/// Returns a copy of the URL under which an event counts; empty if it is invalid.
+fn page_url(event: &v1::Event) -> Bytes {
+    let (Ok(site), Ok(url)) = (str::from_utf8(&event.site), str::from_utf8(&event.url)) else { return Bytes::new() };
+    canonical::url(site, url, &ALL_PARAMETERS).map(|page| Bytes::copy_from_slice(page.url.as_bytes())).unwrap_or_default()
+}
