@@ -8,8 +8,16 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 
 /// Modules of the tracker. They become one scope, so their names must differ. This order compresses best.
-const MODULES: [&str; 7] =
-    ["elements.js", "markup.js", "reading.js", "device.js", "posts.js", "editors.js", "tidemark.js"];
+const MODULES: [&str; 8] = [
+    "elements.js",
+    "markup.js",
+    "reading.js",
+    "device.js",
+    "visit.js",
+    "posts.js",
+    "editors.js",
+    "tidemark.js",
+];
 /// The edge replaces the last name by its setting.
 const START: &str =
     r#"run(document.currentScript || document.querySelector("script[data-site]"), HONORS_REQUESTS);"#;

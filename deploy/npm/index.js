@@ -62,6 +62,11 @@ export function reader(type) {
   callTracker({ reader: type });
 }
 
+/** @type {typeof import("./types.js").visit} */
+export function visit(callback) {
+  callTracker({ visit: callback });
+}
+
 /** @type {(first: unknown, details?: unknown) => void} */
 function callTracker(first, details) {
   const page = browser();

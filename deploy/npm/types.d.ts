@@ -73,3 +73,6 @@ export function reader(type: "subscriber" | "registered" | "anonymous"): void;
 
 /** Tells if the reader agrees to be counted. The device remembers the answer. Does nothing on a server. */
 export function consent(agrees: boolean): void;
+
+/** Calls back with a text by which your server adds a purchase to this visit. Does not call back while the reader is not counted. */
+export function visit(callback: (text: string) => void): void;

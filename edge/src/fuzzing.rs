@@ -7,6 +7,7 @@ use crate::event::place::{PlaceDetail, Places};
 use crate::event::visitor::{VisitorMode, Visitors};
 use crate::event::{EventBuilder, RequestContext};
 use crate::post::{self, Post, PostedEvent};
+use crate::sites::Sites;
 use crate::story::{StoryCache, StoryReader};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -41,6 +42,7 @@ impl Default for Collector {
         let mode = VisitorMode::Fixed { key: "sixteen characters".to_owned() };
         let visitors = Arc::new(Visitors::new(mode, Path::new("absent"), Arc::new(|_| Ok(()))));
         Self(EventBuilder {
+            sites: Sites::default(),
             agents: Mutex::default(),
             stories: StoryCache::default(),
             keep_params: KeepParams::default(),

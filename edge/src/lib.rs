@@ -46,6 +46,8 @@ use crate::intake::{Intake, IntakeParts};
 use crate::post::refused_events::RefusedEvents;
 use crate::story::StoryCache;
 use crate::visits::Visits;
+use crate::visits::restart::ReaderMemory;
+use crate::visits::texts::VisitTexts;
 use futures::future::{BoxFuture, Either};
 use prometheus_client::registry::Registry;
 use std::net::SocketAddr;
@@ -166,8 +168,20 @@ impl Edge {
             folder: folder.join("forwarding"),
             source: std::io::Error::other(error),
         })?;
+        let visits = Arc::new(Visits::new(VisitTexts::new(&config.visitor, Arc::clone(&parts.entropy))));
         let visitors = Arc::new(Visitors::new(config.visitor.clone(), &folder, parts.entropy));
-        let visits = Arc::new(Visits::default());
+        let memory = ReaderMemory {
+            folder,
+            clock: Arc::clone(&parts.clock),
+            visitors: Arc::clone(&visitors),
+            visits: Arc::clone(&visits),
+            retries: Arc::default(),
+        };
+        let restoring = tidemark_server::work::run(move || {
+            memory.restore();
+            memory
+        });
+        let memory = restoring.await;
         let forget = intake::forgetting(Arc::clone(&visitors), Arc::clone(&visits), Arc::clone(&parts.clock));
         let (refused, sending) =
             RefusedEvents::start(parts.producer, &config.nodes, Arc::clone(&parts.connect));
@@ -180,7 +194,7 @@ impl Edge {
         let (intake, delivery) = Intake::new(&config, intake_parts, forget, shutdown.clone());
         let connections = parts.metrics.connections.clone();
         let app = AppState {
-            sites: config.sites,
+            sites: config.sites.clone(),
             proxies: TrustedProxies {
                 count: config.trusted_proxies,
                 header: config.client,
@@ -189,6 +203,7 @@ impl Edge {
             ignore_do_not_track: config.ignore_do_not_track,
             max_body_bytes: config.max_body_bytes,
             builder: EventBuilder {
+                sites: config.sites,
                 agents: Mutex::default(),
                 stories: StoryCache::default(),
                 keep_params: config.keep_params,
@@ -205,7 +220,7 @@ impl Edge {
             ),
             site_rates: RateLimiter::new(Rate::new(config.site_rate, SITE_BURST_SECONDS), usize::MAX),
             new_values: post::new_values::NewValues::new(config.address_rate),
-            retries: post::retries::Retries::default(),
+            retries: Arc::clone(&memory.retries),
             refused,
             reading: Budget::new(api::http::MAX_BODIES * config.max_body_bytes as u64),
             clock: parts.clock,
@@ -242,6 +257,7 @@ impl Edge {
                 ended
             };
             let (ended, ()) = tokio::join!(delivery, serving);
+            tidemark_server::work::run(move || memory.save()).await;
             sending.finish().await;
             ended
         });

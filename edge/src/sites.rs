@@ -97,6 +97,29 @@ impl Sites {
         self.0.get(site).is_some_and(|origins| origins.include(site, origin, web_host(origin).as_deref()))
     }
 
+    /// Returns true if a host has pages of the site. If any origin may send its events, these are its subdomains.
+    pub(crate) fn has_host(&self, site: &str, host: &str) -> bool {
+        canonical::is_host_of(host, site)
+            || match self.0.get(site) {
+                Some(AllowedOrigins::Named(all)) => all.iter().any(|origin| origin_host(origin) == host),
+                Some(AllowedOrigins::Any) => is_subdomain(host, site),
+                Some(AllowedOrigins::Own) | None => false,
+            }
+    }
+
+    /// Returns true if a site may have pages on several hosts that can share a cookie.
+    pub(crate) fn has_subdomains(&self, site: &str) -> bool {
+        match self.0.get(site) {
+            Some(AllowedOrigins::Named(all)) => {
+                let mut hosts = all.iter().map(|origin| origin_host(origin));
+                all.len() > 1
+                    && hosts.any(|host| is_subdomain(host, site) && !canonical::is_host_of(host, site))
+            }
+            Some(AllowedOrigins::Any) => true,
+            Some(AllowedOrigins::Own) | None => false,
+        }
+    }
+
     /// Reports if an origin serves a copy of a page that may send events of a site. `original` is the page that the copy's address names.
     pub(crate) fn allow_copy(&self, site: &str, origin: &str, original: Option<&str>) -> bool {
         let Some(host) = web_host(origin).filter(|host| copies::serves_copies(host)) else { return false };
@@ -120,6 +143,15 @@ impl AllowedOrigins {
             Self::Own => host.is_some_and(|host| canonical::is_host_of(host, site)),
         }
     }
+}
+
+fn is_subdomain(host: &str, site: &str) -> bool {
+    host.strip_suffix(site.strip_prefix("www.").unwrap_or(site)).is_some_and(|front| front.ends_with('.'))
+}
+
+/// Returns the name in an origin of the settings, which [`origin_of`] has spelled.
+fn origin_host(origin: &str) -> &str {
+    origin.split(['/', ':']).nth(3).unwrap_or_default()
 }
 
 /// Returns the host of an origin with HTTP or HTTPS.

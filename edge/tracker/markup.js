@@ -100,13 +100,6 @@ export function hasOwnTitle(page) {
   return isOwn("title", document.title, page) && !/^(loading[.… ]*)?$/i.test(document.title);
 }
 
-/** Guesses if markup is that of a story, for an edge that has not seen the view. The date of a `WebPage` does not count: checkouts have one too. */
-export function seemsStory({ meta, linked, items }) {
-  // Several items are a list of stories.
-  const json = JSON.stringify([meta, linked, !items[1] && items]);
-  return /(Article|Posting|Recipe)"|(published(_time)?|pub.?date)",/.test(json) && !/data-published",""/.test(json);
-}
-
 /** Removes the titles or the authors if their attribute is empty, because they may be private. */
 function withoutWithheld(markup, { title, author }) {
   if (title !== "" && author !== "") return markup;

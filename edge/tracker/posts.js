@@ -1,6 +1,7 @@
 // Delivery of events: packs them into posts, and repeats a post until an edge answers.
 
 import { load, randomId, save } from "./device.js";
+import { confirmTrail, takeTrail } from "./visit.js";
 
 const POSTS = "tidemark";
 const MAX_POSTS = 50;
@@ -9,8 +10,12 @@ const MAX_POST_CHARACTERS = 20e3;
 const RETRY_MS = 10e3;
 const MAX_RETRY_MS = 300e3;
 
+/** Callbacks of the page that wait for the text of the visit. */
+export const askers = [];
+
 /** Returns the queue of posts. If it `isStored`, the next page sends what this one could not. `retry` is called when a post is due. */
 export function outbox(api, site, isStored, retry) {
+  const hasVisit = isStored || undefined;
   let memory = [];
   let backoffMs = RETRY_MS;
   let retryTimer;
@@ -29,11 +34,20 @@ export function outbox(api, site, isStored, retry) {
     keep(unanswered().filter((post) => post.id !== id || (!isDone && Object.assign(post, { sent: 0 }))));
   }
 
-  function pack(all) {
+  function pack(all, isLeaving) {
     const events = all.map((event, at) => (at && event.markup && event.markup === all[at - 1].markup ? Object.assign({}, event, { markup: "same" }) : event));
     const half = events.length >> 1;
-    if (half && JSON.stringify(events).length > MAX_POST_CHARACTERS) return [...pack(all.slice(0, half)), ...pack(all.slice(half))];
-    return events.length ? [{ site, id: randomId(), sent: 0, events }] : [];
+    if (half && JSON.stringify(events).length > MAX_POST_CHARACTERS) return [...pack(all.slice(0, half), isLeaving), ...pack(all.slice(half), isLeaving)];
+    const trail = hasVisit && takeTrail(site, all, isLeaving);
+    return events.length ? [{ site, id: randomId(), sent: 0, events, trail, ask: askers[0] && true }] : [];
+  }
+
+  function noteReply(post, text) {
+    try {
+      const reply = JSON.parse(text);
+      if (reply.known) confirmTrail(site, post.trail, reply);
+      if (reply.visit) for (const ask of askers.splice(0)) setTimeout(() => ask(reply.visit));
+    } catch (_) {}
   }
 
   function retryLater(seconds) {
@@ -54,7 +68,7 @@ export function outbox(api, site, isStored, retry) {
       // Plain text needs no preflight request.
       const reply = await fetch(api, { method: "POST", body, keepalive: isLeaving || JSON.stringify(memory).length < MAX_POST_CHARACTERS, credentials: "omit" });
       // Chromium holds the share of a request until a reply with `no-store` is read.
-      await reply.text();
+      noteReply(post, await reply.text());
       // A post that is refused for good is not retried.
       if (reply.status === 429 || reply.status > 499) throw reply;
       backoffMs = RETRY_MS;
@@ -68,7 +82,7 @@ export function outbox(api, site, isStored, retry) {
 
   function send(events, isLeaving) {
     const now = Date.now();
-    const posts = [...unanswered(), ...pack(events)];
+    const posts = [...unanswered(), ...pack(events, isLeaving)];
     // A post that was sent a moment ago is in progress, perhaps from another tab. The edge recognises a retry by its id.
     const due = posts.filter((post) => Math.abs(now - post.sent) > RETRY_MS);
     for (const post of due) post.sent = now;

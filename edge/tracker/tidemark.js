@@ -1,13 +1,14 @@
-// Tidemark's tracker: sends views, engaged time, load times and clicked links of a page to an edge, without cookies. docs/tracker.md describes its use.
+// Tidemark's tracker: sends views, engaged time, load times and clicked links of a page to an edge. docs/tracker.md describes its use.
 //
 // It runs in browsers of 2017. build.rs joins the modules, so each import and export begins a line.
 
-import { addVisit, changeVisit, load, save } from "./device.js";
+import { load, save } from "./device.js";
 import { isStaff, obeyDashboard } from "./editors.js";
 import { all } from "./elements.js";
-import { collect, hasOwnTitle, seemsStory } from "./markup.js";
-import { outbox } from "./posts.js";
+import { collect, hasOwnTitle } from "./markup.js";
+import { askers, outbox } from "./posts.js";
 import { linkKind, noteDepth, takeDepth } from "./reading.js";
+import { addSession, forgetVisit } from "./visit.js";
 
 const CONSENT = "tidemark_consent";
 const MAX_WAITING = 20;
@@ -85,6 +86,8 @@ export function run(script, honorsRequests) {
   let page = {};
   /** Page that the browser has loaded. Later ones are those of a single-page app. */
   let firstPage;
+  /** Its link, while the reader has not agreed to be counted. */
+  let landing;
   let isLoaded;
   // Unsent engaged time, the time of its last measurement, and the end of the reader's current activity.
   let engaged = 0;
@@ -97,12 +100,14 @@ export function run(script, honorsRequests) {
     return !isStaff() && ("consent" in settings ? answer : answer !== false);
   }
 
-  /** The page's `tidemark("share", details)`, `tidemark({ consent: false })` or `tidemark({ reader: "subscriber" })`. */
+  /** The page's `tidemark("share", details)`, `tidemark({ consent: false })`, `tidemark({ reader: "subscriber" })` or `tidemark({ visit: callback })`. */
   function call(kind, details) {
     if (!isAnswer([kind])) return add(kind, details || {});
     noteReader(kind);
     if (!mayCount()) flush();
     else if (firstPage && !page.isSent && !waiting.includes(page.view)) viewAgain();
+    // The text comes with the reply to any event.
+    else if (page.isSent && kind.visit) add("engage", {});
   }
 
   function isAnswer([kind]) {
@@ -110,6 +115,7 @@ export function run(script, honorsRequests) {
   }
 
   function noteReader(answer) {
+    if (answer.visit) askers.push(answer.visit);
     if ("reader" in answer) {
       common.reader = answer.reader;
       if (waiting.includes(page.view)) page.view.dimensions.reader = answer.reader;
@@ -118,13 +124,14 @@ export function run(script, honorsRequests) {
     const agrees = !!answer.consent;
     // The default needs nothing on the device.
     consent = save(CONSENT, agrees === "consent" in settings ? agrees : undefined) ? undefined : agrees;
-    if (!agrees) changeVisit(() => {});
+    if (!agrees) forgetVisit(site);
   }
 
   function add(kind, details) {
     if (!mayCount()) return;
     const event = {
       kind,
+      id: details.id,
       url: details.url || page.url || location.href,
       referrer: page.referrer,
       time: Date.now(),
@@ -133,7 +140,7 @@ export function run(script, honorsRequests) {
       values: Object.assign({}, details.values),
       properties: details.properties,
     };
-    if (hasStorage && !isError()) addVisit(event, page.url);
+    if (hasStorage) addSession(site, event);
     waiting.push(event);
     if (waiting.length >= MAX_WAITING) flush();
     else flushTimer = flushTimer || setTimeout(flushWithTitle, isLoaded ? 1e3 : LOAD_WAIT_MS);
@@ -153,7 +160,6 @@ export function run(script, honorsRequests) {
     if (waiting.includes(page.view)) {
       describe();
       rename();
-      if (hasStorage && !isError() && seemsStory(page.markup)) changeVisit((visit) => Object.assign(visit, { story: page.url }));
       page.view.status = page.status;
       page.isSent = mayCount();
       // The next page of a single-page app has a status of its own.
@@ -186,16 +192,11 @@ export function run(script, honorsRequests) {
     return (isValid ? href.split(/[?#]/)[0] : page.path) + page.search;
   }
 
-  /** Corrects the URL of the page in events that are not sent yet, and in the visit. */
+  /** Corrects the URL of the page in events that are not sent yet. */
   function rename() {
     const old = page.url;
     page.url = address();
-    const correct = (fields) => {
-      for (const name in fields) if (fields[name] === old) fields[name] = page.url;
-      return fields;
-    };
-    for (const event of waiting) correct(correct(event).visit);
-    if (hasStorage) changeVisit(correct);
+    for (const event of waiting) if (event.url === old) event.url = page.url;
   }
 
   /** Adds the time since the last call, if the reader was active. */
@@ -264,7 +265,10 @@ export function run(script, honorsRequests) {
     page.url = address();
     noteActivity();
     page.view = add("view", {});
-    if (page.view) page.view.status = page.status;
+    if (page.view) {
+      Object.assign(page.view, { status: page.status, landing });
+      landing = undefined;
+    } else if (page === firstPage) landing = { url: page.url, referrer: page.referrer };
   }
 
   function viewAgain() {

@@ -46,6 +46,7 @@ const REMARKS: &[(&str, &str)] = &[
     ("visit_entry", "first page of the visit"),
     ("visit_story", "last story that was viewed in the visit before the event"),
     ("currency", "currency of the revenue, like EUR"),
+    ("recent_story", "last story that the device viewed in the 30 days before the event"),
     ("loyalty", "loyal, if the reader came on 5 of the last 14 days"),
     ("link_url", "target of a clicked link to another site or to a file"),
     ("views", "events of the kind \"view\""),

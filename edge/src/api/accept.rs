@@ -15,6 +15,7 @@ use crate::post::post_result::{JudgedPost, PostResult};
 use crate::post::refused_events::RefusedElement;
 use crate::post::retries::{Arrival, Attempt, Earlier, PostKey};
 use crate::post::{Post, PostedEvent, UnreadableEvent};
+use crate::visits::ToldVisits;
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use bytes::Bytes;
@@ -82,7 +83,8 @@ impl AppState {
         headers: &HeaderMap,
         content: Bytes,
     ) -> Result<TakenPost<'_>, ApiError> {
-        let Post { site, sent_ms, id, events } = post;
+        let Post { site, sent_ms, id, events, trail, asks_for_visit } = post;
+        let asks_for_visit = asks_for_visit && !events.iter().flatten().any(PostedEvent::is_relayed);
         if self.is_not_tracked(headers) {
             return Ok(self.ignore(RefusalReason::DO_NOT_TRACK, PostResult::default()));
         }
@@ -124,7 +126,9 @@ impl AppState {
         let started = Instant::now();
         let JudgedPost { mut result, mut events, visits, refused, .. } =
             self.admit(events, &context, &rules)?;
-        let changes = self.visits.place(site, &mut events, &visits, now);
+        let trail = trail.map(|trail| self.visits.trail(trail, &self.builder, &context, &rules.own_defaults));
+        let told = ToldVisits { by_event: visits, trail, asks_for_visit };
+        let changes = self.visits.place(site, &mut events, told, now, &mut result);
         for (dimension, values) in self.new_values.cap(&mut events, &context, rules.schema.as_deref()) {
             self.metrics.values_capped.add(values);
             self.warnings.new_values(site, &dimension);

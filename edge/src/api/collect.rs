@@ -11,13 +11,15 @@ use crate::api::http::{AppState, allow_origin, text};
 use crate::api::refusal;
 use crate::post;
 use crate::post::post_result::{PostResult, name_ignored};
+use crate::visits::VisitReply;
 use axum::extract::{Request, State};
 use axum::http::header::ORIGIN;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use serde_json::json;
+use serde::Serialize;
 use std::sync::Arc;
+use tidemark_model::data::post::RejectedElement;
 use tidemark_model::data::post::recent::idempotency_key;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::listener::Shortcut;
@@ -104,11 +106,24 @@ fn take<'a>(
     app.take(post, client, headers, body.clone())
 }
 
+#[derive(Serialize)]
+struct Acknowledgement {
+    accepted: usize,
+    rejected: Vec<RejectedElement>,
+    #[serde(flatten)]
+    visit: VisitReply,
+}
+
 fn confirm(result: PostResult) -> Response {
-    let reply = if result.rejected.is_empty() {
+    let reply = if result.rejected.is_empty() && result.visit == VisitReply::default() {
         StatusCode::NO_CONTENT.into_response()
     } else {
-        axum::Json(json!({ "accepted": result.accepted, "rejected": result.rejected })).into_response()
+        axum::Json(Acknowledgement {
+            accepted: result.accepted,
+            rejected: result.rejected,
+            visit: result.visit,
+        })
+        .into_response()
     };
     name_ignored(&result.ignored, reply)
 }

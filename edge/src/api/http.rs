@@ -72,7 +72,7 @@ pub(crate) struct AppState {
     pub(crate) address_rates: RateLimiter<u128>,
     pub(crate) site_rates: RateLimiter<String>,
     pub(crate) new_values: NewValues,
-    pub(crate) retries: Retries,
+    pub(crate) retries: Arc<Retries>,
     pub(crate) refused: RefusedEvents,
     pub(crate) reading: Budget,
     pub(crate) clock: Arc<dyn Clock>,

@@ -46,12 +46,20 @@ const EVENT: Shape = Object(
         Field::optional("properties", Any),
         Field::optional("status", Any).about("HTTP status of the page. An error page is not a view."),
         Field::optional("markup", Any).about("Markup of the page, as the tracker collects it."),
+        Field::optional("visit", Any)
+            .about("Text that the page got from the tracker, if a server sends the event."),
     ],
 );
 
 const ACKNOWLEDGEMENT: Shape = Object(
     "Acknowledgement",
-    &[Field::required("accepted", Integer), Field::required("rejected", List(&REJECTION))],
+    &[
+        Field::required("accepted", Integer),
+        Field::required("rejected", List(&REJECTION)),
+        Field::optional("known", Text).about("For the tracker: the visit so far."),
+        Field::optional("shared", Boolean).about("For the tracker: the site has several hosts."),
+        Field::optional("visit", Text).about("For the tracker: the text that the page has asked for."),
+    ],
 );
 
 const REJECTION: Shape = Object(

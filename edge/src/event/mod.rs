@@ -7,13 +7,15 @@
 
 pub(crate) mod geo;
 pub(crate) mod place;
+mod visit;
 pub(crate) mod visitor;
 
 use crate::api::address;
 use crate::api::cdn::CLOUDFRONT_AGENT;
-use crate::post::{PostedEvent, PostedVisit};
+use crate::post::PostedEvent;
+use crate::sites::Sites;
 use crate::story::StoryCache;
-use crate::visits::{DeviceVisit, VisitOf};
+use crate::visits::VisitOf;
 use bytes::{Bytes, BytesMut};
 use ipnet::IpNet;
 use place::{Place, Places};
@@ -29,7 +31,7 @@ use tidemark_model::data::refund::stored_value;
 use tidemark_model::data::schema::PREVIOUS_URL;
 use tidemark_model::data::sender_clock::time_by_receiver;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{self, DevicePlace, DeviceTrail, LastStory};
+use tidemark_model::data::visits;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
 use tidemark_proto::v1::event::{DimensionsEntry, ValuesEntry};
@@ -85,6 +87,7 @@ pub(crate) struct RequestContext<'a> {
 }
 
 pub(crate) struct EventBuilder {
+    pub(crate) sites: Sites,
     pub(crate) agents: Mutex<AgentCache>,
     pub(crate) stories: StoryCache,
     pub(crate) keep_params: KeepParams,
@@ -116,9 +119,10 @@ impl EventBuilder {
     /// If the system has no random numbers for the salt of the day.
     pub(crate) fn event(
         &self,
-        posted: PostedEvent<'_>,
+        mut posted: PostedEvent<'_>,
         context: &RequestContext<'_>,
     ) -> io::Result<BuiltEvent> {
+        let mut posted_values = std::mem::take(&mut posted.values);
         let agent = if posted.user_agent.is_empty() { context.agent } else { posted.user_agent.as_bytes() };
         let address = visitor_address(&posted, context);
         let url = canonical::url(context.site, &posted.url, &self.keep_params);
@@ -181,7 +185,6 @@ impl EventBuilder {
             dimensions.push(DimensionsEntry { key: texts.add(name), value: texts.add(value) });
         }
         let id = texts.add(posted.order_id().filter(|_| is_of_person).unwrap_or_default());
-        let mut posted_values = posted.values;
         if !is_of_person && !is_page {
             // Bots are not engaged.
             posted_values.clear();
@@ -215,28 +218,12 @@ impl EventBuilder {
             id,
         };
         let bot = (!client.bot_class.is_empty()).then_some(client.browser);
-        let visit = match (rejected, posted.visit) {
-            (Some(_), _) => VisitOf::Nobody,
-            (None, None) => VisitOf::Visitor,
-            (None, Some(visit)) => VisitOf::Device(self.device_visit(visit, context.site)),
+        let visit = if rejected.is_some() || context.is_retry {
+            VisitOf::Nobody
+        } else {
+            self.visit(&posted, &event, context)?
         };
         Ok(BuiltEvent { event, rejected, bot, visit })
-    }
-
-    fn device_visit(&self, posted: PostedVisit, site: &str) -> DeviceVisit {
-        let previous_url = posted.page.and_then(|url| self.canonical_url(site, &url));
-        let entry = posted.url.and_then(|url| self.canonical_url(site, &url));
-        let story = match posted.story.as_deref() {
-            None => LastStory::Unknown,
-            Some("") => LastStory::NoStory,
-            Some(url) => self.canonical_url(site, url).map_or(LastStory::Unknown, LastStory::Url),
-        };
-        let place = DevicePlace { views: posted.views, pause_ms: posted.ms, previous_url };
-        DeviceVisit { id: posted.id, place, trail: DeviceTrail { entry, story } }
-    }
-
-    fn canonical_url(&self, site: &str, url: &str) -> Option<Bytes> {
-        Some(canonical::url(site, url, &self.keep_params).ok()?.url.into_owned().into())
     }
 }
 
@@ -272,22 +259,26 @@ fn check(
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
+    use crate::post::PostedVisit;
+    use crate::visits::DeviceVisit;
     use std::borrow::Cow;
     use std::path::Path;
     use tidemark_model::data::sharding::ShardCount;
     use tidemark_model::data::split::{SplitRules, split};
+    use tidemark_model::data::visits::{DevicePlace, DeviceTrail, LastStory};
     use visitor::VisitorMode;
 
     const CHROME: &str = "Mozilla/5.0 (Linux; Android 10; K) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/122.0.0.0 Mobile Safari/537.36";
     const NOW: EventTime = EventTime::from_unix_ms(1_700_000_000_000);
 
-    fn builder() -> EventBuilder {
+    pub(crate) fn builder() -> EventBuilder {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/countries.mmdb");
         let mode = VisitorMode::Fixed { key: "sixteen characters".to_owned() };
         let visitors = Arc::new(Visitors::new(mode, Path::new("absent"), Arc::new(|_| Ok(()))));
         EventBuilder {
+            sites: Sites::default(),
             agents: Mutex::default(),
             stories: StoryCache::default(),
             keep_params: KeepParams::default(),
@@ -300,7 +291,7 @@ mod tests {
         }
     }
 
-    fn context() -> RequestContext<'static> {
+    pub(crate) fn context() -> RequestContext<'static> {
         RequestContext {
             site: "a.example",
             address: "203.0.113.7".parse().unwrap(),

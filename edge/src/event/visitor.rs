@@ -6,8 +6,9 @@
 //! Invariants:
 //! * Without the salt, no hash leads back to its visitor. The salt of a day is deleted from disk when the day is over, and from memory when
 //!   the last reader of that day has left, at most four hours later.
-//! * The salt of a day survives a restart, as long as the folder does.
+//! * The salt of a day survives a restart, as long as the folder does. Only a stopped edge has yesterday's on disk (`visits::restart`).
 
+use crate::visits::restart::{restore_tables, save_tables};
 use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Write as _};
@@ -18,12 +19,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visitor::{self, SALT_BYTES, salt_of_day, salt_of_key, visitor_hash};
+use tidemark_model::data::visits::{LONGEST_STAY_MS, Packer, Unpacker};
 
 const MS_PER_DAY: i64 = 86_400_000;
 /// Time without events after which a visitor has left.
 const STAY_MS: i64 = 30 * 60_000;
-/// Time after midnight at which yesterday's salt is deleted, even if some of its visitors are still active.
-const LONGEST_STAY_MS: i64 = 4 * 3_600_000;
 /// Limit for visitors around midnight whose hash is kept. Beyond it, some of the largest site count twice.
 const MAX_READERS: usize = 1 << 20;
 /// File of the daily salt, in the edge's folder.
@@ -87,6 +87,21 @@ impl FairTable for LateReaders {
 impl LateReaders {
     fn by_site() -> FairTables<Self> {
         FairTables::new(MAX_READERS, Self::default)
+    }
+
+    fn save(&self, out: &mut Packer) {
+        out.number(self.0.len() as u64);
+        for (&hash, &seen_ms) in &self.0 {
+            out.number(hash);
+            out.signed(seen_ms);
+        }
+    }
+
+    fn restore(&mut self, input: &mut Unpacker<'_>) -> Option<()> {
+        for _ in 0..input.number()? {
+            self.0.insert(input.number()?, input.signed()?);
+        }
+        Some(())
     }
 }
 
@@ -187,11 +202,45 @@ impl Visitors {
         }
     }
 
+    /// Writes the readers around midnight with their salt.
+    pub(crate) fn save(&self, out: &mut Packer) {
+        let days = self.days.lock().unwrap_or_else(PoisonError::into_inner);
+        let yesterday = days.yesterday.as_ref().map(|yesterday| (yesterday.salt, &yesterday.readers));
+        let late = yesterday.or(days.today.map(|salt| (salt, &days.late_readers)));
+        let Some((salt, readers)) = late.filter(|(_, readers)| !readers.is_empty()) else {
+            out.flag(false);
+            return;
+        };
+        out.flag(true);
+        out.flag(yesterday.is_some());
+        out.signed(salt.day);
+        out.bytes(&salt.bytes);
+        save_tables(readers, out, LateReaders::save);
+    }
+
+    pub(crate) fn restore(&self, input: &mut Unpacker<'_>) -> Option<()> {
+        if !input.flag()? {
+            return Some(());
+        }
+        let is_yesterday = input.flag()?;
+        let salt = DatedSalt { day: input.signed()?, bytes: input.bytes()?.try_into().ok()? };
+        let mut readers = LateReaders::by_site();
+        restore_tables(&mut readers, input, LateReaders::restore)?;
+        let mut days = self.days.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_yesterday {
+            days.yesterday = Some(Yesterday { salt, readers });
+        } else if days.today.is_none_or(|today| today == salt) {
+            days.today = Some(salt);
+            days.late_readers = readers;
+        }
+        Some(())
+    }
+
     fn draw(&self, now: EventTime) -> io::Result<DatedSalt> {
         let mut bytes = [0; SALT_BYTES];
         (self.entropy)(&mut bytes)?;
         let salt = DatedSalt { day: day_of(now), bytes };
-        if let Err(error) = write(&self.file, &salt) {
+        if let Err(error) = write_private(&self.file, &[&salt.day.to_be_bytes(), &salt.bytes]) {
             // Visitors keep their hash until the edge restarts.
             tracing::warn!(file = %self.file.display(), %error, "cannot store the visitor salt: restarts change visitors");
         }
@@ -222,12 +271,13 @@ fn read(file: &Path) -> Option<DatedSalt> {
 }
 
 /// Replaces the file atomically. Only its owner may read it.
-fn write(file: &Path, salt: &DatedSalt) -> io::Result<()> {
+pub(crate) fn write_private(file: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let new = file.with_extension("new");
     fs::remove_file(&new).or_else(absent_is_fine)?;
     let mut out = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-    out.write_all(&salt.day.to_be_bytes())?;
-    out.write_all(&salt.bytes)?;
+    for part in parts {
+        out.write_all(part)?;
+    }
     out.sync_all()?;
     fs::rename(&new, file)
 }

@@ -16,7 +16,8 @@ impl Post<'_> {
             return None;
         }
         let mut first = None;
-        for event in self.events.iter_mut().flatten() {
+        let steps = self.trail.iter_mut().flat_map(|trail| &mut trail.steps);
+        for event in self.events.iter_mut().flatten().chain(steps) {
             let Some(original) = original_address(&event.url) else { continue };
             first = first.or_else(|| Some(original.clone()));
             event.url = original.into();

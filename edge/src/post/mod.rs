@@ -3,8 +3,8 @@
 //! Owns: the fields of an event that only an edge knows, and the query string of `GET /t.gif`.
 //! Does not own: reading JSON (`tidemark_model::data::post`), building events (`event`), checks of senders (`http`).
 //!
-//! Browsers add `"referrer"`, `"status"`, `"markup"` and `"visit": {"id", "views", "ms", "page", "url", "referrer", "story", "loyalty"}` to an event, servers `"userAgent"` and
-//! `"address"`. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
+//! Browsers add `"referrer"`, `"status"`, `"markup"` and the fields of `trail` to an event, servers `"userAgent"`, `"address"` and the text of a
+//! `"visit"`. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
 
 mod copies;
 mod ids;
@@ -13,9 +13,11 @@ pub(crate) mod post_result;
 pub(crate) mod refused_events;
 pub(crate) mod retries;
 mod strict;
+pub(crate) mod trail;
 
 use crate::api::json::readable;
 use crate::config::EdgeConfig;
+use crate::visits::texts::TEXT_PREFIX;
 use serde::Deserialize;
 use serde_json::Value;
 use std::borrow::Cow;
@@ -23,6 +25,7 @@ use std::collections::BTreeMap;
 use tidemark_model::data::json;
 use tidemark_model::data::post::{BodyError, JsonEvent, JsonPost};
 use tidemark_model::data::sender_clock::SenderClock;
+use trail::{Landing, PostedSession, PostedTrail};
 use url::form_urlencoded;
 
 /// Content of a request, for a single site.
@@ -36,6 +39,9 @@ pub(crate) struct Post<'a> {
     pub(crate) id: Option<Cow<'a, str>>,
     /// Events, and an error for each element that is not an event.
     pub(crate) events: Vec<Result<PostedEvent<'a>, UnreadableEvent>>,
+    pub(crate) trail: Option<PostedTrail<'a>>,
+    /// True if the page wants the text of its visit.
+    pub(crate) asks_for_visit: bool,
 }
 
 /// Element that is not an event.
@@ -75,8 +81,11 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) is_from_page: bool,
     /// JSON as it was sent; empty if the event has none.
     pub(crate) properties: Cow<'a, str>,
-    /// Visit that the tracker remembers on the device.
     pub(crate) visit: Option<PostedVisit>,
+    pub(crate) session: Option<PostedSession>,
+    pub(crate) landing: Option<Landing>,
+    /// Text of a visit, which a page has handed to its server.
+    pub(crate) visit_text: Option<String>,
 }
 
 impl PostedEvent<'_> {
@@ -89,12 +98,18 @@ impl PostedEvent<'_> {
         self.is_view() || (self.is_from_page && matches!(&*self.kind, "engage" | "link_click"))
     }
 
+    /// Returns true if the sender names the visitor or the address, which need not be its own.
+    pub(crate) fn is_relayed(&self) -> bool {
+        !self.visitor.is_empty() || !self.address.is_empty()
+    }
+
     /// Keeps tracker and edge from filling default dimensions that are the user's own.
     pub(crate) fn reserve(&mut self, own_defaults: &[String]) {
         for name in own_defaults {
             // An empty value is not set, but no later step replaces it.
             let value = self.dimensions.entry(name.clone().into()).or_default();
             let loyalty = self.visit.as_ref().and_then(|visit| visit.loyalty.as_str());
+            let loyalty = loyalty.or(self.session.as_ref().and_then(|session| session.loyalty.as_deref()));
             if name == "loyalty" && loyalty == Some(&**value) {
                 *value = Cow::default();
             }
@@ -102,7 +117,7 @@ impl PostedEvent<'_> {
     }
 }
 
-/// Visit as its device remembers it.
+/// Visit as the trackers of 0.4.0 and earlier remember it.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 pub(crate) struct PostedVisit {
     /// Random id, which the device keeps until the visit ends.
@@ -165,15 +180,28 @@ fn from_json<'a>(body: &str) -> Result<Post<'a>, PostError> {
     let parse =
         |text| posted(text, clock).map_err(|message| UnreadableEvent { text: text.to_owned(), message });
     let events = elements.into_iter().map(parse).collect();
-    Ok(Post { site: site.into(), sent_ms: clock.sent_ms(), id: id.map(Cow::Owned), events })
+    let has_more = body.contains(r#""trail""#) || body.contains(r#""ask""#);
+    let fields = has_more.then(|| json::fields(body, "an object").ok()).flatten().unwrap_or_default();
+    Ok(Post {
+        site: site.into(),
+        sent_ms: clock.sent_ms(),
+        id: id.map(Cow::Owned),
+        events,
+        trail: trail::parse(fields.get("trail").copied(), clock),
+        asks_for_visit: fields.get("ask").is_some_and(|ask| ask.get() == "true"),
+    })
 }
 
 fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, String> {
     JsonEvent::parse(element, clock, r#"an event like {"url": "/"}"#, |mut json| {
         // Any other value is from a sender that has its own use for the name.
-        let visit = json.take("visit").map(|visit| visit.get()).filter(|visit| visit.starts_with('{'));
+        let visit = json.take("visit");
+        let text = visit.and_then(|visit| serde_json::from_str::<String>(visit.get()).ok());
         Ok(PostedEvent {
-            visit: visit.and_then(|visit| serde_json::from_str(visit).ok()),
+            visit: trail::object(visit),
+            visit_text: text.map(|text| text.trim().to_owned()).filter(|text| text.starts_with(TEXT_PREFIX)),
+            session: trail::object(json.take("session")),
+            landing: trail::object(json.take("landing")),
             status: json.take("status").map_or(0, |status| http_status(status.get())),
             markup: json.take("markup").map(|markup| markup.get().to_owned().into()).unwrap_or_default(),
             is_from_page: false,

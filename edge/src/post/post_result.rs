@@ -4,7 +4,7 @@
 //! Does not own: building an event (`event`), storing the events (`http`, `intake`).
 //!
 //! Invariant: the result is a function of the post, its context and the schema. So a retry with the first context gets the first reply,
-//! apart from the names that `new_values` adds.
+//! apart from the names that `new_values` adds, and from the visit.
 
 use crate::api::refusal;
 use crate::event::{EventBuilder, RequestContext};
@@ -12,7 +12,7 @@ use crate::intake::IntakeRules;
 use crate::post::refused_events::RefusedElement;
 use crate::post::{PostedEvent, UnreadableEvent};
 use crate::story::StoryReader;
-use crate::visits::VisitOf;
+use crate::visits::{VisitOf, VisitReply};
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 use prost::Message as _;
@@ -117,6 +117,7 @@ pub(crate) struct PostResult {
     pub(crate) rejected: Vec<RejectedElement>,
     /// Some names of dimensions and values that the schema lacks, or that are not finite. The events count without them.
     pub(crate) ignored: BTreeSet<String>,
+    pub(crate) visit: VisitReply,
 }
 
 impl PostResult {

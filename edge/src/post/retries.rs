@@ -6,8 +6,9 @@
 //! A post with an id is remembered in any case, because a browser may lose the reply. A post without one is recognised by its content, and
 //! only if its sender got no answer: a disk may take longer than the time limit of a request, and store the events a moment later.
 //!
-//! Posts are only in memory: one that is retried after a restart of the edge, or at another edge, counts twice.
+//! Ids outlast a clean restart. After a crash or at another edge, only the conversions of a retry are recognised (`ids`).
 
+use crate::visits::restart::{restore_tables, save_tables};
 use bytes::Bytes;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use tidemark_model::cluster::quota::fair_tables::FairTables;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::post::recent::{PostHash, RecentPosts};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::visits::{Packer, Unpacker};
 
 /// Limits of one site. All sites have twice as much, because `FairTables` protects half for quiet ones.
 const MAX_IDS: usize = 100_000;
@@ -129,6 +131,34 @@ impl Retries {
             PostKey::Content { .. } | PostKey::None => {}
         }
         Ok((Attempt { retries: self, site, key, outcome: Arc::clone(&outcome) }, OutcomeSender(outcome)))
+    }
+
+    /// Writes the ids of the posts that count.
+    pub(crate) fn save(&self, out: &mut Packer) {
+        save_tables(&lock(&self.with_id), out, |posts: &RecentPosts<Outcome>, out| {
+            for (hash, outcome) in posts.iter().filter(|(_, outcome)| outcome.counts.get() == Some(&true)) {
+                let Arrival { now, times } = outcome.arrival;
+                out.flag(true);
+                out.bytes(&hash.to_bytes());
+                out.signed(now.as_unix_ms());
+                out.number(times.accept_late.as_secs());
+                out.number(times.accept_old.as_secs());
+            }
+            out.flag(false);
+        });
+    }
+
+    pub(crate) fn restore(&self, input: &mut Unpacker<'_>) -> Option<()> {
+        restore_tables(&mut lock(&self.with_id), input, |posts: &mut RecentPosts<Outcome>, input| {
+            while input.flag()? {
+                let hash = PostHash::from_bytes(input.bytes()?.try_into().ok()?);
+                let now = EventTime::from_unix_ms(input.signed()?);
+                let [accept_late, accept_old] = [input.number()?, input.number()?].map(Duration::from_secs);
+                let arrival = Arrival { now, times: TimeRules { accept_late, accept_old } };
+                posts.insert(hash, Arc::new(AttemptState { arrival, counts: true.into() }), now);
+            }
+            Some(())
+        })
     }
 
     /// Returns the attempt for a retry of a post that counts. Its sender may miss this confirmation as well.

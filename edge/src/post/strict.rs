@@ -5,6 +5,7 @@
 //!
 //! Invariant: a post that both readers accept has the same content for both.
 
+use super::trail::{self, PostedSession};
 use super::{Dimensions, Post, PostedEvent, PostedVisit, http_status};
 use crate::config::EdgeConfig;
 use serde::de::value::MapAccessDeserializer;
@@ -32,7 +33,14 @@ pub(super) fn parse(body: &[u8]) -> Option<Post<'_>> {
         events.push(Ok(event.into_posted(clock)?));
     }
     let id = Some(post.id).filter(|id| !id.is_empty());
-    Some(Post { site: post.site, sent_ms: clock.sent_ms(), id, events })
+    Some(Post {
+        site: post.site,
+        sent_ms: clock.sent_ms(),
+        id,
+        events,
+        trail: trail::parse(post.trail, clock),
+        asks_for_visit: post.ask,
+    })
 }
 
 #[derive(Default, Deserialize)]
@@ -45,6 +53,9 @@ struct StrictPost<'a> {
     sent: Value,
     #[serde(borrow, deserialize_with = "events")]
     events: Vec<StrictEvent<'a>>,
+    #[serde(borrow)]
+    trail: Option<&'a RawValue>,
+    ask: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -64,6 +75,7 @@ struct StrictEvent<'a> {
     status: Option<&'a RawValue>,
     markup: Option<&'a RawValue>,
     visit: Option<Object<PostedVisit>>,
+    session: Option<Object<PostedSession>>,
 }
 
 impl<'a> StrictEvent<'a> {
@@ -86,6 +98,9 @@ impl<'a> StrictEvent<'a> {
             is_from_page: false,
             properties: valid_json(self.properties),
             visit: self.visit.map(|Object(visit)| visit),
+            session: self.session.map(|Object(session)| session),
+            landing: None,
+            visit_text: None,
         })
     }
 }

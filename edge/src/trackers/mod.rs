@@ -319,6 +319,7 @@ async fn take(
                     sent_ms,
                     id: id.map(Into::into),
                     events: vec![Ok(event)],
+                    ..Post::default()
                 });
             }
         }

@@ -15,13 +15,13 @@ pub use narrow::NARROW_DIMENSIONS;
 pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, is_ad_hoc};
 
 use crate::data::events::event::OTHER_REQUEST;
-use crate::data::web::visits::{VISIT_ENTRY, VISIT_STORY, is_mark};
+use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY, is_mark};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
 /// Dimensions of the default schema. New ones go to the end: see [`SchemaLists`].
-pub const DEFAULT_DIMENSIONS: [&str; 29] = [
+pub const DEFAULT_DIMENSIONS: [&str; 30] = [
     "referrer",
     "channel",
     "campaign",
@@ -51,6 +51,7 @@ pub const DEFAULT_DIMENSIONS: [&str; 29] = [
     "currency",
     "loyalty",
     LINK_URL,
+    RECENT_STORY,
 ];
 
 /// Dimension with the page of the same site whose link a reader followed.

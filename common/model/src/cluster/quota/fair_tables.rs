@@ -44,6 +44,11 @@ impl<T: FairTable> FairTables<T> {
         self.size == 0
     }
 
+    /// Returns the owners with their tables.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
+        self.tables.iter().map(|(owner, table)| (owner.as_str(), table))
+    }
+
     /// Changes the table of an owner, and then evicts until all tables fit.
     pub fn update<R>(&mut self, owner: &str, change: impl FnOnce(&mut T) -> R) -> R {
         let table = match self.tables.get_mut(owner) {

@@ -25,21 +25,21 @@ use crate::cluster::quota::fair_tables::FairTable;
 use crate::data::events::event::{MAX_AHEAD, MAX_DIMENSION_BYTES, OTHER_REQUEST, visitor_hash};
 use crate::data::frames::dictionary::mix;
 use bytes::Bytes;
+pub use carried::{CarriedVisit, LONGEST_STAY_MS, Session};
 pub use device::{DevicePlace, DeviceTrail};
+use mark::KeptView;
+pub use pack::{Packer, Unpacker};
+pub use page::{Link, LinkPlace, Page};
+use reader::Reader;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_proto::v1::{
     self,
     event::{DimensionsEntry, ValuesEntry},
 };
 pub use visit::LastStory;
-pub use carried::{CarriedVisit, LONGEST_STAY_MS, Session};
-pub use pack::{Packer, Unpacker};
-pub use page::{Link, LinkPlace, Page};
-use mark::KeptView;
-use reader::Reader;
-use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Longest pause between two events of a visit.
@@ -171,7 +171,9 @@ impl VisitTracker {
         let Some(mut key) = visitor_key(event).filter(|_| is_placeable(event, clues, now_ms)) else {
             return PlacedEvent::default();
         };
-        if let Some(hash) = clues.address_hash.filter(|_| clues.page.is_none() && !self.readers.contains_key(&key)) {
+        if let Some(hash) =
+            clues.address_hash.filter(|_| clues.page.is_none() && !self.readers.contains_key(&key))
+        {
             key = key_in_site(event, hash);
         }
         let mut mark = None;

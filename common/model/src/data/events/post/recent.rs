@@ -38,6 +38,16 @@ impl PostHash {
         Self(std::array::from_fn(|at| hash[at]))
     }
 
+    /// Returns the bits.
+    pub const fn to_bytes(self) -> [u8; 16] {
+        self.0
+    }
+
+    /// Returns the hash with these bits.
+    pub const fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self(bytes)
+    }
+
     /// Returns the identity of the post's blocks, which is the same on all members and in all releases.
     pub const fn block_id(self) -> DerivedId {
         DerivedId::of_keyed_request(u128::from_be_bytes(self.0))
@@ -79,6 +89,14 @@ impl<T> RecentPosts<T> {
     /// Returns true if there is no entry, so that the caller need not hash a body.
     pub fn is_empty(&self) -> bool {
         self.by_age.is_empty()
+    }
+
+    /// Returns all entries, oldest first.
+    pub fn iter(&self) -> impl Iterator<Item = (PostHash, &T)> {
+        self.by_age.iter().filter_map(|(number, (hash, _))| {
+            let (_, value) = self.by_hash.get(hash)?.iter().find(|(other, _)| other == number)?;
+            Some((*hash, value))
+        })
     }
 
     /// Adds an entry behind those of equal posts.

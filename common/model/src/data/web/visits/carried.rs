@@ -13,7 +13,10 @@ use super::pack::{Packer, Unpacker};
 use super::page::{LinkPlace, Page, own_story};
 use super::reader::{Reader, Stop};
 use super::visit::{LastStory, Visit};
-use super::{Clues, PlacedPost, RECENT_STORY, VisitTracker, add_dimension, add_pause, count_view, is_placeable, key_in_site, visitor_key};
+use super::{
+    Clues, PlacedPost, RECENT_STORY, VisitTracker, add_dimension, add_pause, count_view, is_placeable,
+    key_in_site, visitor_key,
+};
 use crate::data::frames::dictionary::mix;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -70,7 +73,8 @@ impl CarriedVisit {
         if event.visitor_hash != 0 && self.visitor != 0 {
             // No hash outlasts its day, but two buyers stay two.
             let day = (event.time_ms / DAY_MS) as u64;
-            event.visitor_hash = if self.keeps_visitor(event.time_ms) { self.visitor } else { mix(self.visitor ^ day) };
+            event.visitor_hash =
+                if self.keeps_visitor(event.time_ms) { self.visitor } else { mix(self.visitor ^ day) };
         }
         true
     }
@@ -110,7 +114,11 @@ impl CarriedVisit {
     }
 
     fn recent_story_at(&self, time_ms: i64) -> Bytes {
-        if time_ms.saturating_sub(self.recent_ms) <= RECENT_MS { self.recent_story.clone() } else { Bytes::new() }
+        if time_ms.saturating_sub(self.recent_ms) <= RECENT_MS {
+            self.recent_story.clone()
+        } else {
+            Bytes::new()
+        }
     }
 
     fn label_recent(&self, event: &mut v1::Event) {
@@ -147,18 +155,26 @@ impl VisitTracker {
         state.enter(session);
         let Some(page) = &clues.page else { return };
         if state.visit.is_none() && !session.is_relayed {
-            state.is_by_address = self.running_at_address(event).is_some_and(|(reader, _)| match page.link.place {
-                LinkPlace::Outside => false,
-                // The page before had no storage, or an earlier tracker.
-                LinkPlace::SameHost => reader.session == 0,
-                LinkPlace::OtherHost => reader.session != session.id,
-            });
+            state.is_by_address =
+                self.running_at_address(event).is_some_and(|(reader, _)| match page.link.place {
+                    LinkPlace::Outside => false,
+                    // The page before had no storage, or an earlier tracker.
+                    LinkPlace::SameHost => reader.session == 0,
+                    LinkPlace::OtherHost => reader.session != session.id,
+                });
         }
         state.open(page, event.time_ms);
     }
 
     /// Places an event in the state of its device, and advances that state.
-    pub fn place_carried(&mut self, state: &mut CarriedVisit, event: &mut v1::Event, session: Session, clues: &Clues, post: &mut PlacedPost) {
+    pub fn place_carried(
+        &mut self,
+        state: &mut CarriedVisit,
+        event: &mut v1::Event,
+        session: Session,
+        clues: &Clues,
+        post: &mut PlacedPost,
+    ) {
         if !is_placeable(event, clues, post.now_ms) {
             return;
         }
@@ -234,6 +250,8 @@ impl VisitTracker {
         }
         let reader = self.readers.get(&key_in_site(view, session.id));
         let reader = reader.filter(|reader| reader.latest().is_some_and(|stop| *stop.visit == *before));
-        reader.and_then(|reader| reader.last_view.mark(before.views, view)).or_else(|| mark_at(&before.page, before.views, view))
+        reader
+            .and_then(|reader| reader.last_view.mark(before.views, view))
+            .or_else(|| mark_at(&before.page, before.views, view))
     }
 }

@@ -7,7 +7,10 @@ use super::mark::{KeptView, mark_at};
 use super::page::{HOMEPAGE, Link, LinkPlace, Origin, Page};
 use super::reader::Reader;
 use super::visit::{LastStory, Visit};
-use super::{Clues, PlacedEvent, PlacedPost, VISIT_CAMPAIGN, VISIT_SOURCE, VisitTracker, add_pause, count_view, is_placeable, is_view, key_in_site, visitor_key};
+use super::{
+    Clues, PlacedEvent, PlacedPost, VISIT_CAMPAIGN, VISIT_SOURCE, VisitTracker, add_pause, count_view,
+    is_placeable, is_view, key_in_site, visitor_key,
+};
 use crate::data::events::event::visitor_hash;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -40,7 +43,13 @@ impl VisitTracker {
     }
 
     /// Places an event like [`place_on_device`](Self::place_on_device). The trail stands in for views that this tracker has not seen.
-    pub fn place_with_trail(&mut self, event: &mut v1::Event, now_ms: i64, at: &DevicePlace, trail: &DeviceTrail) -> PlacedEvent {
+    pub fn place_with_trail(
+        &mut self,
+        event: &mut v1::Event,
+        now_ms: i64,
+        at: &DevicePlace,
+        trail: &DeviceTrail,
+    ) -> PlacedEvent {
         let mut placed = PlacedEvent::default();
         if let Some(key) = visitor_key(event).filter(|_| is_placeable(event, &Clues::default(), now_ms)) {
             placed.change = self.change(key, now_ms, |reader| placed.mark = at.step(trail, reader, event));
@@ -49,10 +58,18 @@ impl VisitTracker {
     }
 
     /// Places an event like [`place_with_trail`](Self::place_with_trail), in the visit with this id. Its visitor's other events join that visit.
-    pub fn place_numbered(&mut self, event: &mut v1::Event, id: &str, at: &DevicePlace, trail: &DeviceTrail, post: &mut PlacedPost) {
+    pub fn place_numbered(
+        &mut self,
+        event: &mut v1::Event,
+        id: &str,
+        at: &DevicePlace,
+        trail: &DeviceTrail,
+        post: &mut PlacedPost,
+    ) {
         if is_placeable(event, &Clues::default(), post.now_ms) {
             let key = key_in_site(event, visitor_hash(id.as_bytes()));
-            let change = self.change(key, post.now_ms, |reader| post.marks.extend(at.step(trail, reader, event)));
+            let change =
+                self.change(key, post.now_ms, |reader| post.marks.extend(at.step(trail, reader, event)));
             post.changes.extend(change);
             self.share_with_address(key, event, post);
         }
@@ -66,17 +83,22 @@ impl DeviceTrail {
             _ if views == 0 && is_view(event) => LastStory::NoStory,
             (Some(visit), _) if visit.views == views => visit.story.clone(),
             // The device has overlooked a story, and so perhaps a later one as well.
-            (Some(visit), LastStory::NoStory) if visit.views < views && visit.story != LastStory::NoStory => LastStory::Unknown,
+            (Some(visit), LastStory::NoStory) if visit.views < views && visit.story != LastStory::NoStory => {
+                LastStory::Unknown
+            }
             (_, LastStory::Url(url)) if url == HOMEPAGE => LastStory::Unknown,
             (_, story) => story.clone(),
         };
         let origin = match current {
             Some(visit) if views > 0 => visit.origin.clone(),
-            _ if is_view(event) && (views == 0 || self.entry.is_none()) => Link::new(event, LinkPlace::Outside, false).origin,
+            _ if is_view(event) && (views == 0 || self.entry.is_none()) => {
+                Link::new(event, LinkPlace::Outside, false).origin
+            }
             // A direct visit stays direct if this view returns from a payment provider.
             _ => Origin::from_dimensions(event, [VISIT_SOURCE, VISIT_CAMPAIGN]),
         };
-        let entry = current.map(|visit| &visit.entry).filter(|entry| !entry.is_empty()).or(self.entry.as_ref());
+        let entry =
+            current.map(|visit| &visit.entry).filter(|entry| !entry.is_empty()).or(self.entry.as_ref());
         Visit { views, origin, entry: entry.cloned().unwrap_or_default(), page: Bytes::new(), story }
     }
 }

@@ -50,7 +50,10 @@ impl KeptView {
         let url = self.0.slice_ref(texts.bytes()?);
         let mut dimensions = Vec::with_capacity(next.dimensions.capacity());
         while let Some(key) = texts.bytes() {
-            dimensions.push(DimensionsEntry { key: self.0.slice_ref(key), value: self.0.slice_ref(texts.bytes()?) });
+            dimensions.push(DimensionsEntry {
+                key: self.0.slice_ref(key),
+                value: self.0.slice_ref(texts.bytes()?),
+            });
         }
         Some(mark(number, url, dimensions, next))
     }
@@ -58,12 +61,20 @@ impl KeptView {
 
 /// Returns the mark of a view of which only the URL is known.
 pub(super) fn mark_at(url: &Bytes, number: u64, next: &v1::Event) -> Option<v1::Event> {
-    let shared = next.dimensions.iter().filter(|entry| OF_VISIT.iter().any(|name| entry.key == name.as_bytes()));
+    let shared =
+        next.dimensions.iter().filter(|entry| OF_VISIT.iter().any(|name| entry.key == name.as_bytes()));
     (!url.is_empty()).then(|| mark(number, url.clone(), shared.cloned().collect(), next))
 }
 
 fn mark(number: u64, url: Bytes, dimensions: Vec<DimensionsEntry>, next: &v1::Event) -> v1::Event {
     let kind = if number <= 1 { VISIT_CONTINUED } else { VIEW_CONTINUED };
     let kind = Bytes::from_static(kind.as_bytes());
-    v1::Event { site: next.site.clone(), url, time_ms: next.time_ms, kind, dimensions, ..v1::Event::default() }
+    v1::Event {
+        site: next.site.clone(),
+        url,
+        time_ms: next.time_ms,
+        kind,
+        dimensions,
+        ..v1::Event::default()
+    }
 }

@@ -106,7 +106,8 @@ impl Link {
         let mut origin = Origin::from_dimensions(event, ["source", "campaign"]);
         let referrer = dimension(event, "referrer");
         let is_return = place != LinkPlace::Outside || referrer.is_some_and(|host| is_provider(host));
-        let is_tagged = names_source || dimension(event, "channel").is_some_and(|name| name.starts_with(b"paid"));
+        let is_tagged =
+            names_source || dimension(event, "channel").is_some_and(|name| name.starts_with(b"paid"));
         if is_return && referrer.is_some() && !is_tagged {
             origin.source = Bytes::new();
         }
@@ -137,8 +138,14 @@ impl Page {
     /// Returns the page that an event has opened; `None` for all other events.
     pub fn opened_by(event: &v1::Event, link: impl FnOnce() -> Link) -> Option<Self> {
         let is_view = is_view(event);
-        let is_error = event.kind == OTHER_REQUEST && dimension(event, "request").is_some_and(|name| name == ERROR);
-        (is_view || is_error).then(|| Self { is_view, url: page_url(event), is_story: Some(is_on_story(event)), link: link() })
+        let is_error =
+            event.kind == OTHER_REQUEST && dimension(event, "request").is_some_and(|name| name == ERROR);
+        (is_view || is_error).then(|| Self {
+            is_view,
+            url: page_url(event),
+            is_story: Some(is_on_story(event)),
+            link: link(),
+        })
     }
 
     /// Packs all but the place of the link, which matters only when the page arrives.
@@ -156,7 +163,11 @@ impl Page {
             is_view: input.flag()?,
             url: input.text()?,
             is_story: input.flag()?.then_some(input.flag()?),
-            link: Link { origin: Origin::unpack(input)?, is_campaign: input.flag()?, place: LinkPlace::Outside },
+            link: Link {
+                origin: Origin::unpack(input)?,
+                is_campaign: input.flag()?,
+                place: LinkPlace::Outside,
+            },
         })
     }
 }
@@ -177,6 +188,10 @@ pub(super) fn own_story(event: &v1::Event) -> Option<Bytes> {
 
 /// Returns a copy of the URL under which an event counts; empty if it is invalid.
 fn page_url(event: &v1::Event) -> Bytes {
-    let (Ok(site), Ok(url)) = (str::from_utf8(&event.site), str::from_utf8(&event.url)) else { return Bytes::new() };
-    canonical::url(site, url, &ALL_PARAMETERS).map(|page| Bytes::copy_from_slice(page.url.as_bytes())).unwrap_or_default()
+    let (Ok(site), Ok(url)) = (str::from_utf8(&event.site), str::from_utf8(&event.url)) else {
+        return Bytes::new();
+    };
+    canonical::url(site, url, &ALL_PARAMETERS)
+        .map(|page| Bytes::copy_from_slice(page.url.as_bytes()))
+        .unwrap_or_default()
 }

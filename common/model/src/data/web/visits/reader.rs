@@ -58,7 +58,11 @@ impl Stop {
     /// Returns what this stop tells about a moment before it.
     fn before_it(&self) -> Self {
         let story = if self.visit.views <= 1 { LastStory::NoStory } else { LastStory::Unknown };
-        Self { visit: Arc::new(Visit { story, ..Visit::clone(&self.visit) }), recent_story: Bytes::new(), ..self.clone() }
+        Self {
+            visit: Arc::new(Visit { story, ..Visit::clone(&self.visit) }),
+            recent_story: Bytes::new(),
+            ..self.clone()
+        }
     }
 }
 
@@ -104,14 +108,26 @@ impl Reader {
     }
 
     /// Places the event of a page, and returns its mark.
-    pub(super) fn place_page(&mut self, event: &mut v1::Event, page: &Arc<Page>, time_ms: i64) -> Option<v1::Event> {
+    pub(super) fn place_page(
+        &mut self,
+        event: &mut v1::Event,
+        page: &Arc<Page>,
+        time_ms: i64,
+    ) -> Option<v1::Event> {
         let at = self.position(time_ms);
-        let forgotten = self.first_shortly_after(time_ms).filter(|first| first.page.is_none() && first.visit.views > 1);
+        let forgotten =
+            self.first_shortly_after(time_ms).filter(|first| first.page.is_none() && first.visit.views > 1);
         let before = self.running(at, time_ms).cloned().or_else(|| forgotten.map(Stop::before_it));
         let visit_before = before.as_ref().map(|stop| &*stop.visit);
         let visit = Arc::new(Visit::after(visit_before, page));
         visit.label_page(event, page, visit_before);
-        let mut stop = Stop { time_ms, last_ms: time_ms, page: Some(Arc::clone(page)), visit, recent_story: Bytes::new() };
+        let mut stop = Stop {
+            time_ms,
+            last_ms: time_ms,
+            page: Some(Arc::clone(page)),
+            visit,
+            recent_story: Bytes::new(),
+        };
         if let Some(before) = &before {
             stop.last_ms = before.last_ms.max(time_ms);
             add_dimension(event, RECENT_STORY, &before.recent_story);
@@ -148,7 +164,10 @@ impl Reader {
         match self.stops[..at].last_mut().filter(|stop| stop.visit == *visit) {
             Some(stop) => stop.last_ms = stop.last_ms.max(time_ms),
             None => {
-                self.insert(at, Stop { time_ms, last_ms: time_ms, page: None, visit: Arc::clone(visit), recent_story });
+                self.insert(
+                    at,
+                    Stop { time_ms, last_ms: time_ms, page: None, visit: Arc::clone(visit), recent_story },
+                );
                 self.trim();
                 if is_latest {
                     self.last_view = KeptView::default();
@@ -171,8 +190,10 @@ impl Reader {
     /// Returns the mark that the view of a stop makes.
     fn mark(&self, at: usize, before: Option<&Visit>, view: &v1::Event) -> Option<v1::Event> {
         let views = self.stops[at].visit.views;
-        let later = self.stops[at + 1..].iter().take_while(|stop| stop.visit.views >= views && !stop.starts_visit());
-        if let Some(last) = later.max_by_key(|stop| stop.visit.views).filter(|last| last.visit.views > views) {
+        let later =
+            self.stops[at + 1..].iter().take_while(|stop| stop.visit.views >= views && !stop.starts_visit());
+        if let Some(last) = later.max_by_key(|stop| stop.visit.views).filter(|last| last.visit.views > views)
+        {
             // The view after it came first, so the mark is for the event itself.
             let mark = KeptView::new(view).mark(last.visit.views - 1, view)?;
             return Some(v1::Event { time_ms: last.time_ms.max(view.time_ms), ..mark });
@@ -229,10 +250,11 @@ impl Reader {
         let mut bytes = READER_BYTES + self.last_view.0.len();
         for stop in &self.stops {
             // A visit that follows from pages shares their texts.
-            bytes += STOP_BYTES + match &stop.page {
-                Some(page) => page.url.len() + page.link.origin.text_bytes(),
-                None => stop.visit.text_bytes() + stop.recent_story.len(),
-            };
+            bytes += STOP_BYTES
+                + match &stop.page {
+                    Some(page) => page.url.len() + page.link.origin.text_bytes(),
+                    None => stop.visit.text_bytes() + stop.recent_story.len(),
+                };
         }
         bytes
     }

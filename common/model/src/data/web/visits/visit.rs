@@ -63,7 +63,8 @@ impl Visit {
             return false;
         }
         let Origin { source, campaign } = &link.origin;
-        let is_other = *campaign != self.origin.campaign || (!source.is_empty() && *source != self.origin.source);
+        let is_other =
+            *campaign != self.origin.campaign || (!source.is_empty() && *source != self.origin.source);
         self.views == 0 || (link.is_campaign && is_other)
     }
 

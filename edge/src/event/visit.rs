@@ -1,0 +1,106 @@
+//! What a posted event tells about its visit.
+//!
+//! Owns: the choice among the ways to a visit, and the link of a page.
+//! Does not own: placing the event (`visits`).
+
+use super::{EventBuilder, RequestContext, visitor_address};
+use crate::post::trail::Landing;
+use crate::post::{PostedEvent, PostedVisit};
+use crate::visits::{DeviceVisit, VisitOf};
+use bytes::Bytes;
+use std::io;
+use std::sync::Arc;
+use tidemark_model::data::canonical;
+use tidemark_model::data::enrich::{LinkTags, NO_HOST, referrer_host};
+use tidemark_model::data::visits::{
+    Clues, DevicePlace, DeviceTrail, LastStory, Link, LinkPlace, Page, Session,
+};
+use tidemark_proto::v1;
+use xxhash_rust::xxh3::xxh3_64;
+
+impl EventBuilder {
+    /// Returns the way to the visit of an event, which is built from `posted`.
+    pub(super) fn visit(
+        &self,
+        posted: &PostedEvent<'_>,
+        event: &v1::Event,
+        context: &RequestContext<'_>,
+    ) -> io::Result<VisitOf> {
+        if let Some(visit) = &posted.visit {
+            return Ok(VisitOf::Device(self.device_visit(visit, context.site)));
+        }
+        let page = Page::opened_by(event, || {
+            let landed = posted.landing.as_ref().and_then(|landing| self.landing_link(landing, context));
+            landed.unwrap_or_else(|| self.link(posted, event, context.site))
+        });
+        let sent_ms = context.sent_ms.filter(|_| posted.is_from_page);
+        let mut clues = Clues {
+            page: page.map(Arc::new),
+            lag_ms: sent_ms.map(|sent_ms| context.now.as_unix_ms().saturating_sub(sent_ms)),
+            address_hash: None,
+        };
+        if !posted.visitor.is_empty() && !posted.address.is_empty() && !posted.is_view() {
+            let address = visitor_address(posted, context);
+            clues.address_hash =
+                Some(self.visitors.hash(context.site, address, posted.user_agent.as_bytes(), context.now)?);
+        }
+        let Some(session) = &posted.session else {
+            return Ok(VisitOf::Visitor { clues, text: posted.visit_text.clone() });
+        };
+        let session = Session {
+            id: xxh3_64(session.id.as_bytes()),
+            pause_ms: session.ms,
+            follows_gap: session.gap,
+            is_relayed: posted.is_relayed(),
+        };
+        Ok(VisitOf::Session(session, clues))
+    }
+
+    fn link(&self, posted: &PostedEvent<'_>, event: &v1::Event, site: &str) -> Link {
+        let query = posted.url.split_once('?').map(|(_, query)| query.as_bytes());
+        let names_source = query.is_some_and(|query| LinkTags::in_query(query).source.is_some());
+        Link::new(event, self.link_place(&posted.referrer, &posted.url, site), names_source)
+    }
+
+    fn link_place(&self, referrer: &str, url: &str, site: &str) -> LinkPlace {
+        let host = referrer_host(referrer.as_bytes());
+        if *host == *NO_HOST.as_bytes() {
+            LinkPlace::Outside
+        } else if host == referrer_host(url.as_bytes()) {
+            LinkPlace::SameHost
+        } else if self.sites.has_host(site, &String::from_utf8_lossy(&host)) {
+            LinkPlace::OtherHost
+        } else {
+            LinkPlace::Outside
+        }
+    }
+
+    /// Returns the link of a landing page. If that page was not the first one, the tags of the link may still be in its referrer.
+    fn landing_link(&self, landing: &Landing, context: &RequestContext<'_>) -> Option<Link> {
+        let mut posted = PostedEvent::default();
+        if self.link_place(&landing.referrer, &landing.url, context.site) == LinkPlace::Outside {
+            posted.url = landing.url.as_str().into();
+            posted.referrer = landing.referrer.as_str().into();
+        } else {
+            posted.url = landing.referrer.as_str().into();
+        }
+        let built = self.event(posted.clone(), context).ok()?;
+        Some(self.link(&posted, &built.event, context.site)).filter(|link| !link.is_empty())
+    }
+
+    fn device_visit(&self, posted: &PostedVisit, site: &str) -> DeviceVisit {
+        let previous_url = posted.page.as_ref().and_then(|url| self.canonical_url(site, url));
+        let entry = posted.url.as_ref().and_then(|url| self.canonical_url(site, url));
+        let story = match posted.story.as_deref() {
+            None => LastStory::Unknown,
+            Some("") => LastStory::NoStory,
+            Some(url) => self.canonical_url(site, url).map_or(LastStory::Unknown, LastStory::Url),
+        };
+        let place = DevicePlace { views: posted.views, pause_ms: posted.ms, previous_url };
+        DeviceVisit { id: posted.id.clone(), place, trail: DeviceTrail { entry, story } }
+    }
+
+    fn canonical_url(&self, site: &str, url: &str) -> Option<Bytes> {
+        Some(canonical::url(site, url, &self.keep_params).ok()?.url.into_owned().into())
+    }
+}

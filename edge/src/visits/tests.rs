@@ -1,0 +1,394 @@
+//! Readers on their way to a sale. Pages below `/s` are stories, and `/gone` is an error page.
+
+use super::restart::ReaderMemory;
+use super::*;
+use crate::event::tests::{builder, context};
+use crate::event::visitor::{RandomSource, VisitorMode, Visitors};
+use crate::post::retries::{Arrival, PostKey};
+use crate::sites::Sites;
+use serde_json::{Value, json};
+use std::path::Path;
+use tidemark_model::data::event::MAX_DIMENSION_BYTES;
+use tidemark_model::data::post::recent::PostHash;
+use tidemark_model::data::time::Clock;
+
+const MIDNIGHT: i64 = 20_000 * DAY;
+const DAY: i64 = 86_400_000;
+const GOOGLE: &str = "https://www.google.com/";
+const OWN: &str = "https://a.example/";
+const KEY: Option<&str> = Some("sixteen characters");
+
+#[derive(Debug)]
+struct Midnight;
+
+impl Clock for Midnight {
+    fn now(&self) -> EventTime {
+        EventTime::from_unix_ms(MIDNIGHT)
+    }
+}
+
+struct TestEdge {
+    builder: EventBuilder,
+    memory: ReaderMemory,
+}
+
+impl TestEdge {
+    fn new() -> Self {
+        Self::start(Path::new("absent"), KEY, 0)
+    }
+
+    fn start(folder: &Path, key: Option<&str>, seed: u8) -> Self {
+        let mode = VisitorMode::Daily { key: key.map(str::to_owned) };
+        let entropy: RandomSource = Arc::new(move |bytes| {
+            bytes.fill(seed);
+            Ok(())
+        });
+        let visits = Arc::new(Visits::new(VisitTexts::new(&mode, Arc::clone(&entropy))));
+        let visitors = Arc::new(Visitors::new(mode, folder, entropy));
+        let origins = [
+            "a.example=https://a.example",
+            "a.example=https://pay.a.example",
+            "a.example=https://till.example",
+        ];
+        let builder = EventBuilder {
+            sites: Sites::parse(origins).unwrap(),
+            visitors: Arc::clone(&visitors),
+            ..builder()
+        };
+        let memory = ReaderMemory {
+            folder: folder.to_owned(),
+            clock: Arc::new(Midnight),
+            visitors,
+            visits,
+            retries: Arc::default(),
+        };
+        memory.restore();
+        Self { builder, memory }
+    }
+
+    /// Returns the events and marks of a post that arrives at this time after midnight.
+    fn post(&self, body: &Value, at_ms: i64) -> (Vec<v1::Event>, PostResult) {
+        let body = body.to_string();
+        let post = crate::post::from_body(body.as_bytes()).unwrap();
+        let now = EventTime::from_unix_ms(MIDNIGHT + at_ms);
+        let context = RequestContext { site: &post.site, now, sent_ms: post.sent_ms, ..context() };
+        let trail = post.trail.map(|trail| self.memory.visits.trail(trail, &self.builder, &context, &[]));
+        let mut told = ToldVisits { by_event: Vec::new(), trail, asks_for_visit: post.asks_for_visit };
+        let mut events = Vec::new();
+        for mut event in post.events.into_iter().flatten() {
+            StoryReader::new(&self.builder.stories).describe(&mut event, context.site);
+            let built = self.builder.event(event, &context).unwrap();
+            events.push(built.event);
+            told.by_event.push(built.visit);
+        }
+        let mut result = PostResult::default();
+        self.memory.visits.place(context.site, &mut events, told, now, &mut result);
+        (events, result)
+    }
+
+    fn send(&self, event: Value, at_ms: i64) -> v1::Event {
+        self.post(&body(event, at_ms), at_ms).0.remove(0)
+    }
+}
+
+/// A browser with storage.
+#[derive(Default)]
+struct Device {
+    session: u32,
+    known: String,
+    steps: Vec<Value>,
+    loses_replies: bool,
+}
+
+impl Device {
+    fn send(&mut self, edge: &TestEdge, event: Value, at_ms: i64) -> v1::Event {
+        let event = with(event, "session", json!({"id": self.session.to_string(), "ms": 1}));
+        let body = with(body(event, at_ms), "trail", json!({"known": self.known, "steps": self.steps}));
+        let (mut events, result) = edge.post(&body, at_ms);
+        if self.loses_replies {
+            self.steps.push(body["events"][0].clone());
+        } else {
+            self.known = result.visit.known.unwrap();
+            self.steps.clear();
+        }
+        events.remove(0)
+    }
+}
+
+fn with(mut object: Value, name: &str, value: impl Into<Value>) -> Value {
+    object[name] = value.into();
+    object
+}
+
+fn body(event: Value, at_ms: i64) -> Value {
+    json!({"site": "a.example", "sent": MIDNIGHT + at_ms, "events": [with(event, "time", MIDNIGHT + at_ms)]})
+}
+
+fn view(page: &str, referrer: &str) -> Value {
+    let url = if page.starts_with('/') { format!("https://a.example{page}") } else { page.to_owned() };
+    let title = if page.starts_with("/gone") { "Page not found" } else { "Ferry" };
+    let published = if page.starts_with("/s") { "2024-03-12" } else { "" };
+    json!({"url": url, "referrer": referrer, "markup": {"meta": [["html:title", title], ["data-published", published]]}})
+}
+
+fn sale() -> Value {
+    json!({"kind": "purchase", "url": "/thanks"})
+}
+
+fn dimension<'a>(event: &'a v1::Event, name: &str) -> &'a str {
+    event
+        .dimensions
+        .iter()
+        .find(|entry| entry.key == name)
+        .map_or("", |entry| str::from_utf8(&entry.value).unwrap())
+}
+
+fn credit(event: &v1::Event) -> String {
+    ["visit_source", "visit_campaign", "visit_entry", "visit_story"]
+        .map(|name| dimension(event, name))
+        .join(",")
+}
+
+fn is_start(event: &v1::Event) -> bool {
+    event.values.iter().any(|entry| entry.key == "visit_start")
+}
+
+/// Checks the sale after these pages: at one edge, and with storage at a new edge for each post, with and without replies.
+fn check(pages: &[Value], visits: usize, expected: &str) {
+    for (has_storage, loses_replies) in [(false, false), (true, false), (true, true)] {
+        let edge = TestEdge::new();
+        let mut device = Device { loses_replies, ..Device::default() };
+        let mut events = Vec::new();
+        for (at_ms, event) in (-1..).zip(pages.iter().cloned().chain([sale()])) {
+            events.push(if has_storage {
+                device.send(&TestEdge::new(), event, at_ms)
+            } else {
+                edge.send(event, at_ms)
+            });
+        }
+        let case = format!("storage: {has_storage}, lost replies: {loses_replies}, {pages:?}");
+        assert_eq!(credit(&events[pages.len()]), expected, "{case}");
+        assert_eq!(events.iter().filter(|event| is_start(event)).count(), visits, "{case}");
+        assert!(
+            loses_replies || events.iter().all(|event| event.visitor_hash == events[0].visitor_hash),
+            "{case}"
+        );
+    }
+}
+
+#[test]
+fn a_subdomain_and_a_payment_provider_are_no_source() {
+    let checkout = view("https://pay.a.example/pay", OWN);
+    check(
+        &[view("/storm", GOOGLE), checkout, view("/thanks", "https://bank.example/")],
+        1,
+        "Google,,/storm,/storm",
+    );
+    for referrer in ["https://www.paypal.com/", "https://checkout.stripe.com/", "https://pay.a.example/"] {
+        check(&[view("/thanks", referrer)], 1, ",,/thanks,");
+    }
+    check(&[view("/a", "https://notpaypal.com/")], 1, "notpaypal.com,,/a,");
+}
+
+#[test]
+fn the_link_to_an_error_page_is_the_source() {
+    for error in [view("/gone", GOOGLE), with(view("/storm", GOOGLE), "status", 404)] {
+        check(&[error.clone(), view("/", OWN)], 1, "Google,,/,");
+        check(&[error.clone(), view("/", "https://www.bing.com/")], 1, "Bing,,/,");
+        check(&[error], 0, "Google,,,");
+    }
+    check(&[view("/a", GOOGLE), view("/gone?utm_campaign=may", ""), view("/b", OWN)], 2, ",may,/b,");
+}
+
+#[test]
+fn only_a_new_campaign_from_outside_starts_a_visit() {
+    let first = view("/storm", GOOGLE);
+    let mail = "/offer?utm_campaign=welcome";
+    check(&[first.clone(), view(mail, ""), view(mail, "")], 2, ",welcome,/offer,");
+    check(&[first.clone(), view("/offer?utm_source=letter", GOOGLE)], 2, "letter,,/offer,");
+    let back = with(view(mail, ""), "dimensions", json!({"previous_url": ""}));
+    for second in [back, view(mail, OWN), view(mail, "https://pay.a.example/"), view("/a", "https://t.co/")] {
+        check(&[first.clone(), second], 1, "Google,,/storm,/storm");
+    }
+}
+
+#[test]
+fn the_link_before_a_consent_is_the_source() {
+    let tagged = "https://a.example/?utm_campaign=may";
+    for (url, referrer, expected) in [(tagged, GOOGLE, "Google,may,/b,"), (OWN, tagged, ",may,/b,")] {
+        check(&[with(view("/b", OWN), "landing", json!({"url": url, "referrer": referrer}))], 1, expected);
+    }
+}
+
+#[test]
+fn every_edge_has_the_same_rule_for_a_story() {
+    let teaser = json!({"@type": "NewsArticle", "headline": "Ferry", "url": "https://a.example/s1", "datePublished": "2024-03-12"});
+    let list =
+        json!({"@type": "CollectionPage", "mainEntity": {"@type": "ItemList", "itemListElement": [teaser]}});
+    let video = json!({"@type": "VideoObject", "name": "Ferry", "uploadDate": "2024-03-12"});
+    let undated = json!({"@type": "Article", "headline": "About us"});
+    for (page, thing, story) in [
+        ("/local", &list, "/storm"),
+        ("/", &list, "/storm"),
+        ("/video", &video, "/video"),
+        ("/about", &undated, "/storm"),
+    ] {
+        let second = with(view(page, OWN), "markup", json!({"linked": [thing]}));
+        check(&[view("/storm", GOOGLE), second], 1, &format!("Google,,/storm,{story}"));
+    }
+}
+
+#[test]
+fn posts_that_the_network_holds_up_keep_their_order() {
+    let pages = [view("/s1", GOOGLE), view("/s2", OWN), view("/cart", OWN)];
+    for order in [[0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+        let edge = TestEdge::new();
+        let mut events = Vec::new();
+        for (arrival, at) in (10..).zip(order) {
+            events.extend(edge.post(&body(pages[at].clone(), at as i64), arrival).0);
+        }
+        assert_eq!(credit(&edge.send(sale(), 20)), "Google,,/s1,/s2", "{order:?}");
+        assert_eq!((events.len(), events.iter().filter(|event| is_start(event)).count()), (5, 1));
+    }
+}
+
+#[test]
+fn a_server_joins_the_visit_by_address_and_browser() {
+    let agent = str::from_utf8(context().agent).unwrap();
+    let sale = with(with(sale(), "address", "203.0.113.7"), "userAgent", agent);
+    let first = view("/storm", GOOGLE);
+    let edges = [TestEdge::new(), TestEdge::new(), TestEdge::new()];
+    edges[0].send(first.clone(), 0);
+    edges[1].send(with(first.clone(), "visit", json!({"id": "x", "views": 1})), 0);
+    Device::default().send(&edges[2], first, 0);
+    for edge in edges {
+        for visitor in ["", "customer 17"] {
+            assert_eq!(
+                credit(&edge.send(with(sale.clone(), "visitor", visitor), 1)),
+                "Google,,/storm,/storm"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_server_joins_the_visit_at_any_edge_by_its_text_for_30_days() {
+    let first = view("/storm", GOOGLE);
+    let stored = with(
+        body(with(first.clone(), "session", json!({"id": "x", "ms": 0})), 0),
+        "trail",
+        json!({"steps": []}),
+    );
+    for (post, is_readable) in [(body(first, 0), false), (stored, true)] {
+        let (views, result) = TestEdge::new().post(&with(post, "ask", true), 0);
+        let text = result.visit.visit.unwrap();
+        assert_eq!(texts::read_plain(&text).is_some(), is_readable);
+        let sale = with(with(sale(), "visit", text.as_str()), "address", "192.0.2.1");
+        assert_eq!(TestEdge::new().send(sale.clone(), 1).visitor_hash, views[0].visitor_hash);
+        assert_eq!(credit(&TestEdge::new().send(sale.clone(), 30 * DAY)), "Google,,/storm,/storm");
+        for (sale, at_ms) in [(sale.clone(), 30 * DAY + 1), (with(sale, "visit", &text[..40]), 1)] {
+            let (events, result) = TestEdge::new().post(&body(sale, at_ms), at_ms);
+            assert_eq!((credit(&events[0]).as_str(), result.ignored.contains("visit")), (",,,", true));
+        }
+    }
+}
+
+#[test]
+fn a_device_names_its_last_story_for_30_days() {
+    for (at_ms, expected) in [(30 * DAY, "/storm"), (30 * DAY + 1, "")] {
+        let mut device = Device::default();
+        device.send(&TestEdge::new(), view("/storm", GOOGLE), 0);
+        device.session += 1;
+        device.send(&TestEdge::new(), view("/offer", ""), at_ms - 1);
+        let sale = device.send(&TestEdge::new(), sale(), at_ms);
+        assert_eq!((credit(&sale).as_str(), dimension(&sale, "recent_story")), (",,/offer,", expected));
+    }
+}
+
+#[test]
+fn a_host_without_the_cookie_continues_the_visit_of_the_address_and_cannot_read_it() {
+    let edge = TestEdge::new();
+    Device::default().send(&edge, view("/storm", GOOGLE), 0);
+    let mut till = Device { session: 1, ..Device::default() };
+    assert!(!is_start(&till.send(&edge, view("https://till.example/pay", OWN), 1)));
+    assert_eq!(credit(&till.send(&edge, sale(), 2)), "Google,,/storm,/storm");
+    assert!(!format!("{:?}", texts::read_plain(&till.known).unwrap()).contains("storm"));
+}
+
+#[test]
+fn a_step_without_markup_is_a_story_only_at_an_edge_that_has_seen_the_page() {
+    let edge = TestEdge::new();
+    let mut device = Device { loses_replies: true, ..Device::default() };
+    device.send(&edge, view("/storm", GOOGLE), 0);
+    device.steps[0]["markup"] = Value::Null;
+    assert_eq!(credit(&device.send(&edge, sale(), 1)), "Google,,/storm,/storm");
+    assert_eq!(credit(&device.send(&TestEdge::new(), sale(), 1)), "Google,,,");
+}
+
+#[test]
+fn clean_restarts_around_midnight_keep_visits_texts_and_ids() {
+    let id = PostHash::of_key(b"a.example", b"1");
+    let arrival = Arrival { now: Midnight.now(), times: TimeRules::ANY_AGE };
+    for key in [None, KEY] {
+        let folder = tempfile::tempdir().unwrap();
+        let mut edge = TestEdge::start(folder.path(), key, 0);
+        let (_, result) = edge.post(&with(body(view("/storm", GOOGLE), -2), "ask", true), -2);
+        edge.memory.retries.begin("a.example", PostKey::Id(id), arrival).unwrap().1.counts();
+        for (seed, at_ms) in [(1, -1), (2, 1), (3, 2)] {
+            edge.memory.save();
+            edge = TestEdge::start(folder.path(), key, seed);
+            assert_eq!(credit(&edge.send(sale(), at_ms)), "Google,,/storm,/storm");
+        }
+        assert!(!folder.path().join("visits").exists());
+        assert!(edge.memory.retries.begin("a.example", PostKey::Id(id), arrival).is_err());
+        assert_eq!(
+            credit(&edge.send(with(sale(), "visit", result.visit.visit), DAY)),
+            "Google,,/storm,/storm"
+        );
+        std::fs::write(folder.path().join("visits"), "a damaged file").unwrap();
+        assert_eq!(credit(&TestEdge::start(folder.path(), key, 4).send(sale(), 3)), ",,,");
+    }
+}
+
+#[test]
+fn a_visit_that_an_earlier_tracker_remembers_starts_once() {
+    let edge = TestEdge::new();
+    let restarted = TestEdge::new();
+    for (edge, views, expected) in
+        [(&edge, 1, (true, 1)), (&edge, 2, (false, 2)), (&restarted, 3, (false, 1))]
+    {
+        let event =
+            json!({"url": "/a", "address": format!("192.0.2.{views}"), "visit": {"id": "x", "views": views}});
+        let (events, _) = edge.post(&body(event, 0), 0);
+        assert_eq!((is_start(&events[0]), events.len()), expected);
+    }
+}
+
+#[test]
+fn a_new_tracker_continues_the_visit_of_an_earlier_one() {
+    let edge = TestEdge::new();
+    edge.send(with(view("/storm", GOOGLE), "visit", json!({"id": "0", "views": 1})), 0);
+    assert_eq!(credit(&Device::default().send(&edge, view("/thanks", OWN), 1)), "Google,,/storm,/storm");
+}
+
+#[test]
+fn a_flood_of_visitors_splits_only_the_visits_of_its_site() {
+    let edge = TestEdge::new();
+    *edge.memory.visits.lock() = FairTables::new(20_000, || VisitTracker::new(MAX_BYTES));
+    let events = |site: &str, visitor: u32| {
+        edge.post(&json!({"site": site, "events": [{"url": "/", "visitor": visitor.to_string()}]}), 0).0.len()
+    };
+    events("a.example", 1);
+    for visitor in 1..200 {
+        events("b.example", visitor);
+    }
+    assert_eq!([events("a.example", 1), events("b.example", 1)], [2, 1]);
+}
+
+#[test]
+fn later_events_do_not_copy_a_campaign_that_is_too_long() {
+    for (bytes, copied) in [(MAX_DIMENSION_BYTES, MAX_DIMENSION_BYTES), (MAX_DIMENSION_BYTES + 1, 0)] {
+        let first = with(view("/a", ""), "dimensions", json!({"campaign": "x".repeat(bytes)}));
+        check(&[first], 1, &format!(",{},/a,", "x".repeat(copied)));
+    }
+}

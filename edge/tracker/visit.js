@@ -1,0 +1,96 @@
+// The visit on the device. Only an edge knows the rules for views, stories and campaigns (src/visits).
+//
+// The device keeps `known`, a text from an edge's reply, and as `steps` the views that no reply covers yet. Each post has both, so it can go to any edge.
+
+import { load, randomId, save } from "./device.js";
+
+const VISIT = "tidemark_visit";
+const VISIT_PAUSE_MS = 30 * 60e3;
+/** A loyal reader came on 5 of the last 14 days. The limit lies between 13 and 14 days, because clocks change. */
+const LOYAL_DAYS = 5;
+const LOYAL_WITHIN_MS = 12e8;
+/** Characters of a visit's JSON. A closing page must be able to send it, and servers limit the size of cookies. */
+const MAX_VISIT = 12e3;
+const MAX_COOKIE = 1500;
+const COOKIE_SECONDS = 30 * 86400;
+
+/** Returns a copy within a limit. It lacks the oldest markup, and then the steps after the first one. */
+function shortened(whole, limit) {
+  const visit = JSON.parse(JSON.stringify(whole));
+  for (const step of visit.steps) if (JSON.stringify(visit).length > limit) step.markup = undefined;
+  while (JSON.stringify(visit).length > limit && visit.steps[2]) {
+    visit.steps.splice(1, 1);
+    visit.steps[1].session.gap = true;
+  }
+  return visit;
+}
+
+/** Sets the cookie by which all hosts of the site share a visit, or removes it. The days stay on the device. */
+function share(site, visit) {
+  try {
+    const text = visit ? JSON.stringify(shortened(Object.assign(visit, { days: undefined }), MAX_COOKIE)) : "";
+    document.cookie = `tidemark_${site}=${encodeURIComponent(text)};domain=${site.replace(/^www\./, "")};path=/;max-age=${visit ? COOKIE_SECONDS : 0}`;
+  } catch (_) {}
+}
+
+/** Changes the newest visit of all hosts. Returns true if the result is stored. */
+function changeVisit(site, change) {
+  let visit = Object.assign({ version: 0, steps: [], days: [] }, load(VISIT));
+  try {
+    const shared = JSON.parse(decodeURIComponent(document.cookie.split(`tidemark_${site}=`)[1].split(";")[0]));
+    if (shared.version > visit.version) visit = Object.assign(shared, { days: visit.days });
+  } catch (_) {}
+  visit.version = Math.max(Date.now(), visit.version + 1);
+  change(visit);
+  if (!visit.id || !save(VISIT, shortened(visit, MAX_VISIT))) return;
+  share(site, visit.shared && visit);
+  return true;
+}
+
+/** Adds the session to an event: the device's events since its last long pause. */
+export function addSession(site, event) {
+  let session;
+  let type;
+  const isStored = changeVisit(site, (visit) => {
+    if (!visit.id || event.time - visit.last > VISIT_PAUSE_MS) {
+      // The local midnights before the latest sessions, the newest first.
+      const days = [...new Set([new Date().setHours(0, 0, 0, 0), ...visit.days])].slice(0, LOYAL_DAYS);
+      const loyalty = days[0] - days[LOYAL_DAYS - 1] < LOYAL_WITHIN_MS ? "loyal" : undefined;
+      // Earlier trackers stored addresses, which would fill the cookie.
+      visit.url = visit.referrer = visit.page = visit.story = undefined;
+      Object.assign(visit, { id: randomId(), type: visit.id ? "returning" : "new", last: event.time, days, loyalty });
+    }
+    // The edge tells the page's own `loyalty` from the tracker's by this field.
+    session = { id: visit.id, ms: event.time - visit.last, loyalty: event.dimensions.loyalty ? undefined : visit.loyalty };
+    type = { visitor_type: visit.type, loyalty: visit.loyalty };
+    visit.last = event.time;
+  });
+  if (isStored) Object.assign(event, { session, dimensions: Object.assign(type, event.dimensions) });
+}
+
+/** Returns what came before the events of a post, and keeps its views as steps. */
+export function takeTrail(site, events, isLeaving) {
+  let trail;
+  changeVisit(site, (visit) => {
+    trail = { known: visit.known, steps: [...visit.steps], version: visit.version };
+    for (const event of events) {
+      if (event.kind === "view" && event.session) visit.steps.push(Object.assign({}, event, { values: undefined, properties: undefined, version: visit.version }));
+    }
+    // No edge has told yet if the site has other hosts, and the next page may be on one.
+    if (isLeaving && !visit.known) visit.shared = true;
+  });
+  return trail;
+}
+
+/** Replaces the steps that a reply covers by its text. */
+export function confirmTrail(site, { version }, { known, shared }) {
+  changeVisit(site, (visit) => {
+    const steps = visit.steps.filter((step) => step.version > version);
+    if (steps.length < visit.steps.length) Object.assign(visit, { known, shared, steps });
+  });
+}
+
+export function forgetVisit(site) {
+  save(VISIT);
+  share(site);
+}
