@@ -594,7 +594,8 @@ for (const storage of ["", "data-storage"]) {
       const posted = page.waitForRequest((request) => request.postData()?.includes("purchase"));
       await page.evaluate(() => tidemark("purchase", { values: { revenue_cents: 990 }, dimensions: { currency: "EUR" } }));
       // Another edge would depend on this.
-      assert.equal((await posted).postDataJSON().events[0].visit?.story, storage ? at("story") : undefined);
+      const known = (await posted).postDataJSON().trail?.known ?? "";
+      assert.equal(Buffer.from(known.slice(4), "base64url").includes(at("story")), !!storage);
       await until("the purchase counts", () => world.sum(folder, "revenue_cents"));
       const [row] = await world.rows(folder, ["revenue_cents"], ["visit_story", "visit_entry", "visit_source", "currency"]);
       assert.deepEqual(row, [at("story"), at("front"), "Google", "EUR", 990]);

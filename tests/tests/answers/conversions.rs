@@ -50,6 +50,7 @@ struct Action {
     campaign: &'static str,
     currency: &'static str,
     cents: u64,
+    is_new_campaign: bool,
 }
 
 impl Action {
@@ -108,9 +109,23 @@ fn make_actions(dice: &mut Dice, mut time_ms: i64) -> Vec<Action> {
     actions
 }
 
-/// Returns the views since the last long pause, including the last action.
+/// Marks the views that start a visit by their campaign.
+fn mark_campaigns(actions: &mut [Action]) {
+    for at in 0..actions.len() {
+        let Action { kind, source, campaign, .. } = actions[at];
+        if kind == "view" && !campaign.is_empty() {
+            let first = views_in_visit(&actions[..=at])[0];
+            let is_new = campaign != first.campaign || !["", first.source].contains(&source);
+            actions[at].is_new_campaign = is_new;
+        }
+    }
+}
+
+/// Returns the views since the last long pause or new campaign, including the last action.
 fn views_in_visit(actions: &[Action]) -> Vec<&Action> {
-    let pause = actions.windows(2).rposition(|pair| pair[1].time_ms - pair[0].time_ms > 30 * MINUTE_MS);
+    let pause = actions
+        .windows(2)
+        .rposition(|pair| pair[1].is_new_campaign || pair[1].time_ms - pair[0].time_ms > 30 * MINUTE_MS);
     actions[pause.map_or(0, |at| at + 1)..].iter().filter(|action| action.kind == "view").collect()
 }
 
@@ -131,7 +146,7 @@ fn expected_value(actions: &[Action], dimension: &str) -> &'static str {
     value.unwrap_or_default()
 }
 
-/// Returns a reader's events as the tracker sends them.
+/// Returns a reader's events as the tracker of 0.4.0 sends them.
 fn tracked_events(reader: usize, actions: &[Action], has_storage: bool) -> Vec<Value> {
     let mut events = Vec::new();
     let mut visit = Value::Null;
@@ -291,7 +306,13 @@ async fn count_through_edges(edge_count: u128, has_storage: bool) {
     }
     let mut dice = Dice(63);
     let start_ms = clock.now().minus(DAY / 2).as_unix_ms();
-    let readers: Vec<_> = (0..READERS).map(|_| make_actions(&mut dice, start_ms)).collect();
+    let mut readers: Vec<_> = (0..READERS).map(|_| make_actions(&mut dice, start_ms)).collect();
+    // With storage, that tracker starts visits by itself.
+    if !has_storage {
+        for actions in &mut readers {
+            mark_campaigns(actions);
+        }
+    }
     let events: Vec<_> = (0..READERS).map(|at| tracked_events(at, &readers[at], has_storage)).collect();
     post_in_rounds(&events, &edges, &mut dice).await;
 
