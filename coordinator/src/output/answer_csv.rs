@@ -13,7 +13,7 @@ use tidemark_proto::v1;
 use v1::value::Kind;
 
 /// Names of a missing value, by dimension.
-const EMPTY: [(&str, &str); 12] = [
+const EMPTY: [(&str, &str); 13] = [
     ("referrer", "Direct, or from this site"),
     ("referrer_url", "Direct, or from this site"),
     ("source", "Direct or unknown"),
@@ -22,6 +22,7 @@ const EMPTY: [(&str, &str); 12] = [
     ("visit_campaign", "No campaign"),
     ("visit_entry", "Visit not known"),
     ("visit_story", "No story, or visit not known"),
+    ("recent_story", "No story, or not known"),
     ("loyalty", "Other readers"),
     ("section", "No section"),
     ("story.section", "Whole site"),

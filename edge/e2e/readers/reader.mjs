@@ -37,7 +37,9 @@ export class Reader {
     await this[step.act](step);
     if (line.fault !== "hurried") await browser.setTime(step.at + SENDING_MS, true);
     await line.settle(delayed);
-    if (step.act === "askForText") this.#text = await browser.run("window.visitText");
+    if (step.act !== "askForText") return;
+    await browser.setTime(step.at + SENDING_MS, true);
+    this.#text = await browser.run("window.visitText");
   }
 
   #address({ page, query = "" }) {

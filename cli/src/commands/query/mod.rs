@@ -60,7 +60,7 @@ pub(crate) struct QueryOptions {
 
     /// Group the answer by url, site, kind or dimensions, separated by commas [default: one row for everything]
     ///
-    /// A page has the facts url.title, url.author, url.section, url.tag and url.published_at. So have visit_story, visit_entry and previous_url.
+    /// A page has the facts url.title, url.author, url.section, url.tag and url.published_at. So have visit_story, recent_story, visit_entry and previous_url.
     #[arg(long, value_name = "FIELD", value_delimiter = ',')]
     by: Vec<String>,
 

@@ -17,7 +17,7 @@ use super::forms::FormsPredicate;
 use super::{Field, Predicate, Query, SiteSelection};
 use crate::data::schema::PREVIOUS_URL;
 use crate::data::web::canonical::{self, KeepParams};
-use crate::data::web::visits::{VISIT_ENTRY, VISIT_STORY};
+use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
 use pattern::{Anchor, Pattern};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -209,7 +209,7 @@ fn holds_urls(field: &Field) -> bool {
 
 /// Returns true if a field has the pages of the event's site, as paths.
 fn has_own_pages(field: &Field) -> bool {
-    *field == Field::Url || [PREVIOUS_URL, VISIT_ENTRY, VISIT_STORY].contains(&field.name())
+    *field == Field::Url || [PREVIOUS_URL, VISIT_ENTRY, VISIT_STORY, RECENT_STORY].contains(&field.name())
 }
 
 /// Returns true if `keep` removes a parameter that another setting would keep.

@@ -164,6 +164,23 @@ test("a visitor whom two stories of an author have won counts once for the autho
   await expect(page.locator(".figure-value")).toHaveText(["3", "2", "50%"]);
 });
 
+test("a story of an earlier visit gets the credit, with its headline and author", async ({ page }) => {
+  const site = "later.example";
+  const dimensions = { visit_entry: "/offer", recent_story: "/storm" };
+  await cluster.send([
+    { site, url: "/storm", visitor: "v", time: Date.now() - 9 * 86_400_000, dimensions: { title: "Storm", author: "Ann" } },
+    ...["v", "w"].map((visitor) => ({ site, url: "/offer", visitor, dimensions })),
+    { ...purchase(site, "", "v"), dimensions },
+    purchase(site, "/without-storage", "x"),
+  ]);
+  await openPurchases(page, site);
+  await page.setViewportSize({ width: 320, height: 700 });
+  await page.getByRole("button", { name: "Last story in 30 days" }).click();
+  await expect(rows(page, "recent_story")).toHaveText([/^Storm.*1150%$/, /^No story, or not known1/]);
+  await expect(rows(page, "author").first()).toHaveText(/^Ann1/);
+  expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(320);
+});
+
 test("the 21st author with several stories has visitors and a rate, too", async ({ page }) => {
   const site = "many.example";
   const events = Array.from({ length: 42 }, (_, n) => [

@@ -32,7 +32,7 @@ const BYLINE = ["section", "author", "tag"];
  * Dimensions that serve other parts of the page: their values are times, addresses and positions, which make no list.
  */
 export const UNLISTED = ["published_at", "previous_url", "link_place", "link_url"];
-export const VISIT_PAGES = ["visit_entry", "visit_story"];
+export const VISIT_PAGES = ["visit_entry", "visit_story", "recent_story"];
 /**
  * Last tabs of the content. As defaults they serve the Goals view, but a schema may have own dimensions of these names.
  */

@@ -33,6 +33,7 @@ const TITLES: Record<string, [one: string, many: string]> = {
   loyalty: ["Reader", "Loyal readers"],
   visit_entry: ["First page of the visit", "First pages"],
   visit_story: ["Last story of the visit", "Last stories"],
+  recent_story: ["Last story of 30 days", "Last stories of 30 days"],
   request: ["Kind of request", "Kinds of requests"],
   status: ["Status", "Status codes"],
   visit_source: ["Source", "Sources"],
@@ -86,7 +87,7 @@ export function valueName(dimension: string, value: string): string {
   if (dimension === "url") return readableUrl(value) || "(none)";
   if (value === "") return own(EMPTY, dimension) ?? "Unknown";
   if (value === OTHER) return "All others";
-  if (["referrer_url", "previous_url", "visit_entry", "visit_story"].includes(dimension)) return readableUrl(value);
+  if (["referrer_url", "previous_url", "visit_entry", "visit_story", "recent_story"].includes(dimension)) return readableUrl(value);
   if (dimension === "published_at") {
     const published = publicationOf(value);
     return published === undefined ? value : dateAndTime(published);

@@ -32,6 +32,7 @@ const DIMENSIONS: &[(&str, &str)] = &[
     ("visit_campaign", "campaign of the first view of the visit, at all its events"),
     ("visit_entry", "first page of the visit, at all its events; empty if the visit is not known"),
     ("visit_story", "last story viewed in the visit before the event: the story that won a conversion"),
+    ("recent_story", "last story viewed in the 30 days before the event; only with data-storage"),
     ("reader", "subscriber, registered or anonymous, as the page says"),
     ("loyalty", "loyal, if the reader came on at least 5 of the last 14 days"),
     ("currency", "currency of the revenue, like EUR"),

@@ -9,15 +9,15 @@ use crate::traffic::{dimension, value};
 use tidemark_model::data::event::OTHER_REQUEST;
 use tidemark_model::data::schema::PREVIOUS_URL;
 use tidemark_model::data::visits::{
-    VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS, VISIT_SOURCE, VISIT_START,
-    VISIT_STORY, VISIT_VIEW,
+    RECENT_STORY, VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS, VISIT_SOURCE,
+    VISIT_START, VISIT_STORY, VISIT_VIEW,
 };
 use tidemark_proto::v1::{self, event::DimensionsEntry};
 
 /// Kind of the event for a new subscription.
 pub const SUBSCRIBE: &str = "subscribe";
 /// Room for the dimensions of any event.
-const DIMENSIONS: usize = 28;
+const DIMENSIONS: usize = 29;
 
 impl Newspaper {
     pub(super) fn event(&self, hit: &Hit) -> v1::Event {
@@ -121,6 +121,8 @@ impl Newspaper {
         );
         dimensions.push(dimension(VISIT_ENTRY, step.entry_url.clone()));
         dimensions.extend(step.story_url.clone().map(|url| dimension(VISIT_STORY, url)));
+        // Made-up readers have no memory of earlier visits.
+        dimensions.extend(step.story_url.clone().map(|url| dimension(RECENT_STORY, url)));
         for entry in self.audience.dimensions_of(Attribute::Link(first_link)) {
             match &entry.key[..] {
                 b"source" => dimensions.push(dimension(VISIT_SOURCE, entry.value.clone())),

@@ -9,7 +9,7 @@ use crate::data::events::list::Items;
 use crate::data::excerpt::quoted;
 use crate::data::frames::cardinality::OTHER;
 use crate::data::schema::{PREVIOUS_URL, Schema};
-use crate::data::web::visits::{VISIT_ENTRY, VISIT_STORY};
+use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
 use crate::pages::{Fact, PageFacts, is_name};
 use crate::query::condition::{format_value, read_list};
 use crate::query::{Field, Predicate, QueryError, limits};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tidemark_proto::v1;
 
 /// Fields that name a page.
-pub const PAGE_FIELDS: [&str; 4] = [URL, VISIT_STORY, VISIT_ENTRY, PREVIOUS_URL];
+pub const PAGE_FIELDS: [&str; 5] = [URL, VISIT_STORY, VISIT_ENTRY, PREVIOUS_URL, RECENT_STORY];
 
 /// Fact of the page that a field names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

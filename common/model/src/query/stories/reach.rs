@@ -11,7 +11,7 @@ use super::labels::as_label;
 use super::{URL, field_names, first_group, integer, one_of, text, with_all_rows};
 use crate::data::frames::cardinality::OTHER;
 use crate::data::schema::{Aggregate, LINK_URL, Schema};
-use crate::data::web::visits::{VISIT_ENTRY, VISIT_STORY};
+use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
 use crate::pages::Fact;
 use crate::query::{MAX_FILTER_VALUES, MAX_LIMIT, kind_filter_name};
 use std::collections::{BTreeSet, HashMap};
@@ -182,5 +182,5 @@ fn page_field(name: &str) -> &str {
 
 /// Returns true if a field describes the page that gets the credit for a conversion.
 fn is_credit(name: &str) -> bool {
-    [VISIT_STORY, VISIT_ENTRY].contains(&page_field(name))
+    [VISIT_STORY, VISIT_ENTRY, RECENT_STORY].contains(&page_field(name))
 }

@@ -43,6 +43,7 @@ fn a_condition_finds_every_spelling_of_its_page() {
         ("previous_url=https://a.example/café", &["/caf%C3%A9"], &["/"]),
         ("visit_entry=https://a.example/café", &["/caf%C3%A9"], &["/"]),
         ("visit_story=/café", &["/caf%C3%A9"], &[""]),
+        ("recent_story=/café", &["/caf%C3%A9"], &[""]),
         ("previous_url^=/café/", &cafe, &["", "(other)"]),
         ("referrer_url=https://B.example/é?page=1", &["https://b.example/%C3%A9"], &["/%C3%A9"]),
         ("referrer_url*=é", &["https://b.example/%C3%A9"], &["https://b.example/e"]),

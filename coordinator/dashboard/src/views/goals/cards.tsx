@@ -13,7 +13,7 @@ import { type Schema, desksOf } from "../../state/schema";
 import { dimensionTitle, valueName } from "../../text/names";
 import type { Scope } from "../../queries";
 import { CONVERSIONS, type Credit, type Goal, type Question, goalQueries } from "./goal";
-import { NO_VISIT, goalRows, listedRows, storyRows } from "./rows";
+import { NO_RECENT_STORY, NO_VISIT, goalRows, listedRows, storyRows } from "./rows";
 import { GoalTable } from "./table";
 
 /** Dimensions of each card, by its name in the address. */
@@ -21,6 +21,7 @@ const CHOICES = {
   credit: [
     ["visit_story", "Last story read", "The last story of the visit before the conversion"],
     ["visit_entry", "First page", "The page on which the visit began"],
+    ["recent_story", "Last story in 30 days", "The last story before the conversion, also from an earlier visit"],
   ],
   origin: [
     ["visit_source", "Sources"],
@@ -85,7 +86,7 @@ export function StoriesCard({ question, goal, answers, address, navigate, onAll 
       scope={question.scope}
       goal={goal}
       dimension={credit}
-      title={credit === "visit_story" ? "Story" : "Page"}
+      title={credit === "visit_entry" ? "Page" : "Story"}
       tabs={<Tabs options={options("credit", scope.schema)} value={credit} onChoose={chooser("credit", navigate)} />}
       answer={answers["stories"]}
       rows={rows}
@@ -96,6 +97,9 @@ export function StoriesCard({ question, goal, answers, address, navigate, onAll 
       )}
     >
       {answers["stories.revenue"]?.facts?.truncated && rows.some(({ revenue }) => revenue.size > 0) && <span>The smallest amounts count under “All others”.</span>}
+      {rows.some(({ remainder }) => remainder === NO_RECENT_STORY) && (
+        <span>These stories are known only if the tracker may store them on the device (data-storage).</span>
+      )}
       {rows.some(({ remainder }) => remainder === NO_VISIT) && (
         <span>{NO_VISIT}: sent by a server, or counted before visits had stories.</span>
       )}

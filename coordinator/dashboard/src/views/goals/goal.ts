@@ -13,7 +13,7 @@ export type Target = { kind: string } | { url: string };
 export type Goal = Target & { id: string; name: string };
 
 /** Dimension with the page that a conversion is credited to. */
-export type Credit = "visit_story" | "visit_entry";
+export type Credit = "visit_story" | "visit_entry" | "recent_story";
 
 /** With the prefix, these names also hold in a schema that has its own `conversions`. */
 export const CONVERSIONS = "goal.conversions";
@@ -83,11 +83,11 @@ export function goalQueries({ scope, id, credit, cards, desks, hasAllStories }: 
       : { ...stories, limit: FIRST_STORIES };
     const uncredited = withFilters(counts, { dimension: credit, in: [""] });
     if (credit === "visit_entry") tables["noVisit"] = uncredited;
-    else if (schema.dimensions.includes("visit_entry")) {
+    else if (credit === "visit_story" && schema.dimensions.includes("visit_entry")) {
       tables["noStory"] = withFilters(uncredited, { dimension: "visit_entry", notIn: [""] });
       tables["noVisit"] = withFilters(uncredited, { dimension: "visit_entry", in: [""] });
     } else tables["noStory"] = uncredited;
-    // The rate of first pages by author would need the authors of all visits.
+    // The rate of other credits by author would need the authors of all visits.
     const credited = withFilters(credit === "visit_story" ? totals : counts, { dimension: credit, notIn: [""] });
     for (const [at, desk] of desks.entries())
       tables[desk] = { ...credited, groupBy: [`${credit}.${desk}`], limit: ALL_URLS, fallbackFor: desks[at - 1] };

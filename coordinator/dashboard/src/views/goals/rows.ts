@@ -25,6 +25,7 @@ export interface GoalRow {
 
 export const OTHERS = "All others";
 const NO_STORY = "No story";
+export const NO_RECENT_STORY = "No story, or not known";
 export const NO_VISIT = "Visit not known";
 
 /** Returns the rows of the query with this name. */
@@ -66,8 +67,9 @@ export function goalRows(answers: Answers, name: string, column: string, beside:
 
 /** Returns the rows of the credited pages, and names the conversions without one. */
 export function storyRows(answers: Answers, credit: Credit): GoalRow[] {
+  const noStory = credit === "recent_story" ? NO_RECENT_STORY : NO_STORY;
   return goalRows(answers, "stories", credit, [
-    ...listedRows(answers, "noStory").map((row) => ({ ...row, remainder: NO_STORY })),
+    ...listedRows(answers, "noStory").map((row) => ({ ...row, remainder: noStory })),
     ...listedRows(answers, "noVisit").map((row) => ({ ...row, remainder: NO_VISIT })),
   ]);
 }
