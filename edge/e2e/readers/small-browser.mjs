@@ -74,8 +74,6 @@ export class SmallBrowser {
       Math: Object.create(Math, { random: { value: () => hash(`${this.dataset.site} ${this.line.address} ${this.#draws++}`) / 2 ** 48 } }),
       MutationObserver: Observer,
       PerformanceObserver: Observer,
-      innerHeight: 800,
-      scrollY: 0,
     };
     installTimers(window, this.#now);
     this.#window = window;
@@ -100,12 +98,9 @@ export class SmallBrowser {
   close() {}
 
   #document({ hostname }, referrer) {
-    const body = { scrollHeight: 2_000, getBoundingClientRect: () => ({ top: 0, bottom: 2_000, height: 2_000 }) };
     const document = {
       ...eventTarget(),
       referrer,
-      body,
-      documentElement: body,
       readyState: "complete",
       visibilityState: "visible",
       currentScript: { src: `http://stats.${this.dataset.site}/tidemark.js`, dataset: { ...this.dataset } },

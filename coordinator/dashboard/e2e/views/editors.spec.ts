@@ -93,6 +93,21 @@ test("Sources are those of visits in every view, and of single views if events h
   await expect(page).toHaveURL(/where\.visit_source=Google/);
 });
 
+test("a payment provider is not the source of a direct visit", async ({ page }) => {
+  const visit = { site: "direct.example", visitor: "a" };
+  const dimensions = { source: "pay.example", referrer: "pay.example", channel: "link" };
+  await cluster.send([
+    { ...visit, url: "/", values: { visit_start: 1, visit_view: 1 } },
+    { ...visit, url: "/thanks", dimensions, values: { visit_view: 1 } },
+  ]);
+  await useAssets(page);
+  for (const view of ["now", "days", "traffic", "board"]) {
+    await page.goto(cluster.url(`/?site=${visit.site}&view=${view}`));
+    await expect(page.getByRole("region", { name: "Sources", exact: true }), view).toContainText("Direct or unknown2");
+    await expect(page.getByText("pay.example"), view).toHaveCount(0);
+  }
+});
+
 test("entry and exit pages are there with their rates, also on a phone", async ({ page }) => {
   const first = { visit_start: 1, visit_view: 1 };
   await cluster.send([

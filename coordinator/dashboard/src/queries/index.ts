@@ -9,6 +9,7 @@ import { type Schema, mainMeasure, measuresOf } from "../state/schema";
 import { isPerCount } from "../text/measures";
 import { pageColumns } from "./pages";
 import { type PanelChoice, canDivide, isOfLink, substitutes } from "./panels";
+import { withReturns } from "./returns";
 import { canHaveUsual, versusUsual } from "./usual";
 
 /** Number of rows of the table of URLs, and of the other tables. */
@@ -152,6 +153,7 @@ export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string
         const whole = { ...countQuery(scope), measures: [scope.measure], fallbackFor };
         queries[`internal.${panel.name}`] ??= withFilters(whole, { dimension: "channel", in: ["internal"] });
       }
+      if (dimension === "source" && fallbackFor) queries[`returns.${panel.name}`] = withReturns(queries[name], scope.schema);
       fallbackFor = name;
     }
   }

@@ -8,6 +8,7 @@ import type { Answer, Queries } from "../../live";
 import { useScreen } from "../../parts/screen";
 import { LAST_MINUTES, type Scope, countOf, countQuery, figuresOf, pagesQuery, valuesQuery } from "../../queries";
 import { pageOf, readTitle } from "../../queries/pages";
+import { hasOnlyReturns, withReturns } from "../../queries/returns";
 import { useScope } from "../../queries/scope";
 import { ORIGIN } from "../now/rows";
 import { UrlName } from "../traffic/url-name";
@@ -58,6 +59,7 @@ function queriesOf({ scope, later, earlier, hasHours }: Days): Queries {
   const sources = ORIGIN.filter((name) => schema.dimensions.includes(name));
   for (const [at, name] of sources.entries())
     queries[name] = { ...valuesQuery(scope, name, ROWS), versus, fallbackFor: sources[at - 1] };
+  if (queries["source"]?.fallbackFor) queries["returns"] = withReturns(queries["source"], schema);
   return queries;
 }
 
@@ -124,7 +126,8 @@ function Comparison({ days, obstacle, ...props }: ViewProps & { days: Days; obst
   const { scope } = shown;
   const { totals, hours, pages } = answers;
   const count = countOf(scope);
-  const source = answers["visit_source"] && !hasValues(answers["source"], "source", count) ? "visit_source" : "source";
+  const hasStandIn = hasValues(answers["source"], "source", count) && !hasOnlyReturns(answers["returns"]);
+  const source = answers["visit_source"] && !hasStandIn ? "visit_source" : "source";
   const sources = answers[source];
   const title = measureTitle(count);
   const step = STEP_SECONDS["1h"];

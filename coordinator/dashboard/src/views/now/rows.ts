@@ -5,6 +5,7 @@
 import { type Entry, entries, groupRows, number, sum, text } from "../../answers/answer";
 import type { Answers, Queries } from "../../live";
 import { BYLINE, type Byline, type Page, byPage, keyOf, pageColumns, pageOf, readByline } from "../../queries/pages";
+import { isReturn, withReturns } from "../../queries/returns";
 import { type Standing, readStanding, versusUsual } from "../../queries/usual";
 import { perCount } from "../../text/measures";
 import { type Scope, countOf, countQuery, hasActive } from "../../queries";
@@ -41,7 +42,7 @@ export function pageQueries(scope: Scope): Queries {
     // Events may have no visitors, so the most viewed pages are candidates, too.
     viewed,
     ...(hasActive(scope) && { read: { ...viewed, orderBy: "active" } }),
-    origins: { ...recent, groupBy: [...recent.groupBy, ...sources], limit: ORIGINS },
+    origins: withReturns({ ...recent, groupBy: [...recent.groupBy, ...sources], limit: ORIGINS }, schema),
     ...(site !== "*" && schema.dimensions.includes("published_at") && { verdicts: versusUsual(recent, "usual:age") }),
   };
 }
@@ -67,6 +68,6 @@ export function pagesNow(answers: Answers, count: string): PageNow[] {
 
 /** Returns the sources of visits with their views, the largest first. */
 export function rankedSources(rows: Entry[], count: string): [source: string, views: number][] {
-  const sources = groupRows(rows, (row) => ORIGIN.map((name) => text(row, name)).find(Boolean) ?? "");
+  const sources = groupRows(rows, (row) => text(row, "visit_source") || (isReturn(row) ? "" : text(row, "source")));
   return [...sources].map(([source, rows]): [string, number] => [source, sum(rows, count)]).sort((a, b) => b[1] - a[1]);
 }

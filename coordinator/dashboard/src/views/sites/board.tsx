@@ -15,6 +15,7 @@ import { useNow, useToday } from "../../state/hooks";
 import { Problems, type ViewProps } from "../../parts/problems";
 import { toggleFilter } from "../../state/address";
 import { minutesQuery, perMinute, recentMinutes } from "../now/minutes";
+import { withReturns } from "../../queries/returns";
 import { ORIGIN, rankedSources } from "../now/rows";
 import { DayPanel, dayQueries } from "../../parts/usual/day-panel";
 
@@ -34,7 +35,7 @@ function queriesOf(scope: Scope, date: string): Queries {
     queries["activePages"] = { ...pages, measures: ["active"] };
   }
   if (dimensions.includes("source"))
-    queries["sources"] = { ...countQuery(scope), groupBy: ORIGIN.filter((name) => dimensions.includes(name)) };
+    queries["sources"] = withReturns({ ...countQuery(scope), groupBy: ORIGIN.filter((name) => dimensions.includes(name)) }, scope.schema);
   return queries;
 }
 

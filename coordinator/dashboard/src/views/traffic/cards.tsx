@@ -9,6 +9,7 @@ import type { Answers } from "../../live";
 import { Breakdown } from "../../parts/lists/breakdown";
 import { type Scope, panelQueries } from "../../queries";
 import { isOfLink, isWanted, panelsOf, substitutes } from "../../queries/panels";
+import { hasOnlyReturns } from "../../queries/returns";
 import type { Navigate } from "../../state/hooks";
 
 /** Returns the settings of the cards, with their queries. */
@@ -25,7 +26,8 @@ export function panelCards(
   navigate: Navigate,
 ) {
   return panels.flatMap((panel, at) => {
-    const filled = [panel.dimension, ...substitutes(panel, scope)].find((dimension) =>
+    const others = hasOnlyReturns(answers[`returns.${panel.name}`]) ? [] : substitutes(panel, scope);
+    const filled = [panel.dimension, ...others].find((dimension) =>
       hasValues(answers[`panel.${panel.name}.${dimension}`], dimension, scope.measure),
     );
     const dimension = filled ?? panel.dimension;
