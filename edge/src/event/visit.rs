@@ -37,11 +37,15 @@ impl EventBuilder {
         let mut clues = Clues {
             page: page.map(Arc::new),
             lag_ms: sent_ms.map(|sent_ms| context.now.as_unix_ms().saturating_sub(sent_ms)),
-            address_hash: None,
+            device_hash: posted.device_hash,
         };
-        if !posted.visitor.is_empty() && !posted.address.is_empty() && !posted.is_view() {
+        if clues.device_hash.is_none()
+            && !posted.visitor.is_empty()
+            && !posted.address.is_empty()
+            && !posted.is_view()
+        {
             let address = visitor_address(posted, context);
-            clues.address_hash =
+            clues.device_hash =
                 Some(self.visitors.hash(context.site, address, posted.user_agent.as_bytes(), context.now)?);
         }
         let Some(session) = &posted.session else {

@@ -67,6 +67,8 @@ pub(crate) struct PostedEvent<'a> {
     /// By the client's clock.
     pub(crate) time_ms: Option<i64>,
     pub(crate) visitor: Cow<'a, str>,
+    /// Hash of another product's id for the browser, which is the visitor until the reader signs in.
+    pub(crate) device_hash: Option<u64>,
     pub(crate) user_agent: Cow<'a, str>,
     pub(crate) address: Cow<'a, str>,
     pub(crate) dimensions: Dimensions<'a>,
@@ -205,6 +207,7 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
             status: json.take("status").map_or(0, |status| http_status(status.get())),
             markup: json.take("markup").map(|markup| markup.get().to_owned().into()).unwrap_or_default(),
             is_from_page: false,
+            device_hash: None,
             referrer: json.take_text("referrer")?.into(),
             user_agent: json.take_text("userAgent")?.into(),
             address: json.take_text("address")?.into(),

@@ -100,6 +100,7 @@ impl<'a> StrictEvent<'a> {
             visit: self.visit.map(|Object(visit)| visit),
             session: self.session.map(|Object(session)| session),
             landing: None,
+            device_hash: None,
             visit_text: None,
         })
     }

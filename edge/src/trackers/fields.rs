@@ -7,6 +7,7 @@ use crate::post::PostedEvent;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::json::{self, WrongValue};
 use tidemark_model::data::list::ListDimension;
 use tidemark_model::data::refund::is_refund;
@@ -194,6 +195,11 @@ fn decimals(currency: &str) -> i32 {
         "BHD" | "IQD" | "JOD" | "KWD" | "LYD" | "OMR" | "TND" => 3,
         _ => 2,
     }
+}
+
+/// Hashes the id of a browser as that of a visitor is hashed.
+pub(super) fn device_hash(id: &str) -> Option<u64> {
+    (!id.is_empty()).then(|| visitor_hash(id.as_bytes()))
 }
 
 #[cfg(test)]

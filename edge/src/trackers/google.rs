@@ -3,8 +3,8 @@
 //! Facts from Google's *Measurement Protocol reference*, and from requests of `gtag`, whose format has no documentation.
 
 use super::fields::{
-    add_dimension, add_engaged, add_properties, add_revenue, first, form, parse_json, text, with_campaign,
-    wrong,
+    add_dimension, add_engaged, add_properties, add_revenue, device_hash, first, form, parse_json, text,
+    with_campaign, wrong,
 };
 use super::{
     TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, set_order,
@@ -57,6 +57,7 @@ fn event_of_tag(
         kind: kind(&field("en")).into(),
         url: with_campaign(url, ["cn", "cs", "cm", "ck", "cc"].map(field)).into(),
         referrer: field("dr").into(),
+        device_hash: device_hash(&client),
         visitor: first([field("uid"), client]).into(),
         ..PostedEvent::default()
     };
@@ -77,6 +78,7 @@ fn parse_protocol(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String>
     let events =
         events.ok_or(r#"events is missing: send {"client_id": "1.2", "events": [{"name": "..."}]}"#)?;
     let visitor = first(["user_id", "client_id"].map(|name| text(&posted, name)));
+    let device_hash = device_hash(&text(&posted, "client_id"));
     let shared = ["user_agent", "ip_override", "timestamp_micros"].map(|name| text(&posted, name).len());
     check_shared(events.len(), visitor.len() + shared.iter().sum::<usize>())?;
     let parse = |posted_event: &Value| {
@@ -90,6 +92,7 @@ fn parse_protocol(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String>
             url: url.into(),
             referrer: text(parameters, "page_referrer").into(),
             visitor: visitor.clone().into(),
+            device_hash,
             user_agent: text(&posted, "user_agent").into(),
             address: text(&posted, "ip_override").into(),
             time_ms: time_ms(posted_event)?.or(time_ms(&posted)?),

@@ -3,8 +3,8 @@
 //! Facts from Matomo's *Tracking HTTP API*, and from `core/Tracker`, which decides what a request is.
 
 use super::fields::{
-    add_dimension, add_properties, add_revenue, add_value, first, flat, form, parse_json, time_ms, with_tag,
-    wrong,
+    add_dimension, add_properties, add_revenue, add_value, device_hash, first, flat, form, parse_json,
+    time_ms, with_tag, wrong,
 };
 use super::{
     TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, set_order,
@@ -88,6 +88,7 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
     let mut event = PostedEvent {
         url: TAGS.iter().fold(url, |url, names| with_tag(url, names)).into(),
         referrer: referrer.into(),
+        device_hash: device_hash(&first([parameter("cid"), parameter("_id")])),
         visitor: first([parameter("uid"), parameter("cid"), parameter("_id")]).into(),
         user_agent: parameter("ua").into(),
         address: parameter("cip").into(),

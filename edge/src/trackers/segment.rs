@@ -2,7 +2,9 @@
 //!
 //! Facts from Segment's documentation, *HTTP Tracking API*, *Spec: Common Fields* and *Spec: V2 Ecommerce Events*.
 
-use super::fields::{add_properties, add_revenue, first, parse_json, text, time_ms, with_campaign, wrong};
+use super::fields::{
+    add_properties, add_revenue, device_hash, first, parse_json, text, time_ms, with_campaign, wrong,
+};
 use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, collect_events, set_order};
 use crate::post::PostedEvent;
 use axum::Json;
@@ -80,6 +82,7 @@ fn event(
         kind: kind.to_owned().into(),
         url: url.into(),
         referrer: page("referrer").into(),
+        device_hash: device_hash(&text_at("/anonymousId")),
         visitor: first([text_at("/userId"), text_at("/anonymousId")]).into(),
         user_agent: text_at("/context/userAgent").into(),
         address: text_at("/context/ip").into(),

@@ -3,7 +3,8 @@
 //! Facts from Snowplow's documentation, *Snowplow Tracker Protocol* and *Ecommerce events and entities*.
 
 use super::fields::{
-    add_dimension, add_properties, add_revenue, add_value, first, flat, form, parse_json, text, wrong,
+    add_dimension, add_properties, add_revenue, add_value, device_hash, first, flat, form, parse_json, text,
+    wrong,
 };
 use super::{
     TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, set_order,
@@ -50,6 +51,7 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
     let mut event = PostedEvent {
         url: url.into(),
         referrer: parameter("refr").into(),
+        device_hash: device_hash(&first([parameter("duid"), parameter("nuid")])),
         visitor: first([parameter("uid"), parameter("duid"), parameter("nuid")]).into(),
         user_agent: parameter("ua").into(),
         address: parameter("ip").into(),

@@ -111,8 +111,8 @@ pub struct Clues {
     pub page: Option<Arc<Page>>,
     /// Time of the post's arrival, minus the time of sending by a browser's clock.
     pub lag_ms: Option<i64>,
-    /// Hash of address and browser, if a server gives them beside the name of the visitor.
-    pub address_hash: Option<u64>,
+    /// Hash under which a named visitor is known without the name, as before signing in.
+    pub device_hash: Option<u64>,
 }
 
 /// Effects of the events of a post on their visits.
@@ -162,20 +162,34 @@ impl VisitTracker {
 
     /// Places an event of a post like [`place`](Self::place).
     pub fn place_by_time(&mut self, event: &mut v1::Event, clues: &Clues, post: &mut PlacedPost) {
+        let device = clues.device_hash.map(|hash| key_in_site(event, hash));
+        let keys = device.zip(visitor_key(event)).filter(|(device, named)| device != named);
+        // The next event may have only one of both identities.
+        if let Some((device, named)) = keys {
+            self.copy_if_later(device, named, post);
+        }
         let placed = self.place_with_clues(event, post.now_ms, clues);
         post.marks.extend(placed.mark);
         post.changes.extend(placed.change);
+        if let Some((device, named)) = keys.filter(|_| clues.page.is_some()) {
+            self.copy_if_later(named, device, post);
+        }
+    }
+
+    fn copy_if_later(&mut self, from: u64, to: u64, post: &mut PlacedPost) {
+        let [from_ms, to_ms] = [from, to].map(|key| {
+            self.readers.get(&key).and_then(Reader::latest).map(|stop| (stop.time_ms, stop.last_ms))
+        });
+        if let Some(later) = self.readers.get(&from).filter(|_| from_ms > to_ms).cloned() {
+            let change = self.change(to, post.now_ms, |reader| *reader = later);
+            post.changes.extend(change);
+        }
     }
 
     fn place_with_clues(&mut self, event: &mut v1::Event, now_ms: i64, clues: &Clues) -> PlacedEvent {
-        let Some(mut key) = visitor_key(event).filter(|_| is_placeable(event, clues, now_ms)) else {
+        let Some(key) = visitor_key(event).filter(|_| is_placeable(event, clues, now_ms)) else {
             return PlacedEvent::default();
         };
-        if let Some(hash) =
-            clues.address_hash.filter(|_| clues.page.is_none() && !self.readers.contains_key(&key))
-        {
-            key = key_in_site(event, hash);
-        }
         let mut mark = None;
         let change = self.change(key, now_ms, |reader| {
             let time_ms = reader.align(event.time_ms, clues.lag_ms);

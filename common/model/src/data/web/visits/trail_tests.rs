@@ -160,3 +160,18 @@ fn an_event_before_the_pages_in_memory_has_no_known_story() {
         check(&mut visits, &[("signup", "/a", 15, expected)]);
     }
 }
+
+#[test]
+fn a_reader_who_signs_in_has_one_visit_under_both_identities() {
+    let mut visits = tracker();
+    check(&mut visits, &[("view", "/s1", 0, "/s1")]);
+    let mut view = v1::Event { visitor: "ann".into(), ..on_page("view", "/s2", 1) };
+    let page = Page::opened_by(&view, Link::default).map(Arc::new);
+    let clues = Clues { page, lag_ms: None, device_hash: Some(7) };
+    visits.place_by_time(&mut view, &clues, &mut PlacedPost { now_ms: NOW, ..PlacedPost::default() });
+    for visitor in ["ann", ""] {
+        let mut sale = v1::Event { visitor: visitor.into(), ..on_page("purchase", "/pay", 2) };
+        visits.place(&mut sale, NOW);
+        assert_eq!(labels(&sale), "/s1 /s2");
+    }
+}
