@@ -317,8 +317,11 @@ fn a_replay_to_a_coordinator_asks_for_a_node() {
 fn requests_have_the_countries_that_an_edge_gives_their_addresses() {
     let node = Node::start(&OLD);
     let text = combined(3, "", "").replacen("192.0.2.1", "10.0.0.1", 1).replace("192.0.2.", "193.0.6.");
-    let built_in = tidemark_edge::PlaceDatabase::built_in().map_or(json!([["", 3]]), |_| json!([["NL", 2], ["", 1]]));
-    for (site, flags, rows) in [("a.example", &[][..], built_in), ("b.example", &["--geo", "none"], json!([["", 3]]))] {
+    let built_in =
+        tidemark_edge::PlaceDatabase::built_in().map_or(json!([["", 3]]), |_| json!([["NL", 2], ["", 1]]));
+    for (site, flags, rows) in
+        [("a.example", &[][..], built_in), ("b.example", &["--geo", "none"], json!([["", 3]]))]
+    {
         stdout(&node.pipe("import", &text, site, flags));
         assert_eq!(node.ask(site, &["--by", "country"]), rows);
     }

@@ -17,8 +17,8 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_model::query::SiteSelection;
-use tidemark_model::usual::USUAL;
 use tidemark_model::query::stories::codes::has_odd_codes;
+use tidemark_model::usual::USUAL;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 
@@ -88,8 +88,14 @@ impl CheckedQuery {
     }
 
     /// Finishes an answer of the nodes. The few with refunds or odd codes need the layers after all.
-    async fn finish_direct(&self, asker: &Asker, mut answer: Held<v1::Answer>) -> Result<Held<v1::Answer>, AnswerError> {
-        if (self.is_in_screen && has_odd_codes(&self.wire, &answer.value)) || revenue::may_have_refunds(asker, &self.wire, &mut answer.value).await? {
+    async fn finish_direct(
+        &self,
+        asker: &Asker,
+        mut answer: Held<v1::Answer>,
+    ) -> Result<Held<v1::Answer>, AnswerError> {
+        if (self.is_in_screen && has_odd_codes(&self.wire, &answer.value))
+            || revenue::may_have_refunds(asker, &self.wire, &mut answer.value).await?
+        {
             drop(answer);
             return Box::pin(self.compose(asker, &[])).await;
         }
@@ -188,7 +194,8 @@ impl LiveQuery {
         asker.poll_unless_lasting(answer.value.facts.as_ref());
         let was_lasting = answer.value.facts.as_ref().is_some_and(is_lasting);
         let answer = self.checked.finish_direct(asker, answer).await?;
-        let has_further_queries = was_lasting || self.checked.link_scope.is_some() || !query.versus.is_empty();
+        let has_further_queries =
+            was_lasting || self.checked.link_scope.is_some() || !query.versus.is_empty();
         if has_further_queries && self.repeats.needs_polling.load(Ordering::Relaxed) {
             // The next attempt can give more rows or facts from the same partials.
             self.cache.forget_answer();

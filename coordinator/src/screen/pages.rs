@@ -8,12 +8,12 @@ use crate::query::{AnswerError, Merged};
 use futures::future::{BoxFuture, try_join_all};
 use std::sync::Arc;
 use tidemark_model::query::Query;
+use tidemark_model::query::stories::codes::has_odd_codes;
 use tidemark_model::query::stories::fields::stand_in;
 use tidemark_model::query::stories::fields::{KnownPages, WantedPages};
 use tidemark_model::query::stories::labels::Labels;
 use tidemark_model::query::stories::regroup::{PageRows, Regrouping};
 use tidemark_model::query::stories::selection::Selection;
-use tidemark_model::query::stories::codes::has_odd_codes;
 use tidemark_proto::v1;
 
 /// Rough size of a row by page. It decides whether the rows are merged on another thread.

@@ -13,7 +13,11 @@ use tidemark_model::query::stories::revenue::{NetRevenue, has_numbers};
 use tidemark_proto::v1;
 
 /// Answers a query, less the refunds of `net`.
-pub(super) async fn answer(asker: &Asker, query: &v1::Query, net: Option<NetRevenue>) -> Result<v1::Answer, AnswerError> {
+pub(super) async fn answer(
+    asker: &Asker,
+    query: &v1::Query,
+    net: Option<NetRevenue>,
+) -> Result<v1::Answer, AnswerError> {
     let Some(net) = net else { return pages::answer(asker, query).await };
     let probe = net.probe(asker.schema());
     let (mut answer, probed) = try_join(pages::answer(asker, query), pages::answer(asker, &probe)).await?;
@@ -25,8 +29,14 @@ pub(super) async fn answer(asker: &Asker, query: &v1::Query, net: Option<NetReve
 }
 
 /// Returns true if the answer of the nodes may have added refunds to the revenue.
-pub(super) async fn may_have_refunds(asker: &Asker, query: &v1::Query, answer: &mut v1::Answer) -> Result<bool, AnswerError> {
-    let Some(net) = NetRevenue::for_query(query, asker.schema()).filter(|net| net.has_amounts(answer)) else { return Ok(false) };
+pub(super) async fn may_have_refunds(
+    asker: &Asker,
+    query: &v1::Query,
+    answer: &mut v1::Answer,
+) -> Result<bool, AnswerError> {
+    let Some(net) = NetRevenue::for_query(query, asker.schema()).filter(|net| net.has_amounts(answer)) else {
+        return Ok(false);
+    };
     let probed = pages::answer(asker, &net.probe(asker.schema())).await?;
     add_temporary_gaps(answer, &probed);
     Ok(has_numbers(&probed))

@@ -78,7 +78,12 @@ async fn an_order_counts_once_at_any_url_time_and_edge() {
     let query = json!({"site": "*", "from": "-2h", "measures": ["revenue_cents", "count()"], "groupBy": ["site", "kind"]});
     assert_eq!(
         json!(http(&rig).rows(query).await),
-        json!([[SITE, "purchase", 19_800, 20], ["other.example", "purchase", 990, 1], [SITE, "donate", 5, 1], [SITE, "signup", 0, 2]])
+        json!([
+            [SITE, "purchase", 19_800, 20],
+            ["other.example", "purchase", 990, 1],
+            [SITE, "donate", 5, 1],
+            [SITE, "signup", 0, 2]
+        ])
     );
 }
 
@@ -98,7 +103,10 @@ async fn a_refund_of_either_sign_lowers_the_revenue_of_one_goal() {
             ("measures=revenue_cents&groupBy=url&limit=1", json!([["/thanks", 1_980]])),
             ("filter=goal=donate&measures=revenue", json!([[500]])),
             ("filter=goal=purchase&measures=revenue/conversions,conversions", json!([[495.0, 2]])),
-            ("filter=goal=purchase&measures=revenue&groupBy=url&versus=1d", json!([["/thanks", 1_980, 0], ["/admin", -990.0, 0]])),
+            (
+                "filter=goal=purchase&measures=revenue&groupBy=url&versus=1d",
+                json!([["/thanks", 1_980, 0], ["/admin", -990.0, 0]]),
+            ),
         ] {
             assert_eq!(ask(&rig, &format!("filter=currency=EUR&{query}")).await, rows, "{query}");
         }
@@ -108,10 +116,20 @@ async fn a_refund_of_either_sign_lowers_the_revenue_of_one_goal() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_goal_can_be_a_pattern_of_pages() {
     let rig = start().await;
-    let urls = ["/checkout/order-received/8301/", "/checkout/order-received/8302/", "/checkout/order-received/8303/", "/checkout/", "/de/order-received/1013", "/c/7/thanks", "/c/7/pay"];
+    let urls = [
+        "/checkout/order-received/8301/",
+        "/checkout/order-received/8302/",
+        "/checkout/order-received/8303/",
+        "/checkout/",
+        "/de/order-received/1013",
+        "/c/7/thanks",
+        "/c/7/pay",
+    ];
     collect(&rig, json!(urls.map(|url| json!({"url": url})))).await;
     rig.rows(7, &["views"], &[]).await;
-    for (pattern, conversions) in [("/checkout/order-received/*", 3), ("*/order-received/*", 4), ("/c/*/thanks", 1)] {
+    for (pattern, conversions) in
+        [("/checkout/order-received/*", 3), ("*/order-received/*", 4), ("/c/*/thanks", 1)]
+    {
         add_goal(&rig, "url", pattern).await;
         assert_eq!(ask(&rig, &format!("filter=goal={pattern}")).await, json!([[conversions]]), "{pattern}");
     }
@@ -136,11 +154,18 @@ async fn the_source_of_a_link_has_one_spelling_under_all_its_names() {
     for query in ["ref=letter", "source=Letter", "utm_source=LETTER&ref=other"] {
         send(&rig, "/api/event", json!({"n": "pageview", "u": format!("{PAGE}/?{query}")})).await;
     }
-    let requests = ["?pk_source=letter", "#mtm_source=letter"].map(|tag| json!({"url": format!("{PAGE}/{tag}")}));
+    let requests =
+        ["?pk_source=letter", "#mtm_source=letter"].map(|tag| json!({"url": format!("{PAGE}/{tag}")}));
     send(&rig, "/matomo.php", json!({"requests": requests})).await;
-    let links = ["/?utm_source=newsletter&utm_campaign=spring+sale", "/?utm_source=Newsletter&utm_campaign=Spring++Sale"];
+    let links = [
+        "/?utm_source=newsletter&utm_campaign=spring+sale",
+        "/?utm_source=Newsletter&utm_campaign=Spring++Sale",
+    ];
     collect(&rig, json!(links.map(|url| json!({"url": url})))).await;
-    assert_eq!(json!(rig.rows(7, &["views"], &["source", "campaign"]).await), json!([["letter", "", 5], ["newsletter", "spring sale", 2]]));
+    assert_eq!(
+        json!(rig.rows(7, &["views"], &["source", "campaign"]).await),
+        json!([["letter", "", 5], ["newsletter", "spring sale", 2]])
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -150,7 +175,10 @@ async fn odd_codes_and_times_are_stored_as_sent_and_not_taken_at_face_value() {
         .map(|(country, time)| json!({"site": SITE, "url": "/", "visitor": "ann", "dimensions": {"country": country, "published_at": time}}));
     let (_, reply) = http(&rig).post("/v1/events", json!(events).to_string()).await;
     assert_eq!(reply["ignored"], json!([{"name": "published_at", "why": "not_a_time", "events": 1}]));
-    assert_eq!(ask(&rig, "groupBy=country,published_at&filter=country=de").await, json!([["de", "12.03.2024", 1]]));
+    assert_eq!(
+        ask(&rig, "groupBy=country,published_at&filter=country=de").await,
+        json!([["de", "12.03.2024", 1]])
+    );
     let query = json!({"site": SITE, "measures": ["views", "visitors"], "groupBy": ["country"]});
     let (_, screen) = http(&rig).post("/v1/screen", json!({"queries": [query]}).to_string()).await;
     assert_eq!(screen["answers"][0]["rows"], json!([["DE", 3, 1]]));

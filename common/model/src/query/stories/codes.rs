@@ -42,7 +42,8 @@ impl CodeField {
 /// Returns true if an answer has a code in an unusual spelling.
 pub fn has_odd_codes(query: &v1::Query, answer: &v1::Answer) -> bool {
     (first_group(query)..).zip(&query.group_by).any(|(column, name)| {
-        CodeField::parse(name).is_some_and(|field| answer.rows.iter().any(|row| field.respell(text(row, column)).is_some()))
+        CodeField::parse(name)
+            .is_some_and(|field| answer.rows.iter().any(|row| field.respell(text(row, column)).is_some()))
     })
 }
 

@@ -7,7 +7,8 @@ use super::goal::{GoalMeasure, GoalQuery};
 use super::reach::Reach;
 use super::revenue::{AMOUNTS, NetRevenue};
 use super::{
-    URL, first_group, has_zero, include, integer, order_and_limit, is_nonzero, one_of, position, rename_measure, with_all_rows,
+    URL, first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, position,
+    rename_measure, with_all_rows,
 };
 use crate::data::schema::Schema;
 use crate::query::answer::bounds::is_within_error;

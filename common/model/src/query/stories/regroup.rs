@@ -77,7 +77,7 @@ impl Regrouping {
             groups.push(Group {
                 source: include(&mut group_by, fact.map_or(name.as_str(), |field| field.page)),
                 fact,
-code: CodeField::parse(name),
+                code: CodeField::parse(name),
             });
         }
         let mut conditions = Vec::new();
@@ -104,7 +104,8 @@ code: CodeField::parse(name),
             if url.is_some() { String::new() } else { query.measures[query.order_by].name.clone() };
         let filters = plain_filters(wire);
         let mut by_page = v1::Query { group_by, measures, order_by, filters, fill: None, ..wire.clone() };
-        let merges_rows = by_page.group_by != wire.group_by || groups.iter().any(|group| group.code.is_some());
+        let merges_rows =
+            by_page.group_by != wire.group_by || groups.iter().any(|group| group.code.is_some());
         if merges_rows && query.columns.iter().any(|column| column.aggregate == Aggregate::Unique) {
             avoid_totals(&mut by_page, schema);
         }
@@ -195,8 +196,8 @@ code: CodeField::parse(name),
             let mut choices: SmallVec<[Key; 4]> = SmallVec::new();
             for (at, group) in self.groups.iter().enumerate() {
                 let stored = value(source, group.source, row);
-let code = group.code.and_then(|field| field.respell(stored));
-let items = self.items(group, facts, site, code.as_deref().unwrap_or(stored));
+                let code = group.code.and_then(|field| field.respell(stored));
+                let items = self.items(group, facts, site, code.as_deref().unwrap_or(stored));
                 choices.push(
                     items.iter().filter_map(|item| merger.merged.intern(at, item, hash_text(item))).collect(),
                 );

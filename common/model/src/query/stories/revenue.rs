@@ -5,7 +5,10 @@
 //!
 //! Nodes only add, and a refund has its amount in the same value as a sale. So refunds are a second sum, which only ranges with some need.
 
-use super::{first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, row_limit, text, with_all_rows};
+use super::{
+    first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, row_limit, text,
+    with_all_rows,
+};
 use crate::data::events::refund::{COMMON_TEXT, KINDS, PREFIX, is_refund};
 use crate::data::schema::{Aggregate, REVENUE, Schema};
 use crate::query::{MAX_LIMIT, kind_filter_name, split_ratio};
@@ -43,7 +46,13 @@ impl NetRevenue {
     }
 
     /// Takes the query for a goal's events, and its filters besides the goal. Returns `None` if it has no revenue, or the goal counts refunds.
-    pub(super) fn for_goal(events: &v1::Query, filters: Vec<v1::Filter>, goal: &v1::Goal, goals: &[v1::Goal], schema: &Schema) -> Option<Self> {
+    pub(super) fn for_goal(
+        events: &v1::Query,
+        filters: Vec<v1::Filter>,
+        goal: &v1::Goal,
+        goals: &[v1::Goal],
+        schema: &Schema,
+    ) -> Option<Self> {
         let mut net = Self::new(events, AMOUNTS).filter(|_| !is_refund(&goal.kind))?;
         let mut kinds = Vec::new();
         if goal.url.is_empty() {
@@ -69,7 +78,10 @@ impl NetRevenue {
     fn subtract_included(&mut self, schema: &Schema) {
         let dimension = kind_filter_name(schema).to_owned();
         self.subtract(self.asked.filters.clone(), one_of(&dimension, KINDS));
-        self.subtract(self.asked.filters.clone(), v1::Filter { dimension, prefix: Some(PREFIX.to_owned()), ..v1::Filter::default() });
+        self.subtract(
+            self.asked.filters.clone(),
+            v1::Filter { dimension, prefix: Some(PREFIX.to_owned()), ..v1::Filter::default() },
+        );
     }
 
     fn subtract(&mut self, mut filters: Vec<v1::Filter>, kinds: v1::Filter) {
@@ -92,7 +104,8 @@ impl NetRevenue {
     /// Returns false if the answer to the query shows that its events have no amounts.
     pub fn has_amounts(&self, answer: &v1::Answer) -> bool {
         answer.columns.iter().enumerate().any(|(at, name)| {
-            name.contains(self.revenue) && answer.rows.iter().any(|row| row.values.get(at).is_some_and(is_nonzero))
+            name.contains(self.revenue)
+                && answer.rows.iter().any(|row| row.values.get(at).is_some_and(is_nonzero))
         })
     }
 
@@ -107,7 +120,14 @@ impl NetRevenue {
     /// Returns the asked measures, and then both sides of their ratios with the revenue.
     fn inputs(&self) -> Vec<String> {
         let mut inputs = self.asked.measures.clone();
-        for side in self.asked.measures.iter().map(|name| sides(name)).filter(|sides| sides.contains(&self.revenue)).flatten() {
+        for side in self
+            .asked
+            .measures
+            .iter()
+            .map(|name| sides(name))
+            .filter(|sides| sides.contains(&self.revenue))
+            .flatten()
+        {
             include(&mut inputs, side);
         }
         inputs
@@ -143,7 +163,9 @@ impl NetRevenue {
 
     fn refunded<'a>(&self, refunds: &'a [v1::Answer]) -> Refunded<'a> {
         let mut refunded = Refunded::new();
-        for row in refunds.iter().flat_map(|answer| &answer.rows).filter(|row| row.values.iter().any(is_nonzero)) {
+        for row in
+            refunds.iter().flat_map(|answer| &answer.rows).filter(|row| row.values.iter().any(is_nonzero))
+        {
             for (column, amount) in (self.keys()..).zip(refunded.entry(self.key(row)).or_default()) {
                 *amount += i128::from(integer(row, column).unwrap_or(0));
             }
@@ -164,8 +186,11 @@ impl NetRevenue {
                 let kind = match split_ratio(name) {
                     _ if !sides(name).contains(&self.revenue) => value.kind.clone(),
                     // Integers have no sign on the wire.
-                    None => net(name).map(|sum| u64::try_from(sum).map_or(Kind::Number(sum as f64), Kind::Integer)),
-                    Some((sum, per)) => net(sum).zip(net(per).filter(|&per| per != 0)).map(|(sum, per)| Kind::Number(sum as f64 / per as f64)),
+                    None => net(name)
+                        .map(|sum| u64::try_from(sum).map_or(Kind::Number(sum as f64), Kind::Integer)),
+                    Some((sum, per)) => net(sum)
+                        .zip(net(per).filter(|&per| per != 0))
+                        .map(|(sum, per)| Kind::Number(sum as f64 / per as f64)),
                 };
                 values.push(v1::Value { kind });
             }
@@ -190,11 +215,13 @@ pub fn has_numbers(answer: &v1::Answer) -> bool {
 
 /// Returns the goal that gets the refunds which name no kind. The choice must not depend on the range, or days would not add up.
 fn main_goal(goals: &[v1::Goal]) -> Option<&v1::Goal> {
-    goals.iter().filter(|goal| !is_refund(&goal.kind)).min_by_key(|goal| !goal.kind.eq_ignore_ascii_case("purchase"))
+    goals
+        .iter()
+        .filter(|goal| !is_refund(&goal.kind))
+        .min_by_key(|goal| !goal.kind.eq_ignore_ascii_case("purchase"))
 }
 
 /// Returns both sides of a ratio, and any other measure twice.
 fn sides(measure: &str) -> [&str; 2] {
     split_ratio(measure).map_or([measure; 2], |(sum, per)| [sum, per])
 }
-

@@ -16,7 +16,8 @@ use tidemark_server::routes::{Field, Shape};
 
 const NAME: Field = Field::required("name", Text).about("One line.").example("Subscriptions");
 const KIND: Field = Field::optional("kind", Text).about("Kind of events.").example("subscribe");
-const URL: Field = Field::optional("url", Text).about("Page, or a pattern like `/orders/*`, in place of `kind`.");
+const URL: Field =
+    Field::optional("url", Text).about("Page, or a pattern like `/orders/*`, in place of `kind`.");
 const GOAL: Shape = Object("Goal", &[Field::required("id", Text), NAME, KIND, URL]);
 
 #[derive(Deserialize)]
