@@ -18,7 +18,7 @@ export function sitePages(seed) {
       page("home", { path: "/", linked: teasers }),
     ],
     errors: [page("dead", { isError: true, status: 404 }), page("gone", { isError: true, title: "Page not found" })],
-    pay: page("pay", { linked: { "@type": "WebPage", datePublished: PUBLISHED } }),
+    pay: page("pay", { linked: { "@type": "WebPage", "@id": `/${seed}/pay`, datePublished: PUBLISHED } }),
     thanks: page("thanks"),
   };
 }
