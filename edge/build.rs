@@ -2,6 +2,7 @@
 //!
 //! The build succeeds without npm or its registry, unless it is for a package. The scripts then stay as they are, and the table is empty.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -9,12 +10,12 @@ use std::{env, fs};
 
 /// Modules of the tracker. They become one scope, so their names must differ. This order compresses best.
 const MODULES: [&str; 8] = [
-    "elements.js",
     "markup.js",
+    "elements.js",
     "reading.js",
     "device.js",
-    "visit.js",
     "posts.js",
+    "visit.js",
     "editors.js",
     "tidemark.js",
 ];
@@ -53,14 +54,45 @@ fn input(path: &str) -> std::io::Result<String> {
 /// Joins the modules into one script. A bundler would leave a build without npm with no tracker.
 fn tracker() -> std::io::Result<String> {
     let mut script = String::new();
+    let mut constants = BTreeMap::new();
     for module in MODULES {
         for line in input(&format!("tracker/{module}"))?.lines().filter(|line| !line.starts_with("import ")) {
-            script.extend([line.strip_prefix("export ").unwrap_or(line), "\n"]);
+            let line = line.strip_prefix("export ").unwrap_or(line);
+            if let Some((name, value)) = constant(line) {
+                constants.insert(name.to_owned(), format!("({value})"));
+            } else {
+                script += &with_values(&as_arrow(line), &constants);
+                script.push('\n');
+            }
         }
     }
     // The minifier joins declarations of one kind.
     let script = script.replace("const ", "let ");
     Ok(format!("(() => {{\n{script}{START}\n}})();\n"))
+}
+
+/// Returns the name and the value of a line like `const MAX_POSTS = 50;`. The value must be a literal that no code changes.
+fn constant(line: &str) -> Option<(&str, &str)> {
+    let (name, value) = line.strip_prefix("const ")?.strip_suffix(';')?.split_once(" = ")?;
+    (!name.contains(char::is_lowercase)).then_some((name, value))
+}
+
+/// Replaces constants by their values, which compress better than further names.
+fn with_values(line: &str, constants: &BTreeMap<String, String>) -> String {
+    let ends_word = |letter: char| !letter.is_alphanumeric() && letter != '_';
+    let mut replaced = String::new();
+    for part in line.split_inclusive(ends_word) {
+        let word = part.trim_end_matches(ends_word);
+        replaced.extend([constants.get(word).map_or(word, String::as_str), &part[word.len()..]]);
+    }
+    replaced
+}
+
+/// Turns the head of a function into that of an arrow, which is shorter. So no code may call a function before its declaration has run.
+fn as_arrow(line: &str) -> String {
+    let head =
+        line.trim_start().strip_prefix("function ").and_then(|head| head.strip_suffix(" {")?.split_once('('));
+    head.map_or_else(|| line.to_owned(), |(name, parameters)| format!("let {name} = ({parameters} => {{"))
 }
 
 fn use_packages(out: &Path) -> Result<(), Box<dyn Error>> {
@@ -80,7 +112,7 @@ fn use_packages(out: &Path) -> Result<(), Box<dyn Error>> {
             "--ecma",
             "2017",
             "--compress",
-            "passes=2,lhs_constants=false",
+            "passes=3,pure_getters,unsafe_arrows,unsafe,lhs_constants=false",
             "--mangle",
             "--output",
             script,

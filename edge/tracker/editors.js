@@ -6,9 +6,9 @@ import { all } from "./elements.js";
 const IGNORE = "tidemark_ignore";
 
 function notify(text) {
-  const notice = Object.assign(document.createElement("output"), { textContent: `Tidemark: ${text}`, onclick: () => notice.remove() });
+  const notice = Object.assign(document.createElement("output"), { textContent: "Tidemark: " + text, onclick: () => notice.remove() });
   notice.style.cssText = "position:fixed;top:0;left:0;right:0;z-index:9999999999;padding:1em;font:16px sans-serif;color:#fff;background:#123";
-  document.documentElement.append(notice);
+  all("html")[0].append(notice);
 }
 
 /** Carries out the command in the address. Returns true if this tab is for the overlay. */
@@ -29,7 +29,7 @@ export function obeyDashboard(script) {
   }
   if (command) {
     save(IGNORE, command === "ignore" || undefined);
-    notify(`this browser is ${load(IGNORE) ? "not " : ""}counted.`);
+    notify("this browser is " + (load(IGNORE) ? "not " : "") + "counted.");
   }
 }
 

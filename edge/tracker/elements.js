@@ -1,7 +1,8 @@
 // Finds the story among the elements of a page, for themes without other markup.
 
 /** Boxes that belong to something else than the story, unless they hold its heading. */
-const BOXES = "aside,nav,.widget,.sidebar,.wp-block-post,[id*=sidebar],[id*=footer],[id^=comment],[class^=comment],[class*=related],[itemtype*=Comment],[itemprop=review]";
+const BOXES = "aside,nav,body>footer,.site-footer,#footer,.widget,.wp-block-post,#sidebar,.sidebar,#comments,.comments,.comment,[class*=related],[itemtype*=Comment],[itemprop=review]";
+const MAX_ELEMENTS = 50;
 
 /** Main heading and `article` of the page, as `findStory` saw them last. */
 export let heading;
@@ -26,14 +27,14 @@ function isOutside(element, boxes) {
 export function findStory() {
   const headings = (selector) => all(selector).filter((element) => element.textContent.trim() && !leadsAway(element));
   // The site's name comes before the headline.
-  heading = headings("main h1,article h1,h1.entry-title")[0] || headings("h1,h2").filter((element) => document.title.includes(element.textContent.trim())).pop() || headings("h1")[0];
+  heading = headings("main h1,article h1,h1.entry-title")[0] || headings("h1,h2,h3").filter((element) => document.title.includes(element.textContent.trim())).pop() || headings("h1")[0];
   const articles = all("article").filter((element) => isOutside(element, BOXES) && !leadsAway(all("h1,h2,h3", element)[0]));
   article = (heading && heading.closest("article")) || (!articles[1] && articles[0]);
 }
 
-/** Returns the elements within the story's `article`, or else those that nothing else claims. */
+/** Returns the elements that belong to no box and to no other article. */
 export function ofStory(selector) {
-  const elements = all(selector).filter((element) => isOutside(element, BOXES) && isOutside(element, "article"));
-  const inner = elements.filter((element) => element.closest("article"));
-  return inner[0] ? inner : elements.filter((element) => !element.closest("footer:not([class*=entry])"));
+  // Of nested elements, the inner one has the value alone.
+  const elements = all(selector).filter((element) => isOutside(element, BOXES) && isOutside(element, "article") && !all(selector, element)[0]);
+  return elements.slice(0, MAX_ELEMENTS);
 }

@@ -10,17 +10,18 @@ const STORY_PROPERTIES = /^(headline|author|creator|articleSection|keywords|date
 const PREFIX = /(^|")(schema:|https?:..schema.org.)\b/g;
 /** Plain elements, for themes without other markup. */
 const ELEMENTS = {
-  published: ".single .wp-block-post-date time,.single time.published",
-  time: "time[pubdate],abbr.published",
-  date: "time,.published,.entry-date,.post-date",
-  author: ".wp-block-post-author__name,.wp-block-post-author-name,.author .fn,a[rel~=author],[itemprop~=author]",
-  byline: ".author,.byline",
+  time: "time[pubdate],abbr.published,.single time.published",
+  date: "time,.published,.date,[class*=-date]",
+  author: ".author .fn,[rel~=author],[itemprop~=author],[itemprop~=author]>[itemprop~=name]",
+  byline: ".author,.byline,[class*=-author]",
   section: "[rel~=category],.taxonomy-category a",
-  tag: ".tags-links a,.tags a,.taxonomy-post_tag a,[rel~=tag]:not([rel~=category])",
+  // Block themes mark categories as tags.
+  tag: "[class^=tags] a,:not(.taxonomy-category)>[rel~=tag]:not([rel~=category])",
 };
 const ATTRIBUTES = ["title", "author", "section", "tags", "published"];
 const MAX_TEXT = 1e3;
-const MAX_ELEMENTS = 50;
+/** A plain element with more text is a box, and not a value. */
+const MAX_PLAIN_TEXT = 150;
 /** A closing page must be able to send an event with its markup. */
 const MAX_MARKUP = 16e3;
 
@@ -36,7 +37,7 @@ function content(element) {
 function metaElements(names) {
   const pairs = [];
   for (const element of all("meta")) {
-    for (const name of `${element.getAttribute("property")} ${element.name}`.split(" ")) {
+    for (const name of (element.getAttribute("property") + " " + element.name).split(" ")) {
       // A cut would spoil all the JSON of `parsely-page`.
       if (names.test(name)) pairs.push([name, /-page/i.test(name) ? element.content : content(element)]);
     }
@@ -57,7 +58,7 @@ function linkedData(script) {
 
 /** Returns the element with the name of a property's value. An `affiliation` within has its own name, but a `Role` repeats the property. */
 function nameOf(element, property) {
-  const isOwnName = (name) => name.parentNode.closest(`[itemscope][itemprop],[itemprop*=${property}]`).matches(`[itemprop*=${property}]`);
+  const isOwnName = (name) => name.parentNode.closest("[itemscope][itemprop],[itemprop*=" + property + "]").matches("[itemprop*=" + property + "]");
   return all("[itemprop~=name]", element).find(isOwnName) || element;
 }
 
@@ -78,11 +79,10 @@ function microdata() {
 
 function plainElements() {
   findStory();
-  const pairs = heading ? [[heading.closest("main,article,.entry-title") ? "html:heading" : "loose:heading", content(heading)]] : [];
+  const pairs = heading ? [[(heading.closest("main h1,article h1,h1.entry-title") ? "html:" : "loose:") + "heading", content(heading)]] : [];
   for (const name in ELEMENTS) {
-    // Of nested elements, the inner one has the value alone.
-    for (const element of ofStory(ELEMENTS[name]).filter((element) => !all(ELEMENTS[name], element)[0]).slice(0, MAX_ELEMENTS)) {
-      pairs.push([(element.closest(`article,.single,${ELEMENTS.time}`) ? "html:" : "loose:") + name, content(element.matches("[itemprop~=author]") ? nameOf(element, "author") : element)]);
+    for (const element of ofStory(ELEMENTS[name])) {
+      if (content(element).length < MAX_PLAIN_TEXT) pairs.push([(element.closest("article") ? "html:" : "loose:") + name, content(element)]);
     }
   }
   return pairs;
@@ -115,13 +115,9 @@ function withoutWithheld(markup, { title, author }) {
 export function collect(page, settings) {
   const own = (part, values) => (isOwn(part, values, page) ? values : []);
   let room = MAX_MARKUP;
-  const fits = (value) => {
-    if (JSON.stringify(value).length > room) return;
-    room -= JSON.stringify(value).length;
-    return true;
-  };
+  const fits = (value) => JSON.stringify(value).length < room && (room -= JSON.stringify(value).length);
   const meta = [
-    ...ATTRIBUTES.filter((name) => name in settings).map((name) => [`data-${name}`, settings[name]]),
+    ...ATTRIBUTES.filter((name) => name in settings).map((name) => ["data-" + name, settings[name]]),
     ...(hasOwnTitle(page) ? [["html:title", document.title]] : []),
     ...metaElements(/^(og:site_|application-)name$/),
     // WordPress tells the kind of a page in the classes of its body.

@@ -62,13 +62,13 @@ export function run(script, honorsRequests) {
   const settings = script.dataset;
   const site = settings.site || location.hostname.replace(/^www\./, "");
   const isOff = obeyDashboard(script) || (honorsRequests && asksNotToBeTracked());
-  window.tidemark = Object.assign(isOff ? () => {} : call, { site });
+  window.tidemark = Object.assign((kind, details) => isOff || call(kind, details), { site });
   if (isOff) return;
 
   // Served as s.js, the script posts to a path beside it that filter lists do not block.
-  const api = settings.api ? `${settings.api}/v1/collect` : new URL(/\/s\.js/.test(script.src) ? "e" : "v1/collect", script.src).href;
+  const api = settings.api ? settings.api + "/v1/collect" : new URL(/\/s\.js/.test(script.src) ? "e" : "v1/collect", script.src).href;
   const hasStorage = "storage" in settings;
-  const posts = outbox(api, site, hasStorage, flush);
+  const posts = outbox(api, site, hasStorage, () => flush());
   const loadTime = watchLoad();
 
   /** Dimensions of all events. */
@@ -232,7 +232,7 @@ export function run(script, honorsRequests) {
     if (kind) add(kind, { dimensions: { link_url: link.host ? link.origin + link.pathname : link.download } });
     const place = [...document.links].slice(0, 1e3).filter((other) => other.host === location.host).indexOf(link) + 1;
     if (place && link.href.split("#")[0] !== location.href.split("#")[0]) {
-      add("link_click", { dimensions: { link_place: `${place}` } });
+      add("link_click", { dimensions: { link_place: "" + place } });
     }
   }
 

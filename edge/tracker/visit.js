@@ -29,7 +29,7 @@ function shortened(whole, limit) {
 function share(site, visit) {
   try {
     const text = visit ? JSON.stringify(shortened(Object.assign(visit, { days: undefined }), MAX_COOKIE)) : "";
-    document.cookie = `tidemark_${site}=${encodeURIComponent(text)};domain=${site.replace(/^www\./, "")};path=/;max-age=${visit ? COOKIE_SECONDS : 0}`;
+    document.cookie = "tidemark_" + site + "=" + encodeURIComponent(text) + ";domain=" + site.replace(/^www\./, "") + ";path=/;max-age=" + (visit ? COOKIE_SECONDS : 0);
   } catch (_) {}
 }
 

@@ -12,7 +12,7 @@ const PREPOSITIONS: &str = "av by da de di door from par por przez van von";
 const LEADS: &str = "\
     ago article articles articoli artikel artículos beitrag beiträge berichten entradas erstellt escrito gepostet geschreven geschrieben more post \
     posted posts pubblicato publicado published publié scritto stories story text verfasst veröffentlicht words written écrit";
-/// Words that stand before a colon and the names.
+/// Words that stand before the names, mostly with a colon.
 const LABELS: &str = "auteur author authors autor autore autoren autorin by text von";
 /// Words between the names and a time.
 const FILLERS: &str = "\
@@ -49,7 +49,9 @@ pub(super) fn visible_authors(byline: &str) -> Vec<String> {
         let start = text.split([',', '|', '·', '•', '(']).next().filter(|start| is_full_name(start));
         let name = start.unwrap_or(text).trim();
         let word = folded(name);
-        if name.split(' ').count() <= MAX_NAME_WORDS && !is_among(LABELS, &word) && !is_among(LEADS, &word) {
+        let is_label =
+            is_among(LEADS, &word) || name.rsplit(' ').take(1).any(|last| is_among(LABELS, &folded(last)));
+        if name.split(' ').count() <= MAX_NAME_WORDS && !is_label {
             people.push(name.to_owned());
         }
     }
@@ -60,7 +62,8 @@ fn without_opening(byline: &str) -> &str {
     let mut previous = "";
     let mut rest = byline;
     while let Some((word, after)) = rest.split_once(' ') {
-        let is_label = previous.is_empty() && word.ends_with(':') && is_among(LABELS, &folded(word));
+        let is_noun = word.ends_with(':') || matches!(word, "Author" | "Autor" | "Auteur");
+        let is_label = previous.is_empty() && is_noun && is_among(LABELS, &folded(word));
         // `12 de marzo` is a date.
         let ends_time = previous.contains(|letter: char| letter.is_ascii_digit()) && word != "de";
         let follows_lead = ends_time || is_among(LEADS, &folded(previous));
@@ -173,7 +176,9 @@ mod tests {
     #[test]
     fn jobs_labels_and_biographies_on_a_page_are_not_authors() {
         assert_eq!(visible_authors("Ann Lee, Staff Writer"), ["Ann Lee"]);
-        for text in ["Author", "Posted on 12 March 2024", "She has sailed for many years"] {
+        for text in
+            ["About the Author", "Posted by", "Posted on 12 March 2024", "She has sailed for many years"]
+        {
             assert!(visible_authors(text).is_empty(), "{text}");
         }
     }

@@ -1,8 +1,8 @@
 //! Markup of a page as the tracker sends it, and the order of sources for each part of a story.
 //!
 //! `{"meta": [[name, content]], "linked": [JSON-LD], "items": [microdata in the form of JSON-LD]}`. Beside the page's `meta` elements, `meta` has
-//! the tracker's attributes as `data-NAME`, and the texts of plain elements as `html:NAME`. A plain element that may belong to
-//! something else than a story is `loose:NAME`. `html:kind` is `post`, `other` or empty, as the theme says; trackers before 0.5.0 lack it.
+//! the tracker's attributes as `data-NAME`, and the texts of plain elements as `html:NAME`. A plain element outside of
+//! the story's `article` is `loose:NAME`. `html:kind` is `post`, `other` or empty, as the theme says; trackers before 0.5.0 lack it.
 
 use super::things::{Class, PageIdentity, Things};
 use super::{Story, byline};
@@ -202,6 +202,7 @@ impl<'a> OwnMarkup<'a> {
             return Vec::new();
         }
         let texts = self.markup.texts(&format!("html:{name}"));
+        let takes_loose = takes_loose || self.markup.has("html:kind", "post");
         if texts.is_empty() && takes_loose { self.markup.texts(&format!("loose:{name}")) } else { texts }
     }
 
@@ -285,8 +286,7 @@ impl<'a> OwnMarkup<'a> {
             return Some(time);
         }
         // Several times are those of a list.
-        let only_time =
-            Some(self.markup.texts("html:time")).filter(|times| times.len() == 1 && !self.is_home);
+        let only_time = Some(self.plain("time", true)).filter(|times| times.len() == 1);
         let is_article = !self.articles.is_empty() || self.markup.has("og:type", "article");
         let last = self.candidates(if is_article { ARTICLE_PUBLISHED } else { &[] });
         Publication::first(self.candidates(PUBLISHED).chain(only_time).chain(last).flatten())
