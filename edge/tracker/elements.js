@@ -1,7 +1,7 @@
 // Finds the story among the elements of a page, for themes without other markup.
 
 /** Boxes that belong to something else than the story, unless they hold its heading. */
-const BOXES = "aside,nav,body>footer,.site-footer,#footer,.widget,.wp-block-post,#sidebar,.sidebar,#comments,.comments,.comment,[class*=related],[itemtype*=Comment],[itemprop=review]";
+const BOXES = "aside,nav,body>footer,.site-footer,#footer,.widget,.wp-block-post,#sidebar,.sidebar,#comments,[class^=comment],[class*=related],[itemtype*=Comment],[itemprop=review]";
 const MAX_ELEMENTS = 50;
 
 /** Main heading and `article` of the page, as `findStory` saw them last. */

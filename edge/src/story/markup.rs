@@ -226,9 +226,10 @@ impl<'a> OwnMarkup<'a> {
         lists.append(&mut others);
         lists.push(visible.clone());
         if is_story {
-            lists.extend(
-                self.plain("byline", true).into_iter().map(|text| read(vec![text], byline::visible_authors)),
-            );
+            // Later ones are those of photos, or parts of a biography.
+            let mut bylines =
+                self.plain("byline", true).into_iter().map(|text| read(vec![text], byline::visible_authors));
+            lists.extend(bylines.find(|people| !people.is_empty()));
         }
         lists.retain(|list| !list.is_empty());
         let is_site = |list: &[String]| list.iter().all(|name| site_names.contains(name));
