@@ -211,15 +211,16 @@ async fn each_table_that_accepts_a_question_answers_like_a_plain_loop() {
 }
 
 #[tokio::test]
-async fn visitors_by_author_come_from_totals_unless_an_author_is_in_two_lists() {
+async fn visitors_come_from_totals_unless_a_value_is_in_two_lists_or_spellings() {
     let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
-    cold.world.schema = crate::world::schema(&["author"], &crate::world::MEASURES[..2]);
+    cold.world.schema = crate::world::schema(&["author", "country"], &crate::world::MEASURES[..2]);
     let authors =
         ["Ann".to_owned(), "Bo".to_owned(), ListDimension::from_name("author").unwrap().join(["Bo", "Cy"])];
     cold.commit_day(0, 16_384, |at, event| {
         event.site = SITES[0].to_owned();
         event.visitor = Some(at as u32 % 10);
-        event.dimensions = BTreeMap::from([("author", authors[at % 3].clone())]);
+        let country = ["DE", "FR", "fr"][at % 3].to_owned();
+        event.dimensions = BTreeMap::from([("author", authors[at % 3].clone()), ("country", country)]);
     })
     .await;
     cold.compact().await;
@@ -229,6 +230,8 @@ async fn visitors_by_author_come_from_totals_unless_an_author_is_in_two_lists() 
     for (group, filter, rows, events) in [
         ("", "author=Ann", 1, 0),
         ("", "author=Bo", 1, 16_384),
+        ("", "country=DE,de", 1, 0),
+        ("", "country=FR,fr", 1, 16_384),
         ("author", "author!=Cy", 2, 0),
         ("author", "", 3, 16_384),
     ] {

@@ -77,7 +77,14 @@ pub(super) struct NamedField {
 impl NamedField {
     /// Returns true if a row can have several keys that are forms of one value.
     pub(super) fn joins_forms(&self) -> bool {
-        !self.is_grouped && self.predicates.iter().any(Predicate::joins_forms)
+        !self.is_grouped && (self.predicates.iter().any(Predicate::joins_forms) || self.lists_spellings())
+    }
+
+    /// Returns true if a filter lists one value of a dimension in upper and lower case. Most days have only one of them.
+    fn lists_spellings(&self) -> bool {
+        let [Predicate::In(values)] = &self.predicates[..] else { return false };
+        let mut neighbours = values.iter().zip(values.iter().skip(1));
+        self.field >= DIMENSIONS && values.len() > 1 && neighbours.all(|(a, b)| a.eq_ignore_ascii_case(b))
     }
 }
 
@@ -348,7 +355,7 @@ impl ColdPlan {
             && slice.events.is_some()
             && !has_disjoint_keys;
         let numbers_add_up = !joins_keys
-            && (named.is_grouped || has_one_key)
+            && (named.is_grouped || has_one_key || named.lists_spellings())
             && matches!(slice.head.visitors, Visitors::Numbers(_));
         match aggregate {
             Aggregate::Count | Aggregate::Sum(_) => true,

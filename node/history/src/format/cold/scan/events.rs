@@ -60,16 +60,18 @@ impl SiteScan<'_, '_> {
         Ok(place.events.range.len())
     }
 
-    /// Returns true if the request counts visitors by a list, and each row has one key of the slice, as on a day without co-authors.
+    /// Returns true if the request counts visitors by a list or by forms of a value, and each row has one key of the slice, as on a day without co-authors.
     fn has_disjoint_keys(&mut self, slice: &IndexedSlice) -> Result<bool, SegmentError> {
         let plan = self.plan;
         let [named] = &plan.fields[..] else { return Ok(false) };
         let may_use_totals = slice.totals.is_some() && plan.has(|aggregate| *aggregate == Aggregate::Unique);
-        let Some(list) = named.name.list().filter(|_| may_use_totals) else { return Ok(false) };
-        let passing = self.passing_keys(slice, named.field)?;
-        if !named.is_grouped {
-            return Ok(passing.len() == 1);
+        if !may_use_totals || (named.name.list().is_none() && !named.joins_forms()) {
+            return Ok(false);
         }
+        let passing = self.passing_keys(slice, named.field)?;
+        let Some(list) = named.name.list().filter(|_| named.is_grouped) else {
+            return Ok(passing.len() == 1);
+        };
         let texts = self.section.texts(named.field)?;
         let keys = gather(&self.section.keys(slice, named.field)?, &passing);
         let mut rows = BTreeSet::new();
