@@ -112,12 +112,23 @@ impl KeptList {
         kept.marks = kept.watermark.shards.values().map(|mark| 1 + mark.len()).sum::<usize>().max(1);
         let mut marks: usize = entries.iter().map(|kept| kept.marks).sum();
         while marks > MAX_KEPT_MARKS
-            && let Some(oldest) = entries.pop_front()
+            && let Some(oldest) = evict(entries)
         {
             marks -= oldest.marks;
         }
         watermark
     }
+}
+
+/// Removes the oldest watermark of the site with the most marks, so that a busy site does not end the snapshots of others.
+fn evict(entries: &mut VecDeque<KeptWatermark>) -> Option<KeptWatermark> {
+    let mut by_site: BTreeMap<&str, usize> = BTreeMap::new();
+    for kept in &*entries {
+        *by_site.entry(&kept.site).or_default() += kept.marks;
+    }
+    let most = *by_site.values().max()?;
+    let oldest = entries.iter().position(|kept| by_site[kept.site.as_str()] == most)?;
+    entries.remove(oldest)
 }
 
 impl QueryExecutor {
@@ -181,12 +192,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_snapshot_ends_with_its_time_or_one_mark_past_the_limit() {
         let mut list = KeptList::default();
+        list.first_marks(9, "quiet.example", Watermark::default());
         offer(&mut list, 1, 1);
-        offer(&mut list, 2, MAX_KEPT_MARKS - 3);
+        offer(&mut list, 2, MAX_KEPT_MARKS - 4);
         assert_eq!(offer(&mut list, 1, 2), 1);
         offer(&mut list, 3, 0);
         assert_eq!(offer(&mut list, 1, 2), 2);
         assert_eq!(offer(&mut list, 1, 3), 2);
+        assert_eq!(list.entries[0].site, "quiet.example");
         tokio::time::advance(KEPT_FOR).await;
         assert_eq!(offer(&mut list, 1, 3), 3);
     }
