@@ -9,16 +9,16 @@ const VISIT_PAUSE_MS = 30 * 60e3;
 /** A loyal reader came on 5 of the last 14 days. The limit lies between 13 and 14 days, because clocks change. */
 const LOYAL_DAYS = 5;
 const LOYAL_WITHIN_MS = 12e8;
-/** Characters of a visit's JSON. A closing page must be able to send it, and servers limit the size of cookies. */
+/** Characters of a visit as it is stored. A closing page must be able to send it, and servers limit the size of cookies. */
 const MAX_VISIT = 12e3;
-const MAX_COOKIE = 1500;
+const MAX_COOKIE = 2800;
 const COOKIE_SECONDS = 30 * 86400;
 
 /** Returns a copy within a limit. It lacks the oldest markup, and then the steps after the first one. */
-function shortened(whole, limit) {
+function shortened(whole, limit, encode) {
   const visit = JSON.parse(JSON.stringify(whole));
-  for (const step of visit.steps) if (JSON.stringify(visit).length > limit) step.markup = undefined;
-  while (JSON.stringify(visit).length > limit && visit.steps[2]) {
+  for (const step of visit.steps) if (encode(JSON.stringify(visit)).length > limit) step.markup = undefined;
+  while (encode(JSON.stringify(visit)).length > limit && visit.steps[2]) {
     visit.steps.splice(1, 1);
     visit.steps[1].session.gap = true;
   }
@@ -28,7 +28,7 @@ function shortened(whole, limit) {
 /** Sets the cookie by which all hosts of the site share a visit, or removes it. The days stay on the device. */
 function share(site, visit) {
   try {
-    const text = visit ? JSON.stringify(shortened(Object.assign(visit, { days: undefined }), MAX_COOKIE)) : "";
+    const text = visit ? JSON.stringify(shortened(Object.assign(visit, { days: undefined }), MAX_COOKIE, encodeURIComponent)) : "";
     document.cookie = "tidemark_" + site + "=" + encodeURIComponent(text) + ";domain=" + site.replace(/^www\./, "") + ";path=/;max-age=" + (visit ? COOKIE_SECONDS : 0);
   } catch (_) {}
 }
@@ -42,7 +42,7 @@ function changeVisit(site, change) {
   } catch (_) {}
   visit.version = Math.max(Date.now(), visit.version + 1);
   change(visit);
-  if (!visit.id || !save(VISIT, shortened(visit, MAX_VISIT))) return;
+  if (!visit.id || !save(VISIT, shortened(visit, MAX_VISIT, String))) return;
   share(site, visit.shared && visit);
   return true;
 }
@@ -56,9 +56,8 @@ export function addSession(site, event) {
       // The local midnights before the latest sessions, the newest first.
       const days = [...new Set([new Date().setHours(0, 0, 0, 0), ...visit.days])].slice(0, LOYAL_DAYS);
       const loyalty = days[0] - days[LOYAL_DAYS - 1] < LOYAL_WITHIN_MS ? "loyal" : undefined;
-      // Earlier trackers stored addresses, which would fill the cookie.
-      visit.url = visit.referrer = visit.page = visit.story = undefined;
-      Object.assign(visit, { id: randomId(), type: visit.id ? "returning" : "new", last: event.time, days, loyalty });
+      // Earlier trackers stored the link, whose parameters could fill the cookie.
+      Object.assign(visit, { url: undefined, id: randomId(), type: visit.id ? "returning" : "new", last: event.time, days, loyalty });
     }
     // The edge tells the page's own `loyalty` from the tracker's by this field.
     session = { id: visit.id, ms: event.time - visit.last, loyalty: event.dimensions.loyalty ? undefined : visit.loyalty };

@@ -193,7 +193,7 @@ fn a_subdomain_and_a_payment_provider_are_no_source() {
 #[test]
 fn the_link_to_an_error_page_is_the_source() {
     for error in [view("/gone", GOOGLE), with(view("/storm", GOOGLE), "status", 404)] {
-        check(&[error.clone(), view("/", OWN)], 1, "Google,,/,");
+        check(&[error.clone(), view("/?utm_source=error", OWN)], 1, "Google,,/,");
         check(&[error.clone(), view("/", "https://www.bing.com/")], 1, "Bing,,/,");
         check(&[error], 0, "Google,,,");
     }
@@ -204,7 +204,7 @@ fn the_link_to_an_error_page_is_the_source() {
 fn only_a_new_campaign_from_outside_starts_a_visit() {
     let first = view("/storm", GOOGLE);
     let mail = "/offer?utm_campaign=welcome";
-    check(&[first.clone(), view(mail, ""), view(mail, "")], 2, ",welcome,/offer,");
+    check(&[first.clone(), view(mail, ""), view(mail, "https://bank.example/")], 2, ",welcome,/offer,");
     check(&[first.clone(), view("/offer?utm_source=letter", GOOGLE)], 2, "letter,,/offer,");
     let back = with(view(mail, ""), "dimensions", json!({"previous_url": ""}));
     for second in [back, view(mail, OWN), view(mail, "https://pay.a.example/"), view("/a", "https://t.co/")] {

@@ -97,6 +97,8 @@ pub struct Link {
     pub(super) origin: Origin,
     /// True if the reader has just followed a tagged link from outside.
     pub(super) is_campaign: bool,
+    /// True if the source is from a tag, and not from the referrer.
+    pub(super) is_tagged: bool,
     pub(super) place: LinkPlace,
 }
 
@@ -113,7 +115,12 @@ impl Link {
         }
         // After a reload or Back, the tracker sends an empty previous URL.
         let is_followed = !is_return && dimension(event, PREVIOUS_URL).is_none();
-        Self { is_campaign: is_followed && (is_tagged || !origin.campaign.is_empty()), origin, place }
+        Self {
+            is_campaign: is_followed && (is_tagged || !origin.campaign.is_empty()),
+            origin,
+            is_tagged,
+            place,
+        }
     }
 
     /// Returns true if the link has neither a source nor a campaign.
@@ -148,7 +155,6 @@ impl Page {
         })
     }
 
-    /// Packs all but the place of the link, which matters only when the page arrives.
     pub(super) fn pack(&self, out: &mut Packer) {
         out.flag(self.is_view);
         out.text(&self.url);
@@ -156,6 +162,9 @@ impl Page {
         out.flag(self.is_story == Some(true));
         self.link.origin.pack(out);
         out.flag(self.link.is_campaign);
+        out.flag(self.link.is_tagged);
+        // The host matters only when the page arrives.
+        out.flag(self.link.place == LinkPlace::Outside);
     }
 
     pub(super) fn unpack(input: &mut Unpacker<'_>) -> Option<Self> {
@@ -166,7 +175,8 @@ impl Page {
             link: Link {
                 origin: Origin::unpack(input)?,
                 is_campaign: input.flag()?,
-                place: LinkPlace::Outside,
+                is_tagged: input.flag()?,
+                place: if input.flag()? { LinkPlace::Outside } else { LinkPlace::SameHost },
             },
         })
     }

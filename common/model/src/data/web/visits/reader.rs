@@ -16,6 +16,8 @@ use tidemark_proto::v1;
 
 /// Number of pages by which a post can be late.
 pub(super) const MAX_STOPS: usize = 12;
+/// Time by which a server's event may seem to precede its visit.
+const CLOCK_ERROR_MS: i64 = 60_000;
 /// Memory of a reader and of a stop, besides their texts.
 const READER_BYTES: usize = 160;
 const STOP_BYTES: usize = 480;
@@ -102,7 +104,9 @@ impl Reader {
             }
             stop.last_ms = stop.last_ms.max(time_ms);
             self.replay_from(at);
-        } else if let Some(first) = self.first_shortly_after(time_ms) {
+        } else if let Some(first) = self.first_shortly_after(time_ms)
+            && (first.visit.views > 1 || first.time_ms - time_ms <= CLOCK_ERROR_MS)
+        {
             first.before_it().visit.label(event);
         }
     }

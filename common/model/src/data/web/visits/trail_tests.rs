@@ -175,3 +175,11 @@ fn a_reader_who_signs_in_has_one_visit_under_both_identities() {
         assert_eq!(labels(&sale), "/s1 /s2");
     }
 }
+
+#[test]
+fn an_order_does_not_belong_to_a_visit_that_began_after_it() {
+    check(
+        &mut tracker(),
+        &[("view", "/a", 0, "/a"), ("purchase", "/b", -MINUTE, "/a"), ("purchase", "/b", -MINUTE - 1, "")],
+    );
+}

@@ -6,7 +6,7 @@
 //! Invariant: an event gets [`VISIT_ENTRY`] only if its story is known, so an entry without a story means that none was read.
 
 use super::pack::{Packer, Unpacker};
-use super::page::{Link, Origin, Page, own_story};
+use super::page::{Link, LinkPlace, Origin, Page, own_story};
 use super::{VISIT_CAMPAIGN, VISIT_ENTRY, VISIT_SOURCE, VISIT_STORY, add_dimension, fits_dimension};
 use bytes::Bytes;
 use tidemark_proto::v1;
@@ -59,12 +59,11 @@ impl Visit {
     }
 
     fn gives_way_to(&self, link: &Link) -> bool {
-        if link.is_empty() {
+        if link.is_empty() || link.place != LinkPlace::Outside {
             return false;
         }
         let Origin { source, campaign } = &link.origin;
-        let is_other =
-            *campaign != self.origin.campaign || (!source.is_empty() && *source != self.origin.source);
+        let is_other = *campaign != self.origin.campaign || (link.is_tagged && *source != self.origin.source);
         self.views == 0 || (link.is_campaign && is_other)
     }
 
