@@ -218,6 +218,7 @@ impl Edge {
                 Rate::new(config.address_rate.into(), ADDRESS_BURST_SECONDS),
                 MAX_ADDRESSES,
             ),
+            conversion_ids: post::ids::ConversionIds::default(),
             site_rates: RateLimiter::new(Rate::new(config.site_rate, SITE_BURST_SECONDS), usize::MAX),
             new_values: post::new_values::NewValues::new(config.address_rate),
             retries: Arc::clone(&memory.retries),

@@ -52,14 +52,16 @@ async fn subtract(asker: &Asker, net: &NetRevenue) -> Result<v1::Answer, AnswerE
     let mut gross = pages::answer(asker, &net.gross(&refunds)).await?;
     let mut bytes = rows_bytes(&gross.rows);
     for refunded in &refunds {
-        add_temporary_gaps(&mut gross, refunded);
+        if let Some(facts) = &refunded.facts {
+            add_gaps(&mut gross, facts);
+        }
         bytes += rows_bytes(&refunded.rows);
     }
     asker.reserve(bytes)?;
     Ok(run_in_place(bytes, || net.finish(gross, &refunds, asker.schema())))
 }
 
-/// Leaves out the gaps of days that have lost their kinds. These are older than the measure of revenue.
+/// Leaves out the gaps of the sums that releases before 0.4.0 kept, which have neither kinds nor revenue. Later totals answer by kind.
 fn add_temporary_gaps(answer: &mut v1::Answer, refunds: &v1::Answer) {
     if let Some(facts) = refunds.facts.as_ref().filter(|facts| !is_lasting(facts)) {
         add_gaps(answer, facts);

@@ -102,7 +102,7 @@ fn take<'a>(
         let key = headers.get(IDEMPOTENCY_KEY).map(|header| idempotency_key(header.as_bytes()));
         post.id = key.filter(|key| !key.is_empty()).map(String::from_utf8_lossy);
     }
-    post.name_conversions();
+    app.conversion_ids.assign(&mut post, app.clock.now());
     app.take(post, client, headers, body.clone())
 }
 

@@ -13,6 +13,7 @@ use crate::event::EventBuilder;
 use crate::forwarding::Forwarder;
 use crate::intake::Intake;
 use crate::metrics::EdgeMetrics;
+use crate::post::ids::ConversionIds;
 use crate::post::new_values::NewValues;
 use crate::post::post_result::name_ignored;
 use crate::post::refused_events::RefusedEvents;
@@ -71,6 +72,7 @@ pub(crate) struct AppState {
     pub(crate) forwarder: Option<Forwarder>,
     pub(crate) address_rates: RateLimiter<u128>,
     pub(crate) site_rates: RateLimiter<String>,
+    pub(crate) conversion_ids: ConversionIds,
     pub(crate) new_values: NewValues,
     pub(crate) retries: Arc<Retries>,
     pub(crate) refused: RefusedEvents,

@@ -5,13 +5,16 @@
 
 use super::{Post, PostedEvent};
 use serde_json::value::RawValue;
-use xxhash_rust::xxh3::xxh3_128;
+use tidemark_model::cluster::rates::{Rate, RateLimiter};
+use tidemark_model::data::time::EventTime;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 /// Texts that templates and scripts write for a missing id. They would make one order of all.
 const PLACEHOLDERS: [&str; 9] =
     ["", "0", "undefined", "null", "none", "nan", "false", "(not set)", "[object Object]"];
-/// Each id costs a block, so the bulk posts of servers get none. The tracker's posts are smaller.
-const MAX_NAMED_EVENTS: usize = 32;
+/// Ids that a site and kind can get at once. After that, they get one a second.
+const BURST_IDS: u32 = 600;
+const MAX_BUDGETS: usize = 100_000;
 
 /// Reads the field `id`. Anything but a text or a number is from a sender that has its own use for the name.
 pub(super) fn parse(id: Option<&RawValue>) -> String {
@@ -35,13 +38,27 @@ impl PostedEvent<'_> {
     }
 }
 
-impl Post<'_> {
+/// Source of ids for conversions. Each id costs a block, so a frequent kind like `scroll` gets few.
+pub(crate) struct ConversionIds(RateLimiter<(u64, u8)>);
+
+impl Default for ConversionIds {
+    fn default() -> Self {
+        Self(RateLimiter::new(Rate::new(1, BURST_IDS), MAX_BUDGETS))
+    }
+}
+
+impl ConversionIds {
     /// Gives each conversion without an id one that a retry of the post has as well.
-    pub(crate) fn name_conversions(&mut self) {
-        let Some(post) = self.id.as_deref().filter(|_| self.events.len() <= MAX_NAMED_EVENTS) else { return };
-        for (at, event) in self.events.iter_mut().flatten().enumerate() {
-            if event.may_convert() && event.order_id().is_none() {
-                event.id = format!("{:x} {at} {}", xxh3_128(post.as_bytes()), event.time_ms.unwrap_or(0));
+    pub(crate) fn assign(&self, post: &mut Post<'_>, now: EventTime) {
+        let Some(post_id) = post.id.as_deref() else { return };
+        for (at, event) in post.events.iter_mut().flatten().enumerate() {
+            if !event.may_convert() || event.order_id().is_some() {
+                continue;
+            }
+            // One byte for the kind bounds the budgets of a site.
+            let budget = (xxh3_64(post.site.as_bytes()), xxh3_64(event.kind.as_bytes()) as u8);
+            if self.0.take(&budget, 1.0, now).is_ok() {
+                event.id = format!("{:x} {at} {}", xxh3_128(post_id.as_bytes()), event.time_ms.unwrap_or(0));
             }
         }
     }
@@ -56,7 +73,7 @@ mod tests {
     fn ids(post_id: &str, events: &str) -> Vec<String> {
         let body = format!(r#"{{"site":"a","id":"{post_id}","events":[{events}]}}"#);
         let mut post = from_body(body.as_bytes()).unwrap();
-        post.name_conversions();
+        ConversionIds::default().assign(&mut post, EventTime::EPOCH);
         post.events.iter().filter_map(|event| event.as_ref().unwrap().order_id()).map(str::to_owned).collect()
     }
 
@@ -72,10 +89,10 @@ mod tests {
     }
 
     #[test]
-    fn each_conversion_of_a_small_post_has_its_own_id() {
-        for (events, expected) in [(MAX_NAMED_EVENTS, MAX_NAMED_EVENTS), (MAX_NAMED_EVENTS + 1, 0)] {
-            let ids = ids("p", &vec![r#"{"kind":"signup"}"#; events].join(","));
-            assert_eq!(BTreeSet::from_iter(ids).len(), expected);
-        }
+    fn each_conversion_has_its_own_id_within_the_budget_of_its_kind() {
+        let frequent = r#"{"kind":"scroll"},"#.repeat(BURST_IDS as usize + 1);
+        let ids = ids("p", &(frequent + r#"{"kind":"signup"}"#));
+        assert!(ids.last().unwrap().contains(&format!(" {} ", BURST_IDS + 1)));
+        assert_eq!(BTreeSet::from_iter(ids).len(), BURST_IDS as usize + 1);
     }
 }

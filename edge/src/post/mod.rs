@@ -7,7 +7,7 @@
 //! `"visit"`. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
 
 mod copies;
-mod ids;
+pub(crate) mod ids;
 pub(crate) mod new_values;
 pub(crate) mod post_result;
 pub(crate) mod refused_events;

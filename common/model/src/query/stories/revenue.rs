@@ -19,6 +19,9 @@ use v1::value::Kind;
 /// Sum of the stored amounts.
 pub(super) const AMOUNTS: &str = "sum(revenue_cents)";
 
+/// Words in the goals of sales, the most certain one first.
+const SALES: [&str; 4] = ["purchase", "order", "subscri", "donat"];
+
 /// Query with a measure that refunds lower.
 #[derive(Debug)]
 pub struct NetRevenue {
@@ -215,13 +218,30 @@ pub fn has_numbers(answer: &v1::Answer) -> bool {
 
 /// Returns the goal that gets the refunds which name no kind. The choice must not depend on the range, or days would not add up.
 fn main_goal(goals: &[v1::Goal]) -> Option<&v1::Goal> {
-    goals
-        .iter()
-        .filter(|goal| !is_refund(&goal.kind))
-        .min_by_key(|goal| !goal.kind.eq_ignore_ascii_case("purchase"))
+    goals.iter().filter(|goal| !is_refund(&goal.kind)).min_by_key(|goal| {
+        let target = format!("{}{}", goal.kind, goal.url).to_lowercase();
+        let word = SALES.iter().position(|word| target.contains(*word));
+        // `subscribe` comes before `newsletter_subscribe`.
+        word.map_or((SALES.len(), 0), |word| (word, target.len()))
+    })
 }
 
 /// Returns both sides of a ratio, and any other measure twice.
 fn sides(measure: &str) -> [&str; 2] {
     split_ratio(measure).map_or([measure; 2], |(sum, per)| [sum, per])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_refunds_go_to_the_goal_that_sounds_most_like_a_sale() {
+        let goals = ["Order Refunded", "signup", "newsletter_subscribe", "subscribe", "Purchase"]
+            .map(|kind| v1::Goal { kind: kind.to_owned(), ..v1::Goal::default() });
+        assert_eq!(main_goal(&goals[..1]), None);
+        for last in 1..goals.len() {
+            assert_eq!(main_goal(&goals[..=last]), Some(&goals[last]));
+        }
+    }
 }
