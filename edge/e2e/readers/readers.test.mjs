@@ -81,8 +81,10 @@ async function countedSales(site) {
   assert.ok(facts.complete && !facts.truncated, JSON.stringify(facts));
   const seeds = {};
   for (const [id, source, campaign, entry, story, recent, conversions, cents] of rows) {
-    const sales = (seeds[Number.parseInt(id, 10)] ??= {});
-    (sales[id] ??= []).push({ source, campaign, entry, story, recent, conversions, cents });
+    const [seed] = id.split("-");
+    seeds[seed] ??= {};
+    seeds[seed][id] ??= [];
+    seeds[seed][id].push({ source, campaign, entry, story, recent, conversions, cents });
   }
   return seeds;
 }

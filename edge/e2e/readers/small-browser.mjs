@@ -24,11 +24,11 @@ function select({ meta, linked }, selector) {
 }
 
 function eventTarget() {
-  const listeners = {};
+  const listeners = [];
   return {
-    addEventListener: (type, listener) => (listeners[type] ??= []).push(listener),
+    addEventListener: (type, listener) => listeners.push({ type, listener }),
     dispatchEvent(event) {
-      for (const listener of listeners[event.type] ?? []) listener(event);
+      for (const { type, listener } of listeners) if (type === event.type) listener(event);
     },
   };
 }

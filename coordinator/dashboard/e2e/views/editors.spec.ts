@@ -89,7 +89,9 @@ test("Sources are those of visits in every view, and of single views if events h
     await expect(sources, view).toContainText(view.startsWith("url") ? "Google1" : "Google3");
     await expect(sources, view).not.toContainText(/pay\.example|From this site/);
   }
-  await sources.getByTestId("entry").click();
+  await cluster.send([{ ...visit, url: "/", dimensions: { source: "Bing" } }]);
+  await expect(sources).toContainText("Views without a visit: 1.");
+  await sources.getByTestId("entry").first().click();
   await expect(page).toHaveURL(/where\.visit_source=Google/);
 });
 

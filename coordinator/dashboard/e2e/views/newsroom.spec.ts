@@ -168,7 +168,13 @@ test("a story of an earlier visit gets the credit, with its headline and author"
   const site = "later.example";
   const dimensions = { visit_entry: "/offer", recent_story: "/storm" };
   await cluster.send([
-    { site, url: "/storm", visitor: "v", time: Date.now() - 9 * 86_400_000, dimensions: { title: "Storm", author: "Ann" } },
+    {
+      site,
+      url: "/storm",
+      visitor: "v",
+      time: Date.now() - 9 * 86_400_000,
+      dimensions: { title: "Storm", author: "Ann" },
+    },
     ...["v", "w"].map((visitor) => ({ site, url: "/offer", visitor, dimensions })),
     { ...purchase(site, "", "v"), dimensions },
     purchase(site, "/without-storage", "x"),

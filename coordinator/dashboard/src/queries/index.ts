@@ -33,7 +33,10 @@ export interface Scope extends Pick<Address, "site" | "where" | "audience" | "pa
 }
 
 export function filtersOf(where: Filters, audience: Address["audience"] = "people"): Filter[] {
-  const filters: Filter[] = Object.entries(where).map(([dimension, values]) => ({ dimension, in: spellings(dimension, values) }));
+  const filters: Filter[] = Object.entries(where).map(([dimension, values]) => ({
+    dimension,
+    in: spellings(dimension, values),
+  }));
   return audience === "bots"
     ? [...filters.filter(({ dimension }) => dimension !== "device"), { dimension: "device", in: ["bot"] }]
     : filters;
@@ -145,6 +148,13 @@ export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string
   for (const panel of panels) {
     // The coordinator merges the spellings of a country only if the answer shows an unusual one.
     const limit = opened === panel.name || panel.dimension === "country" ? MORE_VALUES : TOP_VALUES + 1;
+    if (
+      panel.dimension === "visit_source" &&
+      ["views", "visit_views"].every((name) => scope.schema.measures.has(name))
+    ) {
+      const views = { ...countQuery(scope), measures: ["views", "visit_views"] };
+      queries[`direct.${panel.name}`] = withFilters(views, { dimension: "visit_source", in: [""] });
+    }
     let fallbackFor: string | undefined;
     for (const dimension of [panel.dimension, ...substitutes(panel, scope)]) {
       const name = `panel.${panel.name}.${dimension}`;
@@ -153,7 +163,8 @@ export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string
         const whole = { ...countQuery(scope), measures: [scope.measure], fallbackFor };
         queries[`internal.${panel.name}`] ??= withFilters(whole, { dimension: "channel", in: ["internal"] });
       }
-      if (dimension === "source" && fallbackFor) queries[`returns.${panel.name}`] = withReturns(queries[name], scope.schema);
+      if (dimension === "source" && fallbackFor)
+        queries[`returns.${panel.name}`] = withReturns(queries[name], scope.schema);
       fallbackFor = name;
     }
   }

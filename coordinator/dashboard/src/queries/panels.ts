@@ -52,10 +52,7 @@ export function panelsOf(
   const known = schema.dimensions.filter((name) => canDivide(measure, name));
   const has = (names: string[]) => names.filter((name) => known.includes(name));
   const configured = known.filter(
-    (name) =>
-      ![SOURCES, PLACES, DEVICES, READERS, REQUESTS, BYLINE, UNLISTED, OF_GOALS, "title"]
-        .flat()
-        .includes(name),
+    (name) => ![SOURCES, PLACES, DEVICES, READERS, REQUESTS, BYLINE, UNLISTED, OF_GOALS, "title"].flat().includes(name),
   );
   // A page has its section and its author under its headline.
   const content = [

@@ -4,8 +4,7 @@ const NO_CAMPAIGNS = "No campaigns. Links that are tagged with the name of a cam
 const NO_LINKS = "No links from other sites.";
 
 export const MISSING: Record<string, string> = {
-  country:
-    "No countries yet. The tracker and imported logs find them, except for readers in private networks.",
+  country: "No countries yet. The tracker and imported logs find them, except for readers in private networks.",
   subdivision: "No states or provinces. Your administrator can turn them on: see “Count places” in the manual.",
   city: "No cities. Your administrator can turn them on: see “Count places” in the manual.",
   campaign: NO_CAMPAIGNS,

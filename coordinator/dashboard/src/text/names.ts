@@ -87,7 +87,8 @@ export function valueName(dimension: string, value: string): string {
   if (dimension === "url") return readableUrl(value) || "(none)";
   if (value === "") return own(EMPTY, dimension) ?? "Unknown";
   if (value === OTHER) return "All others";
-  if (["referrer_url", "previous_url", "visit_entry", "visit_story", "recent_story"].includes(dimension)) return readableUrl(value);
+  if (["referrer_url", "previous_url", "visit_entry", "visit_story", "recent_story"].includes(dimension))
+    return readableUrl(value);
   if (dimension === "published_at") {
     const published = publicationOf(value);
     return published === undefined ? value : dateAndTime(published);

@@ -38,6 +38,8 @@ interface Props {
   answer: Answer | undefined;
   /** Number from pages of the site itself. */
   internal?: Answer | undefined;
+  /** Views without a source, and those of them that belong to visits. */
+  direct?: Answer | undefined;
   /** Number to which the shares refer. */
   total: number | null;
   isOpened: boolean;
@@ -75,6 +77,7 @@ export const Breakdown = memo((props: Props) => {
   const keys = useArrowKeys();
   usePlaceNames(dimension === "subdivision");
   const internal = figure(props.internal, measure);
+  const withoutVisit = (figure(props.direct, "views") ?? 0) - (figure(props.direct, "visit_views") ?? 0);
   const all = moreRows(answer, () => valuesQuery(scope, dimension));
   const most = Math.max(...shown.map((row) => sortKeys.size(row) ?? 0), 0) || 1;
   const tab = STAND_INS.get(panel.dimension) === dimension ? panel.dimension : dimension;
@@ -148,6 +151,11 @@ export const Breakdown = memo((props: Props) => {
           <span class="entry-name">From this site</span>
           {row(internal)}
         </div>
+      )}
+      {withoutVisit > 0 && (
+        <p class="nothing">
+          Views without a visit: {exact(withoutVisit)}. Their sources are under “{dimensionTitle("source", true)}”.
+        </p>
       )}
       {isOpened && all && (
         <p class="nothing" data-testid="cut">

@@ -90,13 +90,17 @@ export function StoriesCard({ question, goal, answers, address, navigate, onAll 
       tabs={<Tabs options={options("credit", scope.schema)} value={credit} onChoose={chooser("credit", navigate)} />}
       answer={answers["stories"]}
       rows={rows}
-      all={answers["stories"]?.facts?.truncated ? { ask: onAll, load: () => loadAllStories(question, credit) } : undefined}
+      all={
+        answers["stories"]?.facts?.truncated ? { ask: onAll, load: () => loadAllStories(question, credit) } : undefined
+      }
       hasHeadlines
       name={({ value: url, byline }) => (
         <StoryName page={{ site: "", url, ...byline }} now={now} address={address} navigate={navigate} />
       )}
     >
-      {answers["stories.revenue"]?.facts?.truncated && rows.some(({ revenue }) => revenue.size > 0) && <span>The smallest amounts count under “All others”.</span>}
+      {answers["stories.revenue"]?.facts?.truncated && rows.some(({ revenue }) => revenue.size > 0) && (
+        <span>The smallest amounts count under “All others”.</span>
+      )}
       {rows.some(({ remainder }) => remainder === NO_RECENT_STORY) && (
         <span>These stories are known only if the tracker may store them on the device (data-storage).</span>
       )}

@@ -38,8 +38,8 @@ export function listedRows(answers: Answers, name: string, column = ""): GoalRow
   const refunded: Entry[] = [...revenue]
     .filter(([value, amounts]) => !listed.has(value) && amounts.some((row) => Number(row[REVENUE]) < 0))
     .map(([value]) => ({ [column]: value, [CONVERSIONS]: 0 }));
-  return [...converted, ...(ifComplete(answers[name]) && !answers[name]?.facts?.truncated ? refunded : [])]
-    .map((row) => ({
+  return [...converted, ...(ifComplete(answers[name]) && !answers[name]?.facts?.truncated ? refunded : [])].map(
+    (row) => ({
       value: text(row, column),
       ...(row[column] === OTHER && { remainder: OTHERS }),
       byline: readByline(row, column),
@@ -47,7 +47,8 @@ export function listedRows(answers: Answers, name: string, column = ""): GoalRow
       converting: number(row[CONVERTING]) || null,
       rate: number(row[RATE]),
       revenue: readMoney(revenue.get(text(row, column)) ?? [], REVENUE),
-    }));
+    }),
+  );
 }
 
 /** Returns the listed rows, and one for the conversions that both they and `beside` lack. */

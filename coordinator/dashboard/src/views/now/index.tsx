@@ -17,7 +17,16 @@ import { Pulse, pulseQueries } from "./pulse";
 import { pageQueries } from "./rows";
 import { Stories } from "./stories";
 
-const SIDE_DIMENSIONS = ["visit_source", "section", "country", "device", "visit_campaign", "source", "campaign", "referrer"];
+const SIDE_DIMENSIONS = [
+  "visit_source",
+  "section",
+  "country",
+  "device",
+  "visit_campaign",
+  "source",
+  "campaign",
+  "referrer",
+];
 const DAY_CHART = { height: 120 };
 
 function sidePanel(schema: Schema, { panels }: Pick<Scope, "panels">) {

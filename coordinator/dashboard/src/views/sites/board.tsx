@@ -35,7 +35,10 @@ function queriesOf(scope: Scope, date: string): Queries {
     queries["activePages"] = { ...pages, measures: ["active"] };
   }
   if (dimensions.includes("source"))
-    queries["sources"] = withReturns({ ...countQuery(scope), groupBy: ORIGIN.filter((name) => dimensions.includes(name)) }, scope.schema);
+    queries["sources"] = withReturns(
+      { ...countQuery(scope), groupBy: ORIGIN.filter((name) => dimensions.includes(name)) },
+      scope.schema,
+    );
   return queries;
 }
 

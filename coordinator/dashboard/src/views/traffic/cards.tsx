@@ -42,6 +42,7 @@ export function panelCards(
         dimension={dimension}
         answer={answer}
         internal={isOfLink(dimension) ? answers[`internal.${panel.name}`] : undefined}
+        direct={filled === "visit_source" ? answers[`direct.${panel.name}`] : undefined}
         total={figure(answers["totals"], scope.measure)}
         isOpened={opened === panel.name}
         onOpened={setOpened}
