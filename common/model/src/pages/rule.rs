@@ -29,8 +29,8 @@ pub(super) struct Tally {
     confirmed: u64,
     readers: u64,
     pub(super) views: u64,
-    /// Some step names no visitors. An edge names one for every view, so these come from the site's own servers.
-    is_from_server: bool,
+    /// Steps without visitors. They come from the site's own servers, or from an edge that tells no readers apart.
+    unnamed: u64,
 }
 
 impl Tally {
@@ -41,13 +41,13 @@ impl Tally {
             confirmed: if readers > 1 { readers } else { 0 },
             readers,
             views,
-            is_from_server: visitors == 0,
+            unnamed: u64::from(visitors == 0),
         }
     }
 
     /// Returns false if one stranger can have sent all the views.
     fn is_credible(self) -> bool {
-        self.confirmed > 0 || self.is_from_server
+        self.confirmed > 0 || self.unnamed > 0
     }
 
     fn has_quorum(self) -> bool {
@@ -60,7 +60,7 @@ impl AddAssign for Tally {
         self.confirmed = self.confirmed.saturating_add(other.confirmed);
         self.readers = self.readers.saturating_add(other.readers);
         self.views = self.views.saturating_add(other.views);
-        self.is_from_server |= other.is_from_server;
+        self.unnamed = self.unnamed.saturating_add(other.unnamed);
     }
 }
 

@@ -116,7 +116,7 @@ impl FactsCache {
             site.insert(url, entry);
         }
         while sites.values().map(|site| site.bytes).sum::<u64>() > budget_bytes / BUDGET_DIVISOR
-            && let Some(largest) = sites.values_mut().max_by_key(|site| site.bytes)
+            && let Some(largest) = largest_part(&mut sites)
         {
             largest.evict_oldest_quarter();
         }
@@ -127,11 +127,21 @@ impl FactsCache {
     pub(super) fn queue(&self, key: &SiteKey, pages: usize) -> Arc<Queue> {
         let mut queues = lock(&self.queues);
         queues.retain(|_, queue| queue.strong_count() > 0);
-        let shared = queues.entry((key.clone(), pages > FEW_PAGES)).or_default();
+        let for_any_facts = SiteKey { facts: BTreeSet::new(), ..key.clone() };
+        let shared = queues.entry((for_any_facts, pages > FEW_PAGES)).or_default();
         let queue = shared.upgrade().unwrap_or_default();
         *shared = Arc::downgrade(&queue);
         queue
     }
+}
+
+/// Returns the largest part of the largest site, which has one for each scope and set of facts.
+fn largest_part(parts: &mut BTreeMap<SiteKey, SitePages>) -> Option<&mut SitePages> {
+    let mut by_site: BTreeMap<String, u64> = BTreeMap::new();
+    for (key, part) in &*parts {
+        *by_site.entry(key.site.clone()).or_default() += part.bytes;
+    }
+    parts.iter_mut().max_by_key(|(key, part)| (by_site[&key.site], part.bytes)).map(|(_, part)| part)
 }
 
 impl SitePages {

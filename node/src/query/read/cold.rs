@@ -111,7 +111,10 @@ fn scan_by_day(rows: &ColdRows, days: &[DayStart], ctx: &QueryContext, pass: &Re
         scanned.partial.note_salted_urls(&rows.salted_urls, &ctx.query);
         scans.push(scanned);
     }
-    // A query that packs pages reads a table as one piece.
+    assert!(
+        rows.page_lists.is_empty() || scans.len() == 1,
+        "a query that packs pages reads a table as one piece"
+    );
     if let [whole] = &mut scans[..] {
         whole.partial.add_page_lists(&rows.page_lists, &ctx.query);
     }
