@@ -89,7 +89,9 @@ impl SharedFilters<'_> {
     }
 
     pub(super) fn keep_selection(&mut self, selected: SelectedEvents) -> Result<(), Stopped> {
-        self.selections.push(selected);
+        if selected.heap_bytes() <= MAX_SELECTION_BYTES {
+            self.selections.push(selected);
+        }
         let mut bytes: usize = self.selections.iter().map(SelectedEvents::heap_bytes).sum();
         while bytes > MAX_SELECTION_BYTES {
             bytes -= self.selections.remove(0).heap_bytes();
@@ -201,5 +203,21 @@ impl SiteScan<'_, '_> {
             events.insert(start as usize..ends[url as usize] as usize);
         }
         Ok(events)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kept_selections_are_limited() {
+        const MOST: usize = MAX_SELECTION_BYTES;
+        let mut filters = SharedFilters::new(&Allowance::default());
+        for (bytes, kept) in [(8, 8), (MOST + 8, 8), (MOST - 8, MOST), (16, 16)] {
+            let selected = SelectedEvents::new(Bitmap::empty(8 * bytes - 1), &EventsPlace::default());
+            filters.keep_selection(selected).unwrap();
+            assert_eq!(filters.selections_memory.bytes(), kept);
+        }
     }
 }

@@ -165,13 +165,17 @@ impl<'a> Selection<'a> {
         Ok(Some(KeyRuns { keys, counts }))
     }
 
-    /// Returns the ends of the runs of all events, selected or not; `None` if they are many.
+    /// Returns the ends of the runs of all events, selected or not; `None` if they are many, or few events are selected.
     fn run_ends(
         &self,
         section: &mut SectionReader,
         fields: &[usize],
     ) -> Result<Option<Vec<u32>>, SegmentError> {
         let events = self.place.events.range.len();
+        // This also keeps the marks within the memory that a scan reserves for its selected events.
+        if self.len * 2 * EVENTS_PER_RUN < events {
+            return Ok(None);
+        }
         let mut most = events / EVENTS_PER_RUN;
         let mut marks = vec![0_u8; events + 1];
         marks[events] = 1;
