@@ -84,7 +84,9 @@ async fn compare_shares(
     let growth = if let Some(queries) = shares.whole_queries(&own) {
         let whole = ask_all(asker, &queries).await?;
         add_temporary_gaps(&mut own, &whole);
-        run_in_place(bytes, || shares.growth(&whole[0], &whole[1]))
+        run_in_place(rows_bytes(whole.iter().flat_map(|answer| &answer.rows)), || {
+            shares.growth(&whole[0], &whole[1])
+        })
     } else {
         run_in_place(bytes, || shares.growth(&own, &earlier))
     };

@@ -210,7 +210,7 @@ test("the stories of a goal are all saved, sorted and shown, however few convers
   await openPurchases(page, site);
   const card = page.getByTestId("goal-visit_story");
   const stories = rows(page, "visit_story");
-  await expect(stories).toContainText(["All others3,989", "Visit not known1"]);
+  await expect(stories).toContainText(["1,995 more3,989", "Visit not known1"]);
   expect(readFileSync(await (await saveCsv(page, "Purchases by story")).path(), "utf8")).toContain(",/0,1,1");
   await page.keyboard.press("Escape");
   await card.getByRole("button", { name: "Conversions" }).click();

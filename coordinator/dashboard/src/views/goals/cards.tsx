@@ -1,7 +1,7 @@
 // Cards of a goal: by story, by the story's authors, section and tags, and by properties of the visit.
 
 import { hasValues } from "../../answers/answer";
-import { ifComplete } from "../../answers/completeness";
+import { completenessOf, ifComplete } from "../../answers/completeness";
 import { type Answers, askOnce } from "../../live";
 import type { ViewProps } from "../../parts/problems";
 import { StoryName } from "../../parts/lists/story-name";
@@ -13,7 +13,7 @@ import { type Schema, desksOf } from "../../state/schema";
 import { dimensionTitle, valueName } from "../../text/names";
 import type { Scope } from "../../queries";
 import { CONVERSIONS, type Credit, type Goal, type Question, goalQueries } from "./goal";
-import { NO_RECENT_STORY, NO_VISIT, goalRows, listedRows, storyRows } from "./rows";
+import { NO_RECENT_STORY, NO_VISIT, countStories, goalRows, listedRows, storyRows } from "./rows";
 import { GoalTable } from "./table";
 
 /** Dimensions of each card, by its name in the address. */
@@ -72,15 +72,16 @@ function chooser(name: string, navigate: Navigate) {
 
 async function loadAllStories(question: Question, credit: Credit) {
   const answers = await askOnce(goalQueries({ ...question, cards: {}, desks: [], hasAllStories: true }), SAVE_MS);
-  if (!ifComplete(answers["stories"])) throw new Error("the export is not complete");
+  if (!ifComplete(answers["stories"]) || completenessOf(answers).isTemporary) throw new Error("the export is not complete");
   return storyRows(answers, credit);
 }
 
-export function StoriesCard({ question, goal, answers, address, navigate, onAll }: Props & { onAll: () => void }) {
+export function StoriesCard({ question, goal, answers, address, navigate, onAll }: Props & { onAll: (needsAll: boolean) => void }) {
   const { credit, scope } = question;
   const now = useNow();
   if (!credit) return null;
   const rows = storyRows(answers, credit);
+  const isCut = answers["stories"]?.facts?.truncated;
   return (
     <GoalTable
       scope={question.scope}
@@ -90,9 +91,8 @@ export function StoriesCard({ question, goal, answers, address, navigate, onAll 
       tabs={<Tabs options={options("credit", scope.schema)} value={credit} onChoose={chooser("credit", navigate)} />}
       answer={answers["stories"]}
       rows={rows}
-      all={
-        answers["stories"]?.facts?.truncated ? { ask: onAll, load: () => loadAllStories(question, credit) } : undefined
-      }
+      all={isCut ? { count: countStories(answers, credit), load: () => loadAllStories(question, credit) } : undefined}
+      onAll={isCut || question.hasAllStories ? onAll : undefined}
       hasHeadlines
       name={({ value: url, byline }) => (
         <StoryName page={{ site: "", url, ...byline }} now={now} address={address} navigate={navigate} />

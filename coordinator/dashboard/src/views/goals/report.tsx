@@ -72,7 +72,7 @@ export function GoalReport({ id, goal, ...props }: Props) {
         </p>
       ) : (
         <div class="goal-cards">
-          <StoriesCard {...cards} onAll={() => setAllStories(true)} />
+          <StoriesCard {...cards} onAll={setAllStories} />
           <VisitsCard card="origin" {...cards} />
           <GoalChart scope={question.scope} goal={goal} answers={answers} navigate={navigate} />
           <DesksCard {...cards} />

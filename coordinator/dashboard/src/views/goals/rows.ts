@@ -75,6 +75,13 @@ export function storyRows(answers: Answers, credit: Credit): GoalRow[] {
   ]);
 }
 
+/** Returns the number of credited pages, if the list of their revenue names them all. */
+export function countStories(answers: Answers, credit: Credit): number | undefined {
+  const answer = ifComplete(answers["stories.revenue"]);
+  const pages = new Set(entries(answer).map((row) => row[credit]));
+  return !answer || answer.facts?.truncated || pages.has(OTHER) ? undefined : pages.size;
+}
+
 /** Returns one row in place of several. Distinct visitors cannot be summed. */
 export function summed(rows: GoalRow[]): GoalRow {
   return {

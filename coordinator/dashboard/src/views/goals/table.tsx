@@ -27,13 +27,14 @@ export function formatRate(rate: number | null): string {
 }
 
 /** Returns the first rows, one for all further ones, and the remainders. */
-function fold(sorted: GoalRow[], length: number, remainders: GoalRow[]): GoalRow[] {
+function fold(sorted: GoalRow[], length: number, remainders: GoalRow[], count?: number): GoalRow[] {
   const folded = sorted.slice(length);
   if (folded.length <= 1) return [...sorted, ...remainders];
   const others = remainders.filter(({ remainder }) => remainder === OTHERS);
+  const total = others.length > 0 ? count : sorted.length;
   return [
     ...sorted.slice(0, length),
-    { ...summed([...folded, ...others]), remainder: others.length > 0 ? OTHERS : `${exact(folded.length)} more` },
+    { ...summed([...folded, ...others]), remainder: total ? `${exact(total - length)} more` : OTHERS },
     ...remainders.filter((row) => !others.includes(row)),
   ];
 }
@@ -47,8 +48,10 @@ interface Props {
   tabs: ComponentChildren;
   answer: Answer | undefined;
   rows: GoalRow[];
-  /** Set if `rows` are only the first ones: it asks for all from now on, or loads them once. */
-  all?: { ask: () => void; load: () => Promise<GoalRow[]> } | undefined;
+  /** Set if `rows` are only the first ones. */
+  all?: { count: number | undefined; load: () => Promise<GoalRow[]> } | undefined;
+  /** Gets true while the list is opened or sorted. */
+  onAll?: ((needsAll: boolean) => void) | undefined;
   hasHeadlines?: boolean;
   /** Returns the content of a row's first cell. `share` is its size beside the largest row. */
   name: (row: GoalRow, share: number) => ComponentChildren;
@@ -65,6 +68,7 @@ export function GoalTable({
   answer,
   rows,
   all,
+  onAll,
   hasHeadlines = false,
   name,
   children,
@@ -85,8 +89,7 @@ export function GoalTable({
   const keys = useArrowKeys();
   const remainders = rows.filter(({ remainder }) => remainder !== undefined);
   const isOpened = length > FIRST_ROWS;
-  const needsAll = all !== undefined && (isOpened || isChosen);
-  useEffect(() => (needsAll ? all.ask() : undefined), [needsAll]);
+  useEffect(() => onAll?.(isOpened || isChosen), [onAll, isOpened, isChosen]);
   const most = sorted.reduce((most, row) => Math.max(most, row.conversions), 1);
   const hasVisitors = rows.some((row) => row.converting !== null);
   const hasRates = rows.some((row) => row.rate !== null);
@@ -131,7 +134,7 @@ export function GoalTable({
           </tr>
         </thead>
         <tbody>
-          {fold(sorted, length, remainders).map((row) => (
+          {fold(sorted, length, remainders, all?.count).map((row) => (
             <tr
               key={`${row.remainder} ${row.value}`}
               class={row.remainder && "muted"}
