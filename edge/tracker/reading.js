@@ -1,6 +1,6 @@
 // What a reader does with a page: how far it is read, and which links lead out of the site.
 
-import { all, article } from "./elements.js";
+import { all, article, findStory } from "./elements.js";
 
 const FILES = /\.(pdf|epub|csv|(doc|xls|ppt)x?|od[pst]|zip|gz|dmg|exe|msi|apk|mp[34])$/i;
 
@@ -10,6 +10,8 @@ export function noteDepth(page) {
   const text = all("[itemprop=articleBody],.entry-content", story)[0] || story;
   page.seen = Math.max(page.seen || 0, innerHeight - text.getBoundingClientRect().top);
   if (text.scrollHeight) page.depth = Math.round(Math.min(page.seen / text.scrollHeight, 1) * 100) || 1;
+  // A script has replaced the article.
+  else findStory();
 }
 
 /** Returns the values for the depth since the last call. Gains add up to the depth of the view, in any order. */
@@ -23,5 +25,5 @@ export function takeDepth(page) {
 /** Returns the kind of a click on a link, if it leads to a file or to another site. */
 export function linkKind(link, site) {
   if (link.matches("[download]") || (link.host && FILES.test(link.pathname))) return "download";
-  return /^http/.test(link.href) && link.host !== location.host && !("." + link.host).endsWith("." + site) && "outbound_link";
+  return /^http/.test(link.href) && link.host !== location.host && !("." + link.hostname).endsWith("." + site.replace(/^www\./, "")) && "outbound_link";
 }

@@ -10,7 +10,7 @@ use tidemark_model::data::story::text::folded;
 /// Words for "by". Most can be a part of a name, so they count only after one of [`LEADS`] or a number.
 const PREPOSITIONS: &str = "av by da de di door from par por przez van von";
 const LEADS: &str = "\
-    ago article articles articoli artikel artículos beitrag beiträge berichten entradas erstellt escrito gepostet geschreven geschrieben more post \
+    ago article articles articoli artikel artículos beitrag beiträge berichten entradas erstellt escrito gepostet geschreven geschrieben more \
     posted posts pubblicato publicado published publié scritto stories story text verfasst veröffentlicht words written écrit";
 /// Words that stand before the names, mostly with a colon.
 const LABELS: &str = "auteur author authors autor autore autoren autorin by text von";
@@ -33,6 +33,9 @@ pub(super) fn authors(byline: &str) -> Vec<String> {
         let people: Vec<String> = parts(&text).into_iter().filter(|part| is_full_name(part)).collect();
         if people.len() > 1 && !text.contains('(') {
             authors.extend(people);
+            // An agency has one word.
+            let last = text.rsplit_once(" and ").map(|(_, last)| last).filter(|last| !last.contains(' '));
+            authors.extend(last.map(str::to_owned));
         } else {
             authors.push(text);
         }
@@ -59,6 +62,9 @@ pub(super) fn visible_authors(byline: &str) -> Vec<String> {
 }
 
 fn without_opening(byline: &str) -> &str {
+    if byline.split_once(',').is_some_and(|(start, _)| is_full_name(start)) {
+        return byline;
+    }
     let mut previous = "";
     let mut rest = byline;
     while let Some((word, after)) = rest.split_once(' ') {
@@ -116,9 +122,10 @@ fn before_time(byline: &str) -> Option<&str> {
     (has_date || is_among(TIME_UNITS, &folded(second))).then_some(before)
 }
 
-/// Divides a text at marks and conjunctions.
+/// Divides a text at marks and conjunctions. A place or a job follows a dash.
 fn parts(text: &str) -> Vec<String> {
-    let spaced = text.replace([',', ';', '|', '/'], " , ");
+    let names = text.split(" - ").flat_map(|part| part.split(['–', '—'])).next().unwrap_or(text);
+    let spaced = names.replace([',', ';', '|', '/'], " , ");
     let words: Vec<&str> = spaced.split_whitespace().collect();
     words
         .split(|word| word.trim_matches(MARKS).is_empty() || is_among(CONJUNCTIONS, word))
@@ -145,6 +152,7 @@ mod tests {
             "Ann Lee · 5 min read",
             "Ann Lee - Updated 9:15",
             "Ann Lee (03/04/2024)",
+            "Ann Lee, updated 9:15 by Bo Chen",
         ] {
             assert_eq!(authors(byline), ["Ann Lee"], "{byline}");
         }
@@ -157,11 +165,12 @@ mod tests {
         for byline in [
             "Ann Lee, Bo Chen y Cy Diaz 12/03/2024 10:15",
             "Por Ann Lee, Bo Chen e Cy Diaz",
-            "Ann Lee / Bo Chen / Cy Diaz",
+            "Ann Lee / Bo Chen / Cy Diaz - New York",
             "By Ann Lee, Bo Chen and Cy Diaz, Staff Writers",
         ] {
             assert_eq!(authors(byline), ["Ann Lee", "Bo Chen", "Cy Diaz"], "{byline}");
         }
+        assert_eq!(authors("Ann Lee, Bo Chen and Reuters"), ["Ann Lee", "Bo Chen", "Reuters"]);
     }
 
     #[test]
