@@ -46,7 +46,7 @@ def authors() -> list[str]:
 
 
 def goals(days: int) -> list[str]:
-    recent = f"FROM events WHERE toDate(time) >= today() - {days}"
+    recent = f"FROM events WHERE toDate(time) > today() - {days}"
     won, views = f"{recent} AND kind = 'subscribe'", f"{recent} AND kind = 'view'"
     top = f"SELECT visit_story {won} GROUP BY 1 ORDER BY count() DESC LIMIT 20"
     bylines = f"SELECT url, any(author) AS author {views} AND url IN (SELECT visit_story {won}) GROUP BY url"
