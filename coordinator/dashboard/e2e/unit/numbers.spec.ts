@@ -168,7 +168,13 @@ test("the picker replaces the key of an order by a star", () => {
 test("a source with a refund and no sale has a row", () => {
   const answers = {
     sources: answer(["source", CONVERSIONS], [["Google", 2]]),
-    "sources.revenue": answer(["source", "currency", REVENUE], [["Google", "EUR", 1980], ["", "EUR", -990]]),
+    "sources.revenue": answer(
+      ["source", "currency", REVENUE],
+      [
+        ["Google", "EUR", 1980],
+        ["", "EUR", -990],
+      ],
+    ),
   };
   expect(goalRows(answers, "sources", "source").map((row) => formatMoney(row.revenue))).toEqual(["€19.80", "-€9.90"]);
 });

@@ -62,7 +62,17 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
       : undefined;
   const picked = offers?.find(({ target }) => chosen && targetKey(target) === targetKey(chosen.target));
   const suggestion =
-    picked && [...inWords(picked.label.split("/").map((part) => part.replace(/[?*].*/, "")).findLast(Boolean) ?? "Homepage")].slice(0, 60).join("");
+    picked &&
+    [
+      ...inWords(
+        picked.label
+          .split("/")
+          .map((part) => part.replace(/[?*].*/, ""))
+          .findLast(Boolean) ?? "Homepage",
+      ),
+    ]
+      .slice(0, 60)
+      .join("");
   function submit(event: SubmitEvent) {
     event.preventDefault();
     if (picked) onAdd({ ...picked.target, name: name.trim() || suggestion || picked.label });
@@ -71,8 +81,8 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
     <form class="panel goal-picker" data-testid="goal-picker" onSubmit={submit}>
       <h2>{goals.length === 0 ? "Which stories win your subscribers?" : "Add a goal"}</h2>
       <p class="muted">
-        Choose what counts as a success: an event such as a purchase, a page such as /thanks, or pages such as /orders/*. The goal also covers
-        the past, and your colleagues see it, too.
+        Choose what counts as a success: an event such as a purchase, a page such as /thanks, or pages such as
+        /orders/*. The goal also covers the past, and your colleagues see it, too.
       </p>
       <input
         class="field"
@@ -133,7 +143,10 @@ function offerQueries(site: string, schema: Schema, search: string): Queries {
   const pattern = typedPattern(search);
   const pages: Queries = {};
   for (const contains of search ? [searchedPath(search)] : CONFIRMATIONS)
-    pages[`pages ${contains}`] = { ...list, filters: pattern ? patternFilters(pattern) : [{ dimension: "url", contains }] };
+    pages[`pages ${contains}`] = {
+      ...list,
+      filters: pattern ? patternFilters(pattern) : [{ dimension: "url", contains }],
+    };
   const kinds = {
     ...week,
     measures: ["count()"],
@@ -166,8 +179,11 @@ function pageOffers(answers: Answers, count: string, search: string): Offer[] {
   const offers = [...patterns]
     .sort(([, a], [, b]) => b.length - a.length)
     .slice(0, PATTERNS)
-    .map(([url, rows]) => pageOffer(url, `${counted(sum(rows, count), "views")} of ${counted(rows.length, "pages")}${more}`));
-  for (const [url, row] of typed ? [] : [...pages].slice(0, PAGES)) offers.push(pageOffer(url, counted(Number(row[count]), "views")));
+    .map(([url, rows]) =>
+      pageOffer(url, `${counted(sum(rows, count), "views")} of ${counted(rows.length, "pages")}${more}`),
+    );
+  for (const [url, row] of typed ? [] : [...pages].slice(0, PAGES))
+    offers.push(pageOffer(url, counted(Number(row[count]), "views")));
   return offers;
 }
 
