@@ -17,7 +17,8 @@ export function sitePages(seed) {
       page("section", { linked: teasers }),
       page("home", { path: "/", linked: teasers }),
     ],
-    errors: [page("dead", { isError: true, status: 404 }), page("gone", { isError: true, title: "Page not found" })],
+    // Safari hides the status, so that only the title tells.
+    errors: [page("dead", { isError: true, status: 404 }), page("gone", { isError: true, status: 404, hidesStatus: true, title: "Page not found" })],
     pay: page("pay", { linked: { "@type": "WebPage", "@id": `/${seed}/pay`, datePublished: PUBLISHED } }),
     thanks: page("thanks"),
   };

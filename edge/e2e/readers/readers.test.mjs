@@ -13,7 +13,7 @@ import { Reader } from "./reader.mjs";
 import { SmallBrowser } from "./small-browser.mjs";
 import { DAY, EVENINGS, MINUTE, START, Walk } from "./walk.mjs";
 
-const { TIDEMARK_READERS_FIRST = 1, TIDEMARK_READERS_SEEDS = 20, TIDEMARK_READERS_CHROMIUM = 2, CHROMIUM = "/usr/bin/chromium" } = process.env;
+const { TIDEMARK_READERS_FIRST = 1, TIDEMARK_READERS_SEEDS = 20, TIDEMARK_READERS_CHROMIUM = 1, CHROMIUM = "/usr/bin/chromium" } = process.env;
 const FLAGS = ["--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update"];
 
 const walks = (first, count) => Array.from({ length: Number(count) }, (_, at) => new Walk(Number(first) + at));
@@ -25,7 +25,7 @@ const COUNTED = [
   { site: "storage-one-edge.example", edges: ["first"], hasStorage: true, ...SMALL },
   { site: "storage-two-edges.example", edges: ["first", "second"], hasStorage: true, ...SMALL },
   { site: "storage-restarts.example", edges: ["keyless"], hasStorage: true, ...SMALL },
-  { site: "chromium-restarts.example", edges: ["keyless"], ...REAL, walks: REAL.walks.slice(0, 1) },
+  { site: "chromium-restarts.example", edges: ["keyless"], ...REAL },
   { site: "chromium-storage-two-edges.example", edges: ["first", "second"], hasStorage: true, ...REAL },
 ];
 /** The warning goes by shares, so it gets the same crowd in every run. */
@@ -89,12 +89,17 @@ async function countedSales(site) {
   return seeds;
 }
 
+function differences(expected, counted = {}) {
+  const ids = Object.keys({ ...expected, ...counted }).filter((id) => !isDeepStrictEqual(expected[id], counted[id]));
+  return ids.map((id) => `${id} model   ${JSON.stringify(expected[id])}\n${id} counted ${JSON.stringify(counted[id])}`).join("\n");
+}
+
 for (const { site, walks, hasStorage } of COUNTED.filter(({ walks }) => walks.length > 0)) {
   test(`each sale has the credit of the model at ${site}`, async (context) => {
     const counted = await countedSales(site);
     const wrong = walks.filter((walk) => !isDeepStrictEqual(counted[walk.seed], expectedSales(walk, hasStorage)));
     context.diagnostic(`${walks.length} seeds, ${Object.values(counted).flatMap(Object.keys).length} sales`);
-    const reports = wrong.slice(0, 3).map((walk) => `${walk}\nmodel   ${JSON.stringify(expectedSales(walk, hasStorage))}\ncounted ${JSON.stringify(counted[walk.seed])}`);
+    const reports = wrong.slice(0, 5).map((walk) => `${walk}\n${differences(expectedSales(walk, hasStorage), counted[walk.seed])}`);
     assert.ok(wrong.length === 0, `wrong seeds: ${wrong.map(({ seed }) => seed)}\n${reports.join("\n\n")}`);
   });
 }

@@ -59,7 +59,7 @@ export class SmallBrowser {
   }
 
   load(page, url, referrer, type) {
-    const timing = { type, responseStatus: page.status, loadEventEnd: 200 };
+    const timing = { type, responseStatus: page.hidesStatus ? undefined : page.status, loadEventEnd: 200 };
     // A page that has closed gets no replies.
     const ifOpen = () => (this.#window === window ? undefined : new Promise(() => {}));
     const window = {
