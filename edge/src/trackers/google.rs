@@ -148,7 +148,7 @@ fn add_parameters(
 }
 
 fn kind(name: &str) -> String {
-    match name {
+    match name.trim() {
         "" | "page_view" => "view",
         "user_engagement" => "engage",
         other => other,

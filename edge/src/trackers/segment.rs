@@ -72,7 +72,7 @@ fn event(
     let site = request.site_of("context.page.url", &url)?;
     let campaign = ["name", "source", "medium", "term", "content"];
     let url = with_campaign(url, campaign.map(|name| text_at(&format!("/context/campaign/{name}"))));
-    let name = text_at("/event");
+    let name = text_at("/event").trim().to_owned();
     let kind = match name.as_str() {
         _ if is_view => "view",
         "Order Completed" | "Completed Order" => "purchase",

@@ -186,7 +186,7 @@ const RECORDED: &[(&str, &str, &[&str])] = &[
     ),
     (
         "/mp/collect?measurement_id=G-1&api_secret=x",
-        r#"{"client_id":"11.22","timestamp_micros":"1700000000000000","events":[{"name":"purchase","params":{"page_location":"https://example.com/a","value":5,"currency":"EUR","transaction_id":"t2"}},{"name":"signup","params":{"page_location":"/b","engagement_time_msec":"100"}},{"name":"x"},{"name":"page_view"}]}"#,
+        r#"{"client_id":"11.22","timestamp_micros":"1700000000000000","events":[{"name":"purchase ","params":{"page_location":"https://example.com/a","value":5,"currency":"EUR","transaction_id":"t2"}},{"name":"signup","params":{"page_location":"/b","engagement_time_msec":"100"}},{"name":"x"},{"name":"page_view"}]}"#,
         &[
             "example.com purchase https://example.com/a by=11.22 id=google order t2 time=1700000000000 revenue_cents=500 currency=EUR transaction_id=t2",
             "example.com signup /b by=11.22 time=1700000000000 engaged_ms=100",
@@ -223,7 +223,7 @@ const RECORDED: &[(&str, &str, &[&str])] = &[
     ),
     (
         "/v1/track",
-        r#"{"event":"Order Refunded","userId":"ann","properties":{"order_id":"7","total":-9.9,"currency":"eur"}}"#,
+        r#"{"event":" Order Refunded","userId":"ann","properties":{"order_id":"7","total":-9.9,"currency":"eur"}}"#,
         &["example.com Order Refunded /(no-page) by=ann revenue_cents=990 currency=EUR order_id=7"],
     ),
     // Snowplow
