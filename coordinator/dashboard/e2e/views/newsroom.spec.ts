@@ -201,11 +201,7 @@ test("the 21st author with several stories has visitors and a rate, too", async 
 
 test("the stories of a goal are all saved, sorted and shown, however few conversions they have", async ({ page }) => {
   const site = "archive.example";
-  // Five minutes have a limit on their values.
-  const won = Array.from({ length: 2_002 }, (_, n) => ({
-    ...purchase(site, `/${n}`, "v"),
-    time: Date.now() - (n % 20) * 300_000,
-  }));
+  const won = Array.from({ length: 2_002 }, (_, n) => purchase(site, `/${n}`, "v"));
   await cluster.send([...won, ...won.slice(1), purchase(site, "", "v")]);
   await openPurchases(page, site);
   const card = page.getByTestId("goal-visit_story");

@@ -89,6 +89,32 @@ test("each view asks for all its numbers at once, and no column moves while they
   }
 });
 
+test("a view opens with five requests, and then repeats only that for the goals or notes of colleagues", async ({ page }) => {
+  const calls: string[] = [];
+  page.on("request", (request) => calls.push(...(/v1[./][\w/]+/.exec(request.url()) ?? [])));
+  await page.clock.install();
+  for (const [view, list] of [
+    ["view=goals&range=today", "v1/goals"],
+    ["view=traffic&range=today", "v1/notes"],
+  ] as const) {
+    await open(page, view);
+    const polled = page.waitForResponse(new RegExp(list));
+    await page.clock.fastForward(12_000);
+    await polled;
+    await page.goto("about:blank");
+    expect(new Set(calls.splice(0, 5)).size, view).toBe(5);
+    expect(new Set(calls.splice(0)), view).toEqual(new Set([list]));
+  }
+});
+
+test("the axis of a chart with a single step shows that step", async ({ page }) => {
+  const labels: string[] = [];
+  page.on("console", (message) => labels.push(message.text()));
+  await page.addInitScript("CanvasRenderingContext2D.prototype.fillText = (text) => console.log(text)");
+  await page.goto(cluster.url(`/?site=${SITE}&view=traffic&range=${localDate()}T10:00..${localDate()}T10:05`));
+  await expect.poll(() => labels).toContain("10:05");
+});
+
 test("the manual has the request behind each main view", async ({ page }) => {
   const manual = readFileSync(MANUAL, "utf8");
   const views = [...manual.matchAll(/`\?(view=.*?)`.*?```json\n(.*?)\n```/gs)];
