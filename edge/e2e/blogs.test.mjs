@@ -53,6 +53,8 @@ const PAGES = [
   ["a list of teasers", `<h1>Travel</h1>${teaser(12)}${teaser(11)}`, NO_STORY],
   ["a list of one teaser", `<h1>Travel</h1>${teaser(12)}`, NO_STORY],
   ["a list within one article", `<article><h1>Archive</h1><li>${time(12)}<li>${time(11)}</article>`, NO_STORY],
+  ["a post of an old theme", `<h1>Ferry line opens</h1>${time(12)}${link("category", "Local")}${link("tag", "ferry")}`, { ...DATED, section: "Local", tag: "ferry" }],
+  ["a category of an old theme", `<h1>Category: Local</h1>${time(12)}${link("category", "Local")}`, NO_STORY],
   ["the time of an order", `<main><h1>Thanks</h1>${time(12)}</main>`, NO_STORY],
   ["a post with older Yoast", YOAST, DATED],
   ["a checkout with Yoast", `${YOAST}<body class="page page-id-7">${post(time(12) + link("author", "admin"))}`, NO_STORY],
@@ -73,6 +75,7 @@ const PAGES = [
   ["a site as the author", meta("og:site_name", "Harbour News") + meta("author", "Harbour News") + post(link("author", "Ann")), { author: "Ann" }],
   ["a designer as the author", meta("author", "Di Fox") + post(link("author", "Ann Lee")), { author: "Ann Lee" }],
   ["a link to one of two authors", meta("author", "Ann Lee, Bo Chen") + post(link("author", "Ann Lee")), { author: "Ann Lee+Bo Chen" }],
+  ["a link that mentions the author", post(link("author", "Ann Lee") + link("author", "Follow Ann Lee")), { author: "Ann Lee" }],
   ["a link to all posts", post(link("author", "View all posts by Ann Lee")), { author: "Ann Lee" }],
   ["a byline with a time", post('<p class="byline">Ann Lee, Bo Chen y Cy Diaz <time>12.03.2024 10:15</time></p>'), { author: "Ann Lee+Bo Chen+Cy Diaz" }],
   [

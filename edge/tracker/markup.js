@@ -11,7 +11,7 @@ const PREFIX = /(^|")(schema:|https?:..schema.org.)\b/g;
 /** Plain elements, for themes without other markup. */
 const ELEMENTS = {
   time: "time[pubdate],abbr.published,.single time.published",
-  date: "time,.published,.date,[class*=-date]",
+  date: "time,.published,.date,.date-header,[class*=-date]",
   author: ".author .fn,[rel~=author],[itemprop~=author],[itemprop~=author]>[itemprop~=name]",
   byline: ".author,.byline,[class*=-author]",
   section: "[rel~=category],.taxonomy-category a",

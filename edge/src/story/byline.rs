@@ -2,7 +2,7 @@
 //!
 //! Does not own: the normal form of a plain byline (`names::authors`), on which filters for stored values rely.
 
-use tidemark_model::data::list::is_full_name;
+use tidemark_model::data::list::{MAX_GROUPED_ITEMS, is_full_name};
 use tidemark_model::data::story::date::Publication;
 use tidemark_model::data::story::names;
 use tidemark_model::data::story::text::folded;
@@ -40,6 +40,14 @@ pub(super) fn authors(byline: &str) -> Vec<String> {
             authors.push(text);
         }
     }
+    authors
+}
+
+/// Removes the links that only repeat a full name, like `Follow Ann Lee`.
+pub(super) fn without_mentions(mut authors: Vec<String>) -> Vec<String> {
+    let people: Vec<String> =
+        authors.iter().take(MAX_GROUPED_ITEMS).filter(|name| is_full_name(name)).cloned().collect();
+    authors.retain(|text| !people.iter().any(|name| text != name && text.ends_with(name.as_str())));
     authors
 }
 
@@ -91,7 +99,10 @@ fn without_ending(byline: &str) -> &str {
         names = names.trim_end_matches(|letter: char| MARKS.contains(&letter) || " (→»".contains(letter));
         let (start, last) = names.rsplit_once(' ').unwrap_or(("", names));
         // `Ann Le` and `Joe Friday` are names.
-        let is_surname = last.starts_with(char::is_uppercase) && !start.is_empty() && !start.contains(' ');
+        let is_surname = last.starts_with(char::is_uppercase)
+            && !last.ends_with(':')
+            && !start.is_empty()
+            && !start.contains(' ');
         let may_go = if before_time.is_some() { !is_surname } else { matches!(last, "ansehen" | "anzeigen") };
         if !may_go || !is_among(FILLERS, &folded(last)) {
             return names;
@@ -157,6 +168,7 @@ mod tests {
             assert_eq!(authors(byline), ["Ann Lee"], "{byline}");
         }
         assert_eq!(authors("Ann May 12 March 2024"), ["Ann May"]);
+        assert_eq!(authors("Reuters Updated: March 12, 2024"), ["Reuters"]);
         assert_eq!(authors("Ann Le 12.03.2024"), ["Ann Le"]);
     }
 

@@ -9,6 +9,7 @@ use super::{Story, byline};
 use Source::{Articles, Meta, Others};
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use tidemark_model::data::list::{ListDimension, MAX_GROUPED_ITEMS, SEPARATOR, is_full_name};
 use tidemark_model::data::story::date::Publication;
 use tidemark_model::data::story::headline::{SiteNames, as_heading, as_last_heading, is_home, path};
@@ -202,8 +203,22 @@ impl<'a> OwnMarkup<'a> {
             return Vec::new();
         }
         let texts = self.markup.texts(&format!("html:{name}"));
-        let takes_loose = takes_loose || self.markup.has("html:kind", "post");
+        let takes_loose = takes_loose
+            || self.markup.has("html:kind", "post")
+            || self.has_links_of_one_post("loose:section");
         if texts.is_empty() && takes_loose { self.markup.texts(&format!("loose:{name}")) } else { texts }
+    }
+
+    /// Returns true for links to categories or tags below a headline. A list repeats them, or has one of them as its heading.
+    fn has_links_of_one_post(&self, name: &str) -> bool {
+        let Some(heading) =
+            self.markup.contents("html:heading").chain(self.markup.contents("loose:heading")).next()
+        else {
+            return false;
+        };
+        let topic = folded(heading.rsplit(':').next().unwrap_or(heading));
+        let mut seen = BTreeSet::from([topic]);
+        self.markup.contents(name).all(|link| seen.insert(folded(link))) && seen.len() > 1
     }
 
     fn authors(&self, site_names: &SiteNames<'_>, is_story: bool) -> Vec<String> {
@@ -217,8 +232,10 @@ impl<'a> OwnMarkup<'a> {
             self.candidates(sources).map(|bylines| read(bylines, byline::authors)).collect::<Vec<_>>()
         });
         // A list of teasers has several bylines.
-        let takes_loose = is_story || self.markup.contents("loose:author").count() == 1;
-        let visible = read(self.plain("author", takes_loose), byline::visible_authors);
+        let takes_loose = is_story
+            || self.markup.contents("loose:author").filter(|text| !text.trim().is_empty()).count() == 1;
+        let visible =
+            byline::without_mentions(read(self.plain("author", takes_loose), byline::visible_authors));
         let of_page = of_page.concat();
         if !has_full_name(&visible) || have_common_name(&of_page, &visible) {
             lists.push(of_page);
@@ -256,7 +273,7 @@ impl<'a> OwnMarkup<'a> {
         if let Some(given) = self.markup.attribute("data-tags") {
             return names::tags(given);
         }
-        let links = self.plain("tag", is_story);
+        let links = self.plain("tag", is_story || self.has_links_of_one_post("loose:tag"));
         let mut lists: Vec<Vec<String>> = self.candidates(TAG).map(names::tags).collect();
         lists.extend(["news_keywords", "sailthru.tags"].map(|name| self.keywords(name, site_names)));
         lists.push(
@@ -331,7 +348,12 @@ impl<'a> OwnMarkup<'a> {
         let title = self.candidates(TITLE).flatten().find(|title| !site_names.contains(title));
         let title = title.or_else(|| self.candidates(TITLE).flatten().next()).unwrap_or_default();
         let headline = site_names.remove_from(&title);
-        self.repeated_heading(headline, site_names).unwrap_or(headline).to_owned()
+        let signed =
+            headline.rsplit_once(" | ").filter(|(_, name)| !self.is_home && site_names.resembles(name));
+        self.repeated_heading(headline, site_names)
+            .or(signed.map(|(start, _)| start))
+            .unwrap_or(headline)
+            .to_owned()
     }
 
     /// Returns the part of a title that the page shows as its heading.

@@ -46,6 +46,7 @@ fn a_headline_loses_the_name_of_its_site_and_nothing_else() {
         ("Ferry line opens - Harbour News", "Ferry line opens"),
         ("Ferry line opens | The Harbour News | All that floats", "Ferry line opens"),
         ("Harbour News: Ferry line opens", "Ferry line opens"),
+        ("Ferry line opens | Harbour Gazette", "Ferry line opens"),
         ("Ferry line opens || Harbour News", "Ferry line opens"),
         ("HARBOUR NEWS :: Ferry line opens", "Ferry line opens"),
         ("Ferry line opens｜harbour.example", "Ferry line opens"),

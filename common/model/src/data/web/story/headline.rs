@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 /// Marks between a headline and the name of its site. They need spaces around them.
-const SPACED_MARKS: [char; 13] = ['-', '–', '—', '‒', '·', '•', '»', '«', '›', ':', '/', '~', '>'];
+const SPACED_MARKS: [char; 14] = ['-', '–', '—', '‒', '·', '•', '»', '«', '›', '‹', ':', '/', '~', '>'];
 const BARS: [char; 2] = ['|', '｜'];
 /// Limit for the marks of a title that are looked at, and for the names of a site.
 const MAX_CANDIDATES: usize = 16;
