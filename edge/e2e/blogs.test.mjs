@@ -47,6 +47,7 @@ const TITLED = { title: "Ferry line opens" };
 /** Name, markup, and the expected dimensions. */
 const PAGES = [
   ["a plain time", post(time(12)), DATED],
+  ["a post with empty JSON-LD", `${linked({ "@type": "Article" })}<body class="single">${post(time(12))}`, DATED],
   ["a time and its update", post(time(12) + time(14)), DATED],
   ["a time among those of comments and teasers", time(20) + post(`<div id="comments">${time(13)}</div>${time(12)}`) + teaser(11), { ...NO_STORY, ...DATED }],
   ["a heading above its article", `<h1>Ferry line opens</h1><article>${time(12)}</article>${teaser(11)}`, DATED],

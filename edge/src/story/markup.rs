@@ -313,13 +313,13 @@ impl<'a> OwnMarkup<'a> {
 
     /// Returns the time of publication among elements that do not say what their time is.
     fn plain_time(&self, is_article: bool) -> Option<Publication> {
-        if self.articles.is_empty() && self.markup.linked.has_articles() {
+        let is_post = self.markup.has("html:kind", "post") || !self.articles.is_empty();
+        if !is_post && self.markup.linked.has_articles() {
             return None;
         }
         let texts = self.plain("date", is_article);
         let times: Vec<_> =
             texts.iter().filter_map(|text| Publication::parse(text)).map(Publication::time).collect();
-        let is_post = self.markup.has("html:kind", "post") || !self.articles.is_empty();
         // An update follows the publication, but a list begins with its latest story.
         let is_of_one_story = times.len() <= 2 && times.is_sorted();
         Publication::first(texts.into_iter()).filter(|_| is_post || is_of_one_story)
