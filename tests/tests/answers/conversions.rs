@@ -112,10 +112,10 @@ fn make_actions(dice: &mut Dice, mut time_ms: i64) -> Vec<Action> {
 /// Marks the views that start a visit by their campaign.
 fn mark_campaigns(actions: &mut [Action]) {
     for at in 0..actions.len() {
-        let Action { kind, source, campaign, .. } = actions[at];
+        let Action { kind, campaign, .. } = actions[at];
         if kind == "view" && !campaign.is_empty() {
             let first = views_in_visit(&actions[..=at])[0];
-            let is_new = campaign != first.campaign || !["", first.source].contains(&source);
+            let is_new = campaign != first.campaign;
             actions[at].is_new_campaign = is_new;
         }
     }
