@@ -277,7 +277,7 @@ test("the picker suggests a pattern for the confirmations of a shop", async ({ p
   await open(page, "view=goals", site);
   await page.getByRole("radio", { name: "/checkout/order-received/* 2 views of 2 pages" }).check();
   await page.getByRole("button", { name: "Save goal" }).click();
-  await expect(page.getByRole("button", { name: /^Order.received$/, pressed: true })).toBeVisible();
+  await expect(page.getByRole("heading", { name: "Order received" })).toBeVisible();
   await expect(page.getByTestId("total-conversions")).toHaveText("2");
   await expect(rows(page, "country")).toHaveText([/Germany2/]);
   await open(page, "view=traffic&where.country=DE", site);
