@@ -109,6 +109,8 @@ export class Walk {
       case "sign up":
         return this.#add("signUp", { sale: this.#newSale() });
       case "pause":
+        // Timers fire only at steps. This one is for the retries that are due early in the pause.
+        this.#at += MINUTE;
         this.#add("wait", { fault: undefined });
         this.#at += this.#pick([25, 35]) * MINUTE;
         return this.#show("click", this.#otherPage());
