@@ -1,4 +1,4 @@
-//! What a posted event tells about its visit.
+//! The way from a posted event to its visit.
 //!
 //! Owns: the choice among the ways to a visit, and the link of a page.
 //! Does not own: placing the event (`visits`).

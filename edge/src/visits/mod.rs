@@ -50,7 +50,7 @@ pub(crate) enum VisitOf {
     Device(DeviceVisit),
 }
 
-/// What a post tells about visits.
+/// Facts of a post about visits.
 pub(crate) struct ToldVisits {
     pub(crate) by_event: Vec<VisitOf>,
     pub(crate) trail: Option<Trail>,

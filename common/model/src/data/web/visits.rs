@@ -27,7 +27,6 @@ use crate::data::frames::dictionary::mix;
 use bytes::Bytes;
 pub use carried::{CarriedVisit, LONGEST_STAY_MS, Session};
 pub use device::{DevicePlace, DeviceTrail};
-use mark::KeptView;
 pub use pack::{Packer, Unpacker};
 pub use page::{Link, LinkPlace, Page};
 use reader::Reader;
@@ -204,8 +203,7 @@ impl VisitTracker {
     /// Makes the visit of a device that of its address and browser, unless these have a later page.
     fn share_with_address(&mut self, device: u64, event: &v1::Event, post: &mut PlacedPost) {
         let (Some(key), Some(told)) = (visitor_key(event), self.readers.get(&device)) else { return };
-        let mut told = told.clone();
-        told.last_view = KeptView::default();
+        let told = told.clone();
         let change = self.change(key, post.now_ms, |reader| reader.adopt(told));
         post.changes.extend(change);
     }
