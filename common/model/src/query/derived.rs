@@ -353,8 +353,12 @@ mod tests {
 
     #[test]
     fn a_list_of_measures_past_the_limit_is_not_read() {
-        assert!(DerivedQuery::of(&query(&["exits"; MAX_PARTS + 6]), &Schema::default()).is_some());
-        assert!(DerivedQuery::of(&query(&["exits"; MAX_PARTS + 7]), &Schema::default()).is_none());
+        assert!(
+            DerivedQuery::of(&query(&["exits"; MAX_PARTS + DERIVED.len()]), &Schema::default()).is_some()
+        );
+        assert!(
+            DerivedQuery::of(&query(&["exits"; MAX_PARTS + DERIVED.len() + 1]), &Schema::default()).is_none()
+        );
     }
 
     #[test]
