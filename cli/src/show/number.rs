@@ -120,7 +120,7 @@ pub(crate) fn change(now: f64, then: f64) -> String {
     if then == 0.0 {
         return "new".to_owned();
     }
-    let percent = (now - then) / then * 100.0;
+    let percent = (now - then) / then.abs() * 100.0;
     if percent.abs() < 999.95 {
         format!("{percent:+.1}%")
     } else {
@@ -243,5 +243,10 @@ mod tests {
         ] {
             assert_eq!(age(ms), text);
         }
+    }
+
+    #[test]
+    fn a_rise_from_a_negative_revenue_is_a_rise() {
+        assert_eq!(change(990.0, -990.0), "+200.0%");
     }
 }

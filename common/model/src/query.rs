@@ -301,7 +301,7 @@ impl Predicate {
         match field.list() {
             Some(list) => Self::List(list, Box::new(self)).with_forms(field),
             None if *field == Field::Site => self.with_site_names(),
-            None => self.with_forms(field),
+            None => self.with_link_spellings(field).with_forms(field),
         }
     }
 

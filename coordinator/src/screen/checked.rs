@@ -17,7 +17,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_model::query::SiteSelection;
-use tidemark_model::query::stories::codes::has_odd_codes;
+use tidemark_model::query::stories::codes::{has_odd_codes, longer_list};
 use tidemark_model::usual::USUAL;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -51,9 +51,10 @@ impl ScreenService {
         let parsed = self.queries.parse(&wire)?;
         self.queries.authorize(&parsed, caller)?;
         let is_plain = stand_in(&wire, self.queries.schema())?.is_none();
+        let may_hide_codes = earlier.is_some() && longer_list(&wire).is_some();
         Ok(CheckedQuery {
             is_long: has_long_range(&parsed),
-            is_direct: is_plain && references.is_empty(),
+            is_direct: is_plain && references.is_empty() && !may_hide_codes,
             is_in_screen: earlier.is_some(),
             link_scope: LinkScope::for_caller(caller),
             site: parsed.site,

@@ -8,7 +8,7 @@ use crate::query::{AnswerError, Merged};
 use futures::future::{BoxFuture, try_join_all};
 use std::sync::Arc;
 use tidemark_model::query::Query;
-use tidemark_model::query::stories::codes::has_odd_codes;
+use tidemark_model::query::stories::codes::{cut_list, has_odd_codes, longer_list};
 use tidemark_model::query::stories::fields::stand_in;
 use tidemark_model::query::stories::fields::{KnownPages, WantedPages};
 use tidemark_model::query::stories::labels::Labels;
@@ -46,8 +46,12 @@ pub(super) fn answer<'a>(
 
 /// Answers a plain query, with one row for all spellings of a code.
 async fn ask_plain(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
-    let answer = asker.ask(query).await?;
+    let longer = longer_list(query);
+    let mut answer = asker.ask(longer.as_ref().unwrap_or(query)).await?;
     if !has_odd_codes(query, &answer) {
+        if longer.is_some() {
+            cut_list(query, &mut answer);
+        }
         return Ok(answer);
     }
     let plan = Regrouping::plan(query, query, asker.parse(query)?, asker.schema());

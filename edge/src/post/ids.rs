@@ -12,6 +12,13 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 /// Texts that templates and scripts write for a missing id. They would make one order of all.
 const PLACEHOLDERS: [&str; 9] =
     ["", "0", "undefined", "null", "none", "nan", "false", "(not set)", "[object Object]"];
+/// Parts of kinds whose id names a product, even if they have its price.
+const CARTS: [&str; 3] = ["cart", "basket", "wishlist"];
+/// Parts of kinds whose id names a product or some content, unless they have a revenue.
+const INTERACTIONS: [&str; 11] =
+    ["item", "product", "view", "click", "share", "like", "play", "video", "download", "search", "scroll"];
+/// Parts of kinds whose id names an order, whatever else the kind has.
+const ORDERS: [&str; 3] = ["purchase", "order", "refund"];
 /// Ids that a site and kind can get at once. After that, they get one a second.
 const BURST_IDS: u32 = 600;
 const MAX_BUDGETS: usize = 100_000;
@@ -33,6 +40,16 @@ impl PostedEvent<'_> {
         (self.may_convert() && !PLACEHOLDERS.iter().any(|text| id.eq_ignore_ascii_case(text))).then_some(id)
     }
 
+    /// Returns true if the id names a thing, which the events of many readers share.
+    fn has_id_of_thing(&self) -> bool {
+        if self.id.is_empty() {
+            return false;
+        }
+        let kind = self.kind.to_ascii_lowercase();
+        let has = |parts: &[&str]| parts.iter().any(|part| kind.contains(*part));
+        !has(&ORDERS) && (has(&CARTS) || (has(&INTERACTIONS) && !self.values.contains_key("revenue_cents")))
+    }
+
     fn may_convert(&self) -> bool {
         !self.is_view() && !matches!(self.kind.trim(), "engage" | "link_click")
     }
@@ -48,8 +65,11 @@ impl Default for ConversionIds {
 }
 
 impl ConversionIds {
-    /// Gives each conversion without an id one that a retry of the post has as well.
+    /// Removes the ids of things. Gives each conversion without an id one that a retry of the post has as well.
     pub(crate) fn assign(&self, post: &mut Post<'_>, now: EventTime) {
+        for event in post.events.iter_mut().flatten().filter(|event| event.has_id_of_thing()) {
+            event.id.clear();
+        }
         let Some(post_id) = post.id.as_deref() else { return };
         for (at, event) in post.events.iter_mut().flatten().enumerate() {
             if !event.may_convert() || event.order_id().is_some() {
@@ -94,5 +114,21 @@ mod tests {
         let ids = ids("p", &(frequent + r#"{"kind":"signup"}"#));
         assert!(ids.last().unwrap().contains(&format!(" {} ", BURST_IDS + 1)));
         assert_eq!(BTreeSet::from_iter(ids).len(), BURST_IDS as usize + 1);
+    }
+
+    #[test]
+    fn the_id_of_a_product_does_not_make_an_order() {
+        let price = r#""revenue_cents":990"#;
+        for (kind, values, orders) in [
+            ("add_to_cart", "", 0),
+            ("AddToCart", price, 0),
+            ("video_play", "", 0),
+            ("video_rental", price, 1),
+            ("product_purchase", "", 1),
+            ("signup", "", 1),
+        ] {
+            let event = format!(r#"{{"kind":"{kind}","id":"7","values":{{{values}}}}}"#);
+            assert_eq!(ids("", &event).len(), orders, "{kind}");
+        }
     }
 }

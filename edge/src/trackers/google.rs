@@ -15,16 +15,27 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use tidemark_model::data::refund::is_refund;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Parameters that have a place of their own in an event.
 const NO_PROPERTIES: [&str; 5] =
     ["page_location", "page_referrer", "page_title", "engagement_time_msec", "debug_mode"];
 
 pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String> {
-    match request.path {
-        "/mp/collect" => parse_protocol(request),
-        _ => parse_tag(request),
+    let mut events = match request.path {
+        "/mp/collect" => parse_protocol(request)?,
+        _ => parse_tag(request)?,
+    };
+    // Equal refunds in one request are not retries of each other.
+    let mut refunds: BTreeMap<String, u32> = BTreeMap::new();
+    for TrackedEvent { event, .. } in events.iter_mut().flatten() {
+        if !event.id.is_empty() && is_refund(&event.kind) {
+            let count = refunds.entry(event.id.clone()).or_default();
+            *count += 1;
+            event.id = format!("{} {count}", event.id);
+        }
     }
+    Ok(events)
 }
 
 /// Reads a request of `gtag`. The query has what all events share, and the body a line for each event. A single event may be in the query.
@@ -142,7 +153,10 @@ fn add_parameters(
     let order = parameter(&parameters, "transaction_id").filter(|id| !id.is_empty())?;
     if is_refund(&event.kind) {
         // The partial refunds of an order all have its id.
-        event.id = format!("{order} {}", event.values.get("revenue_cents")?);
+        let part = parameter(&parameters, "refund_id").filter(|id| !id.is_empty()).unwrap_or_else(|| {
+            format!("{} {}", event.time_ms.unwrap_or(0), parameter(&parameters, "items").unwrap_or_default())
+        });
+        event.id = format!("{order} {} {:x}", event.values.get("revenue_cents")?, xxh3_64(part.as_bytes()));
     }
     if is_purchase { set_order(event, "google", order) } else { None }
 }

@@ -166,6 +166,13 @@ async fn the_source_of_a_link_has_one_spelling_under_all_its_names() {
         json!(rig.rows(7, &["views"], &["source", "campaign"]).await),
         json!([["letter", "", 5], ["newsletter", "spring sale", 2]])
     );
+    assert_eq!(ask(&rig, "filter=campaign=Spring%20Sale&filter=source=Newsletter").await, json!([[2]]));
+    let direct = json!({"site": SITE, "url": "/direct?utm_source=Letter&utm_campaign=Spring"});
+    http(&rig).post("/v1/events", direct.to_string()).await;
+    assert_eq!(
+        ask(&rig, "filter=url=/direct&groupBy=source,campaign").await,
+        json!([["Letter", "Spring", 1]])
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -180,6 +187,23 @@ async fn odd_codes_and_times_are_stored_as_sent_and_not_taken_at_face_value() {
         json!([["de", "12.03.2024", 1]])
     );
     let query = json!({"site": SITE, "measures": ["views", "visitors"], "groupBy": ["country"]});
-    let (_, screen) = http(&rig).post("/v1/screen", json!({"queries": [query]}).to_string()).await;
+    let short = json!({"site": SITE, "groupBy": ["country"], "limit": 1});
+    let (_, screen) = http(&rig).post("/v1/screen", json!({"queries": [query, short]}).to_string()).await;
     assert_eq!(screen["answers"][0]["rows"], json!([["DE", 3, 1]]));
+    assert_eq!(screen["answers"][1]["rows"], json!([["DE", 3]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn equal_refunds_of_google_count_apart_and_their_retries_do_not() {
+    let rig = start().await;
+    let plain = json!({"name": "refund", "params": {"transaction_id": "7", "value": 1}});
+    let mut refunds = vec![plain; 4];
+    refunds[1]["timestamp_micros"] = json!(NOW.as_unix_ms() * 1_000);
+    refunds[2]["params"]["items"] = json!([{"item_id": "cup"}]);
+    refunds[3]["params"]["refund_id"] = json!("88");
+    for refund in refunds.iter().chain(&refunds) {
+        send(&rig, "/mp/collect", json!({"client_id": "1.2", "events": [refund, refund]})).await;
+    }
+    until_delivered(&rig, 16).await;
+    assert_eq!(ask(&rig, "measures=revenue_cents").await, json!([[-800.0]]));
 }

@@ -201,11 +201,15 @@ fn trend_style(title: &str, text: &str) -> Style {
     }
 }
 
-fn sparkline(values: &[u64]) -> String {
-    let most = values.iter().copied().max().unwrap_or(0).max(1);
-    let bar = |&number: &u64| match number {
+fn sparkline(values: &[i128]) -> String {
+    let most = values.iter().copied().max().unwrap_or(0).max(1).unsigned_abs();
+    let bar = |&number: &i128| match number {
+        ..0 => '-',
         0 => ' ',
-        number => BARS[((number * (BARS.len() as u64 - 1)).div_ceil(most) as usize).min(BARS.len() - 1)],
+        number => {
+            BARS[((number.unsigned_abs() * (BARS.len() as u128 - 1)).div_ceil(most) as usize)
+                .min(BARS.len() - 1)]
+        }
     };
     values[values.len().saturating_sub(TREND.into())..].iter().map(bar).collect()
 }
@@ -214,10 +218,13 @@ fn draw_chart(frame: &mut Frame<'_>, area: Rect, model: &WatchModel) {
     let Some(trend) = model.trends.values().next() else { return };
     // Each step gets several columns, so that an hour fills the screen.
     let wide = (usize::from(area.width.saturating_sub(2)) / trend.len().max(1)).max(1);
-    let columns: Vec<u64> = trend.iter().flat_map(|&number| std::iter::repeat_n(number, wide)).collect();
+    let columns: Vec<Option<u64>> =
+        trend.iter().flat_map(|&number| std::iter::repeat_n(u64::try_from(number).ok(), wide)).collect();
     let block =
         Block::bordered().title(" last hour in steps of five minutes; the last step is still running ").dim();
-    frame.render_widget(Sparkline::default().block(block).data(&columns).style(Style::new().cyan()), area);
+    // A negative step has no bar.
+    let chart = Sparkline::default().block(block).data(columns).absent_value_symbol("-");
+    frame.render_widget(chart.style(Style::new().cyan()), area);
 }
 
 fn facts_line(model: &WatchModel) -> Line<'static> {
@@ -396,5 +403,17 @@ mod tests {
         for (width, height) in [(1, 1), (10, 3), (20, 5), (400, 100)] {
             screen(&model, width, height);
         }
+    }
+
+    #[test]
+    fn a_negative_step_does_not_look_like_an_empty_one() {
+        let mut model = model(true);
+        let cells = [Kind::Text("10:00".into()), Kind::Text("/".into()), Kind::Number(-990.0)];
+        let values = cells.map(|kind| v1::Value { kind: Some(kind) }).to_vec();
+        model.set_trends(&v1::Answer { rows: vec![v1::Row { values }], ..v1::Answer::default() });
+        assert_eq!(sparkline(&model.trends["/"]), "-");
+        model.query.group_by.clear();
+        model.answer = None;
+        assert!(screen(&model, 80, 20).contains("-----"));
     }
 }

@@ -55,7 +55,7 @@ pub(super) struct WatchModel {
     pub(super) connection: Connection,
     pub(super) answer: Option<v1::Answer>,
     /// Numbers of the last hour, by row of the answer.
-    pub(super) trends: BTreeMap<String, Vec<u64>>,
+    pub(super) trends: BTreeMap<String, Vec<i128>>,
     pub(super) selected: usize,
     /// Row that the user selected. The selection follows it.
     followed_row: Option<String>,
@@ -187,7 +187,7 @@ impl WatchModel {
     }
 
     pub(super) fn set_trends(&mut self, answer: &v1::Answer) {
-        let mut trends: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
+        let mut trends: BTreeMap<String, BTreeMap<String, i128>> = BTreeMap::new();
         let mut times = BTreeSet::new();
         for row in &answer.rows {
             let texts = texts(row);
@@ -196,7 +196,7 @@ impl WatchModel {
             times.insert((*time).to_owned());
             trends.entry(group.join("\u{1f}")).or_default().insert((*time).to_owned(), number);
         }
-        let series = |by_time: BTreeMap<String, u64>| -> Vec<u64> {
+        let series = |by_time: BTreeMap<String, i128>| -> Vec<i128> {
             times.iter().map(|time| by_time.get(time).copied().unwrap_or(0)).collect()
         };
         self.trends = trends.into_iter().map(|(row, by_time)| (row, series(by_time))).collect();
@@ -365,10 +365,10 @@ fn texts(row: &v1::Row) -> Vec<&str> {
         .collect()
 }
 
-fn number(value: &v1::Value) -> u64 {
+fn number(value: &v1::Value) -> i128 {
     match &value.kind {
-        Some(Kind::Integer(integer)) => *integer,
-        Some(Kind::Number(number)) => *number as u64,
+        Some(Kind::Integer(integer)) => i128::from(*integer),
+        Some(Kind::Number(number)) => *number as i128,
         Some(Kind::Text(_)) | None => 0,
     }
 }

@@ -1,4 +1,4 @@
-//! Filters on the dimensions of a story, whose values have two forms.
+//! Filters on the dimensions of a story or a link, whose values have two forms.
 //!
 //! Owns: matching a value as it was sent (`By Ann Lee`) with its normal form (`Ann Lee`), in both directions.
 //! Does not own: the normal forms (`data::story`), groups, which show values as they are stored.
@@ -11,10 +11,14 @@ use crate::data::events::list::{self, ListDimension, SEPARATOR};
 use crate::data::frames::cardinality::OTHER;
 use crate::data::frames::dictionary::hash_text;
 use crate::data::schema::MORE_PREFIX;
+use crate::data::web::enrich::link_spelling;
 use crate::data::web::story::date::Publication;
 use crate::data::web::story::headline::{self, SiteNames};
 use crate::data::web::story::{names, text};
 use std::collections::BTreeSet;
+
+/// Longest list that gains the spellings of links. Nodes count these among the limited values of a query.
+const MAX_RESPELLED: usize = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum StoryField {
@@ -96,6 +100,20 @@ impl Predicate {
 
     pub(super) fn forms(&self) -> Option<&FormsPredicate> {
         if let Self::Url(spellings) = self { spellings.forms.as_ref() } else { None }
+    }
+
+    /// Adds `spring` to a list with the campaign or source `Spring`, which is how edges up to 0.4.0 stored the same link.
+    pub(super) fn with_link_spellings(mut self, field: &Field) -> Self {
+        if let Self::In(values) | Self::NotIn(values) = &mut self
+            && values.len() <= MAX_RESPELLED
+        {
+            let name = field.name();
+            let name = name.strip_prefix(MORE_PREFIX).unwrap_or(name);
+            let spellings = values.iter().filter_map(|value| link_spelling(name, value));
+            let mut added: BTreeSet<String> = spellings.filter(|value| !value.is_empty()).collect();
+            values.append(&mut added);
+        }
+        self
     }
 
     /// Extends a condition to both forms of values, if the field has them.
@@ -241,5 +259,18 @@ mod tests {
         ] {
             assert!(!finds(dimension, filter, stored), "{filter}");
         }
+    }
+
+    #[test]
+    fn a_filter_on_the_text_of_a_link_finds_its_stored_spelling() {
+        for dimension in ["campaign", "visit_campaign", "source", "more.visit_source"] {
+            assert!(finds(dimension, "Spring", "Spring") && finds(dimension, "Spring", "spring"));
+            assert!(!finds(dimension, "spring", "Spring") && !finds(dimension, " ", ""));
+        }
+        for count in [MAX_RESPELLED, MAX_RESPELLED + 1] {
+            let list = Predicate::In((0..count).map(|at| format!("C{at}")).collect());
+            assert_eq!(passes("campaign", list, "c0"), count == MAX_RESPELLED);
+        }
+        assert!(!finds("source", "Google", "google") && !finds("plan", "Spring", "spring"));
     }
 }

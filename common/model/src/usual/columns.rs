@@ -115,7 +115,9 @@ pub(super) fn text_cell(text: Option<&str>) -> v1::Value {
 }
 
 pub(super) fn integer_cell(number: Option<f64>) -> v1::Value {
-    v1::Value { kind: number.map(|number| Kind::Integer(number.round() as u64)) }
+    // Refunds can exceed the sales, and integers have no sign on the wire.
+    let kind = |whole: f64| if whole < 0.0 { Kind::Number(whole) } else { Kind::Integer(whole as u64) };
+    v1::Value { kind: number.map(f64::round).map(kind) }
 }
 
 impl JudgedMeasure {

@@ -141,7 +141,7 @@ impl Chance {
     /// Maps a number to a scale on which its standard deviation is 1 everywhere: a square root for few events, a logarithm for many.
     fn stabilize(&self, value: f64) -> f64 {
         let drift = self.tolerance.drift;
-        2.0 / drift * (drift * (value / self.unit).sqrt()).asinh()
+        2.0 / drift * (drift * (value.max(0.0) / self.unit).sqrt()).asinh()
     }
 
     fn restore(&self, stabilized: f64) -> f64 {
@@ -210,6 +210,10 @@ pub(super) fn against_weeks(
     }
     let chance = Chance { unit: unit.max(f64::EPSILON), tolerance };
     let mut range = chance.range(usual.value, chance.excess(weeks, usual.value) * median_spread(samples));
+    if range.low <= 0.0 {
+        // The scale of chance ends at 0, but refunds can exceed the sales.
+        range.low = weeks.iter().map(|week| week.value).fold(range.low, f64::min);
+    }
     if scale.is_total() {
         range = range.rounded();
     } else if scale == Scale::Fraction {

@@ -1,6 +1,7 @@
 // Numbers, rows and addresses as the views show them, without a browser.
 
 import { expect, test } from "@playwright/test";
+import { trend } from "../../src/answers/answer";
 import type { Answer, Cell } from "../../src/live";
 import { toSubscriptions } from "../../src/live/request";
 import { sortRows } from "../../src/parts/lists/order";
@@ -177,4 +178,8 @@ test("a source with a refund and no sale has a row", () => {
     ),
   };
   expect(goalRows(answers, "sources", "source").map((row) => formatMoney(row.revenue))).toEqual(["€19.80", "-€9.90"]);
+});
+
+test("a rise from a negative revenue is a rise", () => {
+  expect([trend(990, -990), trend(-990, 990)]).toEqual([2, -2]);
 });

@@ -36,7 +36,7 @@ export function seconds(time: Cell | undefined): number {
 
 /** Returns the relative change, or null if there is no earlier number. */
 export function trend(now: number | null, then: number | null): number | null {
-  return now === null || then === null || then === 0 ? null : now / then - 1;
+  return now === null || then === null || then === 0 ? null : now / Math.abs(then) - Math.sign(then);
 }
 
 /** Returns the rows of each key, in their order. */

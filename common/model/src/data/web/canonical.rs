@@ -332,7 +332,7 @@ mod tests {
         assert_eq!(canonical("/a?q=a%26b%3Dc").url, "/a?q=a%26b%3Dc");
         assert_eq!(
             canonical("/a?x=1&amp;utm_campaign=Spring%2520sale").campaign.as_deref(),
-            Some("spring sale")
+            Some("Spring sale")
         );
     }
 

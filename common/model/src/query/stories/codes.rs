@@ -3,9 +3,12 @@
 //! Owns: the usual spelling of each.
 //! Does not own: merging their rows (`regroup`). Events keep a code as it was sent.
 
-use super::{first_group, text};
+use super::{first_group, order_and_limit, row_limit, text};
 use crate::data::schema::MORE_PREFIX;
 use tidemark_proto::v1;
+
+/// Rows that are searched for unusual spellings: all countries, twice.
+const SEARCHED_ROWS: u32 = 500;
 
 /// Dimension whose values are codes.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +48,19 @@ pub fn has_odd_codes(query: &v1::Query, answer: &v1::Answer) -> bool {
         CodeField::parse(name)
             .is_some_and(|field| answer.rows.iter().any(|row| field.respell(text(row, column)).is_some()))
     })
+}
+
+/// Returns a short list of codes with more rows, because a rare spelling of a listed code may be below its limit.
+pub fn longer_list(query: &v1::Query) -> Option<v1::Query> {
+    let is_list =
+        first_group(query) == 0 && matches!(&query.group_by[..], [name] if CodeField::parse(name).is_some());
+    (is_list && row_limit(query) < SEARCHED_ROWS as usize)
+        .then(|| v1::Query { limit: SEARCHED_ROWS, ..query.clone() })
+}
+
+/// Cuts the answer to a [`longer_list`] to the limit of `query`.
+pub fn cut_list(query: &v1::Query, answer: &mut v1::Answer) {
+    order_and_limit(query, &mut answer.rows, answer.facts.get_or_insert_default());
 }
 
 #[cfg(test)]

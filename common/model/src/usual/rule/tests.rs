@@ -152,3 +152,12 @@ fn chance_marks_few_stories_and_links() {
         assert!(links < DAYS / 50 && equal < DAYS / 50 && unequal < DAYS / 4, "{mean}: {marks:?}");
     }
 }
+
+#[test]
+fn a_revenue_can_usually_be_negative() {
+    let weeks = [-900.0, -1_000.0, -1_100.0, -950.0, -1_050.0].map(|value| Observed { value, events: 500.0 });
+    let judgement = against_weeks(Scale::Amount, Place::InList, Some(weeks[1]), &weeks);
+    assert_eq!(judgement.verdict, Ok(Verdict::Usual));
+    let cell = crate::usual::columns::integer_cell(judgement.range.map(|range| range.median));
+    assert_eq!(cell.kind, Some(tidemark_proto::v1::value::Kind::Number(-1_000.0)));
+}

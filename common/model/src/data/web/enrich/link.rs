@@ -95,20 +95,20 @@ pub struct LinkTags {
 }
 
 impl LinkTags {
-    /// Parses a query string. If a parameter is repeated, the last one counts. An empty parameter counts as absent.
+    /// Parses a query string, and gives its values one spelling. If a parameter is repeated, the last one counts. An empty parameter counts as absent.
     pub fn in_query(query: &[u8]) -> Self {
         let mut tags = Self::default();
         let query = String::from_utf8_lossy(query);
         let query = without_html(&query);
         for parameter in query.split('#').take(1).flat_map(parameters) {
             for (name, value) in url::form_urlencoded::parse(parameter.as_bytes()) {
-                tags.take(&name, &value);
+                tags.take(&name, &one_spelling(&value));
             }
         }
         tags
     }
 
-    /// Reads a parameter. Returns true for analytics parameters, which are not part of a page's URL.
+    /// Reads a parameter as it is written. Returns true for analytics parameters, which are not part of a page's URL.
     pub fn take(&mut self, name: &str, value: &str) -> bool {
         let name: Cow<'_, str> = if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
             Cow::Owned(name.to_ascii_lowercase())
@@ -118,7 +118,7 @@ impl LinkTags {
         let Some(&(_, meaning)) = PARAMETERS.iter().find(|(parameter, _)| *parameter == name) else {
             return PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         };
-        let text = || Some(one_spelling(value)).filter(|value| !value.is_empty());
+        let text = || Some(value.trim().to_owned()).filter(|value| !value.is_empty());
         match meaning {
             Meaning::Source => self.source = text(),
             Meaning::Medium => self.medium = text(),
@@ -128,6 +128,21 @@ impl LinkTags {
             Meaning::Nothing => {}
         }
         true
+    }
+}
+
+/// Returns the value that edges store in a dimension if a link has `written`; `None` if links do not change that dimension's spelling.
+pub(crate) fn link_spelling(dimension: &str, written: &str) -> Option<String> {
+    match dimension {
+        "campaign" | "visit_campaign" => Some(one_spelling(written)),
+        "source" | "visit_source" => {
+            let spelling = one_spelling(written);
+            let tags = LinkTags { source: Some(spelling.clone()), ..LinkTags::default() };
+            // Known sources keep their name.
+            let stored = super::origin(b"", tags, "").source?;
+            (*stored == *spelling.as_bytes()).then_some(spelling)
+        }
+        _ => None,
     }
 }
 
