@@ -370,6 +370,10 @@ fn visitors_who_start_again_within_their_visits_are_a_problem() {
     assert_eq!(findings(two_views_each(1, 1, 0)), NONE);
     let campaigns = two_views_each(9, 9, 0).into_iter().map(|view| view.with("channel", "email"));
     assert_eq!(findings(campaigns.collect()), NONE);
+    let with_source = two_views_each(9, 9, 0).into_iter().map(|view| view.with("visit_source", "Google"));
+    assert_eq!(findings(with_source.collect()), NONE);
+    let starts = two_views_each(4, 4, 0).into_iter().skip(1).step_by(2);
+    assert_eq!(findings(starts.flat_map(|view| [view.clone().ago(30), view]).collect()), NONE);
 }
 
 #[test]

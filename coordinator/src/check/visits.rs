@@ -10,7 +10,7 @@ use super::event::CountedEvent;
 use super::report::{Finding, Severity, counted};
 use std::collections::BTreeMap;
 use tidemark_model::data::schema::PREVIOUS_URL;
-use tidemark_model::data::visits::PAUSE;
+use tidemark_model::data::visits::{PAUSE, VISIT_SOURCE};
 
 /// Two devices may share an address and a browser.
 const MIN_PROVEN: usize = 2;
@@ -25,13 +25,16 @@ pub(super) fn split_visits(events: &[CountedEvent]) -> Option<Finding> {
     let mut suspected = 0;
     let mut proven = 0;
     for view in browser_views(events) {
-        let last_view = last_views.insert(view.row.visitor.as_str(), view.time);
+        let last_view = last_views.insert(view.row.visitor.as_str(), view);
         let follows_link = !view.is_arrival && !view.dimension(PREVIOUS_URL).is_empty();
         visits += usize::from(view.starts_visit);
         links += usize::from(follows_link);
-        if follows_link && view.starts_visit {
+        // After an error page or a consent banner, a visit starts with such a link, but has its source.
+        let lacks_source = view.dimension(VISIT_SOURCE).is_empty();
+        let is_repeated = last_view.is_some_and(|last| last.url() == view.url());
+        if follows_link && view.starts_visit && lacks_source && !is_repeated {
             suspected += 1;
-            proven += usize::from(last_view.is_some_and(|last| view.time.since(last) <= PAUSE));
+            proven += usize::from(last_view.is_some_and(|last| view.time.since(last.time) <= PAUSE));
         }
     }
     // A visit of one page cannot split, and a long one splits only once for each edge.

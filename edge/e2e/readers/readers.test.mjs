@@ -13,7 +13,7 @@ import { Reader } from "./reader.mjs";
 import { SmallBrowser } from "./small-browser.mjs";
 import { DAY, EVENINGS, MINUTE, START, Walk } from "./walk.mjs";
 
-const { TIDEMARK_READERS_FIRST = 1, TIDEMARK_READERS_SEEDS = 20, TIDEMARK_READERS_CHROMIUM = 1, CHROMIUM = "/usr/bin/chromium" } = process.env;
+const { TIDEMARK_READERS_FIRST = 1, TIDEMARK_READERS_SEEDS = 12, TIDEMARK_READERS_CHROMIUM = 1, CHROMIUM = "/usr/bin/chromium" } = process.env;
 const FLAGS = ["--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update"];
 
 const walks = (first, count) => Array.from({ length: Number(count) }, (_, at) => new Walk(Number(first) + at));

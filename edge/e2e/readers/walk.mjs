@@ -41,8 +41,9 @@ export class Walk {
   constructor(seed) {
     this.seed = seed;
     this.#pages = sitePages(seed);
-    this.asksConsent = this.#oneIn(4);
-    this.checkout = this.#pick(["", "checkout."]);
+    // The first seed has both, because it also runs in Chromium.
+    this.asksConsent = seed % 3 === 1;
+    this.checkout = seed % 2 === 1 ? "checkout." : "";
     for (const evening of [this.#pick(EVENINGS.slice(0, 2)), this.#pick(EVENINGS.slice(2))]) {
       this.#at = evening + this.#below(10) * MINUTE;
       this.#arrive();
