@@ -15,7 +15,6 @@ DIFFERENCES = [
     (UP_TO_0_3, "long texts in queries", ['query *"contains": "xxx*: status']),
     (UP_TO_0_3, "`tidemark import`", ["import edited log: *"]),
     (UP_TO_0_3, "commands on the store", ["help segments: --shards.default"]),
-    (UP_TO_0_3, "default schema", ["help *: --dimensions.default"]),
     (
         ALL,
         "default limits of readers",
@@ -72,6 +71,7 @@ DIFFERENCES = [
         "names outside the schema",
         fields("field *more.@ for *: revealed", "plan with query", "product_name with query", "* with query,events"),
     ),
+    ("0.4.0", "read depth, outbound links", ["command verify *: body.values"]),
     ("0.4.0", "screens", ["access POST /v1/screen with a shared link: status"]),
     # The rest restores the behaviour of 0.3.0, whose comparison checks the new values.
     ("0.4.0", "personal names", fields("field *more.@* with query for *: revealed", *PERSONAL)),

@@ -236,6 +236,9 @@ def command_lines(session: Session) -> None:
         for flag, description in zip(parts[1::2], parts[2::2], strict=True):
             # A default with spaces is prose.
             flags[flag] = dict(re.findall(r"\[(env|default):\s+(\S+)\]", description))
+            if flag == "--dimensions" and "default" in flags[flag]:
+                # Further defaults may only follow the released ones.
+                flags[flag]["default"] = {name: position for position, name in enumerate(flags[flag]["default"].split(","))}
         session.record(f"help{command}", flags)
 
 

@@ -146,7 +146,7 @@ fn is_percentile(measure: &str) -> bool {
     split_statistic(measure).1.is_some_and(|statistic| statistic.starts_with('p'))
 }
 
-/// Converts events to the columns of the table `raw`, followed by their ids.
+/// Converts events to the columns of the table `raw`, with their ids after `properties`.
 pub(crate) fn of_events(
     events: &[v1::StoredEvent],
     schema: &Schema,
@@ -190,6 +190,7 @@ fn event_columns(rows: &[(&str, &v1::Event)], schema: &Schema) -> Columns {
     columns.push((free("more"), Arc::new(more)));
     columns.push((free("properties"), texts(events().map(|event| text(&event.properties)))));
     columns.push((free("id"), texts(rows.iter().map(|&(id, _)| id))));
+    columns.sort_by_key(|(name, _)| schema.is_appended_column(name));
     columns
 }
 

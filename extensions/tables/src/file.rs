@@ -188,6 +188,7 @@ fn rows_columns(schema: &Schema) -> Vec<(DeltaColumn, RowsColumn)> {
             columns.push((DeltaColumn::new(&name, ColumnType::Text), RowsColumn::Period));
         }
     }
+    columns.sort_by_key(|(column, _)| schema.is_appended_column(&column.name));
     columns
 }
 
@@ -321,7 +322,9 @@ fn events_columns(schema: &Schema) -> Vec<(DeltaColumn, TableColumn)> {
         };
         Some((DeltaColumn::new(&name, column_type), column))
     });
-    columns.collect()
+    let mut columns: Vec<_> = columns.collect();
+    columns.sort_by_key(|(column, _)| schema.is_appended_column(&column.name));
+    columns
 }
 
 /// Writer of a file of the table `events`.

@@ -158,7 +158,10 @@ async fn both_formats_have_the_values_of_json() {
 
         let events = file(&cluster, &format!("/v1/events?site={SITE}"), format).await;
         let stored = columns_of_raw(&Schema::default()).into_iter().map(|column| column.name);
-        assert_eq!(events.columns, stored.chain(["id".to_owned()]).collect::<Vec<_>>());
+        let mut names: Vec<String> = stored.collect();
+        // The position that 0.4.0 gave it.
+        names.insert(42, "id".to_owned());
+        assert_eq!(events.columns, names);
         let newest = |name: &str| events.column(name).next().unwrap().clone();
         let more = r#"{"dimensions":{"plan":"gold"},"values":{"price":7}}"#;
         let expected = json!([time((now - 1_000) * 1000), "view", "DE", null, 100, more, r#"{"order":1}"#]);

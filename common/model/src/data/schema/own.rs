@@ -3,8 +3,8 @@
 //! Owns: telling them from the defaults.
 //! Does not own: leaving their values to the user (edges).
 
-use super::{DEFAULT_DIMENSIONS, Schema};
-use crate::data::web::visits::{VISIT_ENTRY, VISIT_STORY};
+use super::{DEFAULT_DIMENSIONS, LINK_URL, Schema};
+use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
 
 /// Number of the default dimensions of 0.3.0. Their values have been filled since then, however settings name them.
 pub(super) const EARLY_DEFAULTS: usize = 20;
@@ -12,6 +12,9 @@ pub(super) const EARLY_DEFAULTS: usize = 20;
 const COPIED_FROM: usize = 6;
 /// Smaller sets that it does not have by chance either.
 const COPIED_SETS: [&[&str]; 2] = [&[VISIT_ENTRY, VISIT_STORY], &["tag", "subdivision", "city", "reader"]];
+/// Default dimensions, values and measures that came after 0.4.0.
+const APPENDED_COLUMNS: [&str; 6] =
+    [LINK_URL, RECENT_STORY, "depth_gain", "depth_start", "depth_gains", "depth_views"];
 
 fn is_later_default(name: &str) -> bool {
     DEFAULT_DIMENSIONS[EARLY_DEFAULTS..].contains(&name)
@@ -51,6 +54,11 @@ impl Schema {
     /// Returns the user's dimensions whose names have become defaults after 0.3.0. They have only the values that senders give.
     pub fn own_defaults(&self) -> &[String] {
         &self.own_defaults
+    }
+
+    /// Returns true for a column that comes last in exported tables, so that those of 0.4.0 keep their positions.
+    pub fn is_appended_column(&self, name: &str) -> bool {
+        APPENDED_COLUMNS.contains(&name) && !self.is_own_default(name)
     }
 
     /// Returns true if the name is among the [`own_defaults`](Self::own_defaults).
