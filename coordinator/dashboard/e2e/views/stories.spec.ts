@@ -168,6 +168,7 @@ test("times of publication and clicks on links are neither cards nor charts, and
     "Currency",
     "First pages",
     "Last stories",
+    "Last stories of 30 days",
   ]);
   await expect(page.locator(".measures")).toContainText("Shares");
   await expect(page.locator(".measures")).not.toContainText(/click|continued/i);
