@@ -1,4 +1,4 @@
-// What a reader does with a page: how far it is read, and which links lead out of the site.
+// Actions of a reader on a page: how far it is read, and which links lead out of the site.
 
 import { all, article, findStory } from "./elements.js";
 

@@ -62,7 +62,7 @@ export function run(script, honorsRequests) {
   const settings = script.dataset;
   const site = settings.site || location.hostname.replace(/^www\./, "");
   const isOff = obeyDashboard(script) || (honorsRequests && asksNotToBeTracked());
-  window.tidemark = Object.assign((kind, details) => isOff || call(kind, details), { site });
+  window.tidemark = Object.assign(isOff ? () => {} : (kind, details) => call(kind, details), { site });
   if (isOff) return;
 
   // Served as s.js, the script posts to a path beside it that filter lists do not block.
