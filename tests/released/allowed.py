@@ -75,7 +75,7 @@ DIFFERENCES = [
     ("0.4.0", "screens", ["access POST /v1/screen with a shared link: status"]),
     # The rest restores the behaviour of 0.3.0, whose comparison checks the new values.
     ("0.4.0", "personal names", fields("field *more.@* with query for *: revealed", *PERSONAL)),
-    ("0.4.0", "more than four own dimensions", fields("1* own dimensions: @", "displaced", "advises the given flag")),
+    ("0.4.0", "more than two own dimensions", fields("1* own dimensions: @", "displaced", "advises the given flag")),
     ("0.4.0", "your own `tag`, `subdivision` or `visit_entry`", ["own names without values: events.dimensions.*"]),
     (
         "0.4.0",
