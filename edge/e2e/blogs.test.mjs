@@ -122,7 +122,9 @@ test("clicks on links to other sites and to files count with data-links, and can
   const links = `${targets.map((href) => `<a href="${href}"><b>link</b></a>`).join("")}<a download="fares.csv" href="data:,1"><b>link</b></a>`;
   for (const attribute of ["", "data-links"]) {
     await open(`/links/${attribute}`, `<body onclick="return false">${links}`, attribute);
-    await page.evaluate(() => document.querySelectorAll("b").forEach((text) => text.click()));
+    await page.evaluate(() => {
+      for (const text of document.querySelectorAll("b")) text.click();
+    });
     await flush();
   }
   await until("the clicks of both pages", async () => (await world.sum("/links", "link_clicks")) === 4);

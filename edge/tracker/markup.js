@@ -115,6 +115,7 @@ function withoutWithheld(markup, { title, author }) {
 export function collect(page, settings) {
   const own = (part, values) => (isOwn(part, values, page) ? values : []);
   let room = MAX_MARKUP;
+  // biome-ignore lint/suspicious/noAssignInExpressions: the script has a limit of 6 KB.
   const fits = (value) => JSON.stringify(value).length < room && (room -= JSON.stringify(value).length);
   const meta = [
     ...ATTRIBUTES.filter((name) => name in settings).map((name) => ["data-" + name, settings[name]]),

@@ -29,6 +29,7 @@ function shortened(whole, limit, encode) {
 function share(site, visit) {
   try {
     const text = visit ? JSON.stringify(shortened(Object.assign(visit, { days: undefined }), MAX_COOKIE, encodeURIComponent)) : "";
+    // biome-ignore lint/suspicious/noDocumentCookie: a page that is being left cannot wait for the Cookie Store API.
     document.cookie = "tidemark_" + site + "=" + encodeURIComponent(text) + ";domain=" + site.replace(/^www\./, "") + ";path=/;max-age=" + (visit ? COOKIE_SECONDS : 0);
   } catch (_) {}
 }

@@ -89,7 +89,9 @@ test("each view asks for all its numbers at once, and no column moves while they
   }
 });
 
-test("a view opens with five requests, and then repeats only that for the goals or notes of colleagues", async ({ page }) => {
+test("a view opens with five requests, and then repeats only that for the goals or notes of colleagues", async ({
+  page,
+}) => {
   const calls: string[] = [];
   page.on("request", (request) => calls.push(...(/v1[./][\w/]+/.exec(request.url()) ?? [])));
   await page.clock.install();

@@ -72,11 +72,19 @@ function chooser(name: string, navigate: Navigate) {
 
 async function loadAllStories(question: Question, credit: Credit) {
   const answers = await askOnce(goalQueries({ ...question, cards: {}, desks: [], hasAllStories: true }), SAVE_MS);
-  if (!ifComplete(answers["stories"]) || completenessOf(answers).isTemporary) throw new Error("the export is not complete");
+  if (!ifComplete(answers["stories"]) || completenessOf(answers).isTemporary)
+    throw new Error("the export is not complete");
   return storyRows(answers, credit);
 }
 
-export function StoriesCard({ question, goal, answers, address, navigate, onAll }: Props & { onAll: (needsAll: boolean) => void }) {
+export function StoriesCard({
+  question,
+  goal,
+  answers,
+  address,
+  navigate,
+  onAll,
+}: Props & { onAll: (needsAll: boolean) => void }) {
   const { credit, scope } = question;
   const now = useNow();
   if (!credit) return null;

@@ -158,7 +158,12 @@ export function GoalTable({
       </table>
       <div class="panel-foot facts">
         {sorted.length > FIRST_ROWS + 1 && (
-          <button type="button" class="small-button" aria-expanded={isOpened} onClick={() => setLength(isOpened ? FIRST_ROWS : MORE_ROWS)}>
+          <button
+            type="button"
+            class="small-button"
+            aria-expanded={isOpened}
+            onClick={() => setLength(isOpened ? FIRST_ROWS : MORE_ROWS)}
+          >
             {isOpened ? "Show less" : "Show all"}
           </button>
         )}
