@@ -111,7 +111,7 @@ pub(super) async fn get(
     query.fill = query.fill.or(Some(true));
     let parsed = parse(&app, &query, &caller)?;
     let (body, facts) = export(app, with_fixed_range(query.clone(), &parsed), caller, csv).await?;
-    Ok((headers_of(&query, &parsed, &facts), body).into_response())
+    Ok((csv_answer_headers(&query, &parsed, &facts), body).into_response())
 }
 
 /// Returns the query with absolute times, so that all pages of an export have the same range.
@@ -166,7 +166,7 @@ async fn answer(
     app.similar_sites.suggest(&mut answer.value, &query.site, caller).await;
     if let Some(csv) = csv {
         let facts = answer.value.facts.clone().unwrap_or_default();
-        let headers = headers_of(&query, &parse(app, &query, caller)?, &facts);
+        let headers = csv_answer_headers(&query, &parse(app, &query, caller)?, &facts);
         let csv = answer.render(move |answer| csv.begin(answer_to_csv(&answer))).await?;
         return Ok((headers, csv).into_response());
     }
@@ -184,7 +184,7 @@ pub(super) async fn json_response<T: Send + 'static>(
     }
 }
 
-fn headers_of(wire: &v1::Query, query: &Query, facts: &v1::Facts) -> HeaderMap {
+fn csv_answer_headers(wire: &v1::Query, query: &Query, facts: &v1::Facts) -> HeaderMap {
     let mut headers = HeaderMap::from_iter(csv_headers(file_name::of_query(wire, query), facts.complete));
     let timezone = HeaderValue::from_str(query.calendar.timezone.name());
     headers.insert(TRUNCATED, flag(facts.truncated));
