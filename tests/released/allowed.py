@@ -1,6 +1,7 @@
 """Differences from the releases that are meant: corrected results, closed holes, and further defaults. Any other difference is a break.
 
-An entry has the releases that differ, the subject of a row in docs/upgrading.md, and patterns for `CASE: FIELD`. `*` stands for any text.
+An entry has the releases that differ, the subject of a row in docs/upgrading.md or docs/older-releases.md, and patterns for `CASE: FIELD`.
+`*` stands for any text.
 """
 
 from cases import fields

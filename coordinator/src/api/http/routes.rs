@@ -102,7 +102,7 @@ fn plans() -> Routes<Arc<AppState>> {
         Route::post("/v1/explain", requirement, summary).body(&[Json(requests::QUERY)]),
     ]
     .map(|route| {
-        route.manual("querying.md#explain-a-query").reply(200, &[Json(replies::EXPLANATION)]).asks_nodes()
+        route.manual("explain.md").reply(200, &[Json(replies::EXPLANATION)]).asks_nodes()
     });
     Routes::default().route(get, explain::get).route(post, explain::post)
 }

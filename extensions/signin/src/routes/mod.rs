@@ -43,7 +43,7 @@ pub(crate) fn all(authenticator: Arc<Authenticator>) -> Routes {
             .errors(&[401, 403]),
         Route::delete("/session", Requirement::Open, "Sign out").reply(204, &[]).errors(&[403]),
     ]
-    .map(|route| route.manual("sign-in.md#sessions"));
+    .map(|route| route.manual("sessions.md"));
     Routes::default()
         .route(state, session::get)
         .route(sign_in, session::post)
