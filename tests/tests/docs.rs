@@ -210,6 +210,20 @@ fn documents_describe_the_present() {
 }
 
 #[test]
+fn older_releases_stay_on_their_own_pages() {
+    // The reference of the API repeats the comments of fields that only old members set.
+    let exempt = ["older-releases.md", "releases.md", "api.md"];
+    let mut pages = Vec::new();
+    collect(&repository().join("docs"), "md", &mut pages);
+    pages.retain(|page| {
+        let text = fs::read_to_string(page).unwrap();
+        !exempt.iter().any(|name| page.ends_with(name))
+            && (text.contains(" 0.1.0") || text.contains(" 0.3.0"))
+    });
+    assert!(pages.is_empty(), "move what concerns older releases to docs/older-releases.md: {pages:?}");
+}
+
+#[test]
 fn a_diary_entry_is_found() {
     let text = "It used to be slow. `used to be`\nMeasured on 2026-03-10, and at\nfirst, in May 2026.\n```\n2026-03-10\n```\n\
                 A key that is used to begin 2 of 2026-1-1 may 20266.\n";
