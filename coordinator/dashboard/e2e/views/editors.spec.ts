@@ -93,6 +93,9 @@ test("Sources are those of visits in every view, and of single views if events h
   await expect(sources).toContainText("Views without a visit: 1.");
   await sources.getByTestId("entry").first().click();
   await expect(page).toHaveURL(/where\.visit_source=Google/);
+  await page.goto(cluster.url(`/?site=${visit.site}&view=days`));
+  await expect(sources).toContainText("Views without a visit1");
+  await expect(sources).not.toContainText("Direct");
 });
 
 test("a payment provider is not the source of a direct visit", async ({ page }) => {

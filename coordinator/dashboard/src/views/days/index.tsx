@@ -59,6 +59,8 @@ function queriesOf({ scope, later, earlier, hasHours }: Days): Queries {
   const sources = ORIGIN.filter((name) => schema.dimensions.includes(name));
   for (const [at, name] of sources.entries())
     queries[name] = { ...valuesQuery(scope, name, ROWS), versus, fallbackFor: sources[at - 1] };
+  if (countOf(scope) === "views" && schema.measures.has("visit_views"))
+    queries["visit_source"]?.measures?.push("visit_views");
   if (queries["source"]?.fallbackFor) queries["returns"] = withReturns(queries["source"], schema);
   return queries;
 }
@@ -212,7 +214,7 @@ function Comparison({ days, obstacle, ...props }: ViewProps & { days: Days; obst
             title="Sources"
             days={shown}
             answer={sources}
-            rows={countRows(sources, (row) => <bdi>{valueName(source, text(row, source))}</bdi>)}
+            rows={entries(sources).flatMap((row) => sourceRows(row, source, count))}
           />
         )}
       </div>
@@ -232,6 +234,16 @@ function comparedRow(name: ComponentChildren, row: Entry, measure: string, count
   const absent = isAdditive(measure) && !isPerCount(measure) ? 0 : null;
   const value = (side: string) => perCount(measure, number(row[side + measure]), number(row[side + count]));
   return { name, measure, later: value("") ?? absent, earlier: value("versus.") };
+}
+
+/** Returns the row of a source. Views without a visit have no `visit_source` either, but need not be direct. */
+function sourceRows(row: Entry, dimension: string, count: string): ComparedRow[] {
+  const all = comparedRow(<bdi>{valueName(dimension, text(row, dimension))}</bdi>, row, count, count);
+  if (text(row, dimension) !== "" || !("visit_views" in row)) return [all];
+  const direct = { ...comparedRow(all.name, row, "visit_views", count), measure: count };
+  const rest = (day: "later" | "earlier") => (all[day] === null ? null : all[day] - (direct[day] ?? 0));
+  const unknown = { name: "Views without a visit", measure: count, later: rest("later"), earlier: rest("earlier") };
+  return [direct, unknown].filter(({ later, earlier }) => later || earlier);
 }
 
 function Table({
