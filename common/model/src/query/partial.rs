@@ -293,8 +293,18 @@ impl Partial {
         self.finish(waiting);
     }
 
+    /// Adds the rows of an increment, and takes its facts in place of the own ones. Returns the row to which each was added, unless the partial
+    /// is [over the limit](Self::is_over_limit).
+    pub fn add_increment(&mut self, increment: &Self) -> Vec<u32> {
+        let mut waiting = self.pending_hashes();
+        let rows = self.merge_waiting(increment, &mut waiting);
+        self.finish(waiting);
+        self.facts.clone_from(&increment.facts);
+        rows.ok().filter(|_| !self.is_over_limit()).unwrap_or_default()
+    }
+
     /// Merges like [`merge`](Self::merge), but defers hashes of large sets to `waiting`, which has an entry for each measure.
-    fn merge_waiting(&mut self, other: &Self, waiting: &mut [PendingHashes]) -> Result<(), Stopped> {
+    fn merge_waiting(&mut self, other: &Self, waiting: &mut [PendingHashes]) -> Result<Vec<u32>, Stopped> {
         self.facts.merge(&other.facts);
         self.over_limit |= other.is_over_limit();
         self.salted_urls.extend(other.salted_urls.iter().cloned());
@@ -324,7 +334,8 @@ impl Partial {
             self.memory.allowance().check()?;
             mine.merge_rows_deferred(theirs, &rows, waiting);
         }
-        self.merge_pages(other, &rows)
+        self.merge_pages(other, &rows)?;
+        Ok(rows)
     }
 
     /// Keeps the first `query.limit` rows of each time step in the query's order, and all rows of salted URLs.
@@ -344,7 +355,11 @@ impl Partial {
 
     /// Returns a copy that is truncated as by [`truncate_to_limit`](Self::truncate_to_limit).
     pub fn truncated(&self, query: &Query) -> Self {
-        let rows = self.top_rows(u32::MAX, query);
+        self.pick(&self.top_rows(u32::MAX, query))
+    }
+
+    /// Returns a copy with these distinct rows.
+    pub(crate) fn pick(&self, rows: &[u32]) -> Self {
         let groups = self.groups.iter().map(|group| {
             let mut values = Dictionary::default();
             let ids = rows.iter().map(|&row| {
@@ -356,7 +371,7 @@ impl Partial {
         let mut first = Self {
             time: rows.iter().map(|&row| self.time[row as usize]).collect(),
             groups: groups.collect(),
-            measures: self.measures.iter().map(|measure| measure.pick(&rows)).collect(),
+            measures: self.measures.iter().map(|measure| measure.pick(rows)).collect(),
             pages: PackedPages::default(),
             index: HashTable::new(),
             has_fixed_rows: self.has_fixed_rows,
