@@ -6,7 +6,7 @@
 //! Invariant: the decision follows from the name alone, so a refusal tells nothing about the events.
 
 use tidemark_model::data::excerpt::quoted;
-use tidemark_model::data::schema::{MORE_PREFIX, Schema};
+use tidemark_model::data::schema::{MORE_NAMES, MORE_PREFIX, Schema};
 use tidemark_model::query::Query;
 use tidemark_server::settings::Flag;
 
@@ -66,7 +66,8 @@ impl FieldAccess {
     /// Checks the groups, filters and measures of a caller without the scope `events`.
     pub(crate) fn check(&self, query: &Query, schema: &Schema) -> Result<(), HiddenField> {
         for name in query.all_dimensions().into_iter().filter_map(|name| name.strip_prefix(MORE_PREFIX)) {
-            if schema.dimension_index(name).is_none() {
+            // The fact `ignored` tells every caller the names, too.
+            if name != MORE_NAMES && schema.dimension_index(name).is_none() {
                 self.check_name(name)?;
             }
         }

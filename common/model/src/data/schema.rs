@@ -12,7 +12,8 @@ mod sources;
 
 pub use lists::SchemaLists;
 pub use narrow::NARROW_DIMENSIONS;
-pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, is_ad_hoc};
+pub(crate) use sources::join_more_names;
+pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_NAMES, MORE_PREFIX, is_ad_hoc};
 
 use crate::data::events::event::OTHER_REQUEST;
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY, is_mark};

@@ -72,6 +72,14 @@ fn numbers() -> Routes<Arc<AppState>> {
             flow::description,
         )
         .route(
+            Route::get("/v1/dimensions", Requirement::QUERY, "Dimensions of a site that the schema lacks")
+                .manual("querying.md#define-a-measure")
+                .parameters(&[Field::SITE])
+                .reply(200, &[Json(replies::DIMENSIONS)])
+                .asks_nodes(),
+            flow::dimensions,
+        )
+        .route(
             Route::get("/v1/receipts", Requirement::QUERY, "Numbers of events per five minutes")
                 .manual("downloads.md#arrow-and-parquet")
                 .parameters(&[SITE, FROM, TO, requests::TYPED_FORMAT, PARTIAL])
@@ -101,9 +109,7 @@ fn plans() -> Routes<Arc<AppState>> {
             .parameters(&[FILTER, requests::LIMIT]),
         Route::post("/v1/explain", requirement, summary).body(&[Json(requests::QUERY)]),
     ]
-    .map(|route| {
-        route.manual("explain.md").reply(200, &[Json(replies::EXPLANATION)]).asks_nodes()
-    });
+    .map(|route| route.manual("explain.md").reply(200, &[Json(replies::EXPLANATION)]).asks_nodes());
     Routes::default().route(get, explain::get).route(post, explain::post)
 }
 

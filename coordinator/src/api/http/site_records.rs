@@ -118,7 +118,7 @@ async fn delete<R: NewRecord>(
     R::exchange(&app, &caller, site, None, Some(id.clone())).await.map(Json)
 }
 
-fn permitted_site(pairs: Vec<(String, String)>, caller: &Caller) -> Result<String, ApiError> {
+pub(super) fn permitted_site(pairs: Vec<(String, String)>, caller: &Caller) -> Result<String, ApiError> {
     let mut site = String::new();
     for (name, value) in pairs {
         if name != "site" {

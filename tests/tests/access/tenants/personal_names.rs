@@ -112,6 +112,21 @@ async fn a_token_for_queries_reads_no_personal_name() {
 }
 
 #[tokio::test]
+async fn the_dimensions_of_a_site_are_those_that_the_token_may_read() {
+    let shop = shop(&["--query-fields", "plan,tax"]).await;
+    let path = "dimensions?site=a.example";
+    assert_eq!(shop.get("numbers", path).await["dimensions"], json!(["more.plan"]));
+    let all = json!(["more.contact", "more.email", "more.plan", "more.product_name"]);
+    assert_eq!(shop.get("*", path).await["dimensions"], all);
+    for number in 0..51 {
+        let event = json!({ "site": B, "url": "/", "dimensions": { format!("d{number}"): "x" } });
+        assert_eq!(shop.post("*", "events", event).await["accepted"], 1);
+    }
+    let many = shop.get("*", &format!("dimensions?site={B}")).await;
+    assert_eq!((many["dimensions"].as_array().unwrap().len(), &many["complete"]), (50, &json!(false)));
+}
+
+#[tokio::test]
 async fn a_list_limits_only_the_names_that_the_schema_lacks() {
     let shop = shop(&["--query-fields", "plan", "--add-dimensions", "email"]).await;
     for (parameters, is_readable) in [

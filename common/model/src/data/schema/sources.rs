@@ -14,6 +14,25 @@ pub const MINUTE_FIELD: &str = "event.minute";
 /// Beginning of the name of a dimension that the schema lacks. Tables have these in their column `more`.
 pub const MORE_PREFIX: &str = "more.";
 
+/// Name after [`MORE_PREFIX`] whose text has the names of an event's dimensions outside the schema, with commas between them.
+pub const MORE_NAMES: &str = "(names)";
+
+/// Longest text of [`MORE_NAMES`]. Senders choose the names, and memory holds each combination.
+const MAX_MORE_NAMES_BYTES: usize = 512;
+
+/// Returns the text of [`MORE_NAMES`], in alphabetical order. It lacks names with a comma, and those that do not fit.
+pub(crate) fn join_more_names(mut names: Vec<&str>) -> String {
+    names.sort_unstable();
+    let mut text = String::new();
+    for name in names {
+        let separator = if text.is_empty() { "" } else { "," };
+        if !name.contains(',') && text.len() + separator.len() + name.len() <= MAX_MORE_NAMES_BYTES {
+            text.extend([separator, name]);
+        }
+    }
+    text
+}
+
 /// Place of a dimension in events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DimensionSource<'a> {
@@ -101,5 +120,17 @@ impl Schema {
         });
         let measures = measures.into_iter().filter(|measure| !self.has_input(measure));
         dimensions.chain(measures.map(|measure| measure.name.as_str())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_joined_as_far_as_they_fit() {
+        assert_eq!(join_more_names(vec!["plan", "a,b", "coupon"]), "coupon,plan");
+        let long = "a".repeat(MAX_MORE_NAMES_BYTES - 2);
+        assert_eq!(join_more_names(vec![&long, "bb", "c"]), format!("{long},c"));
     }
 }

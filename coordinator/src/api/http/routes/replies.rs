@@ -97,6 +97,9 @@ const PLAN_STEP: Shape = Object(
     ],
 );
 
+pub(super) const DIMENSIONS: Shape =
+    Object("Dimensions", &[Field::required("dimensions", Shape::TEXTS), COMPLETE]);
+
 pub(super) const DESCRIPTION: Shape = Object(
     "Description",
     &[

@@ -221,7 +221,7 @@ impl TableReader<'_> {
             DimensionSource::More(name) => {
                 let mut texts = TextRows::unset(0).texts;
                 let rows =
-                    self.more(group, spans, |more| more.dimension(name).map_or(0, |text| texts.push(text)))?;
+                    self.more(group, spans, |more| more.dimension(name).map_or(0, |text| texts.push(&text)))?;
                 TextRows { texts, rows }
             }
         };

@@ -1,8 +1,9 @@
 //! The column `more` of a table: the dimensions and values of an event that the schema lacks, as JSON.
 
 use crate::data::blocks::block::{DecodedBlock, DimensionColumn, ValueColumn};
-use crate::data::schema::Schema;
+use crate::data::schema::{MORE_NAMES, Schema, join_more_names};
 use serde_json::{Map, Value, json};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 const DIMENSIONS: &str = "dimensions";
@@ -19,8 +20,12 @@ impl MoreObject {
     }
 
     /// Returns the text of a dimension.
-    pub fn dimension(&self, name: &str) -> Option<&str> {
-        self.0.get(DIMENSIONS)?.get(name)?.as_str()
+    pub fn dimension(&self, name: &str) -> Option<Cow<'_, str>> {
+        let dimensions = self.0.get(DIMENSIONS)?.as_object()?;
+        if name == MORE_NAMES {
+            return Some(join_more_names(dimensions.keys().map(String::as_str).collect()).into());
+        }
+        dimensions.get(name)?.as_str().map(Cow::Borrowed)
     }
 
     /// Returns the number of a value.

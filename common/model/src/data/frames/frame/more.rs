@@ -9,7 +9,7 @@ use crate::data::blocks::block::DecodedBlock;
 use crate::data::events::event::MAX_DIMENSION_BYTES;
 use crate::data::frames::column::Column;
 use crate::data::frames::dictionary::Dictionary;
-use crate::data::schema::Schema;
+use crate::data::schema::{MORE_NAMES, Schema, join_more_names};
 
 /// Records of one frame, numbered from 1. Number 0 stands for an event without one.
 #[derive(Clone, Debug, Default)]
@@ -53,7 +53,10 @@ impl MoreRecords {
             values.push((value_key(self.value_names.intern(&column.name)), &column.plus_one));
         }
         let mut records = Vec::with_capacity(events.len());
-        let mut entries = Vec::new();
+        let mut entries: Vec<(u64, u64)> = Vec::new();
+        // Most events of a block have the same names.
+        let mut named_keys: Vec<u64> = Vec::new();
+        let mut names_entry = (0, 0);
         for &event in events {
             entries.clear();
             for &(key, ids) in &dimensions {
@@ -64,11 +67,26 @@ impl MoreRecords {
                         .push((key, self.texts.intern_hashed(text, block.text_hashes[id as usize]).into()));
                 }
             }
+            if !entries.is_empty() {
+                let keys = entries.iter().map(|&(key, _)| key);
+                if !keys.clone().eq(named_keys.iter().copied()) {
+                    named_keys = keys.collect();
+                    names_entry = self.names_entry(&named_keys);
+                }
+                entries.insert(0, names_entry);
+            }
             let numbers = values.iter().map(|&(key, plus_one)| (key, plus_one[event as usize]));
             entries.extend(numbers.filter(|&(_, plus_one)| plus_one != 0));
             records.push(if entries.is_empty() { 0 } else { self.push(&entries) });
         }
         records
+    }
+
+    /// Returns the entry of [`MORE_NAMES`] for an event with these dimensions.
+    fn names_entry(&mut self, keys: &[u64]) -> (u64, u64) {
+        let names =
+            join_more_names(keys.iter().map(|key| self.dimension_names.get((key / 2) as u32)).collect());
+        (dimension_key(self.dimension_names.intern(MORE_NAMES)), self.texts.intern(&names).into())
     }
 
     fn push(&mut self, entries: &[(u64, u64)]) -> u64 {
