@@ -146,7 +146,7 @@ fn members_table(reply: &v1::MembersReply, now: EventTime, max_width: Option<usi
     let missing = match &reply.missing[..] {
         [] => String::new(),
         missing => format!(
-            "Missing, left without draining: {}. They may hold the only copy of some events: start them, or give one up with --forget NAME.\n",
+            "Missing, left without draining: {}. Start them, or give one up with --forget NAME. `tidemark status` says if they may hold the only copy of some events.\n",
             missing.join(", ")
         ),
     };
@@ -242,7 +242,7 @@ mod tests {
  2       node  active, does not answer  10.0.0.1:2                                            0.1.0
 
 2 members
-Missing, left without draining: n9. They may hold the only copy of some events: start them, or give one up with --forget NAME.
+Missing, left without draining: n9. Start them, or give one up with --forget NAME. `tidemark status` says if they may hold the only copy of some events.
 ";
         let table = members_table(&reply, EventTime::from_unix_ms(901_000), None);
         assert_eq!(table, expected[1..]);

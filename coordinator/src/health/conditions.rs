@@ -68,8 +68,7 @@ pub const CONDITIONS: &[Condition] = &[
         .stage("counted")
         .alert(NODE_MISSING)
         .of_members(|member, cluster| {
-            let problem = "failed, or stopped without a handover, and may have the only copy of some events";
-            (member.state == FAILED).then(|| (cluster.severity_of_absence(), format!("{} {problem}.", member.id)))
+            (member.state == FAILED).then(|| (cluster.severity_of_absence(), format!("{} {}.", member.id, cluster.failure_with_effect())))
         }),
     Condition::new("node-read-only", "A node cannot write to its data disk. Critical like `node-missing`")
         .remedy("Free space on the disk, or replace it. The node rejoins when it can write. Its log has the error.")

@@ -84,6 +84,18 @@ impl<'a> Cluster<'a> {
         if away.len() >= self.replication() { Severity::Critical } else { Severity::Warning }
     }
 
+    /// Describes a failed node. The others answer for a shard only if they have all of its blocks.
+    pub(super) fn failure_with_effect(&self) -> &'static str {
+        let nodes = self.flow.members.iter().filter(|member| member.role == "node").count();
+        let ready =
+            self.nodes.iter().filter(|node| node.status.shards_ready >= node.status.shards_owned).count();
+        if self.severity_of_absence() == Severity::Warning && ready > 0 && ready == nodes {
+            "failed, or stopped without a handover. The other nodes have its shards, so answers are complete"
+        } else {
+            "failed, or stopped without a handover, and may have the only copy of some events"
+        }
+    }
+
     /// Returns true for `node --single`: the node is the only member, and none is missing.
     fn is_single(&self) -> bool {
         self.flow.members.len() == 1 && self.flow.missing.is_empty()

@@ -20,10 +20,7 @@ pub(super) fn stages(flow: &v1::Flow, recent: &RecentChanges) -> Vec<v1::Stage> 
         ..stage
     };
     let stages = [
-        explained(
-            nodes.stage("received", "events", recent.received, |flow| flow.received_events),
-            "events were sent to the nodes since they started.",
-        ),
+        nodes.received(recent),
         nodes.rejected(recent),
         explained(
             nodes.stage("duplicate", "events", recent.duplicate, |flow| flow.duplicate_events),
@@ -133,6 +130,23 @@ impl Nodes<'_> {
 
     fn longest_wait_ms(&self, moment: impl Fn(&v1::NodeFlow) -> u32) -> Option<u64> {
         self.flows.iter().map(|(_, flow)| self.since_ms(moment(flow))).max()
+    }
+
+    fn received(&self, recent: &RecentChanges) -> v1::Stage {
+        let stage = self.stage("received", "events", recent.received, |flow| flow.received_events);
+        let accepted: u64 =
+            self.flows.iter().map(|(_, flow)| flow.counted_events + flow.duplicate_events).sum();
+        let refused = stage.count.saturating_sub(accepted + self.rejected(recent).count);
+        let mut explanation =
+            format!("{} events were sent to the nodes since they started.", thousands(stage.count));
+        if refused > 0 {
+            explanation +=
+                &format!(" {} of them were refused, for their senders to retry.", thousands(refused));
+        }
+        if !self.report.missing.is_empty() {
+            explanation += " The stages lack the events that failed nodes received.";
+        }
+        v1::Stage { explanation, ..stage }
     }
 
     fn rejected(&self, recent: &RecentChanges) -> v1::Stage {

@@ -94,6 +94,31 @@ fn counts_are_sums_over_nodes_but_commits_are_the_same_on_all_nodes() {
 }
 
 #[test]
+fn after_a_failure_the_stages_name_the_rest_and_say_if_answers_are_complete() {
+    for (ready, failed, effect) in [(8, 1, "answers are complete"), (7, 1, "only copy"), (8, 2, "only copy")]
+    {
+        let survivors = ["n1", "n2"].map(|id| {
+            node(id, |status, flow| {
+                status.shards_owned = 8;
+                status.shards_ready = ready;
+                flow.received_events = 100;
+                flow.counted_events = 60;
+                flow.duplicate_events = 10;
+            })
+        });
+        let missing = (0..failed).map(|number| format!("f{number}")).collect();
+        let flow = v1::Flow { missing, ..flow(survivors.into()) };
+        let findings = health::judge(&flow, &RecentChanges::default(), &RecentChanges::default());
+        assert!(findings.iter().any(|finding| finding.problem.contains(effect)), "{findings:?}");
+        let received = stage(&flow, "received").explanation;
+        assert!(
+            received.contains("60 of them were refused") && received.contains("failed nodes"),
+            "{received}"
+        );
+    }
+}
+
+#[test]
 fn without_nodes_nothing_is_taken_in() {
     let no_nodes = stage(&flow(Vec::new()), "received");
     assert_eq!(no_nodes.condition(), OnFire);
