@@ -77,6 +77,11 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// Returns true if the member refuses the token, or the token lacks a permission. A retry does not help.
+    pub const fn is_denied(&self) -> bool {
+        matches!(self, Self::Other { code: Code::PermissionDenied | Code::Unauthenticated, .. })
+    }
+
     pub(crate) fn of(address: &str, status: &Status) -> Self {
         let message = status.message().to_owned();
         match status.code() {

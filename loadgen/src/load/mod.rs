@@ -19,6 +19,7 @@ pub mod report;
 mod rows;
 pub mod run;
 pub mod schedule;
+mod scopes;
 pub mod search;
 mod sender;
 mod sent;

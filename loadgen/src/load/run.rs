@@ -7,6 +7,7 @@ use super::check::{CheckError, Verdict, check};
 use super::failures::Failures;
 use super::queries::{QueryLoad, run_subscriber};
 use super::recorder::{Recorder, Records};
+use super::scopes;
 use super::sender::Sender;
 use super::stats::{LoadStats, Timeline};
 use crate::traffic::profile::ProfileError;
@@ -33,6 +34,9 @@ pub enum RunError {
     /// Everything was sent, but the cluster's counts could not be read.
     #[error("the run cannot be verified: {0}")]
     Check(#[from] CheckError),
+    /// Use another token. Nothing was sent.
+    #[error("{0}. A load test needs a token from `tidemark token make --site '*' --scope ingest,query`")]
+    Token(ClientError),
     /// Set a coordinator.
     #[error("queries, subscribers and verification need a coordinator: give its address")]
     NoCoordinator,
@@ -101,6 +105,9 @@ pub async fn run(
         (None, true) => return Err(RunError::NoCoordinator),
         (_, false) => None,
     };
+    if let Some(refusal) = scopes::refusal(&options, client.as_ref(), generator.site_name(0)).await {
+        return Err(RunError::Token(refusal));
+    }
     let query_load = match &options.coordinator {
         Some(coordinator) if options.queries_per_second > 0.0 => {
             Some(QueryLoad::connect(coordinator, &options.dial).await?)

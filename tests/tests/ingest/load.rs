@@ -4,6 +4,7 @@
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_client::{Credential, Dialer};
 use tidemark_loadgen::load::report;
 use tidemark_loadgen::load::run::{RunOptions, RunReport, WireFormat, run};
 use tidemark_loadgen::load::schedule::{Schedule, Shape};
@@ -14,7 +15,11 @@ use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::clusters::in_process::Cluster;
-use tidemark_tests::clusters::processes::{Process, free_port, run as run_program};
+use tidemark_tests::clusters::processes::{
+    Process, READY_COORDINATOR, READY_NODE, free_port, run as run_program,
+};
+use tidemark_tests::clusters::secured::Secured;
+use tidemark_tests::clusters::single_node::SingleNode;
 use tokio_util::sync::CancellationToken;
 
 const SHARDS: u32 = 16;
@@ -283,4 +288,24 @@ async fn loadgen_prints_json_writes_a_page_and_ends_with_1_where_counts_differ()
     assert_eq!(highest.status.code(), Some(1), "{}", String::from_utf8_lossy(&highest.stderr));
     assert!(String::from_utf8_lossy(&highest.stderr).contains("no tried rate keeps the p99 within 1us"));
     assert_eq!(node.terminate().await, Some(0));
+}
+
+#[tokio::test]
+async fn a_token_without_a_scope_stops_the_run_before_it_starts() {
+    let secured = Secured::with_certificates(&["127.0.0.1"]);
+    let tokens = ["query", "ingest"].map(|scope| secured.make_token(&["--site", "*", "--scope", scope]));
+    let node = SingleNode::start(&["--tokens", secured.tokens().to_str().unwrap()]).await;
+    for (token, lacking) in tokens.iter().zip(["ingest", "query"]) {
+        let options = RunOptions {
+            nodes: vec![format!("http://{}", node.process.address(READY_NODE))],
+            coordinator: Some(format!("http://{}", node.process.address(READY_COORDINATOR))),
+            dial: Dialer { tls: None, credential: Credential::token(token) },
+            ..options_of(WireFormat::Blocks)
+        };
+        let mut has_started = false;
+        let outcome =
+            run(options, Arc::new(SystemClock), CancellationToken::new(), |_| has_started = true).await;
+        let error = outcome.unwrap_err().to_string();
+        assert!(!has_started && error.contains(&format!("lacks the scope {lacking}")), "{error}");
+    }
 }
