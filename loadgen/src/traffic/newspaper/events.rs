@@ -1,13 +1,13 @@
 //! Events of hits, with the dimensions that a tracker and an edge would give them.
 
 use super::page::Page;
-use super::profile::CURRENCY;
+use super::profile::{CURRENCY, OUTWARD_LINKS, YEARLY_CENTS};
 use super::readers::{INTERNAL_LINK, Person, agent_dimensions};
 use super::{Action, Hit, Newspaper, VisitStep};
 use crate::traffic::audience::{Attribute, Reader};
 use crate::traffic::{dimension, value};
 use tidemark_model::data::event::OTHER_REQUEST;
-use tidemark_model::data::schema::PREVIOUS_URL;
+use tidemark_model::data::schema::{LINK_URL, PREVIOUS_URL};
 use tidemark_model::data::visits::{
     RECENT_STORY, VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS, VISIT_SOURCE,
     VISIT_START, VISIT_STORY, VISIT_VIEW,
@@ -30,6 +30,8 @@ impl Newspaper {
                     value("load_ms", *load_ms),
                     value("bytes", *bytes),
                     value(VISIT_MS, *visit_ms),
+                    value("depth_start", 1),
+                    value("depth_gain", hit.page.depth(*engaged_ms)),
                 ];
                 event.values.extend(step.previous_page.is_none().then(|| value(VISIT_START, 1)));
                 event
@@ -38,13 +40,20 @@ impl Newspaper {
             Action::NewsletterSignup(step) => self.page_event("newsletter_signup", hit, step),
             Action::Subscribe { step, revenue_cents } => {
                 let mut event = self.page_event(SUBSCRIBE, hit, step);
-                event.dimensions.push(dimension("currency", CURRENCY));
+                let plan = if *revenue_cents == YEARLY_CENTS { "Yearly" } else { "Monthly" };
+                event.dimensions.extend([dimension("currency", CURRENCY), dimension("plan", plan)]);
                 event.values.push(value("revenue_cents", *revenue_cents));
                 event
             }
             Action::Click { step, place } => {
                 let mut event = self.page_event("link_click", hit, step);
                 event.dimensions.push(dimension("link_place", place.to_string()));
+                event
+            }
+            Action::Leave { step, link } => {
+                let (_, kind, target) = OUTWARD_LINKS[*link];
+                let mut event = self.page_event(kind, hit, step);
+                event.dimensions.push(dimension(LINK_URL, target));
                 event
             }
             Action::ReadOn(step) => {

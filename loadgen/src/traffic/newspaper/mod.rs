@@ -80,6 +80,11 @@ pub(super) enum Action {
         step: VisitStep,
         place: usize,
     },
+    /// Click on the link at this position in [`OUTWARD_LINKS`](profile::OUTWARD_LINKS).
+    Leave {
+        step: VisitStep,
+        link: usize,
+    },
     /// The reader follows a dead link of the page.
     DeadLink {
         person: Person,

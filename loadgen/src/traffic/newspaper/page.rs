@@ -76,6 +76,12 @@ impl Page {
         }
     }
 
+    /// Returns the percentage of the page that a reader sees in this time. The first screen shows a fifth, and a larger page takes longer.
+    pub(super) fn depth(&self, engaged_ms: i64) -> i64 {
+        let whole_ms = 50_000.0 + self.median_bytes / 2.0;
+        (20.0 + 80.0 * engaged_ms as f64 / whole_ms).min(100.0) as i64
+    }
+
     /// Returns the factor for the interest of a regular or an occasional reader.
     pub(super) fn taste(&self, is_regular: bool) -> f64 {
         match (self.is_in_depth, is_regular) {

@@ -279,3 +279,13 @@ pub(super) const DEAD_LINKS: [(&str, &str); 4] = [
     ("/sport/", "/sport/league-tabel/"),
     ("/recipes/fish-pie/", "/recipes/mashed-potatoes/"),
 ];
+
+/// Links of stories that leave the site: weight, kind of the event, and target.
+pub(super) const OUTWARD_LINKS: [(f64, &str, &str); 6] = [
+    (0.32, "outbound_link", "https://council.example/planning"),
+    (0.22, "outbound_link", "https://ferries.example/timetable"),
+    (0.12, "outbound_link", "https://playhouse.example/tickets"),
+    (0.06, "outbound_link", "https://lifeboat.example/donate"),
+    (0.19, "download", "https://demo.example/files/tide-tables.pdf"),
+    (0.09, "download", "https://council.example/budget.xlsx"),
+];

@@ -15,7 +15,8 @@ pub(super) struct Mood {
 
 /// Begins seven days before the present. So it has all of today and of this week, and none of the periods that they are compared with.
 const GOOD_WEEK: Mood = Mood { visits: 1.0, reading_on: 1.035, reading_time: 1.1, subscribing: 1.1 };
-const EARLIER_WEEKS: Mood = Mood { visits: 0.95, reading_on: 1.0, reading_time: 1.0, subscribing: 1.0 };
+/// A verdict needs a quarter more views than these weeks have.
+const EARLIER_WEEKS: Mood = Mood { visits: 0.78, reading_on: 1.0, reading_time: 1.0, subscribing: 1.0 };
 
 /// Rate of visits as a function of time, around the given average.
 pub(super) struct Rhythm {

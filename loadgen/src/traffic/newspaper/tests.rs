@@ -77,11 +77,17 @@ fn events_have_what_a_dashboard_shows() {
         ("subdivision", 30),
         ("city", 35),
         ("link_place", 20),
+        ("link_url", 5),
+        ("plan", 2),
     ] {
         assert!(values(name).len() >= least, "{name}: {:?}", values(name));
     }
     assert!(values("author").iter().any(|authors| authors.contains(SEPARATOR)));
-    assert!(some.iter().any(|event| event.kind == "newsletter_signup"));
+    for kind in ["newsletter_signup", "outbound_link", "download"] {
+        assert!(some.iter().any(|event| event.kind == kind), "{kind}");
+    }
+    let depths = some.iter().flat_map(|event| &event.values).filter(|entry| entry.key == "depth_gain");
+    assert_eq!(depths.map(|entry| entry.value).max(), Some(100));
     for view in some.iter().filter(|event| event.kind == "view") {
         assert_eq!(text(view, "subdivision").unwrap().split('-').next(), text(view, "country"));
         assert!(text(view, "loyalty").is_none() || text(view, "visitor_type") == Some("returning"));
@@ -235,8 +241,8 @@ fn the_present_is_a_good_day_at_any_hour_and_weekday() {
             });
             println!("{now_ms}, {} min: {ratios:.3?}", length_ms / 60_000);
             let [views, visits, bounces, reading] = ratios;
-            if !(1.09..1.22).contains(&views)
-                || !(1.05..1.2).contains(&visits)
+            if !(1.3..1.5).contains(&views)
+                || !(1.25..1.47).contains(&visits)
                 || bounces > 1.0
                 || reading < 1.0
             {

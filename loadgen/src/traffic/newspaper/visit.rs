@@ -4,7 +4,8 @@
 
 use super::page::Page;
 use super::profile::{
-    CHECKOUT, DEAD_LINKS, LINKS, MONTHLY_CENTS, READINESS, SHARES, VIRAL_LINKS, YEARLY_CENTS, YEARLY_SHARE,
+    CHECKOUT, DEAD_LINKS, LINKS, MONTHLY_CENTS, OUTWARD_LINKS, READINESS, SHARES, VIRAL_LINKS, YEARLY_CENTS,
+    YEARLY_SHARE,
 };
 use super::readers::Person;
 use super::{Action, Newspaper, VisitStep};
@@ -22,6 +23,8 @@ const OCCASIONAL_READS_ON: f64 = 0.42;
 const OFFERS: f64 = 0.03;
 /// Fraction of views of stories with a signup for the newsletter.
 const SIGNUPS: f64 = 0.008;
+/// Fraction of views of stories with a click on a link to another site or a file.
+const OUTWARD_CLICKS: f64 = 0.02;
 /// Fraction of a page's readers who follow its dead link.
 const DEAD_CLICKS: f64 = 0.04;
 
@@ -34,6 +37,7 @@ pub(super) struct Decisions {
     opens_offer: EvenChance,
     checks_out: [EvenChance; CHECKOUT.len()],
     pays_for_year: EvenChance,
+    leaves: [EvenChance; OUTWARD_LINKS.len()],
 }
 
 struct FollowedLink {
@@ -167,6 +171,11 @@ impl Newspaper {
         if self.random.random_bool(SHARES) {
             return Some(Action::Share(step.clone()));
         }
-        self.random.random_bool(SIGNUPS).then(|| Action::NewsletterSignup(step.clone()))
+        if self.random.random_bool(SIGNUPS) {
+            return Some(Action::NewsletterSignup(step.clone()));
+        }
+        let mut links = self.decisions.leaves.iter_mut().zip(OUTWARD_LINKS);
+        let link = links.position(|(leaves, (weight, ..))| leaves.decide(OUTWARD_CLICKS * weight))?;
+        Some(Action::Leave { step: step.clone(), link })
     }
 }
