@@ -6,6 +6,7 @@
 use crate::admission::{MemoryError, Reader};
 use crate::api::http::AppState;
 use crate::cluster::fanout::Deadline;
+use crate::cluster::notes::exchange_goals;
 use crate::query::{AnswerError, RefreshCache};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -145,6 +146,15 @@ impl CoordinatorApi {
             let sums = self.0.queries.receipts(&job, site, buckets, Deadline::after(timeout)).await.ok()?;
             sums.missing.is_empty().then(|| sums.receipts.iter().map(|receipt| receipt.duplicate).sum())
         })
+    }
+
+    /// Returns the goals of a site. Checks no rights.
+    ///
+    /// # Errors
+    /// If no node answers.
+    pub fn goals(&self, site: &str) -> BoxFuture<'_, Result<Vec<v1::Goal>, ApiError>> {
+        let request = v1::GoalsRequest { site: site_name(site).into_owned(), ..v1::GoalsRequest::default() };
+        Box::pin(exchange_goals(&self.0.peers, request))
     }
 
     /// Returns false if another node does this job now. A coordinator in a process of its own is always on duty.

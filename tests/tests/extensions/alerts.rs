@@ -134,8 +134,14 @@ async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiv
             events.push(event);
         }
     }
+    events.push(json!({
+        "site": SITE, "url": "/thanks", "kind": "subscribe", "time": days_ago(1).to_string(),
+        "dimensions": { "visit_story": "/storm" },
+    }));
     post_all(&cluster, events).await;
     cluster.until_history_is_read().await;
+    let goal = json!({ "name": "Subscriptions", "kind": "subscribe" });
+    assert_eq!(cluster.http.post(&format!("/v1/goals?site={SITE}"), goal.to_string()).await.0, 200);
 
     let output = run(&["alerts", "--test", "--at", &cluster.http_address]).await;
     let report = String::from_utf8(output.stdout).unwrap();
@@ -163,6 +169,10 @@ async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiv
     ]);
     assert_eq!((&message["changes"], &message["earlierWeeks"]), (&changes, &json!(3)));
     assert_eq!(message["link"], "https://stats.example.com/?site=example.com&range=2026-03-09..2026-03-09");
+
+    let won = "Goal\n- Subscriptions: 1 conversion\n- Won by “Storm”: 1 conversion";
+    assert!(message["text"].as_str().unwrap().contains(won), "{message}");
+    assert_eq!(message["goal"]["stories"], json!([{ "url": "/storm", "title": "Storm", "conversions": 1 }]));
 
     let unknown = run(&["alerts", "--test", "sport", "--at", &cluster.http_address]).await;
     assert_eq!(unknown.status.code(), Some(2));

@@ -9,6 +9,7 @@
 //! ```
 
 mod forms;
+mod goal;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ use crate::config::AlertConfig;
 use crate::delivery::message::AlertMessage;
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::reading::pages;
+use goal::GoalSummary;
 use reqwest::Url;
 use serde_json::{Map, Value, json};
 use tidemark_model::data::calendar::{ALL_SITES, Calendar};
@@ -35,6 +37,8 @@ pub(crate) struct Summary {
     totals: Vec<Compared>,
     /// Most viewed pages, or sites.
     top: Vec<TopEntry>,
+    /// `None` if the site has no goal, or its numbers are incomplete.
+    goal: Option<GoalSummary>,
     /// Sources and sections with unusual views, by dimension.
     changes: Vec<(&'static str, Compared)>,
     /// Earlier weeks whose period was counted in full; `None` if they were not compared, because data is missing.
@@ -144,6 +148,7 @@ impl Summary {
             "totals": totals,
             "top": self.top.iter().map(entry).collect::<Vec<_>>(),
             "changes": self.changes.iter().map(change).collect::<Vec<_>>(),
+            "goal": self.goal.as_ref().map(goal_details),
             "earlierWeeks": self.weeks,
             "link": dashboard.map(|dashboard| String::from(self.dashboard_link(dashboard, &self.site))),
             "test": occasion == Occasion::Test,
@@ -176,6 +181,16 @@ impl Summary {
             pages::link(&self.site, name)
         }
     }
+}
+
+fn goal_details(GoalSummary { total, stories }: &GoalSummary) -> Value {
+    let stories = stories
+        .iter()
+        .map(|story| json!({ "url": story.url, "title": story.headline, "conversions": story.conversions }));
+    json!({
+        "name": total.name, "conversions": total.value, "usual": total.median(), "verdict": total.verdict(),
+        "stories": stories.collect::<Value>(),
+    })
 }
 
 /// Returns the dimension of the list in a summary.

@@ -5,6 +5,7 @@
 //!
 //! The period is asked for by itself first, so that a summary has its numbers even if earlier weeks cannot be read.
 
+use super::goal::GoalSummary;
 use super::{Compared, Summary, TopEntry, Usual, group};
 use crate::config::{VIEWS, VISITORS};
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
@@ -49,6 +50,10 @@ impl Summary {
         }
         let totals = Rows::read(api, &query).await?;
         let top = Rows::read(api, &list).await?;
+        let goal = GoalSummary::read(api, &query).await.unwrap_or_else(|error| {
+            tracing::warn!(site, %error, "cannot read the goal for a summary");
+            None
+        });
         let entries = top.iter().map(|row| TopEntry {
             views: Compared::new(row.text(group(site)), row.count(VIEWS)),
             headline: pages::headline(row.text(HEADLINE)),
@@ -61,6 +66,7 @@ impl Summary {
             period,
             totals: query.measures.iter().map(|name| Compared::new(name, totals.total(name))).collect(),
             top: entries.collect(),
+            goal,
             changes: Vec::new(),
             weeks: None,
             is_last_week_counted: false,
@@ -122,13 +128,13 @@ impl Summary {
 }
 
 impl Compared {
-    fn new(name: &str, value: u64) -> Self {
+    pub(super) fn new(name: &str, value: u64) -> Self {
         Self { name: name.to_owned(), value, week_earlier: None, usual: None }
     }
 }
 
 impl Usual {
-    fn read(row: Row<'_>, measure: &str) -> Option<Self> {
+    pub(super) fn read(row: Row<'_>, measure: &str) -> Option<Self> {
         let [story_views, ..] = STORY_COLUMNS;
         Some(Self {
             median: row.number(&Part::Usual.column(measure))?,
@@ -142,7 +148,11 @@ fn views_by(totals: &v1::Query, field: &str, limit: u32) -> v1::Query {
     v1::Query { measures: vec![VIEWS.to_owned()], group_by: vec![field.to_owned()], limit, ..totals.clone() }
 }
 
-async fn ask_versus(api: &CoordinatorApi, query: &v1::Query, versus: &str) -> Result<Rows, ReadError> {
+pub(super) async fn ask_versus(
+    api: &CoordinatorApi,
+    query: &v1::Query,
+    versus: &str,
+) -> Result<Rows, ReadError> {
     let rows = Rows::read(api, &v1::Query { versus: versus.to_owned(), ..query.clone() }).await?;
     if rows.is_complete() { Ok(rows) } else { Err(ReadError::Incomplete) }
 }

@@ -31,6 +31,7 @@ fn monday(usual: Option<Usual>) -> Summary {
         period: SummaryPeriod { from: at("2026-12-21T00:00:00Z"), to: at("2026-12-22T00:00:00Z") },
         totals: vec![compared("views", 1_200, usual)],
         top: vec![entry("/a?b=1&c=2", "<b>Storm</b> & <!channel>"), entry("//other.example/", "Elsewhere")],
+        goal: None,
         changes: Vec::new(),
         weeks: Some(if usual.is_some() { 4 } else { 2 }),
         is_last_week_counted: usual.is_some(),

@@ -115,9 +115,32 @@ fn lists(summary: &Summary, dashboard: Option<&Url>) -> Vec<List> {
         line(label, None, views)
     });
     let heading = if summary.site == ALL_SITES { "Sites" } else { "Most read" };
-    let lists =
-        [List { heading, lines: top.collect() }, List { heading: "What changed", lines: changes.collect() }];
+    let lists = [
+        List { heading, lines: top.collect() },
+        List { heading: "Goal", lines: goal_lines(summary) },
+        List { heading: "What changed", lines: changes.collect() },
+    ];
     lists.into_iter().filter(|list| !list.lines.is_empty()).collect()
+}
+
+fn goal_lines(summary: &Summary) -> Vec<Line> {
+    let Some(goal) = &summary.goal else { return Vec::new() };
+    let mut lines = vec![Line {
+        label: printable("goal", &goal.total.name),
+        link: None,
+        amount: amount(goal.total.value, "conversions"),
+        comparison: against_usual(&goal.total),
+    }];
+    for story in &goal.stories {
+        let name = story.headline.clone().unwrap_or_else(|| printable("url", &story.url));
+        lines.push(Line {
+            label: format!("Won by “{name}”"),
+            link: summary.entry_link(&story.url, None),
+            amount: amount(story.conversions, "conversions"),
+            comparison: None,
+        });
+    }
+    lines
 }
 
 fn remarks(summary: &Summary) -> Vec<String> {
