@@ -90,7 +90,7 @@ impl<'a> Cluster<'a> {
         let ready =
             self.nodes.iter().filter(|node| node.status.shards_ready >= node.status.shards_owned).count();
         if self.severity_of_absence() == Severity::Warning && ready > 0 && ready == nodes {
-            "failed, or stopped without a handover. The other nodes have its shards, so answers are complete"
+            "failed, or stopped without a handover. The other nodes have its shards, so answers are complete unless they say otherwise"
         } else {
             "failed, or stopped without a handover, and may have the only copy of some events"
         }
