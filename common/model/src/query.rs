@@ -372,7 +372,7 @@ impl Query {
     /// URLs (see [`hot_keys`](crate::data::blocks::hot_keys)) are an exception: shards list them, and keep their rows.
     pub fn has_shard_local_groups(&self) -> bool {
         let one_site = self.site != SiteSelection::All || self.group_by.contains(&Field::Site);
-        one_site && self.group_by.contains(&Field::Url) && !self.has_spread_urls
+        one_site && self.group_by.contains(&Field::Url) && !self.has_spread_urls && !self.counts_readers()
     }
 
     /// Returns whether the query is a page of an export.
@@ -398,12 +398,15 @@ impl Query {
     pub fn benefits_from_two_passes(&self) -> bool {
         let is_sum = |column: &QueryColumn| matches!(column.aggregate, Aggregate::Count | Aggregate::Sum(_));
         let order = &self.columns[self.order_column()];
-        !self.group_by.is_empty() && is_sum(order) && !self.columns.iter().all(is_sum)
+        !self.group_by.is_empty()
+            && is_sum(order)
+            && !self.columns.iter().all(is_sum)
+            && !self.counts_readers()
     }
 
     /// Empty columns for a partial: those of the query, and again for `versus`.
     pub fn empty_columns(&self) -> Vec<MeasureColumn> {
-        let columns = || self.columns.iter().map(|column| MeasureColumn::new(&column.aggregate));
+        let columns = || self.columns.iter().map(|column| MeasureColumn::new(column.cell_aggregate()));
         match self.versus {
             None => columns().collect(),
             Some(_) => columns().chain(columns()).collect(),

@@ -110,6 +110,107 @@ proptest! {
     }
 }
 
+/// Returns the rows of `reading` that are not 0. All ways to ask the cluster must agree.
+fn reading(cluster: &mut Cluster, wire: &v1::Query, moment: EventTime) -> BTreeMap<String, u64> {
+    let measures = vec!["views".into(), "reading".into()];
+    let query = parse_at(&v1::Query { measures, order_by: "reading".into(), ..wire.clone() }, moment);
+    let answer = rows(&cluster.answer(&query, false));
+    cluster.merges_buckets = !cluster.merges_buckets;
+    assert_eq!(rows(&cluster.answer(&query, true)), answer);
+    let groups = wire.group_by.len();
+    let numbers =
+        answer.iter().map(|row| (row[..groups].join(" ").replace('"', ""), row[groups + 1].parse().unwrap()));
+    numbers.filter(|(_, readers)| *readers > 0).collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn every_cluster_counts_a_reader_at_the_latest_event(
+        mut events in prop::collection::vec(recent(), 0..80),
+        wire in any_query(),
+        moment in 0_i64..30,
+    ) {
+        // The times are distinct, and further apart than the lead of a view.
+        for event in &mut events {
+            event.time_ms -= event.time_ms % 2_000;
+            event.visitor = event.visitor.map(|visitor| visitor % 7);
+        }
+        let mut times = BTreeSet::new();
+        events.retain(|event| times.insert(event.time_ms));
+        let mut latest = events.clone();
+        latest.sort_by_key(|event| -event.time_ms);
+        let mut readers = BTreeSet::new();
+        latest.retain(|event| event.visitor.is_some() && readers.insert((event.site.clone(), event.visitor)));
+        let moment = at(moment * 10_000);
+        latest.retain(|event| event.time_ms >= moment.as_unix_ms() - 300_000);
+        let query = parse_at(&wire, moment);
+        let mut expected: BTreeMap<Vec<String>, u64> = BTreeMap::new();
+        for (_, key) in CappedFields::of(&latest, 10_000).selected(&latest, &query) {
+            *expected.entry(key).or_default() += 1;
+        }
+        let mut ranked = Vec::from_iter(expected);
+        ranked.sort_by_key(|&(_, readers)| std::cmp::Reverse(readers));
+        let first: BTreeMap<String, u64> = ranked.iter().take(query.limit).map(|(key, readers)| (key.join(" "), *readers)).collect();
+        for (nodes, shards) in [(1, 1), (3, 16)] {
+            let mut cluster = Cluster::new(nodes, shards, 10_000);
+            fill(&mut cluster, &events, 9, &[]);
+            prop_assert_eq!(&reading(&mut cluster, &wire, moment), &first);
+        }
+    }
+
+    #[test]
+    fn readers_with_simultaneous_events_still_add_up(
+        mut events in prop::collection::vec(recent(), 0..80),
+        wire in any_query(),
+    ) {
+        for event in &mut events {
+            event.time_ms = NOW_MS;
+            event.visitor = event.visitor.map(|visitor| visitor % 3);
+        }
+        let mut cluster = Cluster::new(3, 16, 10_000);
+        fill(&mut cluster, &events, 9, &[]);
+        let list = reading(&mut cluster, &v1::Query { limit: 0, ..wire.clone() }, at(0));
+        let total = reading(&mut cluster, &v1::Query { group_by: Vec::new(), ..wire }, at(0));
+        prop_assert_eq!(list.values().sum::<u64>(), total.values().sum::<u64>());
+    }
+}
+
+#[test]
+fn the_last_report_of_a_page_does_not_take_its_reader_back() {
+    let only_views = v1::Filter { dimension: "kind".into(), r#in: vec!["view".into()], ..Default::default() };
+    let any_url = v1::Filter { dimension: "url".into(), prefix: Some("/".into()), ..Default::default() };
+    for (report_ms, filters, page) in
+        [(999, vec![], "/next"), (1_001, vec![], "/1"), (1_001, vec![only_views, any_url], "/next")]
+    {
+        let view = TestEvent { kind: "view".into(), url: "/next".into(), ..visit(1, 0) };
+        let mut cluster = Cluster::new(3, 16, 100);
+        fill(&mut cluster, &[view, visit(1, report_ms)], 1, &[]);
+        let wire = v1::Query {
+            site: "site0.com".into(),
+            group_by: vec!["url".into()],
+            filters,
+            ..Default::default()
+        };
+        assert_eq!(reading(&mut cluster, &wire, at(0)), BTreeMap::from([(page.to_owned(), 1)]));
+    }
+}
+
+#[test]
+fn a_reader_counts_for_each_author_of_the_latest_page() {
+    let story = |url: &str, authors: &str, ms| TestEvent {
+        url: url.into(),
+        dimensions: BTreeMap::from([("author".into(), authors.into())]),
+        ..visit(1, ms)
+    };
+    let mut cluster = Cluster::new(3, 16, 100);
+    fill(&mut cluster, &[story("/a", "Ann Lee, Bo Chen", 0), story("/b", "Bo Chen, Cy Roe", 1)], 1, &[]);
+    let wire = v1::Query { site: "site0.com".into(), group_by: vec!["author".into()], ..Default::default() };
+    let expected = ["Bo Chen", "Cy Roe"].map(|name| (name.to_owned(), 1));
+    assert_eq!(reading(&mut cluster, &wire, at(0)), BTreeMap::from(expected));
+}
+
 fn visit(visitor: u32, after_now_ms: i64) -> TestEvent {
     TestEvent {
         site: "site0.com".into(),

@@ -5,7 +5,7 @@
 
 use crate::query::link_scope::LinkScope;
 use serde::Serialize;
-use tidemark_model::data::schema::{ACTIVE, Aggregate, Schema};
+use tidemark_model::data::schema::{Aggregate, Schema};
 use tidemark_model::query::derived::DerivedMeasure;
 use tidemark_model::query::stories::counts::PageCount;
 use tidemark_model::query::stories::fields::fact_fields;
@@ -27,7 +27,8 @@ fn describe(schema: &Schema) -> v1::Description {
     let measures = schema.measures().iter().map(|measure| (measure.name.as_str(), kind(&measure.aggregate)));
     let derived = DerivedMeasure::all_of(schema)
         .map(|derived| (derived.name, if derived.is_ratio() { "ratio" } else { "difference" }));
-    let measures = measures.chain(derived).chain([(ACTIVE, kind(&Aggregate::Active))]);
+    let active = schema.active_measures().iter().map(|&name| (name, kind(&Aggregate::Active)));
+    let measures = measures.chain(derived).chain(active);
     v1::Description {
         dimensions: schema.dimensions().to_vec(),
         measures: measures.map(|(name, kind)| describe_measure(name, kind)).collect(),
@@ -132,6 +133,7 @@ mod tests {
             ("visit_duration_ms", "ratio"),
             ("read_depth", "ratio"),
             ("active", "active"),
+            ("reading", "active"),
         ];
         assert_eq!(kinds, expected);
         assert!(description.dimensions.contains(&"country".to_owned()));

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::data::active::ACTIVE_INTERVAL;
-use tidemark_model::data::schema::ACTIVE;
+use tidemark_model::data::schema::{ACTIVE, READING};
 use tidemark_model::data::time::BUCKET_SECONDS;
 use tidemark_model::query::MINUTE_STEPS;
 use tidemark_proto::v1;
@@ -141,7 +141,9 @@ fn has_failed(state: &[Option<CardState>]) -> bool {
 /// Returns the interval in which an answer changes by time alone.
 fn period_seconds(query: &v1::Query) -> u64 {
     match query.granularity.as_str() {
-        _ if query.measures.iter().any(|measure| measure == ACTIVE) => ACTIVE_INTERVAL.as_secs(),
+        _ if query.measures.iter().any(|measure| measure == ACTIVE || measure == READING) => {
+            ACTIVE_INTERVAL.as_secs()
+        }
         MINUTE_STEPS => 60,
         _ => BUCKET_SECONDS.into(),
     }

@@ -16,7 +16,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use tidemark_model::data::canonical;
 use tidemark_model::data::excerpt::quoted;
-use tidemark_model::data::schema::{ACTIVE, PREVIOUS_URL, Schema};
+use tidemark_model::data::schema::{ACTIVE, PREVIOUS_URL, READING, Schema};
 use tidemark_model::data::time::Granularity;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::export::TIMED_OUT;
@@ -71,6 +71,7 @@ const MEASURES: &[&str] = &[
     "link_clicks",
     "load_ms",
     "read_depth",
+    READING,
     "shares",
     "views",
     "views_per_visit",
@@ -256,7 +257,7 @@ fn shows_measure(name: &str, schema: &Schema) -> bool {
         None => match split_ratio(name) {
             Some((sum, per)) => is_listed_default(sum, schema) && PageCount::parse(per).is_some(),
             None => {
-                name == ACTIVE
+                schema.active_measures().contains(&name)
                     || PageCount::parse(name).is_some()
                     || is_listed_default(split_statistic(name).0, schema)
             }
@@ -318,7 +319,7 @@ mod tests {
         for name in ["visits", "visits/views", "bounce_rate", "exits", "load_ms", "load_ms.p95"] {
             assert!(shows_measure(name, &defaults) && !shows_measure(name, &schema), "{name}");
         }
-        assert!(["views", "exit_rate", ACTIVE].iter().all(|name| shows_measure(name, &schema)));
+        assert!(["views", "exit_rate", ACTIVE, READING].iter().all(|name| shows_measure(name, &schema)));
     }
 
     #[test]

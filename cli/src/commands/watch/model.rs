@@ -6,7 +6,7 @@
 use crate::commands::query::condition;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::list::ListDimension;
-use tidemark_model::data::schema::{ACTIVE, Schema};
+use tidemark_model::data::schema::{ACTIVE, READING, Schema};
 use tidemark_model::query::MAX_LIMIT;
 use tidemark_model::query::stories::fields::FactField;
 use tidemark_model::query::stories::goal::has_goal;
@@ -110,7 +110,10 @@ impl WatchModel {
     fn trend_query(&self) -> Option<v1::Query> {
         let measure = self.order_measure();
         let has_steps = !matches!(self.query.granularity.as_str(), "" | "all");
-        if has_steps || measure.is_some_and(|name| name == ACTIVE) || self.query.group_by.len() > 1 {
+        if has_steps
+            || measure.is_some_and(|name| name == ACTIVE || name == READING)
+            || self.query.group_by.len() > 1
+        {
             return None;
         }
         let mut filters = self.query.filters.clone();

@@ -104,6 +104,8 @@ const _: () = assert!(
 
 /// Name of the measure [`Aggregate::Active`] in queries.
 pub const ACTIVE: &str = "active";
+/// Name of the measure that counts each active visitor only at their latest event.
+pub const READING: &str = "reading";
 /// Names with a special meaning in queries. A further one would stop clusters that use it, so new fields must give way to the schema.
 const RESERVED: [&str; 4] = ["site", "url", "time", ACTIVE];
 
@@ -180,6 +182,11 @@ impl Schema {
     /// Returns true if a dimension or measure has this name.
     pub fn has_name(&self, name: &str) -> bool {
         self.dimension_index(name).is_some() || self.measure_index(name).is_some()
+    }
+
+    /// Returns the measures of the last five minutes, which need no setting. [`READING`] gives way to a name of the schema.
+    pub fn active_measures(&self) -> &'static [&'static str] {
+        if self.has_name(READING) { &[ACTIVE] } else { &[ACTIVE, READING] }
     }
 
     /// Returns the measure of this name.

@@ -94,7 +94,8 @@ impl Formula {
         let ratio = Self::parse_ratio(name)?;
         let is_nested =
             DerivedMeasure::all_of(schema).any(|derived| ratio.inputs().any(|input| input == derived.name));
-        (!is_nested).then_some(ratio)
+        let has_no_range = ratio.inputs().any(|input| schema.active_measures().contains(&input));
+        (!is_nested && !has_no_range).then_some(ratio)
     }
 
     fn parse_ratio(name: &str) -> Option<Self> {

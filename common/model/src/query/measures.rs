@@ -7,7 +7,7 @@ use super::derived::DerivedMeasure;
 use super::similar::did_you_mean;
 use super::{QueryColumn, QueryError, QueryMeasure, Statistic, UnknownName};
 use crate::data::excerpt::quoted;
-use crate::data::schema::{ACTIVE, Aggregate, Measure, Schema};
+use crate::data::schema::{Aggregate, Measure, Schema};
 
 const FUNCTIONS: &str =
     "count(KIND), unique(visitor, KIND), sum(VALUE, KIND) or distribution(VALUE, KIND).p95";
@@ -85,7 +85,7 @@ impl ParsedMeasures {
 }
 
 fn resolve(name: &str, schema: &Schema, field: &str) -> Result<Measure, QueryError> {
-    if name == ACTIVE {
+    if schema.active_measures().contains(&name) {
         return Ok(Measure { name: name.to_owned(), aggregate: Aggregate::Active, event_kind: None });
     }
     if name.contains('(') {
@@ -94,7 +94,8 @@ fn resolve(name: &str, schema: &Schema, field: &str) -> Result<Measure, QueryErr
     schema.measure(name).cloned().ok_or_else(|| {
         let stored_names = schema.measures().iter().map(|measure| measure.name.as_str());
         let derived = DerivedMeasure::all_of(schema).map(|measure| measure.name);
-        let valid_names: Vec<&str> = stored_names.chain(derived).chain([ACTIVE]).collect();
+        let valid_names: Vec<&str> =
+            stored_names.chain(derived).chain(schema.active_measures().iter().copied()).collect();
         let hint = did_you_mean(name, valid_names.iter().copied());
         let names = valid_names.join(", ");
         let message =

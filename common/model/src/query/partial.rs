@@ -9,11 +9,13 @@ mod facts;
 mod gaps;
 mod memory;
 mod pages;
+mod readers;
 
 pub use facts::{MAX_GAPS, PartialFacts};
 pub use gaps::Gaps;
 pub(crate) use pages::{PAGE_BYTES, PageSet};
 pub use pages::{PageList, counted_hash};
+pub(crate) use readers::{READER_BYTES, Sighting};
 
 use crate::data::allowance::{Allowance, MemoryMeter, Stopped};
 use crate::data::blocks::hot_keys::pages_of;
@@ -28,6 +30,7 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use memory::{VALUE_BYTES, row_bytes};
 use pages::PackedPages;
+use readers::Readers;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
 
@@ -51,6 +54,8 @@ pub struct Partial {
     pub(crate) measures: Vec<MeasureColumn>,
     /// A partial with these is never truncated.
     pages: PackedPages,
+    /// A truncated partial has only their numbers.
+    readers: Readers,
     index: HashTable<u32>,
     /// New rows are dropped instead of added.
     has_fixed_rows: bool,
@@ -84,6 +89,7 @@ impl Partial {
             row_bytes: row_bytes(query.group_by.len(), &measures),
             measures,
             pages: PackedPages::default(),
+            readers: Readers::new(query),
             index: HashTable::new(),
             has_fixed_rows: false,
             over_limit: false,
@@ -107,6 +113,7 @@ impl Partial {
             groups: self.groups.clone(),
             measures,
             pages: PackedPages::default(),
+            readers: Readers::default(),
             index: self.index.clone(),
             has_fixed_rows: true,
             over_limit: self.is_over_limit(),
@@ -122,9 +129,9 @@ impl Partial {
         self.time.len()
     }
 
-    /// Returns whether there is no row.
+    /// Returns whether there is no row, and no reader who has left all rows.
     pub fn is_empty(&self) -> bool {
-        self.time.is_empty()
+        self.time.is_empty() && self.readers.is_empty()
     }
 
     /// Time steps that have rows, each once, in seconds since the Unix epoch.
@@ -294,7 +301,7 @@ impl Partial {
     }
 
     /// Adds the rows of an increment, and takes its facts in place of the own ones. Returns the row to which each was added, unless the partial
-    /// is [over the limit](Self::is_over_limit).
+    /// is [over the limit](Self::is_over_limit). If the query [counts readers](Query::counts_readers), other rows may change too.
     pub fn add_increment(&mut self, increment: &Self) -> Vec<u32> {
         let mut waiting = self.pending_hashes();
         let rows = self.merge_waiting(increment, &mut waiting);
@@ -330,10 +337,13 @@ impl Partial {
             rows.push(self.row(other.time[row], &key));
         }
         self.fit_measures();
-        for ((mine, theirs), waiting) in self.measures.iter_mut().zip(&other.measures).zip(waiting) {
+        for (at, (mine, waiting)) in self.measures.iter_mut().zip(waiting).enumerate() {
             self.memory.allowance().check()?;
-            mine.merge_rows_deferred(theirs, &rows, waiting);
+            if let Some(theirs) = other.measures.get(at).filter(|_| self.readers.column != Some(at)) {
+                mine.merge_rows_deferred(theirs, &rows, waiting);
+            }
         }
+        self.merge_readers(other, &rows)?;
         self.merge_pages(other, &rows)?;
         Ok(rows)
     }
@@ -373,6 +383,7 @@ impl Partial {
             groups: groups.collect(),
             measures: self.measures.iter().map(|measure| measure.pick(rows)).collect(),
             pages: PackedPages::default(),
+            readers: Readers::default(),
             index: HashTable::new(),
             has_fixed_rows: self.has_fixed_rows,
             over_limit: self.is_over_limit(),
@@ -438,6 +449,7 @@ impl Partial {
 
     /// Keeps these rows, in this order.
     fn select(&mut self, rows: &[u32]) {
+        self.readers = Readers::default();
         self.time = rows.iter().map(|&row| self.time[row as usize]).collect();
         for group in &mut self.groups {
             let values = std::mem::take(&mut group.values);
@@ -475,6 +487,7 @@ impl Partial {
             groups: groups.collect(),
             measures: self.measures.iter().map(MeasureColumn::to_wire).collect(),
             page_sets: self.pages.to_wire(),
+            readers: self.readers.to_wire(),
             facts: Some(v1::PartialFacts {
                 newest_event_ms: self.facts.newest_event_ms,
                 rollups_from_memory: self.facts.rollups_from_memory,
@@ -525,10 +538,11 @@ impl Partial {
             }
         }
         for (at, wire) in wire.measures.into_iter().enumerate() {
-            let aggregate = &query.columns[at % query.columns.len()].aggregate;
+            let aggregate = query.columns[at % query.columns.len()].cell_aggregate();
             partial.measures[at] = MeasureColumn::from_wire(wire, aggregate, len)?;
         }
         partial.read_pages(wire.page_sets, query)?;
+        partial.read_readers(wire.readers)?;
         let facts = wire.facts.unwrap_or_default();
         partial.facts = PartialFacts {
             newest_event_ms: facts.newest_event_ms,

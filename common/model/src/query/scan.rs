@@ -11,6 +11,7 @@ mod changes;
 mod groups;
 mod lists;
 mod part;
+mod readers;
 mod result;
 mod row_scan;
 mod rows;

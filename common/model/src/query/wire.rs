@@ -199,16 +199,18 @@ fn check_active(
     to: EventTime,
     now: EventTime,
 ) -> Result<(), QueryError> {
-    if !columns.iter().any(|column| column.aggregate == Aggregate::Active) {
+    let Some(QueryColumn { name, .. }) = columns.iter().find(|column| column.aggregate == Aggregate::Active)
+    else {
         return Ok(());
-    }
+    };
     if granularity != Granularity::All {
-        let message = "active covers the last five minutes and has no steps: give all, or ask without active";
+        let message =
+            format!("{name} covers the last five minutes and has no steps: give all, or ask without {name}");
         return Err(QueryError::new("granularity", message));
     }
     if to < now {
         let message = format!(
-            "active covers the last five minutes, and {to} is before now: leave `to` out, or ask without active"
+            "{name} covers the last five minutes, and {to} is before now: leave `to` out, or ask without {name}"
         );
         return Err(QueryError::new("to", message));
     }

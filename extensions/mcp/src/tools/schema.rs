@@ -49,6 +49,7 @@ const MEASURES: &[(&str, &str)] = &[
     ("views", "pages that people looked at, without bots and files"),
     ("visitors", "distinct people"),
     ("active", "distinct people of the last five minutes"),
+    ("reading", "the active people, each only on their latest page"),
     ("engaged_ms", "milliseconds in which readers were active on a visible page, in total"),
     ("read_depth", "mean part of a story that its readers saw, from 0 to 100"),
     ("depth_gains", "percent of their pages that readers saw, in total"),

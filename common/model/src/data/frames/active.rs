@@ -14,7 +14,7 @@ pub const WINDOW: Duration = Duration::from_secs(300);
 /// is the window plus a minute for clocks that differ.
 pub const MAX_DELAY: Duration = Duration::from_secs(360);
 
-const INTERVAL_MS: i64 = ACTIVE_INTERVAL.as_millis() as i64;
+pub(crate) const INTERVAL_MS: i64 = ACTIVE_INTERVAL.as_millis() as i64;
 
 /// Returns the start of the window at `as_of`. Intervals that start at this time or later count. The window has no end, so events from clocks that
 /// are ahead, within the accepted limit, count too.

@@ -7,7 +7,7 @@ use crate::data::frames::measure::distribution::{Distribution, SAMPLES_MAX};
 use crate::data::frames::measure::unique::EXACT_MAX;
 use crate::data::wire::{UintColumn, take_varint};
 use crate::query::Query;
-use crate::query::partial::{MAX_PARTIAL_ROWS, PAGE_BYTES, Partial};
+use crate::query::partial::{MAX_PARTIAL_ROWS, PAGE_BYTES, Partial, READER_BYTES};
 use tidemark_proto::v1;
 
 /// A value of an answer, with room for its encoding.
@@ -28,6 +28,9 @@ pub(in crate::query) fn row_bytes(groups: usize, measures: usize) -> usize {
 pub fn decoded_bytes(wire: &v1::Partial, query: &Query) -> usize {
     let rows = (wire.row_count as usize).min(MAX_PARTIAL_ROWS);
     let mut bytes = rows * row_bytes(wire.groups.len(), wire.measures.len());
+    if let Some(list) = &wire.readers {
+        bytes += list.readers.len() * READER_BYTES + size_of_val(list.rows.as_slice());
+    }
     for set in &wire.page_sets {
         bytes += set.pages.len() * PAGE_BYTES + BLOCK_BYTES;
     }

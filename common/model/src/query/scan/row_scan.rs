@@ -5,6 +5,7 @@
 
 use super::lists::ListTargets;
 use super::part::{Part, Period, SelectedRows, note_facts, parts_of};
+use super::readers;
 use super::result::{ScanContext, ScanResult};
 use super::rows::SiteScan;
 use super::urls::wanted_urls;
@@ -93,6 +94,10 @@ impl<'a> RowScan<'a> {
             if query.group_by.contains(&Field::Url) {
                 out.salted_urls.extend(salted_urls(site.urls()).map(str::to_owned));
             }
+            if part.period == Period::Active && readers::can_leave(query) {
+                let _scratch = self.allowance.reserve(site.len() * readers::SCRATCH_BYTES)?;
+                readers::note_leaving(site, query, out)?;
+            }
             let urls = wanted_urls(site, query, Some(out), self.allowance);
             let SelectedRows { site, mask } = part.select(site, urls, query);
             for first in (0..site.len()).step_by(ROWS_AT_ONCE) {
@@ -143,6 +148,11 @@ impl<'a> RowScan<'a> {
         for (at, column) in (offset..).zip(&query.columns) {
             self.check()?;
             if !part.feeds(column) {
+                continue;
+            }
+            if let (true, TargetRows::Each(rows)) = (column.counts_readers(), targets) {
+                let _scratch = self.allowance.reserve(site.len() * readers::SCRATCH_BYTES)?;
+                readers::place(site, rows, &mut self.scanned.partial)?;
                 continue;
             }
             let out = &mut self.scanned.partial.measures[at];

@@ -388,6 +388,7 @@ impl HashPart {
 /// [spread](Query::has_spread_urls), the sums must be those of all shards.
 pub fn ranks_urls_by_sums(query: &Query) -> bool {
     let has_pages = match query.group_by.as_slice() {
+        _ if query.counts_readers() => false,
         [Field::Url] => query.site.only().is_some(),
         groups => groups == [Field::Site, Field::Url],
     };

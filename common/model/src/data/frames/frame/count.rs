@@ -12,7 +12,7 @@ use super::{Cells, Frame, SPECIAL_IDS};
 use crate::data::blocks::block::{DecodedBlock, DimensionColumn};
 use crate::data::blocks::checksum::EventsChecksum;
 use crate::data::events::event::MAX_DIMENSION_BYTES;
-use crate::data::frames::active::{MAX_DELAY, interval_of};
+use crate::data::frames::active::{INTERVAL_MS, MAX_DELAY, interval_of};
 use crate::data::frames::cardinality::{OTHER_ID, UNSET_ID, lateness_ms};
 use crate::data::frames::dictionary::prefetch;
 use crate::data::schema::is_of_person;
@@ -278,6 +278,10 @@ impl Frame {
             }
             let is_active = visitor != 0 && is_person && timeliness.is_active(time_ms);
             u64::from(interval_of(start, time_ms)) + u64::from(if is_active { ACTIVE_FLAG } else { 0 })
+        }));
+        columns.millis.extend(events.iter().map(|&event| {
+            let time_ms = block.time_ms[event as usize];
+            if timeliness.is_active(time_ms) { time_ms.rem_euclid(INTERVAL_MS) as u64 } else { 0 }
         }));
         let mut used_values = 0;
         for (column, name) in columns.values.iter_mut().zip(self.schema.values()) {

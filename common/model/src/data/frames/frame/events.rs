@@ -7,7 +7,7 @@
 //! storing an event. So events stay as they are, and queries add them up.
 
 use super::more::MoreRecords;
-use crate::data::frames::active::ACTIVE_INTERVAL;
+use crate::data::frames::active::{ACTIVE_INTERVAL, INTERVAL_MS};
 use crate::data::frames::column::{Column, RowSet};
 use crate::data::frames::dictionary::Dictionary;
 use crate::data::frames::measure::distribution::Distribution;
@@ -27,6 +27,8 @@ pub(crate) struct EventColumns {
     pub(crate) kind: Column,
     /// Interval of ten seconds within the bucket, with or without [`ACTIVE_FLAG`].
     pub(crate) interval: Column,
+    /// Milliseconds within the interval, which order the events of a reader. 0 if the event was too late to make its visitor active.
+    pub(crate) millis: Column,
     /// [Lateness](crate::data::frames::cardinality::lateness_ms) of the block. It takes no memory while all are on time.
     pub(crate) lateness: Column,
     /// Hash of the visitor, or 0.
@@ -104,6 +106,17 @@ impl EventColumns {
             .collect()
     }
 
+    /// Returns the visitor of each of these events, and its milliseconds since the start of the bucket.
+    pub(crate) fn timed_visitors(&self, from: &RowSet) -> Vec<(u64, u32)> {
+        let intervals = self.interval.ids(from);
+        let millis = self.millis.ids(from);
+        let times = intervals
+            .iter()
+            .zip(&*millis)
+            .map(|(interval, ms)| interval % ACTIVE_FLAG * INTERVAL_MS as u32 + ms);
+        self.visitor.values(from).iter().copied().zip(times).collect()
+    }
+
     /// Adds the active visitors of these events to the sets of their target rows.
     pub(crate) fn merge_active(
         &self,
@@ -124,6 +137,7 @@ impl EventColumns {
         Self {
             kind: self.kind.select(rows),
             interval: self.interval.select(rows),
+            millis: self.millis.select(rows),
             lateness: self.lateness.select(rows),
             visitor: self.visitor.select(rows),
             more: self.more.select(rows),
@@ -132,7 +146,7 @@ impl EventColumns {
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        let columns = [&self.kind, &self.interval, &self.lateness, &self.visitor, &self.more]
+        let columns = [&self.kind, &self.interval, &self.millis, &self.lateness, &self.visitor, &self.more]
             .into_iter()
             .chain(&self.values);
         columns.map(Column::heap_bytes).sum::<usize>() + self.values.capacity() * size_of::<Column>()

@@ -67,6 +67,7 @@ pub(super) fn merge_rows(frames: &[&Frame]) -> Option<Frame> {
     let events = EventColumns {
         kind: moved.ids(|frame| (&events_of(frame).kind, &frame.kinds), &mut merged.kinds),
         interval: moved.numbers(|events| &events.interval),
+        millis: moved.numbers(|events| &events.millis),
         lateness: moved.numbers(|events| &events.lateness),
         visitor: moved.numbers(|events| &events.visitor),
         values: values.collect(),

@@ -94,6 +94,11 @@ impl<'a> SiteRows<'a> {
         Self { rows: RowSet { range: 0..0, rest }, ..*self }
     }
 
+    /// Returns true if one row was [picked](Self::pick) for both positions.
+    pub(crate) fn is_same_row(&self, a: u32, b: u32) -> bool {
+        self.rows.position(a as usize) == self.rows.position(b as usize)
+    }
+
     /// Returns for each row if it is known to be in this minute of the bucket.
     pub(crate) fn in_minute(&self, minute: u32) -> Vec<bool> {
         if let Cells::Events(events) = &self.frame.columns.cells {
@@ -283,6 +288,14 @@ impl<'a> SiteRows<'a> {
         match &self.frame.columns.cells {
             Cells::Events(events) => events.active(&self.rows, first),
             Cells::Measures(_) => vec![false; self.len()],
+        }
+    }
+
+    /// Returns the visitor of each event, and its milliseconds since the start of the bucket. Stored rows have neither.
+    pub(crate) fn timed_visitors(&self) -> Vec<(u64, u32)> {
+        match &self.frame.columns.cells {
+            Cells::Events(events) => events.timed_visitors(&self.rows),
+            Cells::Measures(_) => Vec::new(),
         }
     }
 

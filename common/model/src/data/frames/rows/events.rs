@@ -32,6 +32,7 @@ impl MeasuredEvents {
             columns: EventColumns {
                 kind,
                 interval: unset.clone(),
+                millis: unset.clone(),
                 lateness: unset.clone(),
                 visitor: unset.clone(),
                 values,

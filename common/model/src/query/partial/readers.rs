@@ -1,0 +1,219 @@
+//! The latest event of each reader, from which a partial has the measure `reading`.
+//!
+//! Owns: the readers of a partial, their numbers by row, and their encoding.
+//! Does not own: the order of a reader's events (`scan::readers`).
+//!
+//! The pages of a reader are in different shards, so no node knows which is the latest. Each partial therefore lists its readers, also those whose
+//! latest event fails a filter: that event takes them off their earlier pages.
+//!
+//! Invariant: the column of the measure has the number of readers in each row, after any scan or merge.
+
+use super::{MAX_PARTIAL_ROWS, Partial};
+use crate::data::allowance::Stopped;
+use crate::data::frames::dictionary::mix;
+use crate::data::frames::measure::{MeasureColumn, NO_ROW};
+use crate::data::schema::{Aggregate, READING};
+use crate::query::{Query, QueryColumn};
+use hashbrown::HashTable;
+use smallvec::SmallVec;
+use std::cmp::Ordering;
+use tidemark_proto::v1;
+
+/// Memory of a reader in a table that can be half empty.
+pub(crate) const READER_BYTES: usize = 2 * size_of::<Reader>();
+
+/// Event of a reader.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sighting {
+    /// Hash of site and visitor.
+    pub(crate) reader: u64,
+    /// Larger for later events.
+    pub(crate) order: u64,
+}
+
+type Rows = SmallVec<[u32; 2]>;
+
+#[derive(Clone, Debug)]
+struct Reader {
+    latest: Sighting,
+    /// None if the event fails a filter, and several if it has several authors or tags.
+    rows: Rows,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Readers {
+    /// Position of `reading` among the measures.
+    pub(super) column: Option<usize>,
+    table: HashTable<Reader>,
+}
+
+impl Readers {
+    pub(super) fn new(query: &Query) -> Self {
+        Self { column: query.columns.iter().position(QueryColumn::counts_readers), table: HashTable::new() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.table.is_empty()
+    }
+
+    pub(super) fn to_wire(&self) -> Option<v1::Readers> {
+        let mut wire = v1::Readers::default();
+        for Reader { latest, rows } in &self.table {
+            wire.readers.push(latest.reader);
+            wire.orders.push(latest.order);
+            wire.row_counts.push(rows.len() as u32);
+            wire.rows.extend_from_slice(rows);
+        }
+        self.column.is_some().then_some(wire)
+    }
+}
+
+impl QueryColumn {
+    /// Returns true for `reading`, unless that is a measure of the schema.
+    pub fn counts_readers(&self) -> bool {
+        self.aggregate == Aggregate::Active && self.name == READING
+    }
+
+    /// Returns the aggregate whose cells the column has in a partial.
+    pub(crate) fn cell_aggregate(&self) -> &Aggregate {
+        if self.counts_readers() { &Aggregate::Count } else { &self.aggregate }
+    }
+}
+
+impl Query {
+    /// Returns true if the query has `reading`. No row may then be dropped before all partials are merged, and a merge can lower a number.
+    pub fn counts_readers(&self) -> bool {
+        self.columns.iter().any(QueryColumn::counts_readers)
+    }
+}
+
+impl Partial {
+    /// Moves a reader to these rows, unless a later event is known. The measures must have these rows.
+    pub(crate) fn place_reader(
+        &mut self,
+        seen: Sighting,
+        rows: impl Iterator<Item = u32>,
+    ) -> Result<(), Stopped> {
+        let Some(column) = self.readers.column else { return Ok(()) };
+        let new = Reader { latest: seen, rows: rows.filter(|&row| row != NO_ROW).collect() };
+        let hash = mix(seen.reader);
+        let is_same = |known: &Reader| known.latest.reader == seen.reader;
+        match self.readers.table.find(hash, is_same) {
+            Some(known) if self.compare_events(&new, known).is_le() => return Ok(()),
+            Some(known) => self.memory.add(spilled_bytes(&new).saturating_sub(spilled_bytes(known)))?,
+            None if self.readers.table.len() >= MAX_PARTIAL_ROWS => {
+                self.over_limit = true;
+                return Err(Stopped);
+            }
+            None => self.memory.add(READER_BYTES + spilled_bytes(&new))?,
+        }
+        let MeasureColumn::Integers(counts) = &mut self.measures[column] else {
+            unreachable!("readers are counted exactly")
+        };
+        for &row in &new.rows {
+            counts[row as usize] += 1;
+        }
+        if let Some(known) = self.readers.table.find_mut(hash, is_same) {
+            for row in std::mem::replace(known, new).rows {
+                counts[row as usize] -= 1;
+            }
+        } else {
+            self.readers.table.insert_unique(hash, new, |known| mix(known.latest.reader));
+        }
+        Ok(())
+    }
+
+    /// Breaks ties by the names of the rows, because their positions depend on the order of merging.
+    fn compare_events(&self, a: &Reader, b: &Reader) -> Ordering {
+        (a.latest.order, a.rows.len()).cmp(&(b.latest.order, b.rows.len())).then_with(|| {
+            let mut orders = a.rows.iter().zip(&b.rows).map(|(&a, &b)| self.compare_groups(a, b));
+            orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+        })
+    }
+
+    /// `own_rows` has the own row for each one of `other`.
+    pub(super) fn merge_readers(&mut self, other: &Self, own_rows: &[u32]) -> Result<(), Stopped> {
+        // In the order of a larger table, readers would pile up in a few slots of this one.
+        let more = other.readers.table.len().saturating_sub(self.readers.table.len());
+        self.readers.table.reserve(more, |known| mix(known.latest.reader));
+        for Reader { latest, rows } in &other.readers.table {
+            self.place_reader(*latest, rows.iter().map(|&row| own_rows[row as usize]))?;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the list is malformed, or missing because the sender's schema has a measure of that name.
+    pub(super) fn read_readers(&mut self, wire: Option<v1::Readers>) -> Option<()> {
+        let Some(column) = self.readers.column else { return wire.is_none().then_some(()) };
+        let v1::Readers { readers, orders, row_counts, rows } = wire?;
+        let fits = readers.len() <= MAX_PARTIAL_ROWS
+            && orders.len() == readers.len()
+            && row_counts.len() == readers.len();
+        if !fits || rows.iter().any(|&row| row as usize >= self.len()) {
+            return None;
+        }
+        self.measures[column] = MeasureColumn::Integers(vec![0; self.len()]);
+        self.readers.table = HashTable::with_capacity(readers.len());
+        let mut rest = rows.as_slice();
+        for ((reader, order), count) in readers.into_iter().zip(orders).zip(row_counts) {
+            let rows = rest.split_off(..count as usize)?;
+            self.place_reader(Sighting { reader, order }, rows.iter().copied()).ok()?;
+        }
+        rest.is_empty().then_some(())
+    }
+}
+
+fn spilled_bytes(reader: &Reader) -> usize {
+    if reader.rows.spilled() { reader.rows.capacity() * size_of::<u32>() } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::schema::Schema;
+    use crate::data::time::EventTime;
+
+    fn query() -> Query {
+        let wire =
+            v1::Query { site: "a.example".into(), measures: vec![READING.into()], ..Default::default() };
+        Query::parse(&wire, &Schema::default(), EventTime::from_unix_ms(1_700_000_000_000)).unwrap()
+    }
+
+    fn with_readers(count: usize) -> Partial {
+        let mut partial = Partial::new(&query());
+        let row = partial.row(0, &[]);
+        partial.fit_measures();
+        for reader in 1..=count as u64 {
+            partial.place_reader(Sighting { reader, order: 1 }, [row].into_iter()).unwrap();
+        }
+        partial
+    }
+
+    #[test]
+    fn readers_have_the_limit_of_rows() {
+        let mut partial = with_readers(MAX_PARTIAL_ROWS);
+        partial.merge(&with_readers(1));
+        assert_eq!(
+            (partial.is_over_limit(), partial.measures[0].number(0)),
+            (false, MAX_PARTIAL_ROWS as u64)
+        );
+        assert!(partial.place_reader(Sighting { reader: 0, order: 1 }, std::iter::empty()).is_err());
+        assert!(partial.is_over_limit());
+    }
+
+    #[test]
+    fn a_missing_or_malformed_list_is_refused() {
+        let wire = with_readers(2).to_wire();
+        let list = wire.readers.clone().unwrap();
+        assert_eq!(Partial::from_wire(wire.clone(), &query()).unwrap().measures[0].number(0), 2);
+        for readers in [
+            None,
+            Some(v1::Readers { rows: vec![0, 1], ..list.clone() }),
+            Some(v1::Readers { rows: vec![0], ..list.clone() }),
+            Some(v1::Readers { rows: vec![0; 3], ..list.clone() }),
+            Some(v1::Readers { orders: vec![1], ..list }),
+        ] {
+            assert!(Partial::from_wire(v1::Partial { readers, ..wire.clone() }, &query()).is_none());
+        }
+    }
+}
