@@ -101,6 +101,15 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiver() {
+    check_summary("source").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_summary_names_the_sources_of_visits_and_no_payment_provider() {
+    check_summary("visit_source").await;
+}
+
+async fn check_summary(source: &str) {
     let clock = noon();
     let (url, mut messages) = receiver().await;
     let alert = AlertConfig {
@@ -125,12 +134,13 @@ async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiv
     let days_ago = |days: u32| clock.now().minus(days * DAY);
     let mut events = views("/storm", 180, days_ago(1));
     for event in &mut events {
-        event["dimensions"] = json!({ "title": "Storm", "source": "Google" });
+        event["dimensions"] = json!({ "title": "Storm", "source": "bank.example" });
+        event["dimensions"][source] = json!("Google");
     }
     // The views of two days ago are those of another weekday. Counting began 36 days ago, in the middle of the day.
     for (days, count) in [(1, 60), (2, 500), (8, 110), (15, 130), (29, 120), (36, 40)] {
         for mut event in views("/", count, days_ago(days)) {
-            event["dimensions"] = json!({ "source": "Bing", "published_at": "2026-02-01T08:00:00Z" });
+            event["dimensions"] = json!({ source: "Bing", "published_at": "2026-02-01T08:00:00Z" });
             events.push(event);
         }
     }

@@ -15,6 +15,7 @@ use crate::reading::views::ReadError;
 use std::cmp::Reverse;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::data::calendar::ALL_SITES;
+use tidemark_model::data::visits::VISIT_SOURCE;
 use tidemark_model::query::MAX_LIMIT;
 use tidemark_model::usual::{Part, STORY_COLUMNS, USUAL, Verdict};
 use tidemark_proto::v1;
@@ -97,9 +98,10 @@ impl Summary {
         let site_views = usual.total(VIEWS);
         for dimension in DIMENSIONS {
             if site_views > 0 && api.schema().dimension_index(dimension).is_some() {
-                let rows = ask_versus(api, &views_by(totals, dimension, MAX_LIMIT as u32), USUAL).await?;
+                let field = if dimension == "source" && has_visits(api, totals).await? { VISIT_SOURCE } else { dimension };
+                let rows = ask_versus(api, &views_by(totals, field, MAX_LIMIT as u32), USUAL).await?;
                 self.changes.extend(
-                    changes(&rows, dimension, site_views).into_iter().map(|change| (dimension, change)),
+                    changes(&rows, field, site_views).into_iter().map(|change| (dimension, change)),
                 );
             }
         }
@@ -148,7 +150,22 @@ fn views_by(totals: &v1::Query, field: &str, limit: u32) -> v1::Query {
     v1::Query { measures: vec![VIEWS.to_owned()], group_by: vec![field.to_owned()], limit, ..totals.clone() }
 }
 
-pub(super) async fn ask_versus(
+pub(super) /// Returns true if the views of a period have visits. Their sources count then, as in the dashboard: a payment provider is none.
+async fn has_visits(api: &CoordinatorApi, totals: &v1::Query) -> Result<bool, ReadError> {
+    const VISIT_VIEWS: &str = "visit_views";
+    if api.schema().dimension_index(VISIT_SOURCE).is_none() {
+        return Ok(false);
+    }
+    // At most one row lacks a source.
+    let mut sources = views_by(totals, VISIT_SOURCE, 2);
+    if api.schema().measure(VISIT_VIEWS).is_some() {
+        sources.measures.push(VISIT_VIEWS.to_owned());
+    }
+    let rows = ask_versus(api, &sources, "").await?;
+    Ok(rows.iter().any(|row| !row.text(VISIT_SOURCE).is_empty() || row.count(VISIT_VIEWS) > 0))
+}
+
+async fn ask_versus(
     api: &CoordinatorApi,
     query: &v1::Query,
     versus: &str,
