@@ -12,7 +12,7 @@ tidemark_server::settings! {
         /// File with further sources of visits [default: only the built-in ones]
         ///
         /// Each line has a category, a name and hosts, separated by tabs, and the hosts by spaces. A source replaces a built-in one for its
-        /// hosts. Categories are ai, email, link, search, shopping, social, spam and video. Read at the start.
+        /// hosts. Categories are ai, email, internal, link, search, shopping, social, spam and video. Read at the start.
         pub(crate) sources: Option<PathBuf> => Flag::path("FILE").optional().example("/etc/tidemark/sources.tsv").under("Events"),
     }
 }

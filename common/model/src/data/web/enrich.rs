@@ -26,4 +26,5 @@ pub use page_load::{
 };
 pub use referrer::{NO_HOST, previous_url, referrer_host};
 pub use request::{LoggedRequest, kind_of};
+pub(crate) use source::is_provider;
 pub use source::{Source, Sources, SourcesError, source};

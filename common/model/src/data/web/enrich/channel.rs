@@ -132,6 +132,9 @@ impl Sources {
                 (Cow::Owned(bare.as_bytes().to_vec()), Cow::Borrowed(source::guess_category(&text)))
             }
         };
+        // A payment is a step of the site's own checkout.
+        let channel =
+            if channel == "link" && source::is_provider(&host) { Cow::Borrowed("internal") } else { channel };
         TrafficSource {
             referrer: Some(host),
             referrer_url: page_of(&address),
@@ -175,7 +178,7 @@ pub fn channel(referrer_host: Option<&[u8]>, site: &str) -> &'static str {
         return "direct";
     };
     let host = String::from_utf8_lossy(host);
-    if is_host_of(&host, site) {
+    if is_host_of(&host, site) || source::is_provider(host.as_bytes()) {
         return "internal";
     }
     source::source(&host).map_or_else(|| source::guess_category(&host), |source| source.category)
@@ -241,6 +244,14 @@ mod tests {
         let origin = origin(referrer.as_bytes(), LinkTags::in_query(query.as_bytes()), "example.com");
         let source = origin.source.map(|source| String::from_utf8(source.into_owned()).unwrap());
         (source.unwrap_or_default(), origin.channel.into_owned())
+    }
+
+    #[test]
+    fn a_return_from_a_payment_is_internal_and_keeps_its_source() {
+        assert_eq!(of("https://www.paypal.com/", ""), ("paypal.com".to_owned(), "internal".to_owned()));
+        let sources = Sources::parse("internal\tBank\tbank.example").unwrap();
+        let origin = sources.origin(b"https://secure.bank.example/", LinkTags::default(), "example.com");
+        assert_eq!(origin.channel, "internal");
     }
 
     #[test]

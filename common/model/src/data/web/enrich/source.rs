@@ -12,7 +12,36 @@ static BUILT_IN: LazyLock<SourceIndex> =
     LazyLock::new(|| SourceIndex::default().with(include_str!("../../../../data/sources.tsv")));
 
 /// Categories of sources. Each is a channel.
-const CATEGORIES: [&str; 8] = ["ai", "email", "link", "search", "shopping", "social", "spam", "video"];
+const CATEGORIES: [&str; 9] =
+    ["ai", "email", "internal", "link", "search", "shopping", "social", "spam", "video"];
+
+/// Hosts that only send readers back after a payment or a sign-in, with their subdomains.
+const PROVIDERS: [&str; 24] = [
+    "accounts.google.com",
+    "adyen.com",
+    "afterpay.com",
+    "appleid.apple.com",
+    "billing.stripe.com",
+    "buy.stripe.com",
+    "chargebee.com",
+    "checkout.stripe.com",
+    "gocardless.com",
+    "hooks.stripe.com",
+    "login.microsoftonline.com",
+    "mollie.com",
+    "paddle.com",
+    "pay.google.com",
+    "pay.klarna.com",
+    "payments.amazon.com",
+    "payments.klarna.com",
+    "paypal.com",
+    "payu.com",
+    "razorpay.com",
+    "recurly.com",
+    "saferpay.com",
+    "sofort.com",
+    "worldpay.com",
+];
 
 /// Subdomains that a name registered in many countries can have. `docs.google.com` is not a search engine.
 const FRONT_HOSTS: [&str; 4] = ["www.", "m.", "amp.", "smile."];
@@ -22,7 +51,7 @@ const FRONT_HOSTS: [&str; 4] = ["www.", "m.", "amp.", "smile."];
 pub struct Source<'a> {
     /// Common name of all its hosts and apps: `Google`.
     pub name: &'a str,
-    /// `ai`, `email`, `link`, `search`, `shopping`, `social`, `spam` or `video`.
+    /// `ai`, `email`, `internal`, `link`, `search`, `shopping`, `social`, `spam` or `video`.
     pub category: &'a str,
 }
 
@@ -161,6 +190,11 @@ impl SourceIndex {
         let bare = FRONT_HOSTS.iter().find_map(|front| name.strip_prefix(front)).unwrap_or(name);
         self.by_name.get(bare).map(|&at| self.source(at))
     }
+}
+
+pub(crate) fn is_provider(host: &[u8]) -> bool {
+    let mut fronts = PROVIDERS.iter().filter_map(|provider| host.strip_suffix(provider.as_bytes()));
+    fronts.any(|front| front.is_empty() || front.ends_with(b"."))
 }
 
 /// Guesses the category of a host that is not in the table.

@@ -8,41 +8,13 @@ use super::{dimension, is_view};
 use crate::data::events::event::{MAX_DIMENSION_BYTES, OTHER_REQUEST};
 use crate::data::schema::PREVIOUS_URL;
 use crate::data::web::canonical::{self, KeepParams};
-use crate::data::web::enrich::ERROR;
+use crate::data::web::enrich::{ERROR, is_provider};
 use bytes::Bytes;
 use std::sync::LazyLock;
 use tidemark_proto::v1;
 
 /// Some plug-ins give the homepage a time of publication. It is still not a story.
 pub(super) const HOMEPAGE: &str = "/";
-
-/// Hosts that only send readers back after a payment or a sign-in, with their subdomains. The list matters if the visit has ended meanwhile.
-const PROVIDERS: [&str; 24] = [
-    "accounts.google.com",
-    "adyen.com",
-    "afterpay.com",
-    "appleid.apple.com",
-    "billing.stripe.com",
-    "buy.stripe.com",
-    "chargebee.com",
-    "checkout.stripe.com",
-    "gocardless.com",
-    "hooks.stripe.com",
-    "login.microsoftonline.com",
-    "mollie.com",
-    "paddle.com",
-    "pay.google.com",
-    "pay.klarna.com",
-    "payments.amazon.com",
-    "payments.klarna.com",
-    "paypal.com",
-    "payu.com",
-    "razorpay.com",
-    "recurly.com",
-    "saferpay.com",
-    "sofort.com",
-    "worldpay.com",
-];
 
 /// Senders have removed the parameters that do not make a page.
 static ALL_PARAMETERS: LazyLock<KeepParams> = LazyLock::new(KeepParams::all);
@@ -107,9 +79,12 @@ impl Link {
     pub fn new(event: &v1::Event, place: LinkPlace, names_source: bool) -> Self {
         let mut origin = Origin::from_dimensions(event, ["source", "campaign"]);
         let referrer = dimension(event, "referrer");
-        let is_return = place != LinkPlace::Outside || referrer.is_some_and(|host| is_provider(host));
-        let is_tagged =
-            names_source || dimension(event, "channel").is_some_and(|name| name.starts_with(b"paid"));
+        let channel = dimension(event, "channel");
+        // Users list further providers as internal sources.
+        let is_return = place != LinkPlace::Outside
+            || referrer
+                .is_some_and(|host| is_provider(host) || channel.is_some_and(|name| name == "internal"));
+        let is_tagged = names_source || channel.is_some_and(|name| name.starts_with(b"paid"));
         if is_return && referrer.is_some() && !is_tagged {
             origin.source = Bytes::new();
         }
@@ -180,11 +155,6 @@ impl Page {
             },
         })
     }
-}
-
-fn is_provider(host: &[u8]) -> bool {
-    let mut fronts = PROVIDERS.iter().filter_map(|provider| host.strip_suffix(provider.as_bytes()));
-    fronts.any(|front| front.is_empty() || front.ends_with(b"."))
 }
 
 fn is_on_story(event: &v1::Event) -> bool {
