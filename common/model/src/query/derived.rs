@@ -32,6 +32,8 @@ const fn derived(
     DerivedMeasure { name, sum, minus, per }
 }
 
+const READ_DEPTH: &str = "read_depth";
+
 static DERIVED: [DerivedMeasure; 7] = [
     derived("bounces", "visits", Some("continued_visits"), None),
     derived("bounce_rate", "visits", Some("continued_visits"), Some("visits")),
@@ -39,7 +41,7 @@ static DERIVED: [DerivedMeasure; 7] = [
     derived("exit_rate", "visit_views", Some("continued_views"), Some("visit_views")),
     derived("views_per_visit", "visit_views", None, Some("visits")),
     derived("visit_duration_ms", "visit_ms", None, Some("visits")),
-    derived("read_depth", "depth_gains", None, Some("depth_views")),
+    derived(READ_DEPTH, "depth_gains", None, Some("depth_views")),
 ];
 
 impl DerivedMeasure {
@@ -153,7 +155,9 @@ impl Formula {
         match &self.per {
             None => Some(Kind::Integer(difference)),
             Some(per) => {
-                input(per).filter(|&per| per > 0).map(|per| Kind::Number(difference as f64 / per as f64))
+                let ratio = difference as f64 / input(per).filter(|&per| per > 0)? as f64;
+                // Readers who began before a time step add to its depth, but not to its views.
+                Some(Kind::Number(if self.name == READ_DEPTH { ratio.min(100.0) } else { ratio }))
             }
         }
     }
@@ -293,6 +297,15 @@ mod tests {
             measures: measures.iter().map(|&measure| measure.to_owned()).collect(),
             group_by: vec!["url".to_owned()],
             ..v1::Query::default()
+        }
+    }
+
+    #[test]
+    fn the_read_depth_is_at_most_100() {
+        let formula = DERIVED.iter().find(|derived| derived.name == READ_DEPTH).unwrap().formula();
+        for (gains, depth) in [(199, 99.5), (201, 100.0)] {
+            let computed = formula.compute(|name| Some(if name == "depth_gains" { gains } else { 2 }));
+            assert_eq!(computed, Some(Kind::Number(depth)));
         }
     }
 
