@@ -59,6 +59,8 @@ impl TrustedProxies {
         if client.is_proxied && is_read {
             return None;
         }
+        // One pass over the names costs less than a lookup for each proxy.
+        headers.keys().find(|name| PROXY_HEADERS.contains(&name.as_str()))?;
         PROXY_HEADERS.into_iter().find(|name| headers.contains_key(*name))
     }
 }

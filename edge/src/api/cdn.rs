@@ -28,7 +28,7 @@ pub(crate) fn has_cloudfront_agent(headers: &HeaderMap) -> bool {
 /// Returns true if the reported address is that of a server of Fastly, which is the client of a shield.
 pub(crate) fn has_fastly_address(client: Client, headers: &HeaderMap) -> bool {
     client.is_proxied
-        && headers.contains_key("fastly-client-ip")
+        && headers.keys().any(|name| name.as_str() == "fastly-client-ip")
         && (FASTLY_NETWORKS.iter().any(|network| network.contains(&client.address))
             || is_client_of_shield(client.address, headers))
 }

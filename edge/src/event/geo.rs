@@ -2,7 +2,7 @@
 //!
 //! Owns: looking up addresses in a database in MaxMind's format, and the built-in one.
 
-use super::place::Place;
+use super::place::{Place, PlaceDetail};
 use maxminddb::PathElement::{self, Index, Key};
 use maxminddb::Reader;
 use std::borrow::Cow;
@@ -68,12 +68,14 @@ impl PlaceDatabase {
 
     /// Returns the code of an address's country, like `DE`.
     pub fn country(&self, address: IpAddr) -> Option<String> {
-        self.find(address).map(|place| place.country)
+        self.find(address, PlaceDetail::Country).map(|place| place.country)
     }
 
-    pub(super) fn find(&self, address: IpAddr) -> Option<Place> {
+    pub(super) fn find(&self, address: IpAddr, detail: PlaceDetail) -> Option<Place> {
         let record = self.reader.lookup(address).ok()?;
-        let [country, subdivision, city] = [COUNTRY, SUBDIVISION, CITY].map(|paths| {
+        let fields: [FieldPaths; 3] =
+            if detail > PlaceDetail::Country { [COUNTRY, SUBDIVISION, CITY] } else { [COUNTRY, &[], &[]] };
+        let [country, subdivision, city] = fields.map(|paths| {
             paths.iter().find_map(|path| record.decode_path::<&str>(path).ok().flatten()).unwrap_or_default()
         });
         Place::new(country, subdivision, city)
@@ -92,7 +94,8 @@ mod tests {
     #[test]
     fn addresses_have_the_country_of_the_database_in_each_supported_layout() {
         let geo = PlaceDatabase::open(&data("countries.mmdb")).unwrap();
-        let country_of = |text: &str| geo.find(text.parse().unwrap()).map(|place| place.country);
+        let country_of =
+            |text: &str| geo.find(text.parse().unwrap(), PlaceDetail::City).map(|place| place.country);
         assert_eq!(country_of("203.0.113.7").as_deref(), Some("DE"));
         assert_eq!(country_of("2001:db8:1::7").as_deref(), Some("FR"));
         assert_eq!(country_of("198.51.100.1").as_deref(), Some("JP"), "country_code");
@@ -104,8 +107,14 @@ mod tests {
     #[test]
     fn a_database_of_cities_has_subdivisions_and_cities() {
         let geo = PlaceDatabase::open(&data("countries.mmdb")).unwrap();
-        assert_eq!(geo.find("2001:db8:2::7".parse().unwrap()), Place::new("GB", "ENG", "Leeds"));
-        assert_eq!(geo.find("2001:db8:3::7".parse().unwrap()), Place::new("BR", "SP", "São Paulo"));
+        assert_eq!(
+            geo.find("2001:db8:2::7".parse().unwrap(), PlaceDetail::City),
+            Place::new("GB", "ENG", "Leeds")
+        );
+        assert_eq!(
+            geo.find("2001:db8:3::7".parse().unwrap(), PlaceDetail::City),
+            Place::new("BR", "SP", "São Paulo")
+        );
     }
 
     #[test]
@@ -117,10 +126,10 @@ mod tests {
         };
         // These networks belong to the registry of Europe's addresses.
         for address in ["193.0.6.1", "2001:67c:2e8::1"] {
-            assert_eq!(geo.find(address.parse().unwrap()).unwrap().country, "NL");
+            assert_eq!(geo.find(address.parse().unwrap(), PlaceDetail::City).unwrap().country, "NL");
         }
         for address in ["127.0.0.1", "10.0.0.1", "::1", "fd00::1"] {
-            assert_eq!(geo.find(address.parse().unwrap()), None, "{address}");
+            assert_eq!(geo.find(address.parse().unwrap(), PlaceDetail::City), None, "{address}");
         }
     }
 

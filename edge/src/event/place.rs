@@ -100,6 +100,8 @@ impl Place {
         client: IpAddr,
         client_header: Option<&HeaderName>,
     ) -> Option<Self> {
+        // One pass over the names costs less than a lookup for each CDN.
+        headers.keys().find(|name| name.as_str().ends_with("country"))?;
         let named = client_header
             .map(HeaderName::as_str)
             .filter(|name| CDN_HEADERS.iter().any(|(seen, _)| seen == name));
@@ -155,7 +157,7 @@ pub(crate) struct Places {
 impl Places {
     /// Returns the place of an address. A CDN's report is newer than the database, which counts only if it adds to the report.
     pub(super) fn find(&self, address: IpAddr, reported: Option<&Place>) -> Option<Place> {
-        let listed = self.database.as_ref().and_then(|database| database.find(address));
+        let listed = self.database.as_ref().and_then(|database| database.find(address, self.detail));
         let Place { country, subdivision, city } = match (reported, listed) {
             (Some(reported), Some(listed)) if is_finer(&listed, reported) => listed,
             (reported, listed) => reported.cloned().or(listed)?,

@@ -9,7 +9,7 @@ use crate::api::address;
 use crate::event::RequestContext;
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::hash::{BuildHasher as _, RandomState};
+use std::hash::{BuildHasher as _, BuildHasherDefault, Hasher, RandomState};
 use std::sync::{Mutex, PoisonError};
 use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
 use tidemark_model::data::cardinality::{DEFAULT_LIMIT, OTHER};
@@ -41,9 +41,23 @@ pub(crate) struct NewValues {
 struct Window {
     start_ms: i64,
     /// Hashes of dimension and value.
-    values: HashSet<u64>,
+    values: HashSet<u64, BuildHasherDefault<Prehashed>>,
     /// Numbers of new values, by a hash of dimension and address.
     counts: HashMap<u64, u32>,
+}
+
+/// Hasher for keys that are hashes with a secret seed already.
+#[derive(Default)]
+struct Prehashed(u64);
+
+impl Hasher for Prehashed {
+    fn write(&mut self, hash: &[u8]) {
+        self.0 = hash.first_chunk().copied().map_or(0, u64::from_ne_bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 impl FairTable for Window {

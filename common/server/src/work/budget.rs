@@ -67,7 +67,7 @@ impl Owner {
     /// Adds an account. Accounts of the same kind and name are the same.
     #[must_use]
     pub fn and(mut self, kind: &str, name: &str, share: Share) -> Self {
-        let account: Arc<str> = format!("{kind} {name}").into();
+        let account: Arc<str> = [kind, " ", name].concat().into();
         if self.accounts.iter().all(|(other, _)| *other != account) {
             self.accounts.push((account, share));
         }

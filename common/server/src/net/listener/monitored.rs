@@ -83,6 +83,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MonitoredStream<S> {
         context: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        // `send` takes a shorter way through the kernel than `writev`.
+        if let [only] = bytes {
+            return self.poll_write(context, only);
+        }
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, bytes);
         self.activity.note_write(written.is_pending());
         written
