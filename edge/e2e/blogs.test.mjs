@@ -57,6 +57,12 @@ const PAGES = [
   ["a post of an old theme", `<h1>Ferry line opens</h1>${time(12)}${link("category", "Local")}${link("tag", "ferry")}`, { ...DATED, section: "Local", tag: "ferry" }],
   ["a category of an old theme", `<h1>Category: Local</h1>${time(12)}${link("category", "Local")}`, NO_STORY],
   ["the time of an order", `<main><h1>Thanks</h1>${time(12)}</main>`, NO_STORY],
+  ["the time of an order in an article", `<article><h1>Thank you for your order</h1>${time(12)}</article>`, NO_STORY],
+  ["a form for a card in an article", `<article><h1>Maksu</h1>${time(12)}<input autocomplete="cc-number"></article>`, NO_STORY],
+  ["a hidden page with older Yoast", YOAST + meta("robots", "noindex, follow"), NO_STORY],
+  ["a British date", `<html lang="en-GB">${post('<p class="date">12/03/2024</p>')}`, { published_at: "2024-03-12T00:00:00Z" }],
+  ["a line about a post", `<body class="single">${post('<p class="post-meta">March 12, 2024 by Ann Lee | 3 comments</p>')}`, { author: "Ann Lee", published_at: "2024-03-12T00:00:00Z" }],
+  ["an accent as a character of its own", post(link("author", "Rene&#x301;e Lee")), { author: "Renée Lee" }],
   ["a post with older Yoast", YOAST, DATED],
   ["a checkout with Yoast", `${YOAST}<body class="page page-id-7">${post(time(12) + link("author", "admin"))}`, NO_STORY],
   [
@@ -115,6 +121,23 @@ test("the read depth is the mean of the deepest points of views, within the stor
   }
   await until("all gains", async () => (await world.sum("/depth", "depth_gains")) >= 160);
   assert.deepEqual(await world.rows("/depth", ["read_depth", "depth_views"], []), [[80, 2]]);
+});
+
+test("a teaser is not read as a whole story", async () => {
+  const text = '<div class="entry-content" style="height: 200px">Storm</div>';
+  const pages = { list: `<main>${text.repeat(10)}</main>`, paywall: `<article>${text}</article><p class="paywall">Subscribe</p>`, short: `<article>${text}</article>` };
+  for (const [name, html] of Object.entries(pages)) {
+    await open(`/teaser/${name}`, `<body style="margin: 0">${html}`);
+    await page.evaluate(async () => {
+      document.dispatchEvent(new Event("visibilitychange"));
+      dispatchEvent(new Event("scroll"));
+      await new Promise((resolve) => setTimeout(resolve, 5));
+    });
+    await flush();
+    await until(`the reading time of ${name}`, () => world.sum(`/teaser/${name}`, "engaged_ms"));
+  }
+  await until("both depths", async () => (await world.sum("/teaser", "depth_views")) >= 2);
+  assert.deepEqual(await Promise.all(Object.keys(pages).map((name) => world.sum(`/teaser/${name}`, "depth_gains"))), [25, 0, 100]);
 });
 
 test("clicks on links to other sites and to files count with data-links, and can be goals", async () => {

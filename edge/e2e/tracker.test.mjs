@@ -576,11 +576,11 @@ for (const storage of ["", "data-storage"]) {
     const provider = at("provider").replace("127.0.0.1", "localhost");
     const way = { front: at("story"), story: at("cart"), cart: provider, provider: at("address"), address: at("confirm"), confirm: at("thanks"), thanks: "" };
     for (const [name, next] of Object.entries(way)) {
-      // Yoast dates every page, and calls it an article. Only the classes of WordPress tell a checkout from a post of older Yoast.
+      // Yoast dates every page.
       const graph = [{ "@type": "WebPage", "@id": at(name), datePublished: "2020-01-01" }];
       if (name === "story") graph.push({ "@type": "Article", headline: "Ferry", datePublished: "2024-03-12" });
       const tracker = name === "provider" ? "" : world.tracker(folder).replace("data-site", `${storage} data-site`);
-      world.ownPages.set(folder + name, `<title>${name}</title>${property("og:type", "article")}${linkedData({ "@graph": graph })}${tracker}<body class="${name === "story" ? "single" : "page page-id-7"}"><a href="${next}">next</a>`);
+      world.ownPages.set(folder + name, `<title>${name}</title>${property("og:type", "article")}${linkedData({ "@graph": graph })}${tracker}<a href="${next}">next</a>`);
     }
     // Another user agent is another visitor than that of the other tests.
     const own = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: [...FLAGS, `--user-agent=${AGENT.replace("140", "141")}`] });

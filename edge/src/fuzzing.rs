@@ -98,8 +98,9 @@ pub fn markup(json: &str) -> usize {
     let mut event =
         PostedEvent { url: "https://a.example/a".into(), markup: json.into(), ..PostedEvent::default() };
     StoryReader::new(&StoryCache::default()).describe(&mut event, "a.example");
-    assert!(event.dimensions.values().all(|value| value.len() <= MAX_DIMENSION_BYTES), "{event:?}");
-    event.dimensions.len()
+    let story = event.story.unwrap_or_default();
+    assert!(story.dimensions().all(|(_, value)| value.len() <= MAX_DIMENSION_BYTES), "{story:?}");
+    story.dimensions().count()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ const IGNORE = "tidemark_ignore";
 
 function notify(text) {
   const notice = Object.assign(document.createElement("output"), { textContent: "Tidemark: " + text, onclick: () => notice.remove() });
-  notice.style.cssText = "position:fixed;top:0;left:0;right:0;z-index:9999999999;padding:1em;font:16px sans-serif;color:#fff;background:#123";
+  notice.style = "position:fixed;top:0;z-index:9999999999;padding:1em;color:#fff;background:#123";
   all("html")[0].append(notice);
 }
 

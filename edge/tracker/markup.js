@@ -11,12 +11,19 @@ const PREFIX = /(^|")(schema:|https?:..schema.org.)\b/g;
 /** Plain elements, for themes without other markup. */
 const ELEMENTS = {
   time: "time[pubdate],abbr.published,.single time.published",
-  date: "time,.published,.date,.date-header,[class*=-date]",
+  date: "time,.published,.updated,.date,.date-header,[class*=-date],[class*=_date]",
   author: ".author .fn,[rel~=author],[itemprop~=author],[itemprop~=author]>[itemprop~=name]",
-  byline: ".author,.byline,[class*=-author]",
+  byline: ".author,.byline,[class*=-author],[class*=_author]",
+  line: "[class$=meta],[class*=metadata]",
   section: "[rel~=category],.taxonomy-category a",
   // Block themes mark categories as tags.
   tag: "[class^=tags] a,:not(.taxonomy-category)>[rel~=tag]:not([rel~=category])",
+};
+/** WordPress tells the kind of a page in the classes of its body. Elsewhere, a checkout hides from search engines, or asks for a card or an address. */
+const KINDS = {
+  other: "body[class*=page-id-],body.archive,body.single-product",
+  post: "body.single",
+  form: "[content*=noindex],[autocomplete*=cc-],[autocomplete*=address],input[name*=card]",
 };
 const ATTRIBUTES = ["title", "author", "section", "tags", "published"];
 const MAX_TEXT = 1e3;
@@ -31,7 +38,7 @@ const firstPages = {};
 
 function content(element) {
   const text = element.getAttribute("content") || element.getAttribute("datetime") || (element.matches("abbr") && element.title) || element.textContent;
-  return text.replace(/\s+/g, " ").slice(0, MAX_TEXT);
+  return text.normalize().replace(/\s+/g, " ").slice(0, MAX_TEXT);
 }
 
 function metaElements(names) {
@@ -47,7 +54,7 @@ function metaElements(names) {
 
 function linkedData(script) {
   // Line breaks within texts are the most common fault.
-  const json = script.textContent.replace(/\s+/g, " ").replace(PREFIX, "$1");
+  const json = script.textContent.normalize().replace(/\s+/g, " ").replace(PREFIX, "$1");
   try {
     return JSON.parse(json, (name, value) => (PROPERTIES.test(name) || STORY_PROPERTIES.test(name) ? value : undefined));
   } catch (_) {
@@ -103,7 +110,7 @@ export function hasOwnTitle(page) {
 /** Removes the titles or the authors if their attribute is empty, because they may be private. */
 function withoutWithheld(markup, { title, author }) {
   if (title !== "" && author !== "") return markup;
-  const isWithheld = (name) => (title === "" && /title|head|-page/i.test(name)) || (author === "" && /author|creator|byl|-page|^name/i.test(name));
+  const isWithheld = (name) => (title === "" && /title|head|-page/i.test(name)) || (author === "" && /author|creator|byl|:line|-page|^name/i.test(name));
   markup.meta = markup.meta.filter(([name, text]) => !text || !isWithheld(name));
   markup.linked = markup.linked.filter((script) => typeof script !== "string");
   return JSON.parse(JSON.stringify(markup), function (name, value) {
@@ -121,8 +128,8 @@ export function collect(page, settings) {
     ...ATTRIBUTES.filter((name) => name in settings).map((name) => ["data-" + name, settings[name]]),
     ...(hasOwnTitle(page) ? [["html:title", document.title]] : []),
     ...metaElements(/^(og:site_|application-)name$/),
-    // WordPress tells the kind of a page in the classes of its body.
-    ["html:kind", all("body[class*=page-id-],body.archive,body.single-product")[0] ? "other" : all("body.single")[0] ? "post" : ""],
+    ["html:kind", Object.keys(KINDS).find((name) => all(KINDS[name])[0]) || ""],
+    ...all("html").map((element) => ["html:lang", element.lang]),
     ...own("page", metaElements(/^og:(url|type)$/)),
     ...own("meta", metaElements(META_NAMES)),
     ...own("html", plainElements()),

@@ -38,14 +38,14 @@ use tidemark_proto::v1::event::{DimensionsEntry, ValuesEntry};
 use visitor::Visitors;
 
 /// Largest number of dimensions that an event gets here.
-const DIMENSIONS: usize = 14;
+const DIMENSIONS: usize = 19;
 
 /// Buffer that the texts of an event share. The thread that seals the batch then reads and frees one allocation instead of twenty.
 struct EventTexts(BytesMut);
 
 impl EventTexts {
     /// Size of the texts of most views.
-    const USUAL_BYTES: usize = 384;
+    const USUAL_BYTES: usize = 512;
 
     fn new() -> Self {
         Self(BytesMut::with_capacity(Self::USUAL_BYTES))
@@ -161,7 +161,10 @@ impl EventBuilder {
         let is_of_person = purpose == enrich::PAGE
             || (matches!(purpose, enrich::PREVIEW | enrich::PREFETCH) && !posted.belongs_to_view());
         set("request", constant(purpose).filter(|_| is_page || purpose != enrich::PAGE));
-        set("channel", Some(texts.add(&origin.channel)));
+        let referrer = origin.referrer.as_deref().filter(|_| origin.channel == "link");
+        let is_own =
+            referrer.is_some_and(|host| self.sites.has_host(context.site, &String::from_utf8_lossy(host)));
+        set("channel", Some(texts.add(if is_own { "internal" } else { &origin.channel })));
         set("campaign", origin.campaign.map(Bytes::from));
         set("source", texts.add_lossy(origin.source));
         set("referrer", texts.add_lossy(origin.referrer));
@@ -180,6 +183,9 @@ impl EventBuilder {
             let origin = sources.origin(referrer.as_bytes(), tags, context.site);
             set(visits::VISIT_SOURCE, texts.add_lossy(origin.source));
             set(visits::VISIT_CAMPAIGN, origin.campaign.map(Bytes::from));
+        }
+        for (name, value) in posted.story.iter().flat_map(|story| story.dimensions()) {
+            set(name, Some(texts.add(value)));
         }
         for (name, value) in &posted.dimensions {
             dimensions.push(DimensionsEntry { key: texts.add(name), value: texts.add(value) });
@@ -372,6 +378,8 @@ pub(crate) mod tests {
         assert_eq!(channel(""), "direct");
         assert_eq!(channel("https://www.google.com/"), "search");
         assert_eq!(channel("https://www.a.example/b"), "internal");
+        assert_eq!(channel("https://www.paypal.com/"), "internal");
+        assert_eq!(channel("https://notpaypal.com/"), "link");
     }
 
     #[test]

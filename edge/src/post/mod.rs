@@ -17,11 +17,13 @@ pub(crate) mod trail;
 
 use crate::api::json::readable;
 use crate::config::EdgeConfig;
+use crate::story::Story;
 use crate::visits::texts::TEXT_PREFIX;
 use serde::Deserialize;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tidemark_model::data::json;
 use tidemark_model::data::post::{BodyError, JsonEvent, JsonPost};
 use tidemark_model::data::sender_clock::SenderClock;
@@ -79,6 +81,8 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) status: u16,
     /// JSON with the markup of the page (`story`); empty if the event has none.
     pub(crate) markup: Cow<'a, str>,
+    /// Meaning of the markup, once it is read. The dimensions above take precedence.
+    pub(crate) story: Option<Arc<Story>>,
     /// True if a tracker on the page is known to have sent the event.
     pub(crate) is_from_page: bool,
     /// JSON as it was sent; empty if the event has none.
@@ -206,6 +210,7 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
             landing: trail::object(json.take("landing")),
             status: json.take("status").map_or(0, |status| http_status(status.get())),
             markup: json.take("markup").map(|markup| markup.get().to_owned().into()).unwrap_or_default(),
+            story: None,
             is_from_page: false,
             device_hash: None,
             referrer: json.take_text("referrer")?.into(),

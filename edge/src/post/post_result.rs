@@ -78,9 +78,9 @@ impl JudgedPost {
                 post.result.add_ignored(&event, schema);
             }
             event.reserve(&rules.own_defaults);
-            if !context.is_retry {
-                // A story does not change the reply.
-                stories.describe(&mut event, context.site);
+            stories.describe(&mut event, context.site);
+            if event.story.as_ref().is_some_and(|story| story.has_ambiguous_time) {
+                post.result.name_ignored(std::iter::once("published_at"));
             }
             let mut built = builder.event(event, context).map_err(|error| {
                 refusal::unavailable(format!("cannot get random numbers from the operating system: {error}"))
@@ -115,7 +115,7 @@ impl JudgedPost {
 pub(crate) struct PostResult {
     pub(crate) accepted: usize,
     pub(crate) rejected: Vec<RejectedElement>,
-    /// Some names of dimensions and values that the schema lacks, or that are not finite. The events count without them.
+    /// Some names of dimensions and values that the schema lacks, or that are not finite or ambiguous. The events count without them.
     pub(crate) ignored: BTreeSet<String>,
     pub(crate) visit: VisitReply,
 }

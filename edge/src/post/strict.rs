@@ -95,6 +95,7 @@ impl<'a> StrictEvent<'a> {
             not_finite: Vec::new(),
             status: self.status.map_or(0, |status| http_status(status.get())),
             markup: valid_json(self.markup),
+            story: None,
             is_from_page: false,
             properties: valid_json(self.properties),
             visit: self.visit.map(|Object(visit)| visit),
@@ -154,7 +155,8 @@ impl<'de> Visitor<'de> for EventsVisitor {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Self::Value, A::Error> {
-        let mut events = Vec::new();
+        // Most posts have one event, which is large.
+        let mut events = Vec::with_capacity(1);
         while let Some(Object(event)) = elements.next_element()? {
             if events.len() == EdgeConfig::MAX_EVENTS {
                 return Err(A::Error::custom("too many events"));

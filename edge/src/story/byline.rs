@@ -2,6 +2,7 @@
 //!
 //! Does not own: the normal form of a plain byline (`names::authors`), on which filters for stored values rely.
 
+use super::is_among;
 use tidemark_model::data::list::{MAX_GROUPED_ITEMS, is_full_name};
 use tidemark_model::data::story::date::Publication;
 use tidemark_model::data::story::names;
@@ -21,10 +22,6 @@ const FILLERS: &str = "\
 const TIME_UNITS: &str = "day days horas hour hours min mins minuten minutes stunden tagen week weeks";
 const MARKS: [char; 9] = [',', ';', '|', '/', '·', '•', '–', '—', '-'];
 const CONJUNCTIONS: &str = "& + AND and e en et i och og und with y";
-
-fn is_among(words: &str, word: &str) -> bool {
-    words.split(' ').any(|each| each == word)
-}
 
 /// Returns the authors in the text of a property or a `meta` element.
 pub(super) fn authors(byline: &str) -> Vec<String> {
@@ -56,7 +53,7 @@ pub(super) fn visible_authors(byline: &str) -> Vec<String> {
     const MAX_NAME_WORDS: usize = 5;
     let mut people = Vec::new();
     for text in authors(byline) {
-        let text = text.strip_prefix("von ").unwrap_or(&text);
+        let text = ["von ", "durch "].into_iter().find_map(|word| text.strip_prefix(word)).unwrap_or(&text);
         let start = text.split([',', '|', '·', '•', '(']).next().filter(|start| is_full_name(start));
         let name = start.unwrap_or(text).trim();
         let word = folded(name);
@@ -67,6 +64,30 @@ pub(super) fn visible_authors(byline: &str) -> Vec<String> {
         }
     }
     people
+}
+
+/// Returns the people in a line like `Posted on 12 March 2024 by Ann Lee in Local`. Without a word for "by", the line has none.
+pub(super) fn authors_in_line(line: &str) -> Vec<String> {
+    let opened = ["By ", "by ", "Von ", "von ", "Par ", "par ", "Por "]
+        .into_iter()
+        .find_map(|word| line.strip_prefix(word));
+    let rest = opened.unwrap_or_else(|| without_opening(line));
+    if !line[..line.len() - rest.len()].contains(char::is_alphabetic) {
+        return Vec::new();
+    }
+    let ends = [" in ", " | ", " · ", " • ", " – ", " — ", " - ", " / ", ". "]
+        .into_iter()
+        .filter_map(|end| rest.find(end));
+    // A period may follow an initial.
+    let end = ends.filter(|&end| rest[..end].rsplit(' ').next().is_some_and(|word| word.len() > 2)).min();
+    let mut people = visible_authors(&rest[..end.unwrap_or(rest.len())]);
+    people.retain(|name| !name.contains(|letter: char| letter.is_ascii_digit() || ":,|".contains(letter)));
+    people
+}
+
+/// Returns true for the name of a company or a desk, like `Harbour Media GmbH`.
+pub(super) fn is_organization(name: &str) -> bool {
+    name.contains("www.") || name.split(' ').any(|word| is_among("editorial gmbh inc llc ltd", &folded(word)))
 }
 
 fn without_opening(byline: &str) -> &str {

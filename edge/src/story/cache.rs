@@ -5,22 +5,37 @@ use super::markup::Markup;
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tidemark_model::data::story::headline::{is_home, path};
+use tidemark_model::data::story::headline::is_home;
+use xxhash_rust::xxh3::xxh3_128_with_secret;
 
 /// At this number the cache is cleared. A story has at most 4 KB, and most have a tenth of that.
 const MAX_STORIES: usize = 10_000;
 
-#[derive(Default)]
 pub(crate) struct StoryCache {
-    /// Its secret keeps a sender from making up markup with the hash of a real page.
+    /// Keeps a sender from making up markup with the hash of a real page.
+    secret: [u8; 192],
     hasher: RandomState,
     stories: Mutex<HashMap<u64, Arc<Story>>>,
+}
+
+impl Default for StoryCache {
+    fn default() -> Self {
+        let hasher = RandomState::new();
+        Self {
+            secret: std::array::from_fn(|at| hasher.hash_one(at) as u8),
+            hasher,
+            stories: Mutex::default(),
+        }
+    }
 }
 
 impl StoryCache {
     pub(super) fn story(&self, markup: &str, site: &str, url: &str) -> Arc<Story> {
         // A story depends on no other part of the URL.
-        let key = self.hasher.hash_one((markup, site, path(url), is_home(url)));
+        let (page, query) = url.split_once('?').unwrap_or((url, ""));
+        let is_post_at_root = !query.is_empty() && is_home(page) && !is_home(url);
+        let content = xxh3_128_with_secret(markup.as_bytes(), &self.secret);
+        let key = self.hasher.hash_one((content, site, page, is_post_at_root));
         if let Some(story) = self.stories().get(&key) {
             return Arc::clone(story);
         }

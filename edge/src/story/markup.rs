@@ -2,10 +2,12 @@
 //!
 //! `{"meta": [[name, content]], "linked": [JSON-LD], "items": [microdata in the form of JSON-LD]}`. Beside the page's `meta` elements, `meta` has
 //! the tracker's attributes as `data-NAME`, and the texts of plain elements as `html:NAME`. A plain element outside of
-//! the story's `article` is `loose:NAME`. `html:kind` is `post`, `other` or empty, as the theme says; trackers before 0.5.0 lack it.
+//! the story's `article` is `loose:NAME`. `html:kind` is `post` or `other` if the theme says so, `form` for a page that
+//! looks like a checkout, and else empty. Trackers before 0.5.0 lack it.
 
+use super::dates::{DateReader, Permalink};
 use super::things::{Class, PageIdentity, Things};
-use super::{Story, byline};
+use super::{Story, byline, checkout};
 use Source::{Articles, Meta, Others};
 use serde::Deserialize;
 use serde_json::Value;
@@ -45,6 +47,7 @@ const SECTION: &[Source] = &[
     Articles("articleSection"),
     Meta("parsely-section article:section og:article:section"),
     Others("articleSection"),
+    Meta("prism.section"),
 ];
 const TAG: &[Source] =
     &[Articles("keywords"), Meta("parsely-tags article:tag og:article:tag"), Others("keywords")];
@@ -63,6 +66,11 @@ const PUBLISHED: &[Source] = &[
 
 /// Other pages than articles have the time of their last change here.
 const ARTICLE_PUBLISHED: &[Source] = &[Meta("date dc.date dcterms.date")];
+
+/// A post has a line with its date and author above or below its text. Further ones are those of other posts.
+const MAX_LINES: usize = 2;
+/// Limit for the times of one kind of source that need a search.
+const MAX_TIMES: usize = 16;
 
 /// Fields of the JSON in `parsely-page`, with the elements that they stand for.
 const PARSELY_PAGE: [(&str, &str); 6] = [
@@ -110,16 +118,30 @@ impl Markup {
 
     pub(super) fn story(&self, site: &str, url: &str) -> Story {
         let page = OwnMarkup::new(self, url);
-        let published = page.published();
-        let is_story = published.is_some();
         let site_names = page.site_names(site, url);
+        let title = shortened(&page.headline(&site_names)).to_owned();
+        let says_not_found = SiteNames::new(site, url).says_not_found(&title);
+        let published = page.published(says_not_found);
+        let is_story = published.is_some();
         Story {
-            title: shortened(&page.headline(&site_names)).to_owned(),
+            title,
+            says_not_found,
+            has_ambiguous_time: !is_story && page.has_ambiguous_time(),
             author: names::join(ListDimension::Author, &page.authors(&site_names, is_story)),
             section: shortened(&page.section(is_story).unwrap_or_default()).to_owned(),
             tag: names::join(ListDimension::Tag, &page.tags(&site_names, is_story)),
             published_at: published.map(|time| time.to_string()).unwrap_or_default(),
         }
+    }
+
+    /// Returns true if the page looks like a step of a purchase, and its theme does not call it a post.
+    fn is_checkout(&self, url: &str) -> bool {
+        let titles = self
+            .contents("html:title")
+            .filter_map(|title| title.split(['|', '–']).next()?.split(" - ").next());
+        let mut names = titles.chain(self.contents("html:heading")).chain(self.contents("loose:heading"));
+        !self.has("html:kind", "post")
+            && (self.has("html:kind", "form") || checkout::is_in_address(url) || names.any(checkout::is_name))
     }
 
     fn has(&self, name: &str, content: &str) -> bool {
@@ -154,6 +176,9 @@ struct OwnMarkup<'a> {
     is_home: bool,
     /// False for the home page, and for what the theme calls a static page, an archive or a product.
     may_be_post: bool,
+    /// True if a time counts although the markup does not call it that of an article.
+    takes_any_time: bool,
+    dates: DateReader,
 }
 
 impl<'a> OwnMarkup<'a> {
@@ -162,13 +187,14 @@ impl<'a> OwnMarkup<'a> {
         let addresses = [url].into_iter().chain(markup.contents("og:url").next());
         let may_be_post = !is_home(url) && !markup.has("html:kind", "other");
         let has_kind = markup.contents("html:kind").next().is_some();
+        let takes_any_time = has_kind && may_be_post && !markup.is_checkout(url);
         let page = PageIdentity {
             paths: addresses.map(|address| path(address).to_owned()).collect(),
             is_home: is_home(url),
             titles: titles.map(|title| folded(&readable(title))).collect(),
             denies_article: markup.has("og:type", "website"),
             // Yoast calls a checkout an article, too.
-            claims_article: markup.has("og:type", "article") && has_kind && may_be_post,
+            claims_article: markup.has("og:type", "article") && takes_any_time,
         };
         let mut others = markup.items.own(Class::Article, &page);
         let articles = markup.linked.own(Class::Article, &page);
@@ -177,7 +203,9 @@ impl<'a> OwnMarkup<'a> {
             others.extend(markup.linked.own(class, &page));
             others.extend(markup.items.own(class, &page));
         }
-        Self { markup, articles, others, is_home: page.is_home, may_be_post }
+        let language = markup.texts("html:lang").concat().to_ascii_lowercase().replace('_', "-");
+        let dates = DateReader { permalink: Permalink::parse(url), language };
+        Self { markup, articles, others, is_home: page.is_home, may_be_post, takes_any_time, dates }
     }
 
     /// Returns the texts of each place.
@@ -197,15 +225,18 @@ impl<'a> OwnMarkup<'a> {
         })
     }
 
+    /// Returns true if the theme or the address says that the page is a single post.
+    fn is_post(&self) -> bool {
+        self.markup.has("html:kind", "post") || self.dates.permalink.is_some()
+    }
+
     /// Returns the texts of the plain elements of a name.
     fn plain(&self, name: &str, takes_loose: bool) -> Vec<String> {
         if !self.may_be_post {
             return Vec::new();
         }
         let texts = self.markup.texts(&format!("html:{name}"));
-        let takes_loose = takes_loose
-            || self.markup.has("html:kind", "post")
-            || self.has_links_of_one_post("loose:section");
+        let takes_loose = takes_loose || self.is_post() || self.has_links_of_one_post("loose:section");
         if texts.is_empty() && takes_loose { self.markup.texts(&format!("loose:{name}")) } else { texts }
     }
 
@@ -242,14 +273,19 @@ impl<'a> OwnMarkup<'a> {
         }
         lists.append(&mut others);
         lists.push(visible.clone());
-        if is_story {
+        if is_story || self.is_post() {
             // Later ones are those of photos, or parts of a biography.
             let mut bylines =
                 self.plain("byline", true).into_iter().map(|text| read(vec![text], byline::visible_authors));
             lists.extend(bylines.find(|people| !people.is_empty()));
+            lists.extend(
+                self.plain("line", true).iter().take(MAX_LINES).map(|line| byline::authors_in_line(line)),
+            );
         }
         lists.retain(|list| !list.is_empty());
-        let is_site = |list: &[String]| list.iter().all(|name| site_names.contains(name));
+        let is_site = |list: &[String]| {
+            list.iter().all(|name| site_names.contains(name) || byline::is_organization(name))
+        };
         let Some(first) = lists.first() else { return Vec::new() };
         // A personal blog has the name of its author, so not any other text replaces the site's name.
         let people = lists.iter().find(|&list| !is_site(list) && (has_full_name(list) || *list == visible));
@@ -263,7 +299,7 @@ impl<'a> OwnMarkup<'a> {
         let links = self.plain("section", is_story);
         let declared = self.candidates(SECTION).find(|sections| !sections.is_empty()).unwrap_or_default();
         match &declared[..] {
-            [] => links.into_iter().next(),
+            [] => links.first().map(|link| link.trim_start_matches(['›', '»', ' ']).to_owned()),
             [only] if !links.contains(only) => Some(names::first_listed_section(only).to_owned()),
             [first, ..] => Some(names::first_section(first).to_owned()),
         }
@@ -297,32 +333,64 @@ impl<'a> OwnMarkup<'a> {
         if of_story.is_empty() { of_site.concat() } else { of_story.concat() }
     }
 
-    fn published(&self) -> Option<Publication> {
+    fn published(&self, is_error: bool) -> Option<Publication> {
         if let Some(given) = self.markup.attribute("data-published")
-            && let Some(time) = Publication::parse(given.first()?)
+            && let Some(time) = Publication::parse(given.first()?).or_else(|| self.dates.find(&given[0]))
         {
             return Some(time);
         }
-        // Several times are those of a list.
-        let only_time = Some(self.plain("time", true)).filter(|times| times.len() == 1);
-        let is_article = !self.articles.is_empty() || self.markup.has("og:type", "article");
-        let last = self.candidates(if is_article { ARTICLE_PUBLISHED } else { &[] });
-        Publication::first(self.candidates(PUBLISHED).chain(only_time).chain(last).flatten())
-            .or_else(|| self.plain_time(is_article))
+        let declared = self.declared_times();
+        Publication::first(declared.iter().cloned())
+            .or_else(|| declared.iter().take(MAX_TIMES).find_map(|text| self.dates.find(text)))
+            .or_else(|| self.plain_time().filter(|_| !is_error))
     }
 
-    /// Returns the time of publication among elements that do not say what their time is.
-    fn plain_time(&self, is_article: bool) -> Option<Publication> {
-        let is_post = self.markup.has("html:kind", "post") || !self.articles.is_empty();
-        if !is_post && self.markup.linked.has_articles() {
+    fn is_article(&self) -> bool {
+        !self.articles.is_empty() || self.markup.has("og:type", "article")
+    }
+
+    /// Returns the texts that the markup calls a time of publication.
+    fn declared_times(&self) -> Vec<String> {
+        // Several times are those of a list.
+        let only_time = Some(self.plain("time", true)).filter(|times| times.len() == 1);
+        let last = self.candidates(if self.is_article() { ARTICLE_PUBLISHED } else { &[] });
+        self.candidates(PUBLISHED).chain(only_time).chain(last).flatten().collect()
+    }
+
+    /// Returns the time of publication among elements that do not say what their time is, or else that in the address.
+    fn plain_time(&self) -> Option<Publication> {
+        let is_post = self.is_post() || !self.articles.is_empty();
+        if !self.takes_any_time || (!is_post && self.markup.linked.has_articles()) {
             return None;
         }
-        let texts = self.plain("date", is_article);
-        let times: Vec<_> =
-            texts.iter().filter_map(|text| Publication::parse(text)).map(Publication::time).collect();
+        let mut times = self.times_in("date", MAX_TIMES);
+        if times.is_empty() && (is_post || self.has_links_of_one_post("loose:section")) {
+            times = self.times_in("line", MAX_LINES);
+        }
+        if let Some(permalink) = self.dates.permalink {
+            let agreeing = times.iter().copied().find(|&time| permalink.agrees_with(time));
+            return agreeing.or_else(|| permalink.day()).or(times.first().copied());
+        }
         // An update follows the publication, but a list begins with its latest story.
-        let is_of_one_story = times.len() <= 2 && times.is_sorted();
-        Publication::first(texts.into_iter()).filter(|_| is_post || is_of_one_story)
+        let is_of_one_story = times.len() <= 2 && times.is_sorted_by_key(|time| time.time());
+        times.first().copied().filter(|_| is_post || is_of_one_story)
+    }
+
+    fn times_in(&self, name: &str, limit: usize) -> Vec<Publication> {
+        self.plain(name, self.is_article())
+            .iter()
+            .take(limit)
+            .filter_map(|text| self.dates.find(text))
+            .collect()
+    }
+
+    fn has_ambiguous_time(&self) -> bool {
+        let texts = [
+            self.markup.texts("data-published"),
+            self.declared_times(),
+            self.plain("date", self.is_article()),
+        ];
+        texts.iter().flatten().any(|text| self.dates.is_ambiguous(text))
     }
 
     fn site_names<'s>(&self, site: &'s str, url: &str) -> SiteNames<'s> {
@@ -345,9 +413,12 @@ impl<'a> OwnMarkup<'a> {
             return given.concat();
         }
         // Some templates give each page the site's name in one place, and its headline in the next.
-        let title = self.candidates(TITLE).flatten().find(|title| !site_names.contains(title));
-        let title = title.or_else(|| self.candidates(TITLE).flatten().next()).unwrap_or_default();
-        let headline = site_names.remove_from(&title);
+        let all: Vec<String> = self.candidates(TITLE).flatten().collect();
+        let titles: Vec<&String> = all.iter().filter(|title| !site_names.contains(title)).collect();
+        let headings = self.markup.texts("html:heading");
+        let heading = headings.first().filter(|_| !self.is_home && !all.is_empty());
+        let Some(title) = first_whole(&titles).or(heading).or(all.first()) else { return String::new() };
+        let headline = site_names.remove_from(title);
         let signed =
             headline.rsplit_once(" | ").filter(|(_, name)| !self.is_home && site_names.resembles(name));
         self.repeated_heading(headline, site_names)
@@ -369,6 +440,20 @@ impl<'a> OwnMarkup<'a> {
             .or_else(|| as_last_heading(title, &heading).filter(|end| 5 * end.len() > 3 * title.len()))
             .filter(|_| !self.is_home && !site_names.resembles(&heading))
     }
+}
+
+/// Returns the first title, unless it is the name of a file like `ferry-line-opens`, or a later one continues it after its `...`.
+fn first_whole<'a>(titles: &[&'a String]) -> Option<&'a String> {
+    let is_slug = |title: &str| {
+        title.matches('-').count() > 1
+            && title.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+    };
+    let first = *titles.iter().find(|title| !is_slug(title)).or(titles.first())?;
+    let start = first.strip_suffix("...").or(first.strip_suffix('…'));
+    let continued = |title: &&String| {
+        start.is_some_and(|start| title.starts_with(start)) && !title.starts_with(first.as_str())
+    };
+    Some(titles.iter().copied().find(continued).unwrap_or(first))
 }
 
 fn has_full_name(names: &[String]) -> bool {

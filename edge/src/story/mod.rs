@@ -7,6 +7,8 @@
 
 mod byline;
 mod cache;
+mod checkout;
+mod dates;
 mod markup;
 mod things;
 
@@ -28,13 +30,17 @@ const MAX_MARKUP_BYTES: usize = 60_000;
 const MAX_REREAD_BYTES: usize = 4 * MAX_MARKUP_BYTES;
 
 /// Values of the dimensions. An empty one is not set.
-#[derive(Debug, Default)]
-struct Story {
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Story {
     title: String,
     author: String,
     section: String,
     tag: String,
     published_at: String,
+    /// True if the title is that of an error page.
+    says_not_found: bool,
+    /// True if the only time has two readings, like `03/04/2024`.
+    pub(crate) has_ambiguous_time: bool,
 }
 
 /// Reads the stories of one post. It must see every element in order, because any of them can have the markup of the next.
@@ -78,7 +84,7 @@ impl<'cache, 'post> StoryReader<'cache, 'post> {
         }
     }
 
-    fn story(&mut self, event: &PostedEvent<'post>, site: &str) -> Option<&Story> {
+    fn story(&mut self, event: &PostedEvent<'post>, site: &str) -> Option<Arc<Story>> {
         if !(1..=MAX_MARKUP_BYTES).contains(&self.markup.len()) {
             return None;
         }
@@ -88,54 +94,61 @@ impl<'cache, 'post> StoryReader<'cache, 'post> {
         let (_, story) = self
             .last
             .get_or_insert_with(|| (event.url.clone(), self.cache.story(&self.markup, site, &event.url)));
-        Some(story)
+        Some(Arc::clone(story))
     }
 
-    /// Sets the dimensions of an event's story, and the status of a page that says that it was not found.
+    /// Sets an event's story, and the status of a page that says that it was not found.
     pub(crate) fn describe(&mut self, event: &mut PostedEvent<'post>, site: &str) {
-        let site_names = SiteNames::new(site, &event.url);
         // The title is all the markup that another product's script collects. Nodes report a longer one as ignored.
         if event.is_from_page
             && let Some(title) =
                 event.dimensions.get_mut("title").filter(|title| title.len() <= MAX_DIMENSION_BYTES)
         {
-            let headline = site_names.remove_from(&text::readable(title)).to_owned();
+            let headline = SiteNames::new(site, &event.url).remove_from(&text::readable(title)).to_owned();
             *title = headline.into();
         }
         if !event.markup.is_empty() {
             event.is_from_page = true;
             self.remember(std::mem::take(&mut event.markup));
-            if let Some(story) = self.story(event, site) {
-                story.add_to(event);
-            }
+            event.story = self.story(event, site);
         }
         // Safari, single-page apps and other trackers report no status.
-        let is_undated = event.dimensions.get("published_at").is_none_or(|time| time.is_empty());
-        if event.status == 0
-            && event.is_view()
-            && is_undated
-            && event.dimensions.get("title").is_some_and(|title| site_names.says_not_found(title))
-        {
+        if event.status == 0 && event.is_view() && says_not_found(event, site) {
             event.status = 404;
         }
     }
 }
 
-impl Story {
-    fn add_to(&self, event: &mut PostedEvent<'_>) {
-        let Self { title, author, section, tag, published_at } = self;
-        for (name, value) in [
-            ("title", title),
-            ("author", author),
-            ("section", section),
-            ("tag", tag),
-            ("published_at", published_at),
-        ] {
-            if !value.is_empty() {
-                event.dimensions.entry(name.into()).or_insert_with(|| value.clone().into());
-            }
+fn says_not_found(event: &PostedEvent<'_>, site: &str) -> bool {
+    let story = event.story.as_deref();
+    let is_undated = match event.dimensions.get("published_at") {
+        Some(time) => time.is_empty(),
+        None => story.is_none_or(|story| story.published_at.is_empty()),
+    };
+    is_undated
+        && match event.dimensions.get("title") {
+            Some(title) => SiteNames::new(site, &event.url).says_not_found(title),
+            None => story.is_some_and(|story| story.says_not_found),
         }
+}
+
+impl Story {
+    /// Returns the names and values of the dimensions that are set.
+    pub(crate) fn dimensions(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = [
+            ("author", &self.author),
+            ("published_at", &self.published_at),
+            ("section", &self.section),
+            ("tag", &self.tag),
+            ("title", &self.title),
+        ];
+        all.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name, value.as_str()))
     }
+}
+
+/// Returns true if a list with spaces between its words has this one.
+fn is_among(words: &str, word: &str) -> bool {
+    words.split(' ').any(|each| each == word)
 }
 
 #[cfg(test)]

@@ -8,6 +8,9 @@ const URL: &str = "https://www.harbour.example/ferry";
 /// Returns title, authors, section, tags and time with bars between them. Items of lists have a plus.
 fn described(mut event: PostedEvent<'_>) -> String {
     StoryReader::new(&StoryCache::default()).describe(&mut event, "harbour.example");
+    for (name, value) in event.story.iter().flat_map(|story| story.dimensions()) {
+        event.dimensions.entry(name.into()).or_insert_with(|| value.to_owned().into());
+    }
     let values = ["title", "author", "section", "tag", "published_at"]
         .map(|name| event.dimensions.remove(name).unwrap_or_default());
     values.join("|").replace(SEPARATOR, "+").trim_end_matches('|').to_owned()
@@ -165,6 +168,88 @@ fn a_dated_page_is_a_story_only_if_the_tracker_has_looked_at_its_kind() {
 }
 
 #[test]
+fn a_checkout_is_no_story_unless_its_theme_calls_it_a_post() {
+    let yoast = json!([{"@type": "WebPage", "@id": "#webpage", "datePublished": "2024-03-12"}]);
+    for (url, title, kind, is_story) in [
+        ("/checkout/order-received/8301/", "Done", "", false),
+        ("/de/step-2-zahlung.php?a=1", "Done", "", false),
+        ("https://pay.harbour.example/a", "Done", "", false),
+        ("/a", "Thank you for your order! - Harbour News", "", false),
+        ("/a", "Maksu", "form", false),
+        ("/nurses-want-more-pay", "Nurses want more pay", "", true),
+        ("/thank-you", "Thank you", "post", true),
+    ] {
+        for (time, linked) in [(["html:date", "2024-03-12"], &json!([])), (["og:type", "article"], &yoast)] {
+            let markup =
+                json!({"meta": [["html:title", title], ["html:kind", kind], time], "linked": linked});
+            assert_eq!(story_at(url, &markup).contains("2024"), is_story, "{url} {markup}");
+        }
+    }
+}
+
+#[test]
+fn the_address_or_the_language_tells_the_order_of_day_and_month() {
+    for (url, language, date, day) in [
+        ("/ferry", "en-US", "3/12/2024", "2024-03-12"),
+        ("/ferry", "en-GB", "12/03/2024, 10:15", "2024-03-12"),
+        ("/ferry", "", "12.3.24", "2024-03-12"),
+        ("/2024/03/ferry", "en-US", "12/03/24", "2024-03-12"),
+        ("/ferry", "en", "12/03/2024", ""),
+        ("/ferry", "fr", "24-03-12", ""),
+    ] {
+        let markup = json!({"meta": [["html:kind", ""], ["html:lang", language], ["html:date", date]]});
+        let story = StoryCache::default().story(&markup.to_string(), "harbour.example", url);
+        assert_eq!(story.published_at.get(..10).unwrap_or_default(), day, "{markup}");
+        assert_eq!(story.has_ambiguous_time, day.is_empty(), "{markup}");
+    }
+}
+
+#[test]
+fn a_permalink_dates_a_post_but_no_archive_or_error() {
+    for (url, title, time) in [
+        ("/blog/2024/03/12/ferry/", "Ferry", "||||2024-03-12T00:00:00Z"),
+        ("/2024/03/12/", "March", ""),
+        ("/2024/03/12/page/2", "March", ""),
+        ("/2024/03/12/fery", "Page not found", ""),
+    ] {
+        let markup = json!({"meta": [["html:kind", ""], ["html:title", title]]});
+        assert_eq!(story_at(url, &markup), format!("{title}{time}"));
+    }
+}
+
+#[test]
+fn the_line_below_a_headline_has_the_day_and_the_author() {
+    for (line, author) in [
+        ("Posted on March 12, 2024 by Ann Lee in Local | 3 comments", "Ann Lee"),
+        ("Von Ann Lee am 12.03.2024 · 3 Kommentare", "Ann Lee"),
+        ("12 March 2024 by Julia Fox", "Julia Fox"),
+        ("12 March 2024 | Local News | 3 comments", ""),
+    ] {
+        let markup = json!({"meta": [["html:kind", "post"], ["loose:line", line]]});
+        assert_eq!(story(&markup), format!("|{author}|||2024-03-12T00:00:00Z"));
+    }
+}
+
+#[test]
+fn a_whole_headline_replaces_a_poor_title() {
+    for (poor, name) in
+        [("ferry-line-opens", "html:title"), ("Ferry line...", "html:title"), ("Harbour", "html:heading")]
+    {
+        assert_eq!(
+            story(&json!({"meta": [["og:title", poor], [name, "Ferry line opens"]]})),
+            "Ferry line opens"
+        );
+    }
+}
+
+#[test]
+fn a_type_is_read_as_people_type_it() {
+    for kind in ["Article.", "Ａｒｔｉｃｌｅ", " news article "] {
+        assert_eq!(story(&json!({"linked": [{"@type": kind, "headline": "Ferry"}]})), "Ferry");
+    }
+}
+
+#[test]
 fn invalid_json_with_one_meaning_is_read() {
     for script in [
         r#"//<![CDATA[ {"@type": "Article", "headline": "Ann's"} //]]>"#,
@@ -293,7 +378,7 @@ fn the_same_markup_is_read_again_for_another_page_up_to_a_limit() {
     let titles = ["/a", "/b", "/a", "/b", "/a", "/b"].map(|url| {
         let mut event = PostedEvent { url: url.into(), markup: SAME_MARKUP.into(), ..PostedEvent::default() };
         reader.describe(&mut event, "harbour.example");
-        event.dimensions["title"].to_string()
+        event.story.unwrap().title.clone()
     });
     assert_eq!(titles.concat(), "ABABAA");
 }
@@ -301,7 +386,7 @@ fn the_same_markup_is_read_again_for_another_page_up_to_a_limit() {
 proptest! {
     #[test]
     fn any_text_is_read_without_a_panic(text in r#"([-|｜–<>/&#;{}\[\]", é]|</?i>|<i |Harbour|by |amp|12|:|May | on ){0,24}"#) {
-        let meta = ["og:title", "og:site_name", "html:heading", "html:author", "author", "parsely-tags", "og:url"].map(|name| [name, &text]);
+        let meta = ["og:title", "og:site_name", "html:heading", "html:author", "html:line", "html:date", "html:kind", "author", "parsely-tags", "og:url"].map(|name| [name, &text]);
         let story = story_at(&text, &json!({"meta": meta, "linked": [text, article(&text, &text)]}));
         prop_assert!(!story.contains(char::is_control));
     }

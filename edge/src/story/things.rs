@@ -240,7 +240,9 @@ fn class(thing: &Value) -> Option<Class> {
 
 /// Classifies `NewsArticle`, `schema:NewsArticle` or `https://schema.org/NewsArticle`.
 fn class_by_name(name: &str) -> Option<Class> {
-    match name.trim_end_matches('/').rsplit(['/', ':']).next()?.to_ascii_lowercase().as_str() {
+    let name: String =
+        name.trim_end_matches('/').rsplit(['/', ':']).next()?.chars().map(half_width).collect();
+    match folded(&name).as_str() {
         name if OTHER_WORKS.contains(&name) => Some(Class::OtherWork),
         name if name.ends_with("article") || name.ends_with("posting") || name == "report" => {
             Some(Class::Article)
@@ -250,6 +252,11 @@ fn class_by_name(name: &str) -> Option<Class> {
         "website" | "newsmediaorganization" => Some(Class::Site),
         _ => None,
     }
+}
+
+/// Returns the ASCII form of a full-width character, which East Asian keyboards type.
+fn half_width(letter: char) -> char {
+    if ('！'..='～').contains(&letter) { char::from((u32::from(letter) - 0xFEE0) as u8) } else { letter }
 }
 
 /// Returns the values of a property, in whatever case its name is written.
