@@ -134,6 +134,10 @@ impl BucketTables {
         tables
     }
 
+    pub(crate) fn has_events_in(&self, shard: ShardId) -> bool {
+        self.blocks.contains_key(&shard)
+    }
+
     /// Returns the sites that have events.
     pub(crate) fn sites(&self) -> impl Iterator<Item = &str> {
         self.tables.iter().flat_map(|sized| sized.table.rows().sites())

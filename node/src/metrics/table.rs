@@ -54,6 +54,10 @@ tidemark_server::metrics! {
         rollup_bytes: Gauge,
         /// Rows of rollups in memory.
         rollup_rows: Gauge,
+        /// The part of the memory of rollups that has committed events.
+        closed_table_bytes: Gauge,
+        /// Committed events in memory.
+        closed_table_rows: Gauge,
         /// Shards restarted after a failure. The log has the cause.
         shard_restarts: Counter,
         /// Running shards. Answers of this node lack the others.

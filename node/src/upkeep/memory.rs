@@ -167,11 +167,15 @@ impl MemoryMonitor {
         let mut frame_bytes: u64 = answered.iter().map(|usage| usage.frame_bytes).sum();
         let mut rows: u64 = answered.iter().map(|usage| usage.rows).sum();
         let mut buckets: usize = answered.iter().map(|usage| usage.buckets.len()).sum();
+        let mut closed_bytes = 0_u64;
+        let mut closed_rows = 0_u64;
         for (_, tables) in self.history.committed().tables().iter() {
-            frame_bytes += tables.bytes();
-            rows += tables.events() as u64;
+            closed_bytes += tables.bytes();
+            closed_rows += tables.events() as u64;
             buckets += tables.len();
         }
+        frame_bytes += closed_bytes;
+        rows += closed_rows;
         let used_bytes = self.update_used(frame_bytes + self.resources.committed_blocks.heap_bytes());
         let up = self.shards.iter().filter(|shard| shard.is_up()).count();
         let meter = &self.meter;
@@ -183,6 +187,8 @@ impl MemoryMonitor {
         meter.shards_up.set(up);
         meter.rollup_rows.set(rows);
         meter.rollup_bytes.set(frame_bytes);
+        meter.closed_table_rows.set(closed_rows);
+        meter.closed_table_bytes.set(closed_bytes);
         meter.buckets_in_memory.set(buckets);
         self.measure_storage();
         answered

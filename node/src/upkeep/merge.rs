@@ -8,10 +8,12 @@ use crate::committed::closed_tables::SizedTable;
 use crate::committed::history::NodeHistory;
 use crate::ingest::admission::Admission;
 use crate::shard::ShardResources;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::reader::ShardSet;
 use tidemark_model::data::frame::ClosedTable;
+use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, Clock};
 use tokio_util::sync::CancellationToken;
 
@@ -50,18 +52,39 @@ impl TableMerger {
         stop.run_until_cancelled(merging).await;
     }
 
-    /// Returns tables of the shards that this node answers for as their first owner. A query that needs only some shards of a table copies them.
     fn next_merge(&self) -> Option<Vec<Arc<SizedTable>>> {
         if self.admission.memory_used_bytes() >= self.most_bytes {
             return None;
         }
-        let routing = Arc::clone(&self.resources.routing.borrow());
-        let shards: ShardSet =
-            self.resources.rules.shards.shards().filter(|&shard| routing.rank(shard) == Some(0)).collect();
         let first_kept = BucketStart::containing(self.clock.now().minus(self.keep));
         let committed = self.history.committed();
-        let kept = committed.tables().iter().filter(|(start, _)| *start >= first_kept);
-        kept.map(|(_, tables)| tables.next_merge(&shards)).find(|sources| !sources.is_empty())
+        let uncommitted = self.resources.journal.buckets();
+        for shards in self.shard_groups() {
+            for (start, tables) in committed.tables().iter().filter(|(start, _)| *start >= first_kept) {
+                let sources = tables.next_merge(&shards);
+                // A large bucket takes many commits. Merging after each of them would copy its events several times.
+                let mut awaited = uncommitted
+                    .iter()
+                    .filter(|(bucket, shard, _)| *bucket == start && shards.contains(*shard));
+                if !sources.is_empty() && awaited.all(|(_, shard, _)| tables.has_events_in(*shard)) {
+                    return Some(sources);
+                }
+            }
+        }
+        None
+    }
+
+    /// Groups this node's shards by the owners that are asked before it. A query that needs only some shards of a table copies them, and the shards
+    /// of a group fail over together. Those that the node answers for anyway come first.
+    fn shard_groups(&self) -> Vec<ShardSet> {
+        let routing = Arc::clone(&self.resources.routing.borrow());
+        let mut groups: BTreeMap<Vec<u64>, Vec<ShardId>> = BTreeMap::new();
+        for shard in self.resources.rules.shards.shards() {
+            if let Some(rank) = routing.rank(shard) {
+                groups.entry(routing.writers(shard)[..rank].to_vec()).or_default().push(shard);
+            }
+        }
+        groups.into_values().map(|shards| shards.into_iter().collect()).collect()
     }
 
     async fn merge(&self, sources: Vec<Arc<SizedTable>>) {

@@ -2,7 +2,10 @@
 //!
 //! Invariant: a column of zeros takes no memory, so a dimension or value that no event has is free.
 
+mod packed;
+
 use crate::data::frames::measure::make_room;
+use packed::Packed;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -60,6 +63,8 @@ pub(crate) enum Column {
     U16(Vec<u16>),
     U32(Vec<u32>),
     U64(Vec<u64>),
+    /// Cannot grow.
+    Packed(Box<Packed>),
 }
 
 impl Default for Column {
@@ -76,6 +81,7 @@ impl Column {
             Self::U16(values) => values.len(),
             Self::U32(values) => values.len(),
             Self::U64(values) => values.len(),
+            Self::Packed(values) => values.len(),
         }
     }
 
@@ -86,6 +92,7 @@ impl Column {
             Self::U16(values) => values[at].into(),
             Self::U32(values) => values[at].into(),
             Self::U64(values) => values[at],
+            Self::Packed(values) => values.get(at).into(),
         }
     }
 
@@ -99,6 +106,7 @@ impl Column {
             Self::U16(all) => append(all, len, values.map(|value| value as u16)),
             Self::U32(all) => append(all, len, values.map(|value| value as u32)),
             Self::U64(all) => append(all, len, values),
+            Self::Packed(_) => unreachable!("only the columns of closed tables are packed"),
         }
     }
 
@@ -109,13 +117,22 @@ impl Column {
         }
     }
 
+    /// Packs a complete column, if that saves a quarter of its memory. A smaller saving is not worth unpacking it for each query.
+    pub(crate) fn packed(self) -> Self {
+        if matches!(self, Self::Zeros(_) | Self::U64(_) | Self::Packed(_)) {
+            return self;
+        }
+        let packed = Packed::new(&self.ids(&self.all()), self.heap_bytes() / 4 * 3);
+        packed.map_or(self, |packed| Self::Packed(Box::new(packed)))
+    }
+
     fn widen(&mut self, bits: u64) {
         let fits = match self {
             Self::Zeros(_) => bits == 0,
             Self::U8(_) => bits <= u64::from(u8::MAX),
             Self::U16(_) => bits <= u64::from(u16::MAX),
             Self::U32(_) => bits <= u64::from(u32::MAX),
-            Self::U64(_) => true,
+            Self::U64(_) | Self::Packed(_) => true,
         };
         if fits {
             return;
@@ -140,6 +157,7 @@ impl Column {
             Self::U32(values) if rows.rest.is_empty() => return Cow::Borrowed(&values[rows.range.clone()]),
             Self::U32(values) => rows.read(values, |value| value),
             Self::U64(values) => rows.read(values, |value| value as u32),
+            Self::Packed(values) => values.read(rows),
         })
     }
 
@@ -151,6 +169,7 @@ impl Column {
             Self::U32(values) => rows.read(values, u64::from),
             Self::U64(values) if rows.rest.is_empty() => return Cow::Borrowed(&values[rows.range.clone()]),
             Self::U64(values) => rows.read(values, |value| value),
+            Self::Packed(values) => values.read(rows),
         })
     }
 
@@ -161,6 +180,7 @@ impl Column {
             Self::U16(values) => Self::U16(rows.read(values, |value| value)),
             Self::U32(values) => Self::U32(rows.read(values, |value| value)),
             Self::U64(values) => Self::U64(rows.read(values, |value| value)),
+            Self::Packed(values) => Self::U32(values.read(rows)),
         }
     }
 
@@ -189,6 +209,7 @@ impl Column {
             }
             Self::U32(values) => find(&values[from..], value, first),
             Self::U64(values) => find(&values[from..], value.into(), first),
+            Self::Packed(_) => find(&self.ids(&self.all())[from..], value, first),
         }
     }
 
@@ -207,6 +228,7 @@ impl Column {
             Self::U16(values) => values.capacity() * size_of::<u16>(),
             Self::U32(values) => values.capacity() * size_of::<u32>(),
             Self::U64(values) => values.capacity() * size_of::<u64>(),
+            Self::Packed(values) => values.heap_bytes(),
         }
     }
 }

@@ -166,6 +166,12 @@ impl Dictionary {
         start..self.entries[id].end as usize
     }
 
+    /// Frees the room for further strings.
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.text.shrink_to_fit();
+        self.entries.shrink_to_fit();
+    }
+
     /// Returns the size on the heap in bytes.
     pub fn heap_bytes(&self) -> usize {
         self.text.capacity()

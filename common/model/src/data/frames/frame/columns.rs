@@ -59,7 +59,14 @@ impl FrameColumns {
         }
         let mut url = Column::default();
         url.extend(ids.iter().map(|&id| u64::from(id)));
-        Self { groups, url_starts, site: Column::default(), url, dimensions, cells: Cells::Events(events) }
+        Self {
+            groups,
+            url_starts,
+            site: Column::default(),
+            url: url.packed(),
+            dimensions,
+            cells: Cells::Events(events),
+        }
     }
 
     pub(crate) fn of_measures(schema: &Schema) -> Self {

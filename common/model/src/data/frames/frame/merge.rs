@@ -175,6 +175,9 @@ impl<'a> MovedRows<'a> {
             new_ids.push((0..old.len() as u32).map(new_id).collect());
             columns.push(column);
         }
+        if let Some(names) = Arc::get_mut(names) {
+            names.shrink_to_fit();
+        }
         let stays_zero =
             |(column, ids): (&&Column, &Vec<u32>)| column.is_zero() && ids.first().is_none_or(|&id| id == 0);
         if columns.iter().zip(&new_ids).all(stays_zero) {
@@ -201,7 +204,7 @@ impl<'a> MovedRows<'a> {
 
     /// Merges columns into one that is wide enough for `highest`. `convert` gets the position of the frame and a value.
     fn column(&self, columns: &[&Column], highest: u64, convert: impl Fn(usize, u64) -> u64) -> Column {
-        match highest {
+        let column = match highest {
             0 => Column::Zeros(self.len()),
             1..=0xFF => Column::U8(self.scatter(columns, |frame, value| convert(frame, value) as u8)),
             0x100..=0xFFFF => Column::U16(self.scatter(columns, |frame, value| convert(frame, value) as u16)),
@@ -209,7 +212,8 @@ impl<'a> MovedRows<'a> {
                 Column::U32(self.scatter(columns, |frame, value| convert(frame, value) as u32))
             }
             _ => Column::U64(self.scatter(columns, convert)),
-        }
+        };
+        column.packed()
     }
 
     /// Moves the values of columns to their places.
@@ -235,5 +239,6 @@ fn highest_possible(column: &Column) -> u64 {
         Column::U16(_) => u16::MAX.into(),
         Column::U32(_) => u32::MAX.into(),
         Column::U64(_) => u64::MAX,
+        Column::Packed(values) => values.highest_possible(),
     }
 }
