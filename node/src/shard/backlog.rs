@@ -22,11 +22,11 @@ use tidemark_proto::v1;
 use tokio::sync::oneshot;
 
 /// Largest block that waits. Its columns are copied, and that cost grows with its size while the saving does not.
-pub(super) const SMALL_BLOCK_BYTES: usize = 4 << 10;
+pub(super) const SMALL_BLOCK_BYTES: usize = 16 << 10;
 /// Most events of such a block. Equal events take few bytes until they are decoded.
 pub(super) const SMALL_BLOCK_EVENTS: u32 = 256;
-/// Size from which a backlog is full: about a hundred events, which a query may have to wait for. The next block goes to the actor.
-pub(super) const BACKLOG_BYTES: usize = 32 << 10;
+/// Size from which a backlog is full: some hundreds of events, which a query may have to wait for. The next block goes to the actor.
+pub(super) const BACKLOG_BYTES: usize = 256 << 10;
 
 /// Backlog of one shard. It outlives the shard's actor.
 #[derive(Default)]

@@ -53,7 +53,7 @@ pub(crate) struct ColumnsRef<'a> {
     pub(crate) order_hash: u64,
 }
 
-pub(crate) type NamedColumns<'a> = SmallVec<[NamedColumn<'a>; 16]>;
+pub(crate) type NamedColumns<'a> = SmallVec<[NamedColumn<'a>; 32]>;
 
 /// Dimension or value.
 #[derive(Debug, Default, PartialEq)]
@@ -194,7 +194,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(4_000))]
         #[test]
         fn whole_and_damaged_columns_decode_as_with_prost(
-            dimensions in 0..18_usize,
+            dimensions in 0..34_usize,
             damage in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..3),
         ) {
             let mut bytes = encoded(dimensions);

@@ -169,8 +169,12 @@ impl Frame {
         let dictionary = &mut self.dictionaries[index];
         let hash_of = |text: u32| block.text_hashes[text as usize];
         let mut new = 0;
+        // The first few lookups load all of a small dictionary.
+        let is_sparse = distinct.len() < 2 * dictionary.len();
         for texts in distinct.chunks(STEP) {
-            prefetch(texts.iter().map(|&text| (&**dictionary, hash_of(text))), candidates);
+            if is_sparse {
+                prefetch(texts.iter().map(|&text| (&**dictionary, hash_of(text))), candidates);
+            }
             for &text in texts {
                 let existing = dictionary.find_hashed(block.text(text), hash_of(text));
                 new += usize::from(existing.is_none());
