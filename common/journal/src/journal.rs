@@ -26,7 +26,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle, ThreadId};
 use std::time::Duration;
-use tidemark_model::data::block::{BlockId, MAX_BLOCK_EVENTS};
+use tidemark_model::data::block::{BlockId, MAX_BLOCK_EVENTS, ProducerId};
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
@@ -313,6 +313,11 @@ impl Journal {
     /// Returns the identities of the live blocks of a shard.
     pub fn coverage(&self, shard: ShardId) -> Coverage {
         self.handle.inner.index().coverage(shard)
+    }
+
+    /// Returns true if a shard has a live block of such a producer.
+    pub fn has_producer(&self, shard: ShardId, is_wanted: fn(ProducerId) -> bool) -> bool {
+        self.handle.inner.index().has_producer(shard, is_wanted)
     }
 
     /// Returns the place of the live block that was appended last; `None` if there are no live blocks.

@@ -9,7 +9,7 @@
 use super::Flusher;
 use std::sync::Arc;
 use tidemark_journal::Entry;
-use tidemark_model::data::block::DecodedBlock;
+use tidemark_model::data::block::{DecodedBlock, ProducerId};
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -19,6 +19,10 @@ use tidemark_server::work;
 impl Flusher {
     /// Removes such blocks of a bucket.
     pub(super) async fn drop_repetitions(&self, bucket: BucketStart, shard: ShardId) {
+        // This runs for each shard after each commit, and a bucket can have tens of thousands of entries.
+        if !self.resources.journal.has_producer(shard, ProducerId::has_blocks_of_rows) {
+            return;
+        }
         let mut entries = self.resources.journal.blocks_of(shard, bucket);
         entries.retain(|entry| {
             entry.id.producer.has_blocks_of_rows() && self.resources.committed_blocks.contains(entry.id)

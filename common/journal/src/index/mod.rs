@@ -12,7 +12,7 @@ mod slots;
 use crate::disk::FileNumber;
 use slots::Slots;
 use std::collections::BTreeMap;
-use tidemark_model::data::block::BlockId;
+use tidemark_model::data::block::{BlockId, ProducerId};
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -113,6 +113,10 @@ impl Index {
     /// Returns `true` if the block is live.
     pub(crate) fn contains(&self, id: &BlockId) -> bool {
         self.live.get(id.shard.index()).is_some_and(|live| live.contains(id.producer, id.seq))
+    }
+
+    pub(crate) fn has_producer(&self, shard: ShardId, is_wanted: fn(ProducerId) -> bool) -> bool {
+        self.live.get(shard.index()).is_some_and(|live| live.producers().any(is_wanted))
     }
 
     pub(crate) fn coverage(&self, shard: ShardId) -> Coverage {

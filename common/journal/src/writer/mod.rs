@@ -34,6 +34,9 @@ use tidemark_model::data::time::BucketStart;
 /// Approximate size of one write call.
 const WRITE_BYTES: usize = 4 << 20;
 
+/// Size of the files that one round deletes. The commit of a large bucket frees gigabytes, and blocks must not wait until all of them are gone.
+const DELETE_BYTES: u64 = 64 << 20;
+
 /// Shortest interval between batches while several blocks are queued, so that more blocks share a sync. A sync of a fast disk
 /// takes less time than this. Without the interval, each sync would cover only a few blocks, and syncing would take more CPU time
 /// than counting events.
@@ -114,7 +117,12 @@ impl Writer {
         if self.probe_at.is_some_and(|due| due <= self.inner.disk.now()) {
             self.probe();
         }
-        self.inner.remove_files(batch.dead_files);
+        let mut dead_files = batch.dead_files;
+        if !batch.closing {
+            let at_once = DELETE_BYTES.div_ceil(self.inner.config.segment_bytes.max(1)) as usize;
+            self.inner.queue.delete(dead_files.split_off(at_once.min(dead_files.len())));
+        }
+        self.inner.remove_files(dead_files);
         if is_last || self.sync_due().is_some_and(|due| due <= self.inner.disk.now()) {
             self.sync_reported();
         }

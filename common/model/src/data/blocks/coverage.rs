@@ -44,6 +44,11 @@ impl Coverage {
         self.producers.get(&producer).is_some_and(|seqs| seqs.contains(seq))
     }
 
+    /// Returns the producers that have blocks, in any order.
+    pub fn producers(&self) -> impl Iterator<Item = ProducerId> {
+        self.producers.keys().copied()
+    }
+
     /// Returns the number of covered blocks.
     pub fn len(&self) -> u64 {
         self.producers.values().map(SeqSet::len).fold(0, u64::saturating_add)
