@@ -106,6 +106,8 @@ pub struct Query {
     pub has_spread_urls: bool,
     /// True if the URL and the time of publication are groups only to count pages, which may then come as a [list](partial::PageList).
     pub packs_pages: bool,
+    /// Ascending [hashes](partial::counted_hash) of pages whose URLs are wanted. If there are any, a source leaves other pages out in place of packing them.
+    pub sought_pages: Vec<u64>,
 }
 
 /// One site, or all of them.

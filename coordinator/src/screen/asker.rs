@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 use std::any::TypeId;
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -71,6 +72,13 @@ struct Repeat<F> {
     cache: RefreshCache,
     last: Option<Arc<Answered<F>>>,
     _request: Lease,
+}
+
+/// Value that a live query keeps although events arrive.
+struct Reused<T> {
+    value: Arc<T>,
+    stamp: Option<u64>,
+    until: Instant,
 }
 
 impl Asker {
@@ -213,6 +221,21 @@ impl Asker {
         Ok(Arc::clone(&answered.value))
     }
 
+    /// Like [`partial`](Self::partial) with packed pages, for a query that will not be asked again. See [`Query::sought_pages`].
+    pub(super) async fn packed_uncached(
+        &self,
+        query: &v1::Query,
+        sought_pages: Vec<u64>,
+    ) -> Result<Held<Merged>, AnswerError> {
+        let query = self.within_scope(query);
+        let _request = self.job().lease(request_bytes(&query, &query.filters))?;
+        let mut parsed = self.parse(&query)?;
+        parsed.has_spread_urls = true;
+        parsed.packs_pages = true;
+        parsed.sought_pages = sought_pages;
+        self.ask_nodes(&query, Arc::new(parsed)).await
+    }
+
     /// Computes the value of a name once per evaluation.
     pub(crate) async fn once<T: Send + Sync + 'static>(
         &self,
@@ -236,6 +259,44 @@ impl Asker {
             Some(stamp) => self.cached(name.into(), site, (from, to), stamp, load).await,
             None => Ok(Arc::new(load.await?.value)),
         }
+    }
+
+    /// Like [`shared`](Self::shared), for a value that new events seldom change. A live query keeps it for the [`reuse_time`].
+    pub(super) async fn reused<T: Send + Sync + 'static>(
+        &self,
+        name: String,
+        site: &str,
+        Range { start, end }: Range<EventTime>,
+        load: BoxFuture<'_, Result<Loaded<T>, AnswerError>>,
+    ) -> Result<Arc<T>, AnswerError> {
+        let Some(repeats) = &self.repeats else { return self.shared(name, site, start, end, load).await };
+        let stamp = self.stamp(site, start, end).await;
+        let started = Instant::now();
+        let reused = match repeats.take::<Reused<T>>(name.clone().into()) {
+            Some(last) if started < last.until => {
+                if stamp.is_none() || stamp != last.stamp {
+                    self.repeat_soon();
+                }
+                last
+            }
+            _ => {
+                let value = self.shared(name.clone(), site, start, end, load).await?;
+                Reused { value, stamp, until: Instant::now() + reuse_time(started.elapsed()) }
+            }
+        };
+        let value = Arc::clone(&reused.value);
+        repeats.keep(name.into(), reused);
+        Ok(value)
+    }
+
+    /// Loads a value that no event can change, once for all readers.
+    pub(super) async fn constant<T: Send + Sync + 'static>(
+        &self,
+        name: Vec<u8>,
+        site: &str,
+        load: BoxFuture<'_, Result<Loaded<T>, AnswerError>>,
+    ) -> Result<Arc<T>, AnswerError> {
+        self.cached(name, site, (EventTime::EPOCH, EventTime::EPOCH), 0, load).await
     }
 
     /// Returns a number that stays the same as long as the events of a range; `None` if a node is old or silent.
@@ -390,6 +451,11 @@ impl Asker {
             Err(_) => load.await?.value,
         })
     }
+}
+
+/// Returns the time for which live answers keep a value that seldom changes, given the time that it took.
+pub(super) fn reuse_time(cost: Duration) -> Duration {
+    (50 * cost).clamp(Duration::from_secs(1), Duration::from_secs(30))
 }
 
 /// Returns the name of a query's result in the caches.

@@ -10,6 +10,7 @@ mod searcher;
 
 pub(crate) use cache::FactsCache;
 
+use super::asker::reuse_time;
 use super::{Asker, add_gaps};
 use crate::query::AnswerError;
 use cache::{Entry, SiteKey, Stamps};
@@ -24,10 +25,6 @@ use tokio::time::{Instant, timeout};
 
 /// Pages of one search. Each search reads the files of its months again.
 const PAGES_AT_ONCE: usize = 19_000;
-/// Live answers use facts for this multiple of the time that their search took, within these bounds.
-const REUSE_FACTOR: u32 = 50;
-const MIN_REUSE: Duration = Duration::from_secs(1);
-const MAX_REUSE: Duration = Duration::from_secs(30);
 
 /// Facts of some pages of a site.
 #[derive(Default)]
@@ -219,8 +216,8 @@ impl<'a> Lookup<'a> {
             self.asker.repeat_soon();
         }
         let stamps = if is_exact { stamps } else { Stamps::default() };
-        let reuse = if is_exact { REUSE_FACTOR * started.elapsed() } else { Duration::ZERO };
-        let reused_until = Instant::now() + reuse.clamp(MIN_REUSE, MAX_REUSE);
+        let cost = if is_exact { started.elapsed() } else { Duration::ZERO };
+        let reused_until = Instant::now() + reuse_time(cost);
         let entries = findings.into_iter().flatten().zip(pasts).zip(olders);
         Ok(entries
             .map(|((finding, past), older)| Entry {
@@ -268,7 +265,7 @@ fn lost_facts() -> v1::Facts {
     )
 }
 
-fn gap(cause: Cause, reason: &str) -> v1::Facts {
+pub(super) fn gap(cause: Cause, reason: &str) -> v1::Facts {
     let missing = v1::Missing {
         node: "facts of pages".to_owned(),
         reason: reason.to_owned(),

@@ -3,7 +3,7 @@
 //! Owns: fetching a site's goals, and the order of the queries for conversions and for all visitors.
 //! Does not own: these queries, the numbers and the hints (`tidemark_model::query::stories`).
 
-use super::{Asker, add_gaps, pages, revenue};
+use super::{Asker, add_gaps, facts, pages, revenue};
 use crate::admission::run_in_place;
 use crate::cluster::notes::exchange_goals;
 use crate::query::AnswerError;
@@ -14,6 +14,7 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::query::MAX_PART_LIMIT;
 use tidemark_model::query::answer::size::VALUE_BYTES;
 use tidemark_model::query::partial::ASK_FOR_LESS;
+use tidemark_model::query::stories::bylines::Bylines;
 use tidemark_model::query::stories::conversions::Conversions;
 use tidemark_model::query::stories::goal::GoalQuery;
 use tidemark_model::query::stories::hints::hints;
@@ -34,7 +35,8 @@ pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answe
     let mut plan = Conversions::plan(asked, goal, asker.schema());
 
     // Both sides of the rate come from one snapshot.
-    let reaching = plan.reach.as_ref().and_then(Reach::all_groups).map(|query| pages::answer(asker, query));
+    let reaching =
+        plan.reach.as_ref().and_then(|reach| Some(ask_visitors(asker, reach, reach.all_groups()?)));
     let converting = revenue::answer(asker, &plan.events, plan.net_revenue(goal, &goals, asker.schema()));
     let (answer, all_groups) = tokio::join!(converting, OptionFuture::from(reaching));
     let mut answer = answer?;
@@ -48,7 +50,7 @@ pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answe
             add_visitors(asker, reach, &visitors, &mut answer)?;
         } else {
             for query in reach.listed_groups(&answer) {
-                let visitors = pages::answer(asker, &query).await?;
+                let visitors = ask_visitors(asker, reach, &query).await?;
                 add_visitors(asker, reach, &visitors, &mut answer)?;
             }
         }
@@ -77,6 +79,20 @@ async fn site_goals(asker: &Asker, site: &str) -> Result<Arc<Vec<v1::Goal>>, Ans
         Err(AnswerError::Refused { code: Code::Unavailable, message })
     };
     asker.once(&format!("goals of {site}"), fetching).await
+}
+
+/// Answers a query for all visitors. If their pages are too many, the caller still gets the conversions, with a gap.
+async fn ask_visitors(asker: &Asker, reach: &Reach, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
+    let Some(bylines) = Bylines::plan(query).filter(|_| reach.is_by_story) else {
+        return pages::answer(asker, query).await;
+    };
+    match Box::pin(pages::answer_by_bylines(asker, query, &bylines)).await {
+        Err(error) if error.is_too_large() => {
+            let gap = facts::gap(v1::Cause::QueryTooLarge, &error.to_string());
+            Ok(v1::Answer { facts: Some(gap), ..v1::Answer::default() })
+        }
+        answer => answer,
+    }
 }
 
 fn add_visitors(

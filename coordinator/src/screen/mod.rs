@@ -5,13 +5,15 @@
 //!
 //! ```text
 //! once, live --> checked --> usual --> goals --> revenue --> pages --> asker --> nodes
-//!                   '--> references                            '--> facts  '--> past
+//!                   '--> references                            |--> facts  '--> past
+//!                                                              '--> corrections
 //! ```
 //!
 //! Each layer passes on the queries that do not concern it, and may ask the next one many times.
 
 mod asker;
 mod checked;
+mod corrections;
 mod facts;
 mod goals;
 mod once;

@@ -3,16 +3,18 @@
 //! Owns: the order of its queries and lookups, and passing on their gaps.
 //! Does not own: the queries and the rows (`tidemark_model::query::stories`), the lookup (`facts`).
 
-use super::{Asker, add_gaps, facts};
+use super::{Asker, add_gaps, corrections, facts};
 use crate::query::{AnswerError, Merged};
 use futures::future::{BoxFuture, try_join_all};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::query::Query;
+use tidemark_model::query::stories::bylines::Bylines;
 use tidemark_model::query::stories::codes::{cut_list, has_odd_codes, longer_list};
 use tidemark_model::query::stories::fields::stand_in;
 use tidemark_model::query::stories::fields::{KnownPages, WantedPages};
 use tidemark_model::query::stories::labels::Labels;
-use tidemark_model::query::stories::regroup::{PageRows, Regrouping};
+use tidemark_model::query::stories::regroup::{PageRows, Regrouped, Regrouping};
 use tidemark_model::query::stories::selection::Selection;
 use tidemark_proto::v1;
 
@@ -44,6 +46,30 @@ pub(super) fn answer<'a>(
     })
 }
 
+/// Like [`answer`], but looks up only the corrected pages.
+pub(super) async fn answer_by_bylines(
+    asker: &Asker,
+    query: &v1::Query,
+    bylines: &Bylines<'_>,
+) -> Result<v1::Answer, AnswerError> {
+    let parsed = asker.parse(query)?;
+    let mut corrected = BTreeSet::new();
+    let mut gaps = Vec::new();
+    for &fact in &bylines.facts {
+        let found = corrections::in_query(asker, &bylines.values_query(fact, &parsed), fact).await?;
+        corrected.extend(found.corrections.names.values().map(|page| page.url.clone()));
+        gaps.extend_from_slice(&found.gaps);
+    }
+    let mut all = match bylines.parts(corrected).as_slice() {
+        [only] => answer(asker, only).await?,
+        parts => regroup(asker, parts).await?,
+    };
+    for gap in &gaps {
+        add_gaps(&mut all, gap);
+    }
+    Ok(all)
+}
+
 /// Answers a plain query, with one row for all spellings of a code.
 async fn ask_plain(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
     let longer = longer_list(query);
@@ -54,8 +80,7 @@ async fn ask_plain(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, Answe
         }
         return Ok(answer);
     }
-    let plan = Regrouping::plan(query, query, asker.parse(query)?, asker.schema());
-    regroup(asker, plan).await
+    regroup(asker, std::slice::from_ref(query)).await
 }
 
 async fn select_and_regroup(
@@ -65,10 +90,7 @@ async fn select_and_regroup(
 ) -> Result<v1::Answer, AnswerError> {
     let gaps = select(asker, &mut query, parsed).await?;
     let mut answer = match stand_in(&query, asker.schema())? {
-        Some(plain) => {
-            let plan = Regrouping::plan(&query, &plain, asker.parse(&plain)?, asker.schema());
-            regroup(asker, plan).await?
-        }
+        Some(_) => regroup(asker, std::slice::from_ref(&query)).await?,
         None => ask_plain(asker, &query).await?,
     };
     for gap in &gaps {
@@ -99,19 +121,14 @@ async fn select(asker: &Asker, query: &mut v1::Query, parsed: &Query) -> Result<
     Ok([gaps, lookup.gaps, lookup.lost].concat())
 }
 
-async fn regroup(asker: &Asker, plan: Regrouping) -> Result<v1::Answer, AnswerError> {
-    let merged = asker.partial(&plan.by_page, plan.packs_pages()).await?;
-    let mut wanted = WantedPages::default();
-    plan.add_pages(&merged.partial, &mut wanted);
-    if let Some(probed) = &merged.probe {
-        plan.add_pages(&probed.partial, &mut wanted);
-    }
-    let Lookup { pages, gaps, lost } = Lookup::run(asker, wanted).await?;
-    let rows = Arc::clone(&merged);
-    let bytes = merged.partial.counted_bytes().max(merged.partial.len() * ROW_BYTES);
+/// Returns one answer for the events of some queries, which have the same rows and columns.
+async fn regroup(asker: &Asker, queries: &[v1::Query]) -> Result<v1::Answer, AnswerError> {
+    let asking: Vec<_> = queries.iter().map(|query| RowsByPage::ask(asker, query)).collect();
+    let parts = try_join_all(asking).await?;
+    let bytes = parts.iter().map(|part| regrouped_bytes(&part.merged)).sum();
     let merging = asker.job().compute(bytes, move |job| {
         let lease = job.empty_lease();
-        plan.answer(page_rows(&rows), rows.probe.as_deref().map(page_rows), &pages, &|bytes| {
+        merge_parts(&parts, &|bytes| {
             if job.is_abandoned() {
                 Err(AnswerError::Failed)
             } else {
@@ -119,16 +136,62 @@ async fn regroup(asker: &Asker, plan: Regrouping) -> Result<v1::Answer, AnswerEr
             }
         })
     });
-    let mut answer = merging.await?;
+    merging.await
+}
+
+fn merge_parts(parts: &[RowsByPage], reserve: Reserve<'_>) -> Result<v1::Answer, AnswerError> {
+    let (first, others) = parts.split_first().ok_or(AnswerError::Failed)?;
+    let mut rows = first.regroup(reserve)?;
+    for other in others {
+        rows.merge(&other.regroup(reserve)?);
+    }
+    let mut answer = first.plan.answer(rows, reserve)?;
     let v1::Facts { truncated, limit, errors, versus_until, .. } = answer.facts.take().unwrap_or_default();
-    answer.facts = Some(v1::Facts { truncated, limit, errors, versus_until, ..merged.facts.clone() });
-    for gap in gaps.iter().chain(&lost) {
+    answer.facts = Some(v1::Facts { truncated, limit, errors, versus_until, ..first.merged.facts.clone() });
+    for gap in others.iter().map(|part| &part.merged.facts).chain(parts.iter().flat_map(|part| &part.gaps)) {
         add_gaps(&mut answer, gap);
     }
     Ok(answer)
 }
 
-fn page_rows(merged: &Merged) -> PageRows<'_> {
+type Reserve<'a> = &'a dyn Fn(usize) -> Result<(), AnswerError>;
+
+/// Rows of a query by page, and the facts of these pages.
+struct RowsByPage {
+    plan: Regrouping,
+    merged: Arc<Merged>,
+    pages: KnownPages,
+    gaps: Vec<v1::Facts>,
+}
+
+impl RowsByPage {
+    async fn ask(asker: &Asker, query: &v1::Query) -> Result<Self, AnswerError> {
+        let plain = stand_in(query, asker.schema())?;
+        let plain = plain.as_ref().unwrap_or(query);
+        let mut plan = Regrouping::plan(query, plain, asker.parse(plain)?, asker.schema());
+        let merged = asker.partial(&plan.by_page, plan.packs_pages()).await?;
+        let found = corrections::in_rows(asker, &plan.by_page, &merged, &plan.counted_facts()).await?;
+        plan.corrections = found.corrections;
+        let mut wanted = WantedPages::default();
+        plan.add_pages(&merged.partial, &mut wanted);
+        if let Some(probed) = &merged.probe {
+            plan.add_pages(&probed.partial, &mut wanted);
+        }
+        let Lookup { pages, gaps, lost } = Lookup::run(asker, wanted).await?;
+        Ok(Self { plan, merged, pages, gaps: [found.gaps, gaps, lost].concat() })
+    }
+
+    fn regroup(&self, reserve: Reserve<'_>) -> Result<Regrouped, AnswerError> {
+        let probed = self.merged.probe.as_deref().map(page_rows);
+        self.plan.regroup(page_rows(&self.merged), probed, &self.pages, reserve)
+    }
+}
+
+pub(super) fn regrouped_bytes(merged: &Merged) -> usize {
+    merged.partial.counted_bytes().max(merged.partial.len() * ROW_BYTES)
+}
+
+pub(super) fn page_rows(merged: &Merged) -> PageRows<'_> {
     PageRows { query: &merged.query, partial: &merged.partial }
 }
 

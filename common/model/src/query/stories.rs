@@ -5,9 +5,12 @@
 //!
 //! The facts of pages ([`fields`]) take up to three steps, from the cheapest: [`labels`] for the pages that an answer lists, a [`selection`] of pages
 //! in the place of a filter, and [`regroup`] for the rest. A [`goal`] needs its [`conversions`], and the visitors whom it could [`reach`].
+//! Questions about all pages of a site take the facts from the views ([`bylines`], [`counts`]), and look up only the [`corrections`].
 
+pub mod bylines;
 pub mod codes;
 pub mod conversions;
+pub mod corrections;
 pub mod counts;
 pub mod fields;
 pub mod goal;

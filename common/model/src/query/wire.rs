@@ -82,6 +82,7 @@ impl Query {
             as_of: now,
             has_spread_urls: false,
             packs_pages: false,
+            sought_pages: Vec::new(),
         })
     }
 

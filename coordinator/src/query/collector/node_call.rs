@@ -64,6 +64,7 @@ impl PartialCollector<'_> {
             derived_order: self.query.derived_order_to_wire(),
             has_spread_urls: self.query.has_spread_urls,
             packs_pages: self.query.packs_pages,
+            sought_pages: self.query.sought_pages.clone(),
             explain: Step::current().is_recorded(),
             is_for_link: self.job.is_for_link(),
             snapshot: self.job.snapshot(),

@@ -150,6 +150,7 @@ impl Inner {
             .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
         query.has_spread_urls = request.has_spread_urls;
         query.packs_pages = request.packs_pages && query.can_pack_pages();
+        query.sought_pages = request.sought_pages;
         let ranges: Vec<_> = ranges_of(&query).collect();
         let asked: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
         let gaps = self.gaps(&routing, query.site.only(), &asked, &ranges);

@@ -15,7 +15,7 @@ use crate::data::frames::measure::NO_ROW;
 use crate::data::schema::Aggregate;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::scan::item_keys;
-use crate::query::stories::counts::PageCount;
+use crate::query::stories::counts::{COUNT_BITS, CountedPage, PageCount};
 use crate::query::{Field, Query};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
@@ -23,8 +23,6 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use tidemark_proto::v1;
 
-/// Bits of an entry that hold its [`PageCount`].
-const COUNT_BITS: u64 = 0b11;
 /// Memory of a page in a set, whose table can be half empty.
 pub(crate) const PAGE_BYTES: usize = 20;
 const SET_BYTES: usize = 128;
@@ -33,7 +31,7 @@ const UNPUBLISHED: i32 = i32::MIN;
 
 /// Returns the hash by which a page is counted. The site must be a name, and not another spelling.
 pub fn counted_hash(site: &str, page: &str) -> u64 {
-    page_hash(site, url_of(page))
+    page_hash(site, url_of(page)) & !COUNT_BITS
 }
 
 /// Pages with the same time and groups. It depends on no range, so that a cached list outlasts a range that moves.
@@ -52,7 +50,7 @@ impl PageList {
         Self { start, groups, hashes: Vec::with_capacity(pages), published: Vec::with_capacity(pages) }
     }
 
-    /// Adds a page by its [`counted_hash`]. It may be listed already.
+    /// Adds a page by its [`page_hash`] or [`counted_hash`]. It may be listed already.
     #[inline]
     pub fn push(&mut self, hash: u64, published: Option<EventTime>) {
         self.hashes.push(hash);
@@ -73,54 +71,39 @@ impl PageList {
         self.groups.iter().find(|(named, _)| named == field).map_or("", |(_, value)| value.as_str())
     }
 
-    fn entries(&self, query: &Query) -> Vec<u64> {
+    fn entries(&self, query: &Query) -> Vec<CountedPage> {
         let range = query.range();
         let entries = self.hashes.iter().zip(&self.published).map(|(&hash, &minute)| {
             let time =
                 (minute != UNPUBLISHED).then(|| EventTime::from_unix_ms(i64::from(minute) * MINUTE_MS));
-            entry(hash, PageCount::narrowest(time, &range))
+            CountedPage::new(hash, PageCount::narrowest(time, &range))
         });
         entries.collect()
     }
 }
 
-fn entry(hash: u64, count: PageCount) -> u64 {
-    (hash & !COUNT_BITS) | count as u64
-}
-
-/// Distinct pages, each with the narrowest count that includes it.
+/// Distinct pages.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PageSet(HashTable<u64>);
+pub(crate) struct PageSet(HashTable<CountedPage>);
 
 impl PageSet {
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub(crate) fn insert(&mut self, hash: u64, count: PageCount) {
-        self.extend(std::iter::once(entry(hash, count)));
-    }
-
-    pub(crate) fn merge(&mut self, other: &Self) {
-        self.extend(other.entries());
-    }
-
     pub(crate) fn count(&self, count: PageCount) -> u64 {
-        self.entries().filter(|entry| (entry & COUNT_BITS) >= count as u64).count() as u64
+        self.pages().filter(|page| page.is_in(count)).count() as u64
     }
 
-    fn entries(&self) -> impl ExactSizeIterator<Item = u64> {
+    pub(crate) fn pages(&self) -> impl Iterator<Item = CountedPage> {
         self.0.iter().copied()
     }
 
-    fn extend(&mut self, entries: impl ExactSizeIterator<Item = u64>) {
-        self.0.reserve(entries.len().saturating_sub(self.len()), slot_hash);
-        for new in entries {
-            match self.0.entry(slot_hash(&new), |known| (known ^ new) <= COUNT_BITS, slot_hash) {
-                Entry::Occupied(known) => {
-                    let known = known.into_mut();
-                    *known = new.max(*known);
-                }
+    pub(crate) fn extend(&mut self, pages: impl Iterator<Item = CountedPage>) {
+        self.0.reserve(pages.size_hint().0.saturating_sub(self.len()), slot_hash);
+        for new in pages {
+            match self.0.entry(slot_hash(&new), |known| known.hash() == new.hash(), slot_hash) {
+                Entry::Occupied(known) => known.into_mut().0 |= new.0,
                 Entry::Vacant(vacant) => {
                     vacant.insert(new);
                 }
@@ -130,8 +113,8 @@ impl PageSet {
 }
 
 /// The top bits of a page's hash are its shard, so they hardly differ on one node.
-fn slot_hash(entry: &u64) -> u64 {
-    mix(entry | COUNT_BITS)
+fn slot_hash(page: &CountedPage) -> u64 {
+    mix(page.hash())
 }
 
 /// Sets of a partial, by row.
@@ -148,7 +131,10 @@ impl PackedPages {
     }
 
     pub(super) fn to_wire(&self) -> Vec<v1::PageSet> {
-        self.sets.iter().map(|(&row, set)| v1::PageSet { row, pages: set.entries().collect() }).collect()
+        self.sets
+            .iter()
+            .map(|(&row, set)| v1::PageSet { row, pages: set.pages().map(|page| page.0).collect() })
+            .collect()
     }
 }
 
@@ -192,7 +178,7 @@ impl Partial {
     /// `rows` has the own row for each one of `other`.
     pub(super) fn merge_pages(&mut self, other: &Self, rows: &[u32]) -> Result<(), Stopped> {
         for (&row, set) in &other.pages.sets {
-            self.add_pages(rows[row as usize], set.entries())?;
+            self.add_pages(rows[row as usize], set.pages())?;
         }
         Ok(())
     }
@@ -202,12 +188,12 @@ impl Partial {
             if !query.packs_pages || row as usize >= self.len() {
                 return None;
             }
-            self.add_pages(row, pages.into_iter()).ok()?;
+            self.add_pages(row, pages.into_iter().map(CountedPage)).ok()?;
         }
         Some(())
     }
 
-    fn add_pages(&mut self, row: u32, entries: impl ExactSizeIterator<Item = u64>) -> Result<(), Stopped> {
+    fn add_pages(&mut self, row: u32, entries: impl Iterator<Item = CountedPage>) -> Result<(), Stopped> {
         if row == NO_ROW {
             return Err(Stopped);
         }

@@ -1,6 +1,7 @@
 //! Groups by lists: an event counts in a row for each of its authors or tags.
 
 use super::rows::SiteScan;
+use crate::data::events::list::SEPARATOR;
 use crate::data::frames::dictionary::hash_text;
 use crate::data::frames::measure::NO_ROW;
 use crate::query::partial::Partial;
@@ -84,7 +85,7 @@ impl<'a> ListTargets<'a> {
     }
 }
 
-/// Returns a key for each combination of items, given the text of each group.
+/// Returns a key for each combination of items, given the text of each group. Packed pages keep their lists, which tell co-authors from a corrected name.
 pub(crate) fn item_keys<'a>(
     query: &Query,
     texts: impl Iterator<Item = Cow<'a, str>>,
@@ -93,9 +94,15 @@ pub(crate) fn item_keys<'a>(
     let mut keys = vec![Ids::new()];
     for (group, text) in texts.enumerate() {
         let field = &query.group_by[group];
-        let items = field.list().map_or_else(|| smallvec![&*text], |list| list.groups(&text));
-        let items = items.into_iter().filter(|item| is_in_parts(query, field, item));
-        let ids: Ids = items.filter_map(|item| out.intern(group, item, hash_text(item))).collect();
+        let mut items = field.list().map_or_else(|| smallvec![&*text], |list| list.groups(&text));
+        items.retain(|item| is_in_parts(query, field, item));
+        let ids: Ids = if query.packs_pages && items.len() > 1 {
+            items.sort_unstable();
+            let list = items.join(&SEPARATOR.to_string());
+            out.intern(group, &list, hash_text(&list)).into_iter().collect()
+        } else {
+            items.iter().filter_map(|item| out.intern(group, item, hash_text(item))).collect()
+        };
         keys = keys
             .iter()
             .flat_map(|key| ids.iter().map(|&id| key.iter().copied().chain([id]).collect()))

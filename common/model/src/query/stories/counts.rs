@@ -3,10 +3,21 @@
 //! Owns: their names, and the pages that each one counts.
 //! Does not own: the rows (`regroup`).
 //!
-//! The time of publication is that of the page's events in the range. Looking up the facts of all pages would read them a second time.
+//! The time of publication is that of the page's events in the range, unless they disagree (`corrections`).
 
+use super::regroup::{PageRows, value};
+use super::{SITE, URL};
 use crate::data::time::EventTime;
+use crate::data::web::canonical::site_name;
+use crate::pages::{Fact, publication_time};
+use crate::query::Statistic;
+use crate::query::partial::{PageSet, counted_hash};
+use crate::query::statistic::read;
 use std::ops::Range;
+use tidemark_proto::v1::value::Kind;
+
+/// Bits of a [`CountedPage`] that hold its counts.
+pub(crate) const COUNT_BITS: u64 = 0b11;
 
 /// Number of distinct pages. Each includes the pages of the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,5 +64,59 @@ impl PageCount {
             Some(time) if range.contains(&time) => Self::NewStories,
             Some(_) => Self::Stories,
         }
+    }
+}
+
+/// Hash of a page, with the narrowest [`PageCount`] of each of its events in the lowest bits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CountedPage(pub(crate) u64);
+
+impl CountedPage {
+    pub(crate) const fn new(hash: u64, count: PageCount) -> Self {
+        Self((hash & !COUNT_BITS) | count as u64)
+    }
+
+    /// Returns the page's [`counted_hash`].
+    pub(crate) const fn hash(self) -> u64 {
+        self.0 & !COUNT_BITS
+    }
+
+    pub(crate) const fn is_in(self, count: PageCount) -> bool {
+        (self.0 & COUNT_BITS) >= count as u64
+    }
+
+    /// Returns the counts that the page's times of publication give it. They are two if its events disagree.
+    pub(super) fn story_counts(self) -> impl Iterator<Item = PageCount> {
+        [PageCount::Stories, PageCount::NewStories]
+            .into_iter()
+            .filter(move |&count| (self.0 & count as u64) != 0)
+    }
+}
+
+impl<'a> PageRows<'a> {
+    /// Returns the site and the URL of a row, unless all its pages are packed.
+    pub(super) fn page(self, row: usize) -> Option<(&'a str, &'a str)> {
+        let url = value(self.partial, self.group(URL)?, row);
+        let site = self.query.site.only().or_else(|| Some(value(self.partial, self.group(SITE)?, row)))?;
+        (!url.is_empty()).then_some((site, url))
+    }
+
+    /// Returns the pages that a row stands for.
+    pub(super) fn counted_pages(self, row: usize) -> impl Iterator<Item = CountedPage> {
+        // Files and errors have rows too, but no views.
+        let has_views = read(&self.partial.measures[0], row, Statistic::Count) != Some(Kind::Integer(0));
+        let own = self.page(row).filter(|_| has_views).map(|(site, url)| {
+            let group = self.group(Fact::PublishedAt.name());
+            let published = group.and_then(|group| publication_time(value(self.partial, group, row)));
+            CountedPage::new(
+                counted_hash(&site_name(site), url),
+                PageCount::narrowest(published, &self.query.range()),
+            )
+        });
+        self.partial.packed_pages(row).into_iter().flat_map(PageSet::pages).chain(own)
+    }
+
+    pub(super) fn group(self, name: &str) -> Option<usize> {
+        self.query.group_by.iter().position(|field| field.name() == name)
     }
 }

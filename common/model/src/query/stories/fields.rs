@@ -74,7 +74,7 @@ pub fn fact_fields(schema: &Schema) -> Vec<String> {
 pub struct KnownPages(pub BTreeMap<String, BTreeMap<String, Arc<PageFacts>>>);
 
 impl KnownPages {
-    fn get(&self, site: &str, url: &str) -> &PageFacts {
+    pub(super) fn get(&self, site: &str, url: &str) -> &PageFacts {
         self.0.get(site).and_then(|pages| pages.get(url)).map_or(PageFacts::none(), Arc::as_ref)
     }
 }

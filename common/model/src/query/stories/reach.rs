@@ -8,7 +8,7 @@
 use super::fields::{FactField, PAGE_FIELDS};
 use super::goal::{CURRENCY_FIELDS, GoalQuery};
 use super::labels::as_label;
-use super::{URL, field_names, first_group, integer, one_of, text, with_all_rows};
+use super::{URL, field_names, first_group, integer, one_of, position, text, with_all_rows};
 use crate::data::frames::cardinality::OTHER;
 use crate::data::schema::{Aggregate, LINK_URL, Schema};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
@@ -24,6 +24,8 @@ const LISTED_VALUES: usize = MAX_FILTER_VALUES / 2;
 #[derive(Debug)]
 pub struct Reach {
     query: v1::Query,
+    /// True if the visitors are the readers of stories, whose views state their facts.
+    pub is_by_story: bool,
     /// One for each group of `query`.
     groups: Vec<Group>,
     /// Visitors of the range and of the earlier one, by time and groups.
@@ -66,7 +68,8 @@ impl Reach {
         for (at, filter) in asked.filters.iter().enumerate() {
             let name = &filter.dimension;
             // The queries list the pages that have passed.
-            let is_listed = PAGE_FIELDS.contains(&name.as_str()) && asked.group_by.contains(name);
+            let page = page_field(name);
+            let is_listed = PAGE_FIELDS.contains(&page) && position(&asked.group_by, page).is_some();
             if at == goal.filter || is_listed {
                 continue;
             }
@@ -86,6 +89,7 @@ impl Reach {
         }
         Some(Self {
             query,
+            is_by_story: names_story(asked),
             groups,
             visitors: HashMap::new(),
             is_complete: true,
@@ -159,20 +163,19 @@ fn field_for_visitors(name: &str, query: &v1::Query, schema: &Schema) -> Option<
     let is_of_conversion =
         name == kind_filter_name(schema) || name == LINK_URL || CURRENCY_FIELDS.contains(&name);
     // The readers of a story are on its page, and not on that of the conversion.
-    let is_of_checkout = (page_field(name) == URL || Fact::from_name(name).is_some())
-        && field_names(query).any(|other| page_field(other) == VISIT_STORY);
+    let is_of_checkout = (page_field(name) == URL || Fact::from_name(name).is_some()) && names_story(query);
     if is_of_conversion || is_of_checkout || as_label(name, query).is_some() {
         return None;
     }
     Some(match FactField::parse(name) {
-        // Views have these as dimensions. The facts would need the visitors of every page of the site.
-        Some(FactField { page: VISIT_STORY, fact: fact @ (Fact::Author | Fact::Section | Fact::Tag) }) => {
-            fact.name().to_owned()
-        }
         Some(FactField { page: VISIT_STORY, fact }) => FactField { page: URL, fact }.name(),
         _ if name == VISIT_STORY => URL.to_owned(),
         _ => name.to_owned(),
     })
+}
+
+fn names_story(query: &v1::Query) -> bool {
+    field_names(query).any(|name| page_field(name) == VISIT_STORY)
 }
 
 /// Returns the field of a fact's page, and any other name as it is.

@@ -6,25 +6,23 @@
 //! Rows merge before they become numbers. So a visitor of two stories counts once for their author.
 
 use super::codes::CodeField;
-use super::counts::PageCount;
+use super::corrections::{Corrections, PageName};
+use super::counts::{CountedPage, PageCount};
 use super::fields::{FactCondition, FactField, KnownPages, WantedPages, plain_filters};
 use super::{SITE, URL, field_names, first_group, include, with_all_rows};
-use crate::data::events::list::Items;
+use crate::data::events::list::{Items, ListDimension, SEPARATOR};
 use crate::data::frames::dictionary::hash_text;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW};
 use crate::data::schema::{Aggregate, Schema};
-use crate::data::web::canonical::site_name;
-use crate::pages::{Fact, publication_time};
+use crate::pages::Fact;
 use crate::query::answer::answer_within;
 use crate::query::answer::size::row_bytes;
 use crate::query::derived::DerivedQuery;
-use crate::query::partial::{PAGE_BYTES, PageSet, Partial, TooManyRows, counted_hash};
-use crate::query::statistic::read;
+use crate::query::partial::{PAGE_BYTES, PageSet, Partial, TooManyRows};
 use crate::query::versus::add_open_bucket;
-use crate::query::{Field, Predicate, Query, Statistic, kind_filter_name};
+use crate::query::{Field, Predicate, Query, kind_filter_name};
 use smallvec::{SmallVec, smallvec};
 use tidemark_proto::v1;
-use v1::value::Kind;
 
 /// Merges between two reservations of memory.
 const MERGES_PER_CHECK: usize = 256;
@@ -53,10 +51,25 @@ pub struct Regrouping {
     conditions: Vec<(usize, FactCondition)>,
     /// Set for all sites.
     site: Option<usize>,
-    /// Set if pages are counted.
-    url: Option<usize>,
-    /// Set if stories are counted.
-    published_at: Option<usize>,
+    counts_pages: bool,
+    /// Counted pages that follow their facts in place of their views. See [`counted_facts`](Self::counted_facts).
+    pub corrections: Corrections,
+}
+
+/// Rows of an answer before they become numbers.
+pub struct Regrouped {
+    rows: Partial,
+    probed: Option<Partial>,
+}
+
+impl Regrouped {
+    /// Adds the rows of other events, which have the same groups and measures.
+    pub fn merge(&mut self, other: &Self) {
+        self.rows.merge(&other.rows);
+        if let (Some(probed), Some(other)) = (&mut self.probed, &other.probed) {
+            probed.merge(other);
+        }
+    }
 }
 
 /// Group of the answer: one of the plain query, or a fact of its page.
@@ -65,6 +78,8 @@ struct Group {
     source: usize,
     fact: Option<FactField>,
     code: Option<CodeField>,
+    /// Packed pages come with whole lists.
+    is_list: bool,
 }
 
 impl Regrouping {
@@ -78,6 +93,7 @@ impl Regrouping {
                 source: include(&mut group_by, fact.map_or(name.as_str(), |field| field.page)),
                 fact,
                 code: CodeField::parse(name),
+                is_list: ListDimension::from_name(name).is_some(),
             });
         }
         let mut conditions = Vec::new();
@@ -87,21 +103,20 @@ impl Regrouping {
         let site = query.site.only().is_none().then(|| include(&mut group_by, SITE));
 
         let mut measures = Vec::new();
-        let mut url = None;
-        let mut published_at = None;
+        let mut counts_pages = false;
         for measure in &query.measures {
             let Some(count) = PageCount::from_stand_in(&measure.name) else {
                 measures.push(measure.name.clone());
                 continue;
             };
-            url = Some(include(&mut group_by, URL));
+            counts_pages = true;
+            include(&mut group_by, URL);
             if count != PageCount::Pages && schema.dimension_index(Fact::PublishedAt.name()).is_some() {
-                published_at = Some(include(&mut group_by, Fact::PublishedAt.name()));
+                include(&mut group_by, Fact::PublishedAt.name());
             }
         }
         // The order decides on the measures of a probe.
-        let order_by =
-            if url.is_some() { String::new() } else { query.measures[query.order_by].name.clone() };
+        let order_by = if counts_pages { String::new() } else { query.measures[query.order_by].name.clone() };
         let filters = plain_filters(wire);
         let mut by_page = v1::Query { group_by, measures, order_by, filters, fill: None, ..wire.clone() };
         let merges_rows =
@@ -119,8 +134,8 @@ impl Regrouping {
             groups,
             conditions,
             site,
-            url,
-            published_at,
+            counts_pages,
+            corrections: Corrections::default(),
         }
     }
 
@@ -128,13 +143,21 @@ impl Regrouping {
     pub fn packs_pages(&self) -> bool {
         let grouped = self.groups.iter().map(|group| group.source);
         let mut sources = grouped.chain(self.conditions.iter().map(|(source, _)| *source));
-        self.url.is_some()
+        self.counts_pages
             && sources
                 .all(|at| ![URL, Fact::PublishedAt.name()].contains(&self.by_page.group_by[at].as_str()))
     }
 
+    /// Returns the facts that the counts of pages take from the views. Beside its URL, a page has a row for each value of its views.
+    pub fn counted_facts(&self) -> Vec<Fact> {
+        let named = self.by_page.group_by.iter().filter_map(|name| Fact::from_name(name));
+        let lists_pages = self.query.group_by.iter().any(|field| field.name() == URL);
+        named.filter(|&fact| self.counts_pages && (!lists_pages || fact == Fact::PublishedAt)).collect()
+    }
+
     /// Adds the pages of these rows whose facts the answer needs.
     pub fn add_pages(&self, rows: &Partial, pages: &mut WantedPages) {
+        self.corrections.add_pages(pages);
         let grouped = self.groups.iter().filter_map(|group| Some((group.source, group.fact?)));
         let filtered = self.conditions.iter().map(|(source, condition)| (*source, condition.field));
         for (source, field) in grouped.chain(filtered) {
@@ -145,23 +168,37 @@ impl Regrouping {
         }
     }
 
-    /// Returns the answer. Its facts do not say yet which shards have answered. See [`answer_within`] for `reserve`.
+    /// Merges the rows by page. See [`answer_within`] for `reserve`.
     ///
     /// # Errors
     /// The first error of `reserve`, or if there are too many rows.
-    pub fn answer<E: From<TooManyRows>>(
+    pub fn regroup<E: From<TooManyRows>>(
         &self,
         rows: PageRows<'_>,
         probed: Option<PageRows<'_>>,
         facts: &KnownPages,
         reserve: &dyn Fn(usize) -> Result<(), E>,
+    ) -> Result<Regrouped, E> {
+        let probed = self.query.versus_probe().zip(probed);
+        Ok(Regrouped {
+            rows: self.merge(&self.query, rows, facts, reserve)?,
+            probed: probed.map(|(probe, rows)| self.merge(&probe, rows, facts, reserve)).transpose()?,
+        })
+    }
+
+    /// Returns the answer. Its facts do not say yet which shards have answered.
+    ///
+    /// # Errors
+    /// As for [`regroup`](Self::regroup).
+    pub fn answer<E: From<TooManyRows>>(
+        &self,
+        Regrouped { rows, probed }: Regrouped,
+        reserve: &dyn Fn(usize) -> Result<(), E>,
     ) -> Result<v1::Answer, E> {
         let query = &self.query;
-        let mut answer =
-            answer_within(self.merge(query, rows, facts, reserve)?, query, query.as_of, reserve)?;
+        let mut answer = answer_within(rows.checked()?, query, query.as_of, reserve)?;
         if let Some((probe, rows)) = query.versus_probe().zip(probed) {
-            let probed =
-                answer_within(self.merge(&probe, rows, facts, reserve)?, &probe, query.as_of, reserve)?;
+            let probed = answer_within(rows.checked()?, &probe, query.as_of, reserve)?;
             add_open_bucket(&mut answer, &probed, query);
         }
         if let Some(derived) = &self.derived {
@@ -198,9 +235,12 @@ impl Regrouping {
                 let stored = value(source, group.source, row);
                 let code = group.code.and_then(|field| field.respell(stored));
                 let items = self.items(group, facts, site, code.as_deref().unwrap_or(stored));
-                choices.push(
-                    items.iter().filter_map(|item| merger.merged.intern(at, item, hash_text(item))).collect(),
-                );
+                choices.push(merger.intern(at, &items));
+            }
+            if !self.corrections.names.is_empty() {
+                for page in rows.counted_pages(row) {
+                    merger.add_corrected(row, page, &choices, facts)?;
+                }
             }
             for key in combinations(&choices) {
                 merger.add(row, &key)?;
@@ -216,19 +256,25 @@ impl Regrouping {
 
     /// Returns the values of a group in which a row counts. `value` is that of the group's source.
     fn items<'a>(&self, group: &Group, facts: &'a KnownPages, site: &str, value: &'a str) -> Items<'a> {
-        let Some(field) = group.fact else { return smallvec![value] };
+        let Some(field) = group.fact else {
+            return if group.is_list { value.split(SEPARATOR).collect() } else { smallvec![value] };
+        };
         let mut items = field.values(facts, site, value);
-        // Other filters select pages, with all their items. The parts of an export divide the rows.
         for (_, condition) in self.conditions.iter().filter(|(_, condition)| condition.field == field) {
-            if let Predicate::Part(part) = condition.predicate.on_item() {
-                items.retain(|item| part.includes(item));
-            }
+            keep_part(&mut items, &condition.predicate);
         }
         items
     }
 
     fn site<'a>(&'a self, rows: &'a Partial, row: usize) -> &'a str {
         self.site.map_or(self.query.site.name(), |group| value(rows, group, row))
+    }
+}
+
+/// Other filters select pages, with all their items. The parts of an export divide the rows.
+fn keep_part(items: &mut Items<'_>, predicate: &Predicate) {
+    if let Predicate::Part(part) = predicate.on_item() {
+        items.retain(|item| part.includes(item));
     }
 }
 
@@ -244,7 +290,7 @@ fn avoid_totals(query: &mut v1::Query, schema: &Schema) {
     }
 }
 
-fn value(rows: &Partial, group: usize, row: usize) -> &str {
+pub(super) fn value(rows: &Partial, group: usize, row: usize) -> &str {
     let group = &rows.groups[group];
     group.values.get(group.ids[row])
 }
@@ -265,7 +311,7 @@ fn combinations(choices: &[Key]) -> impl Iterator<Item = Key> {
 /// Rows of the answer while they grow.
 struct Merger<'a> {
     plan: &'a Regrouping,
-    source: &'a Partial,
+    source: PageRows<'a>,
     merged: Partial,
     /// Column of `source` for each one of `merged`.
     inputs: Vec<Option<usize>>,
@@ -291,12 +337,13 @@ impl<'a> Merger<'a> {
             );
             counts.extend(PageCount::from_stand_in(&column.name).map(|count| (at, count)));
         }
-        Self { plan, source: rows.partial, merged, inputs, counts, pages: Vec::new(), new_bytes: 0 }
+        Self { plan, source: rows, merged, inputs, counts, pages: Vec::new(), new_bytes: 0 }
     }
 
-    fn add(&mut self, row: usize, key: &[u32]) -> Result<(), TooManyRows> {
+    /// Returns the row of the answer with a key, in the time step of a row by page.
+    fn target(&mut self, row: usize, key: &[u32]) -> Result<u32, TooManyRows> {
         let rows_before = self.merged.len();
-        let target = self.merged.row(self.source.time[row], key);
+        let target = self.merged.row(self.source.partial.time[row], key);
         if target == NO_ROW {
             return Err(TooManyRows);
         }
@@ -304,32 +351,74 @@ impl<'a> Merger<'a> {
             self.merged.fit_measures();
             self.new_bytes += row_bytes(key.len(), self.inputs.len());
         }
+        Ok(target)
+    }
+
+    fn add(&mut self, row: usize, key: &[u32]) -> Result<(), TooManyRows> {
+        let Self { plan, source, .. } = *self;
+        let target = self.target(row, key)?;
         for (column, input) in self.merged.measures.iter_mut().zip(&self.inputs) {
             let Some(input) = *input else { continue };
             let bytes_before = sketch_bytes(column, target);
-            column.merge_entries(&self.source.measures[input], &[row as u32], &[target]);
+            column.merge_entries(&source.partial.measures[input], &[row as u32], &[target]);
             self.new_bytes += sketch_bytes(column, target).saturating_sub(bytes_before);
         }
-        self.add_pages(row, target);
+        if plan.counts_pages {
+            self.add_pages(
+                target,
+                source.counted_pages(row).filter(|&page| plan.corrections.get(page).is_none()),
+            );
+        }
         Ok(())
     }
 
-    fn add_pages(&mut self, row: usize, target: u32) {
+    /// Counts a page with its facts in place of the values of its row, if it is corrected.
+    fn add_corrected(
+        &mut self,
+        row: usize,
+        mut page: CountedPage,
+        choices: &[Key],
+        known: &KnownPages,
+    ) -> Result<(), TooManyRows> {
         let Self { plan, source, .. } = *self;
-        let Some(url) = plan.url.map(|group| value(source, group, row)) else { return };
+        let Some((PageName { site, url }, disputed)) = plan.corrections.get(page) else { return Ok(()) };
+        let facts = known.get(site, url);
+        let mut choices = choices.to_vec();
+        for &fact in disputed {
+            if fact == Fact::PublishedAt {
+                page = CountedPage::new(
+                    page.hash(),
+                    PageCount::narrowest(facts.published(), &plan.query.range()),
+                );
+            }
+            let mut items = FactField { page: URL, fact }.values(known, site, url);
+            for filter in source.query.filters.iter().filter(|filter| filter.field.name() == fact.name()) {
+                if !facts.passes(site, fact, &filter.predicate) {
+                    return Ok(());
+                }
+                keep_part(&mut items, &filter.predicate);
+            }
+            if let Some(group) = plan.query.group_by.iter().position(|field| field.name() == fact.name()) {
+                choices[group] = self.intern(group, &items);
+            }
+        }
+        for key in combinations(&choices) {
+            let target = self.target(row, &key)?;
+            self.add_pages(target, std::iter::once(page));
+        }
+        Ok(())
+    }
+
+    fn intern(&mut self, group: usize, items: &[&str]) -> Key {
+        items.iter().filter_map(|item| self.merged.intern(group, item, hash_text(item))).collect()
+    }
+
+    fn add_pages(&mut self, target: u32, pages: impl Iterator<Item = CountedPage>) {
         self.pages.resize_with(self.merged.len(), PageSet::default);
-        let pages = &mut self.pages[target as usize];
-        let before = pages.len();
-        if let Some(packed) = source.packed_pages(row) {
-            pages.merge(packed);
-        }
-        // Files and errors have rows too, but no views.
-        if !url.is_empty() && read(&source.measures[0], row, Statistic::Count) != Some(Kind::Integer(0)) {
-            let published = plan.published_at.and_then(|group| publication_time(value(source, group, row)));
-            let hash = counted_hash(&site_name(plan.site(source, row)), url);
-            pages.insert(hash, PageCount::narrowest(published, &plan.query.range()));
-        }
-        self.new_bytes += (pages.len() - before) * PAGE_BYTES;
+        let set = &mut self.pages[target as usize];
+        let before = set.len();
+        set.extend(pages);
+        self.new_bytes += (set.len() - before) * PAGE_BYTES;
     }
 
     fn finish(mut self) -> Partial {

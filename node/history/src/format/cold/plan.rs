@@ -214,7 +214,9 @@ impl ColdPlan {
     /// Returns true if the hashes of a summary identify the packed pages. Those of another spelling of the site would differ.
     fn counts_stored_hashes(&self) -> bool {
         let mut spellings = self.sites.iter().map(|&site| self.footer.site(site).name.as_str());
-        self.packs_pages() && spellings.all(|spelling| site_name(spelling) == spelling)
+        self.packs_pages()
+            && self.request.sought_pages.is_empty()
+            && spellings.all(|spelling| site_name(spelling) == spelling)
     }
 
     pub(super) fn predicates(&self, field: usize) -> &[Predicate] {

@@ -68,6 +68,8 @@ pub struct ColdRequest {
     pub first_pages: Option<usize>,
     /// Allows [lists](super::ColdRows::page_lists) in the place of the rows of pages.
     pub packs_pages: bool,
+    /// See [`Query::sought_pages`].
+    pub sought_pages: Vec<u64>,
     /// Limit on values. If set, each span is one bucket, and its frame takes part in the limit like that of a commit.
     pub value_limit: Option<u32>,
 }
@@ -92,6 +94,7 @@ impl ColdRequest {
             shares_totals: false,
             first_pages: None,
             packs_pages: query.packs_pages,
+            sought_pages: query.sought_pages.clone(),
             value_limit: None,
         }
     }
@@ -172,6 +175,7 @@ impl ColdRequest {
             shares_totals: false,
             first_pages: None,
             packs_pages: false,
+            sought_pages: Vec::new(),
             value_limit: None,
         }
     }
@@ -203,6 +207,7 @@ impl ColdRequest {
         let texts = self.pages.iter().flatten().chain(lists.flatten());
         texts.map(|text| text.len() + size_of::<String>()).sum::<usize>()
             + size_of_val(self.spans.as_slice())
+            + size_of_val(self.sought_pages.as_slice())
             + 512
     }
 }

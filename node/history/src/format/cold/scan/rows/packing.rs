@@ -7,19 +7,21 @@
 
 use super::SiteRows;
 use crate::format::SegmentError;
+use crate::format::cold::numbers::gather;
 use crate::format::cold::plan::{NamedField, PageNames};
 use crate::format::cold::scan::{ScanOutput, SiteScan};
 use crate::format::cold::slice::URL;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::rows::builder::TextList as _;
+use tidemark_model::data::rows::builder::TextList;
+use tidemark_model::data::time::EventTime;
 use tidemark_model::pages::{Fact, publication_time};
 use tidemark_model::query::Field;
 use tidemark_model::query::partial::{PageList, counted_hash};
 use tidemark_model::query::scan::Groups;
 
 /// Temporary bytes for each row.
-const SCRATCH_BYTES: usize = 32;
+const SCRATCH_BYTES: usize = 48;
 
 /// Rows that differ only in their pages and times of publication.
 struct PageGroup {
@@ -38,6 +40,13 @@ impl SiteScan<'_, '_> {
         let _scratch = plan.allowed(plan.allowance.reserve(self.state.rows.starts.len() * SCRATCH_BYTES))?;
         let site = site_name(self.site);
         let hashes = self.counted_hashes(&site)?;
+        for (column, pending) in self.state.rows.measures() {
+            column.finish(pending);
+        }
+        if !plan.request.sought_pages.is_empty() {
+            self.state.rows.keep_sought_pages(&hashes);
+            return Ok(());
+        }
         let fields: Vec<&NamedField> = plan.fields.iter().filter(|named| named.is_grouped).collect();
         let texts = fields.iter().map(|named| self.texts(named.field)).collect::<Result<Vec<_>, _>>()?;
         let published_at = fields.iter().position(|named| named.name.name() == Fact::PublishedAt.name());
@@ -45,9 +54,7 @@ impl SiteScan<'_, '_> {
         let others: Vec<usize> = (1..fields.len()).filter(|&at| Some(at) != published_at).collect();
 
         let rows = &mut self.state.rows;
-        for (column, pending) in rows.measures() {
-            column.finish(pending);
-        }
+        let times = published_at.map(|at| (at, parse_times(&texts[at], &rows.keys[at])));
         let (groups, group_by_row) = rows.group_pages(&others);
         let lists = &mut output.rows.page_lists;
         let first_list = lists.len();
@@ -65,7 +72,7 @@ impl SiteScan<'_, '_> {
             if page == 0 || !rows.has_views(row) {
                 continue;
             }
-            let published = published_at.and_then(|at| publication_time(texts[at].text(rows.keys[at][row])));
+            let published = times.as_ref().and_then(|(at, times)| times[rows.keys[*at][row] as usize]);
             lists[first_list + group as usize].push(hashes[page as usize], published);
         }
         rows.merge_groups(&groups, &group_by_row);
@@ -89,7 +96,35 @@ impl SiteScan<'_, '_> {
     }
 }
 
+/// Returns the time of each text that a row has. The texts are read in their own order, which is several times as fast as that of the rows.
+fn parse_times(texts: &impl TextList, rows: &[u32]) -> Vec<Option<EventTime>> {
+    let mut is_used = vec![false; texts.text_count()];
+    for &text in rows {
+        is_used[text as usize] = true;
+    }
+    (0..)
+        .zip(is_used)
+        .map(|(at, is_used)| if is_used { publication_time(texts.text(at)) } else { None })
+        .collect()
+}
+
 impl SiteRows<'_> {
+    /// Drops the rows of all other pages, given the hash of each.
+    fn keep_sought_pages(&mut self, hashes: &[u64]) {
+        let sought = &self.plan.request.sought_pages;
+        let rows = (0..)
+            .zip(&self.keys[0])
+            .filter(|&(_, &page)| sought.binary_search(&hashes[page as usize]).is_ok());
+        let kept: Vec<u32> = rows.map(|(row, _)| row).collect();
+        self.starts = kept.iter().map(|&row| self.starts[row as usize]).collect();
+        for keys in &mut self.keys {
+            *keys = gather(keys, &kept);
+        }
+        for column in &mut self.measures {
+            *column = column.pick(&kept);
+        }
+    }
+
     /// Files and errors have rows too. The first measure stands for views.
     fn has_views(&self, row: usize) -> bool {
         self.measures[0].number(row) > 0

@@ -1,0 +1,99 @@
+//! Visitors by the authors, sections or tags of all pages, without the facts of each page.
+//!
+//! Owns: the query that shows corrections, and the queries for the corrected pages and for the others.
+//! Does not own: finding these pages (`corrections`), merging the rows of both (`regroup`).
+//!
+//! If all views of a page since some midnight agree, and it had ten readers since, the rule for facts chooses their value. So the dimension
+//! of these views can stand for the fact.
+
+use super::fields::FactField;
+use super::{URL, field_names, one_of, position, with_all_rows};
+use crate::data::time::{BucketStart, EventTime, Granularity};
+use crate::pages::Fact;
+use crate::query::{MAX_FILTER_VALUES, Query};
+use std::collections::BTreeSet;
+use tidemark_proto::v1;
+
+/// Query whose only facts are `url.author`, `url.section` and `url.tag`.
+#[derive(Debug)]
+pub struct Bylines<'a> {
+    query: &'a v1::Query,
+    /// The facts that it names.
+    pub facts: BTreeSet<Fact>,
+}
+
+impl<'a> Bylines<'a> {
+    /// Returns `None` if the query names no such fact, or needs a row for each page anyway.
+    pub fn plan(query: &'a v1::Query) -> Option<Self> {
+        let mut facts = BTreeSet::new();
+        for FactField { page, fact } in field_names(query).filter_map(FactField::parse) {
+            if page != URL || matches!(fact, Fact::Title | Fact::PublishedAt) {
+                return None;
+            }
+            facts.insert(fact);
+        }
+        (!facts.is_empty() && position(&query.group_by, URL).is_none()).then_some(Self { query, facts })
+    }
+
+    /// Returns the query for the pages by a fact, from the first day that is read until the end of today. `parsed` is the query's stand-in.
+    pub fn values_query(&self, fact: Fact, parsed: &Query) -> v1::Query {
+        let from = parsed.versus_range().map_or(parsed.from, |(from, _)| from.max(EventTime::EPOCH));
+        let [first, last] = [from, parsed.as_of.max(from)].map(BucketStart::containing);
+        let mut filters = self.query.filters.clone();
+        filters.retain(|filter| filter.dimension == URL);
+        filters.push(none_of(fact.name(), vec![String::new()]));
+        with_all_rows(v1::Query {
+            site: self.query.site.clone(),
+            from: parsed.calendar.step_start(Granularity::Day, first).time().to_string(),
+            to: parsed.calendar.step_end(Granularity::Day, last).to_string(),
+            timezone: self.query.timezone.clone(),
+            group_by: vec![URL.to_owned(), fact.name().to_owned()],
+            filters,
+            ..v1::Query::default()
+        })
+    }
+
+    /// Returns queries whose events together are those of the query, given the URLs of the corrected pages.
+    pub fn parts(&self, corrected: BTreeSet<String>) -> Vec<v1::Query> {
+        let mut by_facts = self.query.clone();
+        let mut by_views = self.query.clone();
+        let filtered = by_views.filters.iter_mut().map(|filter| &mut filter.dimension);
+        for name in by_views.group_by.iter_mut().chain(filtered) {
+            if let Some(field) = FactField::parse(name) {
+                *name = field.fact.name().to_owned();
+            }
+        }
+        if corrected.is_empty() {
+            return vec![by_views];
+        }
+        let values: usize =
+            by_facts.filters.iter().map(|filter| filter.r#in.len() + filter.not_in.len()).sum();
+        if values + corrected.len() > MAX_FILTER_VALUES {
+            return vec![by_facts];
+        }
+        by_facts.filters.push(one_of(URL, &corrected));
+        by_views.filters.push(none_of(URL, Vec::from_iter(corrected)));
+        vec![by_facts, by_views]
+    }
+}
+
+fn none_of(dimension: &str, not_in: Vec<String>) -> v1::Filter {
+    v1::Filter { dimension: dimension.to_owned(), not_in, ..v1::Filter::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn more_corrections_than_a_filter_holds_need_the_facts_of_all_pages() {
+        let query = v1::Query { group_by: vec!["url.author".to_owned()], ..v1::Query::default() };
+        for (count, expected) in
+            [(0, "author"), (MAX_FILTER_VALUES, "url.author author"), (MAX_FILTER_VALUES + 1, "url.author")]
+        {
+            let parts = Bylines::plan(&query).unwrap().parts((0..count).map(|at| format!("/{at}")).collect());
+            let groups: Vec<String> = parts.into_iter().flat_map(|part| part.group_by).collect();
+            assert_eq!(groups.join(" "), expected);
+        }
+    }
+}

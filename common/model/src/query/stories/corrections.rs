@@ -1,0 +1,115 @@
+//! Pages whose views disagree about a fact, as after a corrected byline.
+//!
+//! Owns: finding them among packed pages, and the query for their URLs.
+//! Does not own: their facts (`pages`), their rows (`regroup`, `bylines`).
+//!
+//! Views without a value, as from an app or a log, disagree with none.
+
+use super::counts::CountedPage;
+use super::fields::WantedPages;
+use super::regroup::{PageRows, value};
+use super::{SITE, URL, with_all_rows};
+use crate::data::web::canonical::site_name;
+use crate::pages::{Fact, is_name};
+use crate::query::partial::counted_hash;
+use std::collections::BTreeMap;
+use tidemark_proto::v1;
+
+/// Most pages that a query [seeks](crate::query::Query::sought_pages).
+pub const MAX_SOUGHT_PAGES: usize = 50_000;
+
+/// Pages by their [`counted_hash`].
+pub type PageNames = BTreeMap<u64, PageName>;
+
+/// Identity of a page.
+#[derive(Clone, Debug)]
+pub struct PageName {
+    /// The site.
+    pub site: String,
+    /// The URL, spelled as in the rows of answers.
+    pub url: String,
+}
+
+/// Corrected pages of some rows.
+#[derive(Debug, Default)]
+pub struct Corrections {
+    /// By the hash of a page: the facts about which its views disagree.
+    disputed: BTreeMap<u64, Vec<Fact>>,
+    /// Those of these pages whose URLs are known so far.
+    pub names: PageNames,
+}
+
+impl Corrections {
+    /// Finds the pages that have several values of one of these facts.
+    pub fn find(rows: PageRows<'_>, facts: &[Fact]) -> Self {
+        let mut corrections = Self::default();
+        for &fact in facts {
+            let mut values = stated_values(rows, fact);
+            values.sort_unstable_by_key(|&(hash, _)| hash);
+            for page in values.chunk_by(|a, b| a.0 == b.0) {
+                if page.iter().any(|stated| *stated != page[0]) {
+                    corrections.disputed.entry(page[0].0).or_default().push(fact);
+                }
+            }
+        }
+        if !corrections.disputed.is_empty() {
+            corrections.names = find_names(rows, &corrections.unnamed());
+        }
+        corrections
+    }
+
+    /// Returns the hashes of the pages without a URL, ascending.
+    pub fn unnamed(&self) -> Vec<u64> {
+        self.disputed.keys().copied().filter(|hash| !self.names.contains_key(hash)).collect()
+    }
+
+    pub(super) fn add_pages(&self, pages: &mut WantedPages) {
+        pages.facts.extend(self.disputed.values().flatten());
+        for PageName { site, url } in self.names.values() {
+            pages.add(site, url);
+        }
+    }
+
+    /// Returns the name and the disputed facts of a corrected page.
+    pub(super) fn get(&self, page: CountedPage) -> Option<(&PageName, &[Fact])> {
+        Some((self.names.get(&page.hash())?, self.disputed.get(&page.hash())?.as_slice()))
+    }
+}
+
+/// Returns the query for the URLs of another query's pages. It has no filter on dimensions, so that totals can answer.
+pub fn names_query(by_page: &v1::Query) -> v1::Query {
+    let mut query = by_page.clone();
+    query.group_by.retain(|name| name == SITE || name == URL);
+    query.filters.retain(|filter| filter.dimension == SITE || filter.dimension == URL);
+    query.measures.truncate(1);
+    with_all_rows(query)
+}
+
+/// Returns those of some pages that have a row of their own. The hashes ascend.
+pub fn find_names(rows: PageRows<'_>, hashes: &[u64]) -> PageNames {
+    let mut names = PageNames::new();
+    for (site, url) in (0..rows.partial.len()).filter_map(|row| rows.page(row)) {
+        let hash = counted_hash(&site_name(site), url);
+        if hashes.binary_search(&hash).is_ok() {
+            names.entry(hash).or_insert_with(|| PageName { site: site.to_owned(), url: url.to_owned() });
+        }
+    }
+    names
+}
+
+/// Returns the hashes of pages, each with a number for one of its values. Times differ only if they change a count.
+fn stated_values(rows: PageRows<'_>, fact: Fact) -> Vec<(u64, u32)> {
+    let mut values = Vec::new();
+    let Some(group) = rows.group(fact.name()) else { return values };
+    for row in 0..rows.partial.len() {
+        if fact == Fact::PublishedAt {
+            for page in rows.counted_pages(row) {
+                values.extend(page.story_counts().map(|count| (page.hash(), count as u32)));
+            }
+        } else if is_name(value(rows.partial, group, row)) {
+            let id = rows.partial.groups[group].ids[row];
+            values.extend(rows.counted_pages(row).map(|page| (page.hash(), id)));
+        }
+    }
+    values
+}
