@@ -9,7 +9,7 @@
 
 use crate::catalog::{DayForm, DayHistory, DayRecord, History};
 use crate::day::DayStart;
-use crate::format::cold::ColdWriter;
+use crate::format::cold::{ColdWriter, Layout};
 use crate::format::table::is_table;
 use crate::format::{EncodedSegment, SegmentError};
 use crate::jobs::files::ObjectError;
@@ -135,7 +135,8 @@ async fn unbound_cold(
 ) -> Result<Option<EncodedSegment>, JobError> {
     let mut file = ColdFile::open(context.segments(), segment).await?;
     let footer = file.footer.clone();
-    let mut writer = ColdWriter::new(footer.schema(), context.settings.shards)?;
+    let mut writer =
+        ColdWriter::new(footer.schema(), context.settings.shards, Layout::new(context.settings.may_go_back))?;
     for site in footer.sites().filter(|site| !bindings.is_bound(site)) {
         let Some(mut section) = file.section(site).await? else { continue };
         let site = site.to_owned();

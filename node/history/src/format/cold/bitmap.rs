@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-const WORD: usize = u64::BITS as usize;
+pub(super) const WORD: usize = u64::BITS as usize;
 
 /// By byte: the positions of its set bits, and their number.
 static SET_BITS: [([u32; 8], u8); 256] = {
@@ -43,8 +43,8 @@ impl Bitmap {
     pub(super) fn from_values<T: Copy>(values: &[T], passes: impl Fn(T) -> bool) -> Self {
         let (whole, rest) = values.as_chunks::<WORD>();
         let mut words = Vec::with_capacity(whole.len() + 1);
-        words.extend(whole.iter().map(|values| pack(values, &passes)));
-        words.push(pack(rest, &passes));
+        words.extend(whole.iter().map(|values| pack_word(values, &passes)));
+        words.push(pack_word(rest, &passes));
         Self(words)
     }
 
@@ -54,6 +54,18 @@ impl Bitmap {
             |values: &[T]| values.iter().rfold(0_u64, |word, &value| word << 1 | u64::from(passes(value)));
         let (whole, rest) = values.as_chunks::<WORD>();
         Self(whole.iter().map(|values| word(values)).chain([word(rest)]).collect())
+    }
+
+    pub(super) fn words(&self) -> &[u64] {
+        &self.0
+    }
+
+    pub(super) fn words_mut(&mut self) -> &mut [u64] {
+        &mut self.0
+    }
+
+    pub(super) fn set(&mut self, position: usize) {
+        self.0[position / WORD] |= 1 << (position % WORD);
     }
 
     pub(super) fn insert(&mut self, positions: Range<usize>) {
@@ -82,10 +94,6 @@ impl Bitmap {
         for (word, other) in self.0.iter_mut().zip(&other.0) {
             *word &= !other;
         }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.iter().all(|&word| word == 0)
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
@@ -136,7 +144,7 @@ const fn bits_below(position: usize) -> u64 {
 
 /// Returns a bit for each of at most 64 values.
 #[inline(always)]
-fn pack<T: Copy>(values: &[T], passes: &impl Fn(T) -> bool) -> u64 {
+pub(super) fn pack_word<T: Copy>(values: &[T], passes: &impl Fn(T) -> bool) -> u64 {
     /// Moves the lowest bit of each byte into the highest byte.
     const GATHER: u64 = 0x0102_0408_1020_4080;
     let mut flags = [0_u8; WORD];
@@ -170,7 +178,7 @@ mod tests {
             rest.subtract(&bitmap);
             prop_assert_eq!(rest.positions(), others);
             rest.intersect(&bitmap);
-            prop_assert!(rest.is_empty());
+            prop_assert_eq!(rest.count(), 0);
         }
     }
 }

@@ -9,6 +9,7 @@
 use super::numbers::Numbers;
 use crate::format::FormatError;
 use crate::format::compressor::{Compressor, Content};
+use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 use std::io;
 use tidemark_model::data::canonical::MAX_URL_BYTES;
@@ -22,6 +23,9 @@ const MAX_BYTES_PER_TEXT: u64 = 2 * MAX_URL_BYTES as u64;
 
 /// Size from which a plane is worth a code of its own.
 const LARGE_PLANE_BYTES: usize = 4 << 10;
+
+/// First byte of a chunk whose parts can be read one by one. Other chunks start with their size, which is never 0.
+pub(super) const IN_PARTS: u8 = 0;
 
 const MALFORMED: &str = "a chunk is malformed";
 
@@ -103,8 +107,13 @@ impl Decoder {
         Ok(Self(zstd::bulk::Decompressor::new().map_err(|error| error.to_string())?))
     }
 
-    pub(super) fn numbers(&mut self, chunk: &[u8], len: usize) -> Result<Numbers, FormatError> {
-        Ok(Numbers::from_planes(self.at_most(chunk, 8 * len as u64)?, len).ok_or(MALFORMED)?)
+    pub(super) fn numbers(&mut self, chunk: Bytes, len: usize) -> Result<Numbers, FormatError> {
+        let mut rest = &chunk[..];
+        // The hashes of visitors do not compress, and need no copy.
+        let is_plain = read_size(&mut rest) == Some(rest.len());
+        let planes =
+            if is_plain { chunk.slice_ref(rest) } else { self.at_most(&chunk, 8 * len as u64)?.into() };
+        Ok(Numbers::from_planes(planes, len).ok_or(MALFORMED)?)
     }
 
     /// Decodes at most `most` texts.
@@ -197,7 +206,7 @@ mod tests {
             let numbers: Vec<u64> = (0..len as u64).map(|at| at * at % 70_001).collect();
             let chunk = encoder.numbers(&numbers).unwrap();
             assert!(chunk.len() < 3 * len);
-            assert!(Decoder::new().unwrap().numbers(&chunk, len).unwrap().to_wide() == numbers);
+            assert!(Decoder::new().unwrap().numbers(chunk.into(), len).unwrap().to_wide() == numbers);
         }
     }
 
@@ -207,7 +216,7 @@ mod tests {
             let mut encoder = Encoder::new().unwrap();
             let mut decoder = Decoder::new().unwrap();
             let numbers: Vec<u64> = numbers.iter().map(|number| number >> shift).collect();
-            prop_assert_eq!(&decoder.numbers(&encoder.numbers(&numbers).unwrap(), numbers.len()).unwrap().to_wide(), &numbers);
+            prop_assert_eq!(&decoder.numbers(encoder.numbers(&numbers).unwrap().into(), numbers.len()).unwrap().to_wide(), &numbers);
             let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
             let decoded = decoder.texts(&encoder.texts(&texts).unwrap(), texts.len()).unwrap();
             prop_assert_eq!(decoded.iter().collect::<Vec<_>>(), texts);
@@ -216,7 +225,7 @@ mod tests {
         #[test]
         fn any_bytes_give_the_declared_number_of_values_or_an_error(bytes: Vec<u8>, len in 0..50_usize) {
             let mut decoder = Decoder::new().unwrap();
-            prop_assert!(decoder.numbers(&bytes, len).ok().is_none_or(|numbers| numbers.to_wide().len() == len));
+            prop_assert!(decoder.numbers(bytes.clone().into(), len).ok().is_none_or(|numbers| numbers.to_wide().len() == len));
             prop_assert!(decoder.texts(&bytes, len).ok().is_none_or(|texts| texts.iter().count() <= bytes.len().min(len)));
         }
     }

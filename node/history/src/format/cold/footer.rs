@@ -131,6 +131,8 @@ pub(super) struct SliceMessage {
     pub(super) common_kinds: Vec<String>,
     #[prost(uint32, tag = "13")]
     pub(super) rare_events: u32,
+    #[prost(bool, tag = "14")]
+    pub(super) is_packed: bool,
 }
 
 impl SliceMessage {
@@ -302,6 +304,8 @@ pub(super) struct TotalsPlace {
 pub(super) struct EventsPlace {
     /// Not set for the copies of rare events, which have only `events`.
     block: Option<u32>,
+    /// The block has only this slice, in packed columns.
+    pub(super) is_packed: bool,
     pub(super) events: Entries,
     pub(super) urls: Entries,
     pub(super) list: Entries,
@@ -388,6 +392,7 @@ impl Lists {
         });
         let events = slice.block.map(|block| EventsPlace {
             block: Some(block),
+            is_packed: slice.is_packed,
             events: self.append(Chunk::Events(EventColumn::Bucket, block), head.events),
             urls: self.append(Chunk::Events(EventColumn::Key(0), block), slice.key_count(0)),
             list: self.append(Chunk::Events(EventColumn::List, block), head.visitors.listed()),

@@ -6,7 +6,8 @@
 use super::footer::{FooterMessage, MAGIC};
 use super::totals::Totals;
 use super::{
-    ColdFooter, ColdRequest, ColdWriter, LocalDay, Purpose, SectionReader, SliceBuilder, Span, TextIds,
+    ColdFooter, ColdRequest, ColdWriter, Layout, LocalDay, Purpose, SectionReader, SliceBuilder, Span,
+    TextIds,
 };
 use crate::day::DayStart;
 use crate::format::table::StoredTable;
@@ -26,6 +27,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Most entries of a section's lists. A few bytes rightly stand for millions of equal events, which would only slow the fuzzer.
 const MAX_ENTRIES: usize = 1 << 14;
+
+/// Gives small tables the layout of large ones.
+const ALL_PACKED: Layout = Layout { packed_from_events: 1, parts_from_texts: 1 };
 
 /// Returns a file with the right sizes and checksums, and its description. `None` if the footer is not a message.
 pub fn seal(file: &[u8]) -> Option<(v1::Segment, Bytes)> {
@@ -109,7 +113,8 @@ pub fn sample_tables(table: StoredTable, bucket: BucketStart, shards: ShardCount
         if form > 1 {
             slice.drop_events(&schema);
         }
-        let mut writer = ColdWriter::new(&schema, shards).ok()?;
+        let mut writer =
+            ColdWriter::new(&schema, shards, if form == 1 { ALL_PACKED } else { Layout::PACKED }).ok()?;
         writer.push("a.example", slice).ok()?;
         files.push(writer.finish().ok()?.0.bytes);
     }
@@ -127,7 +132,12 @@ pub fn sample_summaries() -> Option<Vec<Bytes>> {
     let schema = Arc::new(Schema::new(vec!["tag".to_owned()], measures).ok()?);
     let mut files = Vec::new();
     for days in 1..=3 {
-        let mut writer = ColdWriter::new(&schema, ShardCount::DEFAULT).ok()?;
+        let mut writer = ColdWriter::new(
+            &schema,
+            ShardCount::DEFAULT,
+            if days == 3 { ALL_PACKED } else { Layout::PACKED },
+        )
+        .ok()?;
         writer.names_per_slice = 1;
         for (number, day) in (0..days).zip(sample_days()) {
             let events = EventTable {

@@ -9,7 +9,8 @@
 //! ```
 //!
 //! A section has *slices*: the events of a site in one local day, sorted by URL, kind and bucket. The *keys* of a slice are the texts that it uses.
-//! Its events refer to them by position, and its totals have a row for each.
+//! Its events refer to them by position, and its totals have a row for each. The columns of a large slice are *packed*: a scan reads the events
+//! that it has selected, and no others. Small slices share blocks, which are compressed as a whole.
 //!
 //! Invariants:
 //! * A checksum protects every byte that is read, and no input causes a panic.
@@ -20,6 +21,7 @@ mod bitmap;
 mod builder;
 mod chunks;
 mod codec;
+mod column;
 mod footer;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -44,7 +46,7 @@ pub use scan::ColdRows;
 pub(crate) use section::SectionReader;
 pub use single_events::ColdEvents;
 pub(crate) use slice::{Slice, SliceHead};
-pub(crate) use write::ColdWriter;
+pub(crate) use write::{ColdWriter, Layout};
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

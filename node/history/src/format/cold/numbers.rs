@@ -4,8 +4,8 @@
 //! Does not own: decompression (`codec`), the meaning of the numbers (`section`).
 
 use super::bitmap::Bitmap;
+use bytes::Bytes;
 use std::ops::{BitOrAssign, Range, Shl};
-use std::sync::Arc;
 
 /// Numbers up to which a search for each is faster than a lookup for each position.
 const FEW_NUMBERS: usize = 4;
@@ -13,7 +13,7 @@ const FEW_NUMBERS: usize = 4;
 /// Some consecutive numbers of a chunk. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Numbers {
-    planes: Arc<Vec<u8>>,
+    planes: Bytes,
     /// Numbers of the whole chunk, and at least 1.
     stride: usize,
     range: Range<usize>,
@@ -25,9 +25,9 @@ impl Integer for u64 {}
 
 impl Numbers {
     /// Takes the planes of `len` numbers. Returns `None` if their size does not fit.
-    pub(super) fn from_planes(planes: Vec<u8>, len: usize) -> Option<Self> {
+    pub(super) fn from_planes(planes: Bytes, len: usize) -> Option<Self> {
         let fits = planes.len().is_multiple_of(len) && planes.len() <= len * size_of::<u64>();
-        fits.then(|| Self { planes: Arc::new(planes), stride: len.max(1), range: 0..len })
+        fits.then(|| Self { planes, stride: len.max(1), range: 0..len })
     }
 
     /// Returns the numbers at these positions of the whole chunk.
@@ -117,13 +117,17 @@ impl Numbers {
         }))
     }
 
-    /// Sets some bits in the mark of each number that differs from the next one.
-    pub(super) fn mark_changes(&self, marks: &mut [u8]) {
+    /// Returns the positions whose number differs from the one before.
+    pub(super) fn changes(&self) -> Bitmap {
+        let mut marks = vec![0_u8; self.range.len() + 1];
         for plane in self.planes() {
-            for ((mark, byte), next) in marks.iter_mut().zip(plane).zip(plane.get(1..).unwrap_or_default()) {
+            for ((mark, byte), next) in
+                marks[1..].iter_mut().zip(plane).zip(plane.get(1..).unwrap_or_default())
+            {
                 *mark |= byte ^ next;
             }
         }
+        Bitmap::from_values(&marks[..self.range.len()], |mark| mark != 0)
     }
 
     fn find_each(&self, numbers: impl Iterator<Item = u32>) -> Bitmap {
@@ -195,7 +199,7 @@ mod tests {
         ) {
             let plain: Vec<u64> = small.iter().map(|number| number * factor).collect();
             let chunk = Encoder::new().unwrap().numbers(&plain).unwrap();
-            let numbers = Decoder::new().unwrap().numbers(&chunk, plain.len()).unwrap().part(1..plain.len());
+            let numbers = Decoder::new().unwrap().numbers(chunk.into(), plain.len()).unwrap().part(1..plain.len());
             let plain = &plain[1..];
             let wanted: Vec<u32> = (0..513).filter(|number| listed.contains(number) != is_negated).collect();
             let expected: Vec<u32> = (0..plain.len() as u32).filter(|&at| wanted.contains(&(plain[at as usize] as u32))).collect();

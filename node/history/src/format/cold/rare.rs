@@ -79,7 +79,7 @@ impl SectionReader {
             return Ok(None);
         };
         for (column, expected) in RareEvents::copy(slice, events, stored.common_kinds.clone()).columns {
-            if self.column(&stored.place, column)?.to_wide() != expected {
+            if self.column(&stored.place, column)?.to_wide() != Some(expected) {
                 return Ok(Some("other copies of rare events"));
             }
         }
@@ -91,7 +91,7 @@ impl SectionReader {
 mod tests {
     use super::super::fuzzing::{is_small, read_slices, seal};
     use super::super::totals::Totals;
-    use super::super::{ColdFooter, ColdRequest, ColdWriter, LocalDay, SliceBuilder, Span, TextIds};
+    use super::super::{ColdFooter, ColdRequest, ColdWriter, Layout, LocalDay, SliceBuilder, Span, TextIds};
     use super::*;
     use tidemark_model::data::calendar::Calendar;
     use tidemark_model::data::event_table::EventTable;
@@ -140,7 +140,7 @@ mod tests {
         let mut request = ColdRequest::of_export(&schema(), spans);
         let predicate = Predicate::In(["k2".to_owned()].into());
         request.filters.push(Filter { field: Field::Dimension(KIND_FIELD.to_owned()), predicate });
-        let mut writer = ColdWriter::new(&schema(), ShardCount::DEFAULT).unwrap();
+        let mut writer = ColdWriter::new(&schema(), ShardCount::DEFAULT, Layout::PACKED).unwrap();
         writer.push("a.example", slice).unwrap();
         let file = writer.finish().unwrap().0.bytes;
         // Returns the footer of a valid table, and the events that the request has read.

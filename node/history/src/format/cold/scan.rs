@@ -312,8 +312,8 @@ impl SiteScan<'_, '_> {
     fn add_facts(&mut self, slice: &IndexedSlice) -> Result<(), SegmentError> {
         let by_span = &mut self.state.site_facts;
         if let Some(span) = self.plan.only_span(slice) {
-            let all = by_span.entry(span).or_default();
-            return self.section.read_facts(slice, |_, facts| all.merge(facts));
+            by_span.entry(span).or_default().merge(self.section.merged_facts(slice)?);
+            return Ok(());
         }
         self.section.read_facts(slice, |bucket, facts| {
             if let Some(span) = self.plan.span_of(bucket) {
@@ -410,11 +410,7 @@ impl SiteScan<'_, '_> {
         }
         let mut texts = Vec::new();
         for named in &self.plan.fields {
-            let of_field = self.texts(named.field)?;
-            let passing =
-                self.passes(named.field)?.and_then(|passes| passes.iter().position(|&passes| passes));
-
-            texts.push((of_field, passing.unwrap_or_default() as u32));
+            texts.push(self.texts_of_rows(named.field)?);
         }
         std::mem::replace(&mut self.state.rows, SiteRows::new(self.plan)).finish(self.site, &texts, builder);
         Ok(())

@@ -3,7 +3,14 @@
 //! Owns: verifying, decoding and validating the columns of its slices.
 //! Does not own: choosing the columns (`plan`), adding them up (`scan`).
 
+#[cfg(test)]
+mod tests;
+mod texts;
+
+pub(super) use texts::{TEXTS_PER_PART, Texts};
+
 use super::codec::{Decoder, plain_bytes};
+use super::column::{Column, PackedColumn};
 use super::footer::{
     Chunk, ColdFooter, Entries, EventColumn, EventsPlace, FieldPart, IndexedSlice, SectionIndex, SummaryPlace,
 };
@@ -12,8 +19,9 @@ use super::slice::{Events, Slice, SliceHead, URL, field_count};
 use super::totals::{MeasureTotals, Totals};
 use crate::format::{FetchedRanges, FormatError, SegmentError};
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use prost::Message as _;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
 use tidemark_model::data::frame::SiteFacts;
@@ -32,8 +40,11 @@ pub(super) const NEWEST: u64 = 3;
 pub(super) const REJECTED: u64 = 4;
 
 pub(super) const NO_KEY: &str = "an event has no key";
+pub(super) const NO_VALUE: &str = "the values of its events are malformed";
 pub(super) const NO_BUCKET: &str = "an event has no bucket";
 pub(super) const NO_VISITOR: &str = "the numbers of its visitors are malformed";
+
+type HashMap<K, V> = std::collections::HashMap<K, V, RandomState>;
 
 /// Numbers that the requests of a batch share.
 pub(super) type SharedList = Arc<Vec<u32>>;
@@ -44,13 +55,16 @@ pub(crate) struct SectionReader {
     pub(super) index: Arc<SectionIndex>,
     parts: FetchedRanges,
     decoder: Decoder,
-    texts: HashMap<usize, Arc<PackedTexts>>,
+    texts: HashMap<usize, Arc<Texts>>,
     site_totals: HashMap<usize, MeasureColumn>,
     /// By [`slot`]: the chunk that was decoded last.
     numbers: HashMap<Chunk, (Chunk, Numbers)>,
+    /// By column: the packed chunk that was verified last, with the events of its slice.
+    packed: HashMap<EventColumn, (Entries, Arc<PackedColumn>)>,
     /// By [`slot`]: the running sums that were computed last.
     sums: HashMap<Chunk, (Entries, SharedList)>,
-    /// Size of all chunks so far, without compression.
+    merged_facts: (Entries, SiteFacts),
+    /// Size of all chunks so far, after decompression.
     pub(super) decoded_bytes: u64,
     /// Decoded chunks of the whole section. Scans of events reserve their blocks.
     memory: MemoryMeter,
@@ -85,10 +99,12 @@ impl SectionReader {
             footer: footer.clone(),
             parts,
             decoder: Decoder::new().map_err(unreadable)?,
-            texts: HashMap::new(),
-            site_totals: HashMap::new(),
-            numbers: HashMap::new(),
-            sums: HashMap::new(),
+            texts: HashMap::default(),
+            site_totals: HashMap::default(),
+            numbers: HashMap::default(),
+            packed: HashMap::default(),
+            sums: HashMap::default(),
+            merged_facts: Default::default(),
             decoded_bytes: 0,
             memory: MemoryMeter::default(),
         })
@@ -165,7 +181,8 @@ impl SectionReader {
         let mut values = Vec::new();
         for value in 0..schema.values().len() {
             let numbers = self.column(place, EventColumn::Value(value as u8))?;
-            values.push(if numbers.are_zeros() { Vec::new() } else { numbers.to_wide() });
+            let numbers = if numbers.are_zeros() { Some(Vec::new()) } else { numbers.to_wide() };
+            values.push(numbers.ok_or_else(|| self.invalid(NO_VALUE))?);
         }
         Ok(Events {
             keys,
@@ -189,33 +206,6 @@ impl SectionReader {
         Ok(Some(Totals(totals)))
     }
 
-    /// Returns the texts of a field. The first one is empty.
-    pub(super) fn texts(&mut self, field: usize) -> Result<Arc<PackedTexts>, SegmentError> {
-        if let Some(texts) = self.texts.get(&field) {
-            return Ok(Arc::clone(texts));
-        }
-        let bytes = self.reserved_bytes(Chunk::Field(field as u8, FieldPart::Texts))?;
-        let mut texts = PackedTexts::default();
-        if bytes.is_empty() {
-            texts.push("");
-        } else {
-            texts = self
-                .decoder
-                .texts(&bytes, self.index.key_count(field) + 1)
-                .map_err(|error| error.unreadable(self.footer.path()))?;
-        }
-        self.reserve(texts.text_count() * size_of::<usize>())?;
-        if texts.iter().next() != Some("") {
-            return Err(self.invalid("its first text is not empty"));
-        }
-        if field == URL
-            && self.index.summary.as_ref().is_some_and(|summary| summary.pages != texts.text_count())
-        {
-            return Err(self.invalid("its summary has other pages than it has"));
-        }
-        Ok(Arc::clone(self.texts.entry(field).or_insert(Arc::new(texts))))
-    }
-
     /// Returns the positions of a slice's keys among the texts.
     pub(super) fn keys(&mut self, slice: &IndexedSlice, field: usize) -> Result<SharedList, SegmentError> {
         self.positions(field, FieldPart::Keys, &slice.keys[field])
@@ -233,16 +223,9 @@ impl SectionReader {
         if keys.range.len() > texts {
             return Err(self.invalid("it has more keys than texts"));
         }
-        self.sums(Chunk::Field(field as u8, part), keys, "a key has no text", |distances| {
-            distances.running_sums(texts as u32 - 1)
-        })
-    }
-
-    pub(super) fn text_count(&mut self, field: usize) -> Result<usize, SegmentError> {
-        match &self.index.summary {
-            Some(summary) if field == URL => Ok(summary.pages),
-            _ => Ok(self.texts(field)?.text_count()),
-        }
+        let chunk = Chunk::Field(field as u8, part);
+        let distances = self.numbers(chunk, keys)?;
+        self.sums(chunk, keys, "a key has no text", || distances.running_sums(texts as u32 - 1))
     }
 
     pub(super) fn measure_count(&self) -> usize {
@@ -264,13 +247,19 @@ impl SectionReader {
         summary: &SummaryPlace,
     ) -> Result<(SharedList, PackedTexts), SegmentError> {
         let positions = self.positions(URL, FieldPart::NamedKeys, &summary.names)?;
-        let bytes = self.reserved_bytes(Chunk::Field(URL as u8, FieldPart::Names))?;
-        let names = self
-            .decoder
-            .texts(&bytes, positions.len())
-            .ok()
-            .filter(|names| names.text_count() == positions.len());
-        Ok((positions, names.ok_or_else(|| self.invalid("the names of its pages are malformed"))?))
+        let bytes = self.bytes(Chunk::Field(URL as u8, FieldPart::Names))?;
+        let names = self.decode_exactly(&bytes, positions.len())?;
+        Ok((positions, names))
+    }
+
+    /// Returns all facts of a slice as one, and keeps them for the next request.
+    pub(super) fn merged_facts(&mut self, slice: &IndexedSlice) -> Result<&SiteFacts, SegmentError> {
+        if self.merged_facts.0 != slice.facts {
+            let mut all = SiteFacts::default();
+            self.read_facts(slice, |_, facts| all.merge(facts))?;
+            self.merged_facts = (slice.facts.clone(), all);
+        }
+        Ok(&self.merged_facts.1)
     }
 
     /// Calls `add` with each fact of a slice.
@@ -344,7 +333,8 @@ impl SectionReader {
     pub(super) fn url_ends(&mut self, place: &EventsPlace) -> Result<SharedList, SegmentError> {
         let chunk = place.chunk(EventColumn::Key(URL as u8));
         let events = place.events.range.len() as u32;
-        self.sums(chunk, &place.urls, "its URLs have other events than it has", |runs| {
+        let runs = self.numbers(chunk, &place.urls)?;
+        self.sums(chunk, &place.urls, "its URLs have other events than it has", || {
             runs.running_sums(events).filter(|ends| ends.last().copied().unwrap_or(0) == events)
         })
     }
@@ -383,7 +373,8 @@ impl SectionReader {
         place: &EventsPlace,
     ) -> Result<SharedList, SegmentError> {
         let count = slice.head.bucket_count();
-        self.sums(place.chunk(EventColumn::Bucket), &place.events, NO_BUCKET, |distances| {
+        let distances = self.column(place, EventColumn::Bucket)?;
+        self.sums(place.chunk(EventColumn::Bucket), &place.events, NO_BUCKET, || {
             let mut buckets =
                 distances.to_narrow().filter(|distances| are_below(distances, count as usize))?;
             let mut offset = 0;
@@ -424,8 +415,19 @@ impl SectionReader {
         &mut self,
         place: &EventsPlace,
         column: EventColumn,
-    ) -> Result<Numbers, SegmentError> {
-        self.numbers(place.chunk(column), &place.events)
+    ) -> Result<Column, SegmentError> {
+        let chunk = place.chunk(column);
+        if !place.is_packed || self.index.place(chunk).is_none() {
+            return self.numbers(chunk, &place.events).map(Column::Planes);
+        }
+        if self.packed.get(&column).is_none_or(|(events, _)| *events != place.events) {
+            let bytes = self.bytes(chunk)?;
+            self.decoded_bytes += bytes.len() as u64;
+            let packed = PackedColumn::parse(&bytes, place.events.range.len());
+            let packed = packed.ok_or_else(|| self.invalid("a column is malformed"))?;
+            self.packed.insert(column, (place.events.clone(), Arc::new(packed)));
+        }
+        Ok(Column::Packed(Arc::clone(&self.packed[&column].1)))
     }
 
     /// Returns the running sums that `add_up` makes of some entries, and keeps them for the next request.
@@ -434,12 +436,12 @@ impl SectionReader {
         chunk: Chunk,
         entries: &Entries,
         error: &'static str,
-        add_up: impl FnOnce(Numbers) -> Option<Vec<u32>>,
+        add_up: impl FnOnce() -> Option<Vec<u32>>,
     ) -> Result<SharedList, SegmentError> {
         if let Some((_, sums)) = self.sums.get(&slot(chunk)).filter(|(last, _)| last == entries) {
             return Ok(Arc::clone(sums));
         }
-        let sums = Arc::new(add_up(self.numbers(chunk, entries)?).ok_or_else(|| self.invalid(error))?);
+        let sums = Arc::new(add_up().ok_or_else(|| self.invalid(error))?);
         self.sums.insert(slot(chunk), (entries.clone(), Arc::clone(&sums)));
         Ok(sums)
     }
@@ -448,7 +450,7 @@ impl SectionReader {
         let slot = slot(chunk);
         if self.numbers.get(&slot).is_none_or(|(decoded, _)| *decoded != chunk) {
             let bytes = self.reserved_bytes(chunk)?;
-            let numbers = self.decoder.numbers(&bytes, self.index.lengths[entries.list]);
+            let numbers = self.decoder.numbers(bytes, self.index.lengths[entries.list]);
             self.numbers
                 .insert(slot, (chunk, numbers.map_err(|error| error.unreadable(self.footer.path()))?));
         }
@@ -458,12 +460,18 @@ impl SectionReader {
     /// Returns a chunk, and reserves the memory for decoding it.
     fn reserved_bytes(&mut self, chunk: Chunk) -> Result<Bytes, SegmentError> {
         let bytes = self.bytes(chunk)?;
-        let size = plain_bytes(&bytes).unwrap_or(0);
-        self.decoded_bytes += size as u64;
+        let size = self.count_decoded(&bytes);
         if !matches!(chunk, Chunk::Events(..)) {
             self.reserve(size)?;
         }
         Ok(bytes)
+    }
+
+    /// Returns the size of bytes that are about to be decompressed.
+    fn count_decoded(&mut self, bytes: &[u8]) -> usize {
+        let size = plain_bytes(bytes).unwrap_or(0);
+        self.decoded_bytes += size as u64;
+        size
     }
 
     fn reserve(&mut self, bytes: usize) -> Result<(), SegmentError> {
@@ -496,61 +504,4 @@ const fn slot(chunk: Chunk) -> Chunk {
 pub(super) const fn visitor_number(code: u32, highest: u32, is_valid: &mut bool) -> u32 {
     *is_valid &= code <= highest + 1;
     if code == 0 { 0 } else { highest.wrapping_sub(code.saturating_sub(2)) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::format::cold::{ColdRequest, ColdWriter, LocalDay, SliceBuilder, Span, TextIds};
-    use tidemark_model::data::allowance::Limiter;
-    use tidemark_model::data::calendar::Calendar;
-    use tidemark_model::data::event_table::EventTable;
-    use tidemark_model::data::schema::Schema;
-    use tidemark_model::data::sharding::ShardCount;
-    use tidemark_model::data::time::EventTime;
-
-    /// Refuses reservations beyond a size.
-    #[derive(Debug)]
-    struct AtMost(usize);
-
-    impl Limiter for AtMost {
-        fn reserve(&self, bytes: usize) -> Result<(), Stopped> {
-            if bytes <= self.0 { Ok(()) } else { Err(Stopped) }
-        }
-
-        fn release(&self, _: usize) {}
-
-        fn is_stopped(&self) -> bool {
-            false
-        }
-    }
-
-    #[test]
-    fn texts_that_compress_well_are_reserved_at_their_full_size() {
-        let schema = Arc::new(Schema::new(Vec::new(), vec!["views=count(view)".parse().unwrap()]).unwrap());
-        let urls = (0..100).map(|page| format!("/{page:02000}"));
-        let events = EventTable {
-            texts: [String::new(), "view".to_owned()].into_iter().chain(urls).collect(),
-            url: (2..102).collect(),
-            salt: vec![0; 100],
-            kind: vec![1; 100],
-            time_ms: vec![0; 100],
-            visitor: vec![0; 100],
-            ..EventTable::default()
-        };
-        let day = LocalDay::of(BucketStart::containing(EventTime::EPOCH), &Calendar::default());
-        let mut builder = SliceBuilder::new(&schema, day);
-        builder.push_events(&events, &Vec::from_iter(0..100), &mut TextIds::default());
-        let mut writer = ColdWriter::new(&schema, ShardCount::DEFAULT).unwrap();
-        writer.push("a.example", builder.finish().unwrap()).unwrap();
-        let (segment, file) = crate::format::cold::fuzzing::seal(&writer.finish().unwrap().0.bytes).unwrap();
-        let tail = file.slice(file.len() - segment.footer_bytes as usize..);
-        let footer = ColdFooter::parse(&segment, &tail, ShardCount::DEFAULT).unwrap();
-        let request =
-            Arc::new(ColdRequest::of_export(&schema, vec![Span { first: day.first, last: day.last }]));
-        for (limit, fits) in [(200_000, false), (250_000, true)] {
-            let plan = footer.plan(Arc::clone(&request)).within(Allowance::new(Arc::new(AtMost(limit))));
-            assert_eq!(plan.read([(0, file.clone())]).is_ok(), fits);
-        }
-    }
 }

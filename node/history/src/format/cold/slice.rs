@@ -64,6 +64,11 @@ impl Visitors {
         matches!(self, Self::Numbers(_)) || count == self.listed()
     }
 
+    /// Returns true if a visitor can have this number.
+    pub(super) const fn includes(self, number: u32) -> bool {
+        matches!(self, Self::Numbers(_)) || number as usize <= self.listed()
+    }
+
     /// Returns the hash that stands for the visitor with this number, and 0 for the number 0.
     #[inline]
     pub(super) fn hash(self, number: u32, list: &[u64]) -> u64 {

@@ -4,12 +4,13 @@
 //! Does not own: the meaning and order of chunks (`footer`), their encoding (`codec`).
 
 use super::codec::Encoder;
+use super::column::pack;
 use super::footer::{
     Chunk, EventColumn, FieldPart, FooterMessage, IndexMessage, MAGIC, SectionIndex, SiteMessage,
     SliceMessage, SummaryMessage,
 };
 use super::rare::RareEvents;
-use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED};
+use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED, TEXTS_PER_PART, Texts};
 use super::slice::{Events, KIND, Slice, URL, field_count};
 use super::summary::{NAMES_PER_SLICE, Summary};
 use super::totals::{TOTALS_FROM_EVENTS, Totals};
@@ -24,16 +25,36 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Number of events from which a block ends. A block has whole slices, and a reader decodes whole blocks.
+/// Number of events from which a compressed block ends. It has whole slices, and a reader decodes all of them.
 const BLOCK_EVENTS: usize = 32_768;
 
 /// Size up to which a section is read as a whole. Transferring this many bytes takes as long as a request to an object store.
 const SMALL_SECTION_BYTES: usize = 256 << 10;
 
+/// Sizes from which the parts of a chunk can be read one by one.
+#[derive(Clone, Copy)]
+pub(crate) struct Layout {
+    /// Events of a slice.
+    pub(super) packed_from_events: usize,
+    /// Texts of a field.
+    pub(super) parts_from_texts: usize,
+}
+
+impl Layout {
+    pub(super) const PACKED: Self = Self { packed_from_events: 4_096, parts_from_texts: TEXTS_PER_PART + 1 };
+    /// The only one that releases up to 0.4.0 read.
+    const WHOLE: Self = Self { packed_from_events: usize::MAX, parts_from_texts: usize::MAX };
+
+    pub(crate) const fn new(may_go_back: bool) -> Self {
+        if may_go_back { Self::WHOLE } else { Self::PACKED }
+    }
+}
+
 /// Writer of a cold table. It holds the compressed file in memory, and the texts and totals of one site.
 pub(crate) struct ColdWriter {
     schema: Arc<Schema>,
     shards: ShardCount,
+    layout: Layout,
     encoder: Encoder,
     file: Vec<u8>,
     sites: Vec<SiteMessage>,
@@ -44,10 +65,11 @@ pub(crate) struct ColdWriter {
 }
 
 impl ColdWriter {
-    pub(crate) fn new(schema: &Arc<Schema>, shards: ShardCount) -> Result<Self, WriteError> {
+    pub(crate) fn new(schema: &Arc<Schema>, shards: ShardCount, layout: Layout) -> Result<Self, WriteError> {
         Ok(Self {
             schema: Arc::clone(schema),
             shards,
+            layout,
             encoder: Encoder::new()?,
             file: Vec::new(),
             sites: Vec::new(),
@@ -76,7 +98,7 @@ impl ColdWriter {
             slice.totals = Totals::of(&slice, &self.schema);
         }
         self.days.extend(slice.facts.keys().map(|&bucket| DayStart::of(bucket)));
-        let section = self.section.get_or_insert_with(|| SectionWriter::new(site, &self.schema));
+        let section = self.section.get_or_insert_with(|| SectionWriter::new(site, &self.schema, self.layout));
         section.push(&slice, &mut self.encoder)
     }
 
@@ -120,6 +142,7 @@ impl ColdWriter {
 }
 
 struct SectionWriter {
+    layout: Layout,
     site: SiteMessage,
     slices: Vec<SliceMessage>,
     /// By field. Keys are ids of these until the section is finished.
@@ -135,10 +158,11 @@ struct SectionWriter {
 }
 
 impl SectionWriter {
-    fn new(site: &str, schema: &Schema) -> Self {
+    fn new(site: &str, schema: &Schema, layout: Layout) -> Self {
         let mut unset = Dictionary::default();
         unset.intern("");
         Self {
+            layout,
             site: SiteMessage { name: site.to_owned(), ..SiteMessage::default() },
             slices: Vec::new(),
             texts: vec![unset; field_count(schema)],
@@ -176,9 +200,14 @@ impl SectionWriter {
         if let Some(totals) = &slice.totals {
             self.push_totals(totals);
         }
+        let is_packed = slice.events.is_some() && slice.head.events >= self.layout.packed_from_events;
+        if is_packed {
+            self.close_block(encoder)?;
+        }
         let block = slice.events.as_ref().map(|events| self.push_events(slice, events));
         let keys = slice.keys.iter().map(|keys| keys.len() as u32).collect();
         let mut message = SliceMessage::new(&slice.head, keys, fact_rows, block, slice.totals.is_some());
+        message.is_packed = is_packed;
         if let Some(rare) = RareEvents::choose(slice) {
             message.common_kinds = rare.common_kinds;
             message.rare_events = rare.len as u32;
@@ -187,11 +216,29 @@ impl SectionWriter {
             }
         }
         self.slices.push(message);
-        if self.block_events >= BLOCK_EVENTS {
-            self.close_chunks(encoder, |chunk| matches!(chunk, Chunk::Events(..)))?;
-            self.block += 1;
-            self.block_events = 0;
+        if is_packed {
+            self.pack_columns();
         }
+        if is_packed || self.block_events >= BLOCK_EVENTS {
+            self.close_block(encoder)?;
+        }
+        Ok(())
+    }
+
+    /// Packs the chunks of the block that have a number for each event.
+    fn pack_columns(&mut self) {
+        use EventColumn::{Bucket, Key, Value, Visitor};
+        let is_column =
+            |chunk: &Chunk| matches!(chunk, Chunk::Events(Visitor | Bucket | Key(1..) | Value(_), _));
+        for (chunk, numbers) in self.open.extract_if(.., |chunk, _| is_column(chunk)) {
+            self.encoded.insert(chunk, pack(&numbers));
+        }
+    }
+
+    fn close_block(&mut self, encoder: &mut Encoder) -> Result<(), WriteError> {
+        self.close_chunks(encoder, |chunk| matches!(chunk, Chunk::Events(..)))?;
+        self.block += 1;
+        self.block_events = 0;
         Ok(())
     }
 
@@ -297,7 +344,9 @@ impl SectionWriter {
         }
         if ids.len() > 1 {
             let texts: Vec<&str> = ids.iter().map(|&id| dictionary.get(id)).collect();
-            self.encoded.insert(Chunk::Field(field as u8, FieldPart::Texts), encoder.texts(&texts)?);
+            let has_parts = texts.len() >= self.layout.parts_from_texts;
+            let bytes = if has_parts { Texts::encode(&texts, encoder)? } else { encoder.texts(&texts)? };
+            self.encoded.insert(Chunk::Field(field as u8, FieldPart::Texts), bytes);
         }
         let mut keys = self.open.entry(Chunk::Field(field as u8, FieldPart::Keys)).or_default().iter_mut();
         for slice in &self.slices {

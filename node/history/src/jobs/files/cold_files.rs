@@ -7,7 +7,7 @@ use super::segment_store::{ObjectError, SegmentStore};
 use crate::catalog::{DayForm, DayRecord, History};
 use crate::day::DayStart;
 use crate::format::SegmentError;
-use crate::format::cold::{ColdFooter, ColdWriter, SectionReader, Slice, SliceHead};
+use crate::format::cold::{ColdFooter, ColdWriter, Layout, SectionReader, Slice, SliceHead};
 use crate::jobs::{JobContext, JobError};
 use crate::store::paths::{DaySegment, ObjectPath};
 use bytes::Bytes;
@@ -165,7 +165,8 @@ impl<'a> ColdOutput<'a> {
             }
             self.store(writer).await?;
         }
-        Ok(ColdWriter::new(schema, self.context.settings.shards)?)
+        let settings = &self.context.settings;
+        Ok(ColdWriter::new(schema, settings.shards, Layout::new(settings.may_go_back))?)
     }
 
     async fn store(&mut self, writer: ColdWriter) -> Result<(), JobError> {

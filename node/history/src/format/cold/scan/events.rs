@@ -2,13 +2,13 @@
 
 use super::SiteScan;
 use super::event_rows::EventRows;
-use super::filters::Condition;
+use super::filters::{Condition, Passing};
 use super::selection::{KeyCounts, KeyRuns, Selection};
 use crate::format::SegmentError;
 use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::IndexedSlice;
 use crate::format::cold::numbers::gather;
-use crate::format::cold::slice::KIND;
+use crate::format::cold::slice::{KIND, URL};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::TextList as _;
@@ -23,7 +23,7 @@ const SCRATCH_BYTES_PER_FIELD: usize = 4;
 type KindsByMeasures = BTreeMap<Vec<usize>, Vec<u32>>;
 
 impl SiteScan<'_, '_> {
-    /// Returns the number of events in the columns that it has read.
+    /// Returns the number of events that it has read: of packed columns, only those of the included pages.
     pub(super) fn add_events(&mut self, slice: &IndexedSlice) -> Result<usize, SegmentError> {
         let plan = self.plan;
         let (Some(place), Some(conditions)) =
@@ -46,18 +46,23 @@ impl SiteScan<'_, '_> {
         if kinds.is_empty() {
             return Ok(0);
         }
-        for (measures, keys) in kinds {
-            let mut events = Bitmap::full(place.events.range.len());
-            for condition in conditions.iter().chain([&Condition { field: KIND, keys }]) {
-                self.filter(&mut events, condition, slice, place)?;
+        let mut passing = Passing::all(place);
+        let mut scanned = passing.len;
+        for condition in &conditions {
+            passing = self.filter(passing, condition, slice, place)?;
+            if condition.field == URL && place.is_packed {
+                scanned = passing.len;
             }
-            if !events.is_empty() {
-                let selected = self.filters.take_selection(events, place);
+        }
+        for (measures, keys) in kinds {
+            let events = self.filter(passing, &Condition { field: KIND, keys }, slice, place)?;
+            if events.len > 0 {
+                let selected = self.filters.take_selection(events);
                 self.add_selection(&Selection::new(slice, place, &selected), &measures)?;
                 plan.allowed(self.filters.keep_selection(selected))?;
             }
         }
-        Ok(place.events.range.len())
+        Ok(scanned)
     }
 
     /// Returns true if the request counts visitors by a list or by forms of a value, and each row has one key of the slice, as on a day without co-authors.

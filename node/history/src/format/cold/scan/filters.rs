@@ -51,9 +51,26 @@ pub(super) struct Condition {
     pub(super) keys: Vec<u32>,
 }
 
-struct PassingEvents {
-    condition: Condition,
+/// The events of the current slice that pass some conditions.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Passing {
+    pub(super) len: usize,
     are_rare: bool,
+    /// Position of the last condition's [`FilterStep`]; not set for all events.
+    step: Option<usize>,
+}
+
+impl Passing {
+    pub(super) fn all(place: &EventsPlace) -> Self {
+        Self { len: place.events.range.len(), are_rare: place.is_rare(), step: None }
+    }
+}
+
+/// A condition that was tested on the events that the ones before it have left.
+struct FilterStep {
+    before: Passing,
+    condition: Condition,
+    after: Passing,
     events: Bitmap,
 }
 
@@ -61,8 +78,8 @@ pub(super) struct SharedFilters<'a> {
     /// Lists of pages, each with those that the section has.
     pub(super) listed_pages: Vec<(Vec<&'a str>, KnownTexts)>,
     texts: Vec<(TextFilter<'a>, PassingTexts)>,
-    events: Vec<PassingEvents>,
-    events_memory: MemoryMeter,
+    steps: Vec<FilterStep>,
+    steps_memory: MemoryMeter,
     /// The least recently used one is first.
     selections: Vec<SelectedEvents>,
     selections_memory: MemoryMeter,
@@ -73,19 +90,23 @@ impl SharedFilters<'_> {
         Self {
             listed_pages: Vec::new(),
             texts: Vec::new(),
-            events: Vec::new(),
-            events_memory: allowance.meter(),
+            steps: Vec::new(),
+            steps_memory: allowance.meter(),
             selections: Vec::new(),
             selections_memory: allowance.meter(),
         }
     }
 
     /// Takes the selection of these events that an earlier request has left, or makes it.
-    pub(super) fn take_selection(&mut self, events: Bitmap, place: &EventsPlace) -> SelectedEvents {
-        match self.selections.iter().position(|selected| selected.are(&events, place)) {
+    pub(super) fn take_selection(&mut self, passing: Passing) -> SelectedEvents {
+        match self.selections.iter().position(|selected| selected.passing == passing) {
             Some(position) => self.selections.remove(position),
-            None => SelectedEvents::new(events, place),
+            None => SelectedEvents::new(self.events(passing), passing),
         }
+    }
+
+    fn events(&self, passing: Passing) -> Bitmap {
+        passing.step.map_or_else(|| Bitmap::full(passing.len), |step| self.steps[step].events.clone())
     }
 
     pub(super) fn keep_selection(&mut self, selected: SelectedEvents) -> Result<(), Stopped> {
@@ -102,8 +123,8 @@ impl SharedFilters<'_> {
     pub(super) fn end_slice(&mut self) {
         self.selections.clear();
         self.selections_memory.subtract(self.selections_memory.bytes());
-        self.events.clear();
-        self.events_memory.subtract(self.events_memory.bytes());
+        self.steps.clear();
+        self.steps_memory.subtract(self.steps_memory.bytes());
     }
 }
 
@@ -158,47 +179,41 @@ impl SiteScan<'_, '_> {
         self.select_keys(field, &keys)
     }
 
-    /// Removes the events that do not pass a condition.
+    /// Returns those of some events that pass a condition.
     pub(super) fn filter(
         &mut self,
-        selected: &mut Bitmap,
+        before: Passing,
         condition: &Condition,
         slice: &IndexedSlice,
         place: &EventsPlace,
-    ) -> Result<(), SegmentError> {
+    ) -> Result<Passing, SegmentError> {
         let key_count = slice.keys[condition.field].range.len();
-        if condition.keys.len() == key_count || selected.is_empty() {
-            return Ok(());
+        if condition.keys.len() == key_count || before.len == 0 {
+            return Ok(before);
         }
-        let are_rare = place.is_rare();
-        let mut evaluated = self.filters.events.iter();
-        if let Some(passing) =
-            evaluated.find(|other| other.are_rare == are_rare && other.condition == *condition)
-        {
-            selected.intersect(&passing.events);
-            return Ok(());
+        let mut steps = self.filters.steps.iter();
+        if let Some(step) = steps.find(|step| step.before == before && step.condition == *condition) {
+            return Ok(step.after);
         }
         let bytes = place.events.range.len() / 8 + size_of_val(condition.keys.as_slice());
-        self.plan.allowed(self.filters.events_memory.add(bytes))?;
-        let events = self.evaluate(condition, key_count, place)?;
-        selected.intersect(&events);
-        self.filters.events.push(PassingEvents { condition: condition.clone(), are_rare, events });
-        Ok(())
+        self.plan.allowed(self.filters.steps_memory.add(bytes))?;
+        let mut events = self.filters.events(before);
+        if place.has_runs(condition.field) {
+            events.intersect(&self.events_of_urls(&condition.keys, place)?);
+        } else {
+            let keys = self.section.column(place, EventColumn::Key(condition.field as u8))?;
+            keys.retain(&mut events, &condition.keys, key_count)
+                .ok_or_else(|| self.section.invalid(NO_KEY))?;
+        }
+        let after = Passing { len: events.count(), step: Some(self.filters.steps.len()), ..before };
+        self.filters.steps.push(FilterStep { before, condition: condition.clone(), after, events });
+        Ok(after)
     }
 
-    fn evaluate(
-        &mut self,
-        condition: &Condition,
-        key_count: usize,
-        place: &EventsPlace,
-    ) -> Result<Bitmap, SegmentError> {
-        if !place.has_runs(condition.field) {
-            let keys = self.section.column(place, EventColumn::Key(condition.field as u8))?;
-            return keys.find_all(&condition.keys, key_count).ok_or_else(|| self.section.invalid(NO_KEY));
-        }
+    fn events_of_urls(&mut self, urls: &[u32], place: &EventsPlace) -> Result<Bitmap, SegmentError> {
         let ends = self.section.url_ends(place)?;
         let mut events = Bitmap::empty(place.events.range.len());
-        for &url in &condition.keys {
+        for &url in urls {
             let start = url.checked_sub(1).map_or(0, |before| ends[before as usize]);
             events.insert(start as usize..ends[url as usize] as usize);
         }
@@ -215,7 +230,8 @@ mod tests {
         const MOST: usize = MAX_SELECTION_BYTES;
         let mut filters = SharedFilters::new(&Allowance::default());
         for (bytes, kept) in [(8, 8), (MOST + 8, 8), (MOST - 8, MOST), (16, 16)] {
-            let selected = SelectedEvents::new(Bitmap::empty(8 * bytes - 1), &EventsPlace::default());
+            let selected =
+                SelectedEvents::new(Bitmap::empty(8 * bytes - 1), Passing::all(&EventsPlace::default()));
             filters.keep_selection(selected).unwrap();
             assert_eq!(filters.selections_memory.bytes(), kept);
         }

@@ -117,6 +117,12 @@ impl<'a> SiteRows<'a> {
         rows.collect()
     }
 
+    /// Returns the position of each row's text in a field, if the request groups by it.
+    pub(super) fn keys(&self, field: usize) -> Option<&[u32]> {
+        let mut grouped = self.plan.fields.iter().filter(|named| named.is_grouped);
+        grouped.position(|named| named.field == field).map(|at| self.keys[at].as_slice())
+    }
+
     /// Reserves the memory of the rows so far, before [`measures`](Self::measures) allocates most of it.
     pub(super) fn reserve(&mut self) -> Result<(), Stopped> {
         self.memory.set(self.starts.len() * self.row_bytes() + self.by_key.len() * KEY_BYTES)

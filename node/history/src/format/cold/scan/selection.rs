@@ -3,11 +3,13 @@
 //! Owns: reading and validating the columns of only these events.
 //! Does not own: selecting them (`filters`), adding them up (`events`), whole columns (`section`).
 
+use super::filters::Passing;
 use crate::format::SegmentError;
 use crate::format::cold::bitmap::Bitmap;
+use crate::format::cold::column::Column;
 use crate::format::cold::footer::{EventColumn, EventsPlace, IndexedSlice};
 use crate::format::cold::numbers::{are_below, gather};
-use crate::format::cold::section::{NO_BUCKET, NO_KEY, NO_VISITOR, SectionReader, visitor_number};
+use crate::format::cold::section::{NO_BUCKET, NO_KEY, NO_VALUE, NO_VISITOR, SectionReader, visitor_number};
 use crate::format::cold::slice::{URL, Visitors};
 use std::cell::OnceCell;
 
@@ -28,7 +30,7 @@ pub(super) struct Selection<'a> {
 pub(super) struct SelectedEvents {
     len: usize,
     events: Bitmap,
-    are_rare: bool,
+    pub(super) passing: Passing,
     /// Counts of all events, and counts by URL, need no positions.
     positions: OnceCell<Vec<u32>>,
     urls: OnceCell<KeyCounts>,
@@ -36,19 +38,15 @@ pub(super) struct SelectedEvents {
 }
 
 impl SelectedEvents {
-    pub(super) fn new(events: Bitmap, place: &EventsPlace) -> Self {
+    pub(super) fn new(events: Bitmap, passing: Passing) -> Self {
         Self {
             len: events.count(),
             events,
-            are_rare: place.is_rare(),
+            passing,
             positions: OnceCell::new(),
             urls: OnceCell::new(),
             visitors: OnceCell::new(),
         }
-    }
-
-    pub(super) fn are(&self, events: &Bitmap, place: &EventsPlace) -> bool {
-        self.are_rare == place.is_rare() && self.events == *events
     }
 
     /// Returns the size of the bitmap and of the lists that are computed so far.
@@ -135,6 +133,10 @@ impl<'a> Selection<'a> {
             let (keys, counts) = keys.chunk_by(|a, b| a == b).map(|run| (run[0], run.len() as u32)).unzip();
             return Ok(KeyCounts { keys, counts });
         }
+        if let Column::Packed(keys) = section.column(self.place, EventColumn::Key(field as u8))? {
+            let counts = keys.count(&self.shared.events, key_count).ok_or_else(|| section.invalid(NO_KEY))?;
+            return Ok(KeyCounts::without_zeros(&counts));
+        }
         // Neighbours often have the same key. With one counter each would wait for the one before.
         const LANES: usize = 4;
         let mut lanes = vec![[0_u32; LANES]; key_count];
@@ -177,38 +179,44 @@ impl<'a> Selection<'a> {
             return Ok(None);
         }
         let mut most = events / EVENTS_PER_RUN;
-        let mut marks = vec![0_u8; events + 1];
-        marks[events] = 1;
+        let mut ends = Bitmap::empty(events);
+        ends.set(events);
         for &field in fields {
             if self.place.has_runs(field) {
                 most = most.max(RUNS_PER_URL * self.slice.keys[URL].range.len());
                 for &end in section.url_ends(self.place)?.iter() {
-                    marks[end as usize] = 1;
+                    ends.set(end as usize);
                 }
             } else {
-                section.column(self.place, EventColumn::Key(field as u8))?.mark_changes(&mut marks[1..]);
+                let changes = section.column(self.place, EventColumn::Key(field as u8))?.changes();
+                ends.unite(&changes.ok_or_else(|| section.invalid(NO_KEY))?);
             }
         }
-        let ends = Bitmap::from_values(&marks, |mark| mark != 0);
         Ok((ends.count() <= most).then(|| ends.positions()))
     }
 
     /// Returns the position of each event's bucket.
     pub(super) fn buckets(&self, section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
-        if self.place.is_rare() {
-            let count = self.slice.head.bucket_count() as usize;
-            let buckets = section.column(self.place, EventColumn::Bucket)?.gather_narrow(self.positions());
-            return buckets
-                .filter(|buckets| are_below(buckets, count))
-                .ok_or_else(|| section.invalid(NO_BUCKET));
-        }
-        Ok(gather(&section.buckets(self.slice, self.place)?, self.positions()))
+        let count = self.slice.head.bucket_count();
+        let buckets = match section.column(self.place, EventColumn::Bucket)? {
+            copies if self.place.is_rare() => {
+                copies.gather_narrow(self.positions()).filter(|buckets| are_below(buckets, count as usize))
+            }
+            Column::Packed(distances) if !self.has_most_events() => {
+                distances.sums_modulo(self.positions(), count)
+            }
+            _ => Some(gather(&section.buckets(self.slice, self.place)?, self.positions())),
+        };
+        buckets.ok_or_else(|| section.invalid(NO_BUCKET))
     }
 
     /// Returns a value of each event plus one, or 0; nothing if no event of the slice has the value.
     pub(super) fn values(&self, section: &mut SectionReader, value: usize) -> Result<Vec<u64>, SegmentError> {
         let values = section.column(self.place, EventColumn::Value(value as u8))?;
-        Ok(if values.are_zeros() { Vec::new() } else { values.gather(self.positions()) })
+        if values.are_zeros() {
+            return Ok(Vec::new());
+        }
+        values.gather(self.positions()).ok_or_else(|| section.invalid(NO_VALUE))
     }
 
     /// Returns the hash that stands for each event's visitor, or 0.
@@ -224,6 +232,7 @@ impl<'a> Selection<'a> {
         let form = self.slice.head.visitors;
         if self.place.is_rare() {
             let stored = section.column(self.place, EventColumn::Visitor)?.gather(self.positions());
+            let stored = stored.ok_or_else(|| section.invalid(NO_VISITOR))?;
             return Ok(match form {
                 Visitors::Numbers(_) => {
                     stored.into_iter().map(|number| form.hash(number as u32, &[])).collect()
@@ -243,17 +252,16 @@ impl<'a> Selection<'a> {
     }
 
     fn visitor_numbers(&self, section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
-        if self.len > self.place.events.range.len() / 2 {
+        if self.has_most_events() {
             return Ok(gather(&section.visitors(self.slice, self.place)?, self.positions()));
         }
         // The highest number so far is the count of first events so far.
         let codes = section.column(self.place, EventColumn::Visitor)?;
-        let first_events = codes.find(1);
-        let rank = first_events.ranks();
-        let mut numbers = codes.gather_narrow(self.positions()).ok_or_else(|| section.invalid(NO_VISITOR))?;
-        let mut is_valid = self.slice.head.visitors.can_be(first_events.count());
-        for (code, &event) in numbers.iter_mut().zip(self.positions()) {
-            *code = visitor_number(*code, rank(event + 1), &mut is_valid);
+        let read = codes.gather_narrow(self.positions()).zip(codes.count_ones(self.positions()));
+        let (mut numbers, highest) = read.ok_or_else(|| section.invalid(NO_VISITOR))?;
+        let mut is_valid = self.slice.head.visitors.includes(highest.iter().copied().fold(0, u32::max));
+        for (code, highest) in numbers.iter_mut().zip(highest) {
+            *code = visitor_number(*code, highest, &mut is_valid);
         }
         if is_valid { Ok(numbers) } else { Err(section.invalid(NO_VISITOR)) }
     }
@@ -283,6 +291,10 @@ impl<'a> Selection<'a> {
         let keys = section.column(self.place, EventColumn::Key(field as u8))?.gather_narrow(events);
         keys.filter(|keys| are_below(keys, self.slice.keys[field].range.len()))
             .ok_or_else(|| section.invalid(NO_KEY))
+    }
+
+    fn has_most_events(&self) -> bool {
+        self.len > self.place.events.range.len() / 2
     }
 
     const fn is_sparse(&self, entries: usize) -> bool {

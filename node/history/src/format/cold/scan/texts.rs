@@ -12,7 +12,7 @@ use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::SummaryPlace;
 use crate::format::cold::numbers::Numbers;
 use crate::format::cold::plan::PageNames;
-use crate::format::cold::section::SharedList;
+use crate::format::cold::section::{SharedList, Texts};
 use crate::format::cold::slice::URL;
 use crate::reader::ShardSet;
 use std::collections::BTreeMap;
@@ -28,14 +28,14 @@ const TEXTS_PER_LOOKUP: usize = 32;
 /// All texts of a field, or some pages, which include the salted ones. The others read as empty. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct KnownTexts {
-    texts: Arc<PackedTexts>,
+    texts: Arc<Texts>,
     /// Position of each among all texts, ascending; not set if all are known.
     positions: Option<SharedList>,
     count: usize,
 }
 
 impl KnownTexts {
-    pub(super) fn all(texts: Arc<PackedTexts>) -> Self {
+    pub(super) fn all(texts: Arc<Texts>) -> Self {
         Self { count: texts.text_count(), texts, positions: None }
     }
 
@@ -65,7 +65,7 @@ impl KnownTexts {
     }
 
     fn with_positions(positions: SharedList, texts: PackedTexts, summary: &SummaryPlace) -> Self {
-        Self { texts: Arc::new(texts), positions: Some(positions), count: summary.pages }
+        Self { texts: Arc::new(Texts::Whole(texts)), positions: Some(positions), count: summary.pages }
     }
 }
 
@@ -97,6 +97,21 @@ impl SiteScan<'_, '_> {
             _ => return Ok(KnownTexts::all(self.section.texts(field)?)),
         };
         Ok(self.state.pages.insert(pages).clone())
+    }
+
+    /// Returns the texts that the rows have in a field, and the position of the first one that passes.
+    pub(super) fn texts_of_rows(&mut self, field: usize) -> Result<(KnownTexts, u32), SegmentError> {
+        let passing = self.passes(field)?.and_then(|passes| passes.iter().position(|&passes| passes));
+        let passing = passing.unwrap_or_default() as u32;
+        if self.uses_summary(field) {
+            return Ok((self.texts(field)?, passing));
+        }
+        let used = self.state.rows.keys(field).unwrap_or(std::slice::from_ref(&passing));
+        Ok((KnownTexts::all(self.section.texts_at(field, used)?), passing))
+    }
+
+    fn uses_summary(&self, field: usize) -> bool {
+        field == URL && self.section_plan.names != PageNames::All
     }
 
     /// Returns for each text of a field whether it passes; `None` if all do.
@@ -138,30 +153,47 @@ impl SiteScan<'_, '_> {
         if predicates.is_empty() && pages.is_none() {
             return Ok(None);
         }
-        let texts = self.texts(field)?;
-        let mut passes = vec![false; texts.count];
-        let find = |page: &str| texts.texts.binary_search(page).map(|at| (at, texts.text(at)));
-        let candidates: Box<dyn Iterator<Item = (u32, &str)>> =
-            match plan.listed_pages().filter(|_| field == URL && texts.are_all()) {
-                Some(listed) if pages.is_some() => Box::new(listed.into_iter().filter_map(find)),
-                Some(urls) if urls.len() * TEXTS_PER_LOOKUP <= texts.count => {
-                    Box::new(urls.into_iter().flat_map(pages_of).filter_map(|page| find(&page)))
-                }
-                _ => match predicates.first().filter(|_| field != URL) {
-                    Some(Predicate::In(values)) if values.len() * TEXTS_PER_LOOKUP <= texts.count => {
-                        Box::new(values.iter().map(String::as_str).filter_map(find))
-                    }
-                    _ => Box::new(texts.iter()),
-                },
-            };
-        for (at, text) in candidates {
-            plan.check()?;
+        let site = self.site;
+        let test = |text: &str| {
             let value = if field == URL { url_of(text) } else { text };
-            passes[at as usize] = pages
-                .is_none_or(|pages| pages.binary_search_by(|page| page.as_str().cmp(text)).is_ok())
-                && predicates.iter().all(|predicate| predicate.passes_on(self.site, value));
+            pages.is_none_or(|pages| pages.binary_search_by(|page| page.as_str().cmp(text)).is_ok())
+                && predicates.iter().all(|predicate| predicate.passes_on(site, value))
+        };
+        let count = self.section.text_count(field)?;
+        let Some((listed, others_pass)) = self.listed_texts(filter, count / TEXTS_PER_LOOKUP) else {
+            let mut passes = vec![false; count];
+            for (at, text) in self.texts(field)?.iter() {
+                plan.check()?;
+                passes[at as usize] = test(text);
+            }
+            return Ok(Some(passes));
+        };
+        let mut passes = vec![others_pass; count];
+        for text in listed {
+            plan.check()?;
+            if let Some(at) = self.section.find_text(field, &text)? {
+                passes[at as usize] = test(&text);
+            }
         }
         Ok(Some(passes))
+    }
+
+    /// Returns the texts that a filter lists, and whether all others pass; `None` unless it is a list of at most `most` values.
+    fn listed_texts(&self, filter: &TextFilter<'_>, most: usize) -> Option<(Vec<String>, bool)> {
+        match (filter.pages, filter.predicates) {
+            _ if self.uses_summary(filter.field) => None,
+            (Some(pages), _) => (pages.len() <= most).then(|| (pages.to_vec(), false)),
+            _ if filter.field == URL => {
+                let urls = self.plan.listed_pages().filter(|urls| urls.len() <= most)?;
+                Some((urls.into_iter().flat_map(pages_of).collect(), false))
+            }
+            (_, [first @ Predicate::In(values), ..] | [first @ Predicate::NotIn(values)])
+                if values.len() <= most =>
+            {
+                Some((values.iter().cloned().collect(), matches!(first, Predicate::NotIn(_))))
+            }
+            _ => None,
+        }
     }
 
     fn remove_other_shards(

@@ -1,0 +1,173 @@
+//! A packed column: scans read it as it is stored, and only the stripes that have selected events.
+//!
+//! Owns: the list of its stripes.
+//! Does not own: their content (`stripe`), writing (`pack`).
+//!
+//! ```text
+//! column:  0 | for each stripe, as varints: its size, its sum, and its count of the number 1 | stripes | 8 bytes of padding
+//! ```
+//!
+//! The bucket and the visitor of an event depend on all events before it. The sums and counts stand for those of earlier stripes.
+
+use super::stripe::{Marks, STRIPE, Stripe};
+use crate::format::cold::bitmap::{Bitmap, WORD};
+use crate::format::cold::codec::IN_PARTS;
+use bytes::Bytes;
+use prost::encoding::decode_varint;
+
+/// Positions in a stripe from which unpacking all of it is faster.
+const MANY_POSITIONS: usize = STRIPE / 3;
+
+/// Totals of the stripes before one.
+#[derive(Clone, Copy, Default)]
+struct Before {
+    bytes: usize,
+    sum: u64,
+    ones: u32,
+}
+
+pub(in crate::format::cold) struct PackedColumn {
+    len: usize,
+    /// By stripe.
+    before: Vec<Before>,
+    stripes: Bytes,
+}
+
+impl PackedColumn {
+    /// Parses a chunk of `len` numbers.
+    pub(in crate::format::cold) fn parse(chunk: &Bytes, len: usize) -> Option<Self> {
+        let mut rest = chunk.strip_prefix(&[IN_PARTS])?;
+        let mut next = |most: u64| decode_varint(&mut rest).ok().filter(|&number| number <= most);
+        let mut before = Vec::with_capacity(len.div_ceil(STRIPE));
+        let mut all = Before::default();
+        for _ in 0..len.div_ceil(STRIPE) {
+            before.push(all);
+            all.bytes += next((chunk.len() - all.bytes) as u64)? as usize;
+            all.sum = all.sum.wrapping_add(next(u64::MAX)?);
+            all.ones += next(STRIPE as u64)? as u32;
+        }
+        (all.bytes + size_of::<u64>() == rest.len()).then(|| Self {
+            len,
+            before,
+            stripes: chunk.slice_ref(rest),
+        })
+    }
+
+    pub(super) fn unpack<T>(&self, convert: impl Fn(u64) -> T) -> Option<Vec<T>> {
+        let mut numbers = Vec::with_capacity(self.len);
+        let mut scratch = [0; STRIPE];
+        for stripe in 0..self.before.len() {
+            self.stripe(stripe)?.unpack(&mut scratch);
+            let len = STRIPE.min(self.len - numbers.len());
+            numbers.extend(scratch[..len].iter().map(|&number| convert(number)));
+        }
+        Some(numbers)
+    }
+
+    pub(super) fn gather<T>(&self, positions: &[u32], convert: impl Fn(u64) -> T + Copy) -> Option<Vec<T>> {
+        let mut numbers = Vec::with_capacity(positions.len());
+        let mut scratch = [0; STRIPE];
+        for (stripe, positions) in by_stripe(positions) {
+            let stripe = self.stripe(stripe)?;
+            if positions.len() < MANY_POSITIONS || stripe.is_plain() {
+                stripe.gather(positions, convert, &mut numbers);
+            } else {
+                stripe.unpack(&mut scratch);
+                numbers.extend(positions.iter().map(|&at| convert(scratch[at as usize % STRIPE])));
+            }
+        }
+        Some(numbers)
+    }
+
+    pub(super) fn retain(&self, events: &mut Bitmap, wanted: &[u32], key_count: usize) -> Option<()> {
+        let mut is_wanted = vec![false; key_count];
+        for &key in wanted {
+            is_wanted[key as usize] = true;
+        }
+        let is_wanted = is_wanted.as_slice();
+        let passes = move |key: u64| is_wanted.get(key as usize).copied().unwrap_or(false);
+        for (stripe, events) in
+            events.words_mut().chunks_mut(WORD).enumerate().filter(|(_, words)| has_any(words))
+        {
+            let stripe = self.stripe(stripe)?;
+            // The list has no frequent number, so it can stay unread if all wanted keys are frequent, or all others.
+            let frequent = stripe.frequent();
+            let distinct = (0..frequent.len()).filter(|&at| at == 0 || frequent[at] != frequent[0]);
+            let count = |result: bool| distinct.clone().filter(|&at| passes(frequent[at]) == result).count();
+            let others_pass = if count(true) == wanted.len() {
+                Some(false)
+            } else {
+                (count(false) == key_count - wanted.len()).then_some(true)
+            };
+            stripe.retain(events, passes, others_pass);
+        }
+        Some(())
+    }
+
+    /// Counts some events by their keys.
+    pub(in crate::format::cold) fn count(&self, events: &Bitmap, key_count: usize) -> Option<Vec<u32>> {
+        let mut counts = vec![0; key_count];
+        for (stripe, events) in events.words().chunks(WORD).enumerate().filter(|(_, words)| has_any(words)) {
+            self.stripe(stripe)?.count(events, &mut counts)?;
+        }
+        Some(counts)
+    }
+
+    pub(super) fn count_ones(&self, positions: &[u32]) -> Option<Vec<u32>> {
+        let mut counts = Vec::with_capacity(positions.len());
+        for (stripe, positions) in by_stripe(positions) {
+            let before = self.before[stripe].ones;
+            let stripe = self.stripe(stripe)?;
+            let mut ones = [u64::MAX; WORD];
+            stripe.retain(&mut ones, |number| number == 1, stripe.frequent().contains(&1).then_some(false));
+            let ones = Marks::new(ones);
+            counts.extend(positions.iter().map(|&at| before + ones.through(at as usize % STRIPE) as u32));
+        }
+        Some(counts)
+    }
+
+    /// Returns the remainder of the sum up to and including each position.
+    pub(in crate::format::cold) fn sums_modulo(&self, positions: &[u32], modulus: u32) -> Option<Vec<u32>> {
+        let mut remainders = Vec::with_capacity(positions.len());
+        let mut sums = [0; STRIPE];
+        for (stripe, positions) in by_stripe(positions) {
+            self.stripe(stripe)?.unpack(&mut sums);
+            let mut sum = self.before[stripe].sum;
+            for number in &mut sums {
+                sum = sum.wrapping_add(*number);
+                *number = sum;
+            }
+            remainders
+                .extend(positions.iter().map(|&at| (sums[at as usize % STRIPE] % u64::from(modulus)) as u32));
+        }
+        Some(remainders)
+    }
+
+    pub(super) fn changes(&self) -> Option<Bitmap> {
+        let mut changes = Bitmap::full(self.len);
+        let mut scratch = [0; STRIPE];
+        for (stripe, words) in (0..self.before.len()).zip(changes.words_mut().chunks_mut(WORD)) {
+            for (word, starts) in words.iter_mut().zip(self.stripe(stripe)?.run_starts(&mut scratch)) {
+                *word &= starts;
+            }
+        }
+        Some(changes)
+    }
+
+    fn stripe(&self, stripe: usize) -> Option<Stripe<'_>> {
+        Stripe::parse(&self.stripes[self.before[stripe].bytes..])
+    }
+}
+
+/// Divides ascending positions by their stripes.
+fn by_stripe(mut positions: &[u32]) -> impl Iterator<Item = (usize, &[u32])> {
+    std::iter::from_fn(move || {
+        let stripe = *positions.first()? as usize / STRIPE;
+        let count = positions.partition_point(|&at| at as usize / STRIPE == stripe);
+        Some((stripe, positions.split_off(..count)?))
+    })
+}
+
+fn has_any(words: &[u64]) -> bool {
+    words.iter().fold(0, |bits, word| bits | word) != 0
+}
