@@ -24,8 +24,9 @@ def until_records(session: Session, node: Server, data: str, kind: str, count: i
     node.until(f"there are {count} {kind}", lambda: sum(path.is_file() and "#" not in path.name for path in folder.rglob("*")) >= count)
 
 
-def store_day(session: Session) -> None:
-    with start(session, session.program, "day", "--accept-late 30d --settle 100ms --compact-after 30d") as node:
+def store_day(session: Session, old: Path) -> None:
+    """Lets this program compact a day of a release, during the time for going back."""
+    with start(session, old, "day", "--accept-late 30d --settle 100ms --compact-after 30d") as node:
         event = {"site": SITE, "url": "/", "time": at(-10 * 86_400)}
         events = [event | {"kind": "subscribe", "visitor": f"v{number}"} for number in range(SUBSCRIBERS)]
         assert request(node.http, "POST /v1/events", events + [event] * (EVENTS - SUBSCRIBERS))["body"]["accepted"] == EVENTS
@@ -68,7 +69,7 @@ def going_back(session: Session) -> None:
     releases = {version: old for version, old in session.releases.items() if version != "0.1.0" and old != session.program}
     if not releases:
         return
-    store_day(session)
+    store_day(session, releases[min(releases)])
     merge_month(session, session.program, "month")
     for version, old in releases.items():
         merge_month(session, old, f"merged-{version}")
