@@ -120,6 +120,35 @@ fn one_sender_does_not_outvote_one_reader_a_day() {
 }
 
 #[test]
+fn one_sender_does_not_rename_a_page_that_never_had_two_readers_a_day() {
+    for (fact, real) in [(Fact::Title, "Real"), (Fact::Author, "Yan+Zoe")] {
+        for age in [1, 3 * DAY + 1, 40 * DAY + 1, 500 * DAY + 1] {
+            // The sender begins an hour after the first reader. Later it is alone, or beside one reader a day.
+            for readers in [0..0, 2..3] {
+                let mut views = vec![(age, 0..1, real)];
+                for hours_ago in (0..age).step_by(DAY as usize).take(12).chain([age - 1]) {
+                    views.extend(vec![(hours_ago, 1..2, "Fake"); 3]);
+                    views.extend((hours_ago < age - 1).then(|| (hours_ago, readers.clone(), real)));
+                }
+                assert_eq!(chosen(fact, &views), real, "{age} {readers:?}");
+            }
+        }
+    }
+    assert_eq!(title(&[(40 * DAY, 0..1, "Typo"), (0, 1..3, "Right")]), "Right");
+}
+
+#[test]
+fn the_readers_of_a_quiet_page_are_not_counted_if_all_its_views_agree() {
+    for (oldest, expected, counts_readers) in [("Ann+Bo", "Ann+Bo", false), ("Ann", "Ann", true)] {
+        let views = [(500 * DAY, 0..2, oldest), (36 * DAY, 0..1, "Ann+Bo"), (35 * DAY, 0..1, "Ann+Bo")];
+        let mut site = Site::new(&events("/a", Fact::Author, &views));
+        assert_eq!(site.chosen(Fact::Author), expected);
+        site.asked.retain(|query| query.from.starts_with("1970") && query.measures.len() > 1);
+        assert_eq!(!site.asked.is_empty(), counts_readers);
+    }
+}
+
+#[test]
 fn a_search_reads_only_the_wanted_facts() {
     let mut site = Site::new(&events("/a", Fact::Author, &[(DAY, 0..3, "Ann")]));
     site.facts = &[Fact::Author];

@@ -61,6 +61,8 @@ pub(super) enum Topic {
     Votes(Fact),
     /// The same for the days before an undecided vote.
     EarlierVotes(Fact),
+    /// Views of a first day by step and by the value of a fact.
+    FirstViews(Fact),
 }
 
 pub(super) struct Row<'a> {
@@ -157,7 +159,7 @@ impl FactSource {
         let mut query = self.views_by_url(&question.range, listed);
         query.granularity = question.granularity.name().to_owned();
         query.group_by.extend(self.grouped_facts(question).iter().map(|fact| fact.name().to_owned()));
-        if !matches!(question.topic, Topic::Variants | Topic::Views) {
+        if !matches!(question.topic, Topic::Variants | Topic::Views | Topic::FirstViews(_)) {
             let reads_events = question.topic != Topic::Readers
                 || question.granularity == Granularity::Hour
                 || question.range.start >= self.today().start;
@@ -200,7 +202,9 @@ impl FactSource {
         match &question.topic {
             Topic::Readers | Topic::Views => &[],
             Topic::Variants => &self.facts,
-            Topic::Votes(fact) | Topic::EarlierVotes(fact) => std::slice::from_ref(fact),
+            Topic::Votes(fact) | Topic::EarlierVotes(fact) | Topic::FirstViews(fact) => {
+                std::slice::from_ref(fact)
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 //! 1. Go back through the page's days until they have ten readers. A day with a single reader does not count toward them.
 //! 2. If no value had two readers on one of these days, the last day on which one had takes their place.
 //! 3. If an hour of these days had ten readers, the last such hour decides alone.
-//! 4. The value with the most readers wins.
+//! 4. The value with the most readers wins. If no value had two readers on one day, the first one stays.
 //!
 //! The first step needs only totals by URL. So a lookup reads the events of a few days, however long a page has been read.
 
@@ -27,10 +27,10 @@ const SMALL_QUORUM_AFTER: Duration = Duration::from_secs((30 * 24 - 1) * 3_600);
 pub(super) struct Tally {
     /// Readers of the steps that had several. Visitors get a new id each day, so single ones may all be the same sender.
     confirmed: u64,
-    readers: u64,
-    pub(super) views: u64,
     /// Steps without visitors. They come from the site's own servers, or from an edge that tells no readers apart.
     unnamed: u64,
+    readers: u64,
+    pub(super) views: u64,
 }
 
 impl Tally {
@@ -123,17 +123,49 @@ impl Period {
     }
 }
 
+/// Values of the earliest step that has any, with their views.
+#[derive(Debug, Default)]
+struct FirstValues {
+    step: Option<EventTime>,
+    views: BTreeMap<String, u64>,
+}
+
+impl FirstValues {
+    fn offer(&mut self, step: EventTime, value: &str, views: u64) {
+        if !is_name(value) || self.step.is_some_and(|first| first < step) {
+            return;
+        }
+        if self.step.replace(step) != Some(step) {
+            self.views.clear();
+        }
+        self.views.insert(value.to_owned(), views);
+    }
+
+    fn most_viewed(&self) -> impl Iterator<Item = &str> {
+        let most = self.views.values().max();
+        self.views.iter().filter(move |&(_, views)| Some(views) == most).map(|(value, _)| value.as_str())
+    }
+}
+
 /// Vote on a fact whose values differ. It has its own period, so that no other fact changes its result.
 #[derive(Debug)]
 pub(super) struct Ballot {
     pub(super) period: Period,
     /// Empty until the period is counted.
     votes: BTreeMap<String, Tally>,
+    /// They decide if all votes may be those of one sender.
+    first_day: FirstValues,
+    first_minutes: FirstValues,
 }
 
 impl Ballot {
-    pub(super) const fn new(period: Period) -> Self {
-        Self { period, votes: BTreeMap::new() }
+    pub(super) fn new(period: Period) -> Self {
+        Self {
+            period,
+            votes: BTreeMap::new(),
+            first_day: FirstValues::default(),
+            first_minutes: FirstValues::default(),
+        }
     }
 
     pub(super) fn needs_votes(&self) -> bool {
@@ -144,6 +176,7 @@ impl Ballot {
     pub(super) fn add_votes(&mut self, step: EventTime, value: &str, tally: Tally) {
         if self.period.steps.contains(&step) {
             *self.votes.entry(value.to_owned()).or_default() += tally;
+            self.first_day.offer(step, value, tally.views);
         }
     }
 
@@ -160,7 +193,10 @@ impl Ballot {
     }
 
     /// Moves an undecided vote to an earlier day, given the tally of one of its values. Later days must be offered first.
-    pub(super) fn offer_day(&mut self, start: EventTime, tally: Tally) {
+    pub(super) fn offer_day(&mut self, start: EventTime, value: &str, tally: Tally) {
+        if self.is_undecided() {
+            self.first_day.offer(start, value, tally.views);
+        }
         // The largest value stands for all readers of the day.
         let is_larger = self.needs_votes() && self.period.steps == [start] && tally > self.period.tally;
         if tally.is_credible() && (is_larger || self.needs_day_from(start)) {
@@ -177,13 +213,28 @@ impl Ballot {
         if self.may_narrow() {
             self.period.offer_hour(start, hour);
             if self.period.state == PeriodState::Hour {
-                self.votes.clear();
+                *self = Self::new(self.period.clone());
             }
         }
     }
 
+    /// Returns the start of the first day, if the first value decides and that day has several.
+    pub(super) fn disputed_first_day(&self) -> Option<EventTime> {
+        self.first_day.step.filter(|_| self.first_day.views.len() > 1 && !self.has_credible_name())
+    }
+
+    /// Counts the views of a value in five minutes of that day.
+    pub(super) fn add_first_views(&mut self, step: EventTime, value: &str, views: u64) {
+        self.first_minutes.offer(step, value, views);
+    }
+
+    fn has_credible_name(&self) -> bool {
+        self.votes.iter().any(|(value, tally)| is_name(value) && tally.is_credible())
+    }
+
     pub(super) fn winners(&self, fact: Fact) -> Vec<&str> {
-        let Self { period, votes } = self;
+        let Self { period, votes, first_day, first_minutes } = self;
+        let limit = if fact.list().is_some() { MAX_GROUPED_ITEMS } else { 1 };
         let named = votes.iter().filter(|(value, _)| is_name(value));
         let mut ranking: Vec<_> = named.map(|(value, &tally)| (Reverse(tally), value.as_str())).collect();
         ranking.sort_unstable();
@@ -192,10 +243,15 @@ impl Ballot {
         if best.confirmed == 0 && votes.get("").is_some_and(|unset| unset.readers > best.readers) {
             return Vec::new();
         }
+        if !self.has_credible_name() {
+            // The sums of earlier releases may have only whole days.
+            let first = if first_minutes.step.is_some() { first_minutes } else { first_day };
+            return first.most_viewed().take(limit).collect();
+        }
         ranking.retain(|&(Reverse(tally), _)| {
             tally == best || tally.confirmed > period.tally.confirmed / 2 || tally.views == period.tally.views
         });
-        ranking.truncate(if fact.list().is_some() { MAX_GROUPED_ITEMS } else { 1 });
+        ranking.truncate(limit);
         ranking.into_iter().map(|(_, value)| value).collect()
     }
 }

@@ -4,6 +4,7 @@
 //! Does not own: the rule (`rule`), the text of the queries (`question`), asking them (the caller).
 //!
 //! Each round is about the pages that still need it. Most lists need two: one finds the periods, and one reads their values.
+//! The period of a quiet page can be years. If all its views agree, the search need not know where it ends.
 
 use super::question::{FactSource, Question, Row, Topic, WEEK_DAYS};
 use super::rule::{Ballot, Period, Tally};
@@ -11,14 +12,16 @@ use super::variants::Variants;
 use super::{Fact, PageFacts};
 use crate::data::time::{EventTime, Granularity};
 use crate::query::MAX_FILTER_VALUES;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_proto::v1;
+use tidemark_proto::v1::{self, Cause};
 
 /// Ages in days up to which the rounds of totals go back. A last round reads the rest.
-const AGES: [i64; 6] = [1, WEEK_DAYS, 35, 90, 180, 400];
+const AGES: [i64; 6] = [1, WEEK_DAYS, QUIET_AGE, 90, 180, 400];
+/// A page is quiet if its period goes back further.
+const QUIET_AGE: i64 = 35;
 /// Ages in days that divide the questions about events, as months do. Pages that are still read have many events on the days before their period.
 const RECENT_AGES: [i64; 3] = [0, 2, WEEK_DAYS + 1];
 /// Limits on the URLs of a query. A shared link adds a value of its own.
@@ -81,8 +84,10 @@ impl Finding {
 enum Round {
     /// Finds periods, going back in time.
     Readers(Granularity, Range<EventTime>),
-    /// Reads the values in each period, and beside it.
-    Variants,
+    /// Reads the values in each period, and beside it. Open periods include these earlier days.
+    Variants(Option<Range<EventTime>>),
+    /// Drops the values of quiet pages, unless they agree.
+    Agreement,
     /// Counts the views of pages with several authors or tags, in the ranges of these questions.
     Views(Vec<Question>),
     /// Opens a vote for each fact whose values differ.
@@ -93,12 +98,16 @@ enum Round {
     EarlierVotes(Range<EventTime>),
     /// Narrows the periods within which values differ.
     Hours,
+    /// Finds the first value of pages that had only single readers.
+    FirstViews,
 }
 
 #[derive(Debug, Default)]
 struct Page {
     period: Period,
     variants: Variants,
+    /// True if neither its period nor its variants need to grow.
+    has_variants: bool,
     /// Without the facts on which all views agree.
     ballots: BTreeMap<Fact, Ballot>,
 }
@@ -110,6 +119,8 @@ pub struct Search<'a> {
     urls: &'a [&'a str],
     pages: Vec<Page>,
     rounds: VecDeque<Round>,
+    /// Causes for which variants are incomplete.
+    gaps: BTreeSet<Cause>,
 }
 
 impl<'a> Search<'a> {
@@ -124,14 +135,27 @@ impl<'a> Search<'a> {
             rounds.push_back(Round::Readers(Granularity::Day, today));
         }
         let windows = past_windows(source, days);
-        rounds.extend(windows.iter().map(|window| Round::Readers(Granularity::Day, window.clone())));
-        rounds.extend([Round::Variants, Round::Ballots, Round::Votes(Granularity::Day)]);
+        let quiet = source.range(days).start..source.days_ago(QUIET_AGE);
+        for window in &windows {
+            if window.end == quiet.end {
+                rounds.extend([Round::Variants(Some(quiet.clone())), Round::Agreement]);
+            }
+            rounds.push_back(Round::Readers(Granularity::Day, window.clone()));
+        }
+        rounds.extend([Round::Variants(None), Round::Ballots, Round::Votes(Granularity::Day)]);
         rounds.extend(windows.into_iter().map(Round::EarlierVotes));
         rounds.extend([Round::Votes(Granularity::Day), Round::Hours, Round::Votes(Granularity::Hour)]);
+        rounds.push_back(Round::FirstViews);
         if source.facts.is_empty() || urls.is_empty() {
             rounds.clear();
         }
-        Self { source, urls, pages: urls.iter().map(|_| Page::default()).collect(), rounds }
+        Self {
+            source,
+            urls,
+            pages: urls.iter().map(|_| Page::default()).collect(),
+            rounds,
+            gaps: BTreeSet::new(),
+        }
     }
 
     /// Returns the questions of the next round, which may have none; `None` after the last round.
@@ -139,13 +163,30 @@ impl<'a> Search<'a> {
         let mut questions = Vec::new();
         match self.rounds.pop_front()? {
             Round::Readers(granularity, range) => {
-                let pages = self.positions(|page| page.period.is_open());
+                let pages = self.positions(|page| page.period.is_open() && !page.has_variants);
                 questions.push(Question { topic: Topic::Readers, granularity, range, pages });
             }
-            Round::Variants => {
-                questions = self.about_periods(Topic::Variants, Granularity::All, |page| Some(&page.period));
+            Round::Variants(earlier) => {
+                questions = self.about_periods(Topic::Variants, Granularity::All, |page| {
+                    (!page.has_variants).then_some(&page.period)
+                });
+                if let Some(range) = earlier {
+                    let pages = self.positions(|page| page.period.is_open());
+                    questions.push(Question {
+                        topic: Topic::Variants,
+                        granularity: Granularity::All,
+                        range,
+                        pages,
+                    });
+                }
                 self.rounds.push_front(Round::Views(questions.clone()));
             }
+            Round::Agreement => {
+                for page in &mut self.pages {
+                    page.check_agreement(&self.gaps);
+                }
+            }
+            Round::FirstViews => questions = self.about_first_days(),
             Round::Views(about_variants) => {
                 for mut question in about_variants {
                     question.pages.retain(|&at| self.pages[at].variants.needs_views());
@@ -197,6 +238,9 @@ impl<'a> Search<'a> {
     pub fn take(&mut self, question: &Question, answer: &v1::Answer) -> usize {
         if answer.facts.as_ref().is_some_and(|facts| facts.truncated) && self.skip(question) {
             return 0;
+        }
+        if question.topic == Topic::Variants {
+            self.gaps.extend(answer.facts.iter().flat_map(|facts| &facts.missing).map(v1::Missing::cause));
         }
         // A filter also finds other spellings of a URL, which are other pages.
         let positions: HashMap<&str, usize> = question.pages.iter().map(|&at| (self.urls[at], at)).collect();
@@ -266,6 +310,24 @@ impl<'a> Search<'a> {
         questions.into_values().collect()
     }
 
+    fn about_first_days(&self) -> Vec<Question> {
+        let mut by_day: BTreeMap<(Fact, EventTime), Vec<usize>> = BTreeMap::new();
+        for (at, page) in self.pages.iter().enumerate() {
+            for (&fact, ballot) in &page.ballots {
+                if let Some(start) = ballot.disputed_first_day() {
+                    by_day.entry((fact, start)).or_default().push(at);
+                }
+            }
+        }
+        let questions = by_day.into_iter().map(|((fact, start), pages)| Question {
+            topic: Topic::FirstViews(fact),
+            granularity: Granularity::FiveMinutes,
+            range: self.source.step(Granularity::Day, start),
+            pages,
+        });
+        questions.collect()
+    }
+
     fn positions(&self, is_wanted: impl Fn(&Page) -> bool) -> Vec<usize> {
         (0..self.pages.len()).filter(|&at| is_wanted(&self.pages[at])).collect()
     }
@@ -314,9 +376,25 @@ impl Page {
             }
             Topic::EarlierVotes(fact) => {
                 if let Some(ballot) = self.ballots.get_mut(&fact) {
-                    ballot.offer_day(row.step, row.tally);
+                    ballot.offer_day(row.step, row.values[fact as usize], row.tally);
                 }
             }
+            Topic::FirstViews(fact) => {
+                if let Some(ballot) = self.ballots.get_mut(&fact) {
+                    ballot.add_first_views(row.step, row.values[fact as usize], row.tally.views);
+                }
+            }
+        }
+    }
+
+    fn check_agreement(&mut self, gaps: &BTreeSet<Cause>) {
+        // Only its readers show if days of which only totals are left decide for a page.
+        let may_be_lost =
+            gaps.contains(&Cause::WholeDaysOnly) || (self.variants.is_empty() && !gaps.is_empty());
+        let agree = !may_be_lost && Fact::ALL.into_iter().all(|fact| self.variants.agreed(fact).is_some());
+        self.has_variants = agree || !self.period.is_open();
+        if !self.has_variants {
+            self.variants = Variants::default();
         }
     }
 
