@@ -259,6 +259,51 @@ async fn upgrade_under_load(version: &str) {
     }
 }
 
+/// Nodes of 0.4.0 send a row for each page and author, where others keep the authors of a page together.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pages_are_counted_beside_nodes_of_0_4_0() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(old) = unpack_release("0.4.0", "counts of pages", folder.path()) else { return };
+    let mut cluster = Cluster::start(&old, folder.path()).await;
+    let mut coordinator = Member::coordinator("c", &address(), &cluster.addresses().join(",")).with(&SHARDS);
+    coordinator.start().await;
+    until_ready(std::slice::from_ref(&coordinator.address)).await;
+    let http = Http::new(&coordinator.address);
+    let time = SystemClock.now().minus(Duration::from_secs(1_200)).to_string();
+    let mut events = Vec::new();
+    for page in 0..40 {
+        let published_at = if page < 10 { time.as_str() } else { "2020-01-01T00:00:00Z" };
+        let last = if page % 2 == 0 { "Bo" } else { "Typo" };
+        for (visitor, author) in [("a", "Bo"), ("b", "Bo"), ("c", last)] {
+            let facts = json!({"author": [author, "Ann"], "published_at": published_at});
+            let url = format!("/{page}");
+            events.push(json!({"site": "example.com", "url": url, "visitor": visitor, "time": time, "dimensions": facts}));
+        }
+    }
+    assert_eq!(http.post("/v1/events", json!(events).to_string()).await.1["accepted"], events.len());
+
+    let measures = ["views", "url.count", "url.stories", "url.new_stories"];
+    let question = json!({"site": "example.com", "from": "-1h", "groupBy": ["author"], "measures": measures});
+    let expected = json!([["Ann", 120, 40, 40, 10], ["Bo", 100, 40, 40, 10], ["Typo", 20, 0, 0, 0]]);
+    for is_mixed in [false, true] {
+        if is_mixed {
+            cluster.change(0, Stop::Terminate, &program(), "new").await;
+        }
+        until("a complete answer", WAIT_TIMEOUT, || async {
+            let answer = http.query(question.clone()).await;
+            if answer["facts"]["complete"] != true {
+                return Some(answer.to_string());
+            }
+            assert_eq!(answer["rows"], expected);
+            None
+        })
+        .await;
+    }
+    for member in cluster.nodes.iter_mut().chain([&mut coordinator]) {
+        member.kill().await;
+    }
+}
+
 async fn start_single(program: &Path, data: &Path, settings: &[&str]) -> (Process, Http) {
     let grpc = address();
     let address = address();

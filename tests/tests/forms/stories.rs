@@ -5,7 +5,7 @@ use super::runner::{Case, Form};
 use super::support::{clock, days_before, relax_timeouts};
 use serde_json::{Value, json};
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_model::query::MAX_LIMIT;
+use tidemark_model::query::{MAX_LIMIT, MAX_PART_LIMIT};
 use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::http::Http;
 use tidemark_tests::traffic::history_support::{DAY, MINUTE};
@@ -195,6 +195,67 @@ async fn every_form_of_a_day_has_the_same_stories_and_conversions() {
     case.run(&mut cluster, check).await;
 }
 
+/// Returns a day on which a story of Bo Chen began with the name of Ann Lee and an old date. One sender gives her other story to Eve.
+fn corrections(day: EventTime) -> Vec<Value> {
+    let old = "2020-01-01T00:00:00Z";
+    let new = day.to_string();
+    // Enough pages for a summary, in which they have no names.
+    let mut events: Vec<Value> =
+        (0..PLAIN_VIEWS).map(|at| view(&format!("/{}", at % 1_100), "", day, &json!({}))).collect();
+    for (url, hour, readers, facts) in [
+        ("/corrected", 0, 0..30, json!({"author": "Ann Lee", "published_at": old})),
+        ("/corrected", 2, 30..40, json!({"author": "Bo Chen", "published_at": new})),
+        ("/forged", 0, 50..53, json!({"author": "Ann Lee", "published_at": old})),
+        ("/forged", 2, 99..100, json!({"author": "Eve", "published_at": new})),
+        ("/joint", 0, 39..42, json!({"author": ["Bo Chen", "Ann Lee"], "published_at": old})),
+    ] {
+        events.extend(
+            readers.map(|reader| view(url, &format!("v{reader}"), day.plus(hour * 60 * MINUTE), &facts)),
+        );
+    }
+    for (visitor, story) in [("v0", "/corrected"), ("v1", "/corrected"), ("v41", "/joint")] {
+        events.push(subscription(visitor, day, &json!({"visit_story": story})));
+    }
+    events
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_corrected_story_and_its_visitors_count_for_the_present_author() {
+    let day = days_before(clock().now(), 40);
+    let mut cluster = start(&corrections(day)).await;
+    let counts = [
+        (
+            "filter=author!=&groupBy=author",
+            json!([["Ann Lee", 36, 2, 0], ["Bo Chen", 13, 2, 1], ["Eve", 1, 0, 0]]),
+        ),
+        ("filter=published_at!=", json!([[47, 3, 1]])),
+    ];
+    // The first hour ends before the correction.
+    let first_hour = format!("groupBy=visit_story.author&to={}", day.plus(60 * MINUTE));
+    let rates = [
+        ("groupBy=visit_story.author", json!([["Bo Chen", 3, 42], ["Ann Lee", 1, 7]])),
+        (first_hour.as_str(), json!([["Bo Chen", 3, 33], ["Ann Lee", 1, 6]])),
+        ("filter=visit_story.author=Bo Chen", json!([[3, 42]])),
+        (
+            "filter=visit_story.author=Bo Chen&groupBy=visit_story",
+            json!([["/corrected", 2, 40], ["/joint", 1, 3]]),
+        ),
+    ];
+    let check = async |cluster: &Cluster, _: Form| {
+        check(&cluster.http, &format!("from={day}&measures=views,url.stories,url.new_stories"), &counts)
+            .await;
+        check(
+            &cluster.http,
+            &format!("from={day}&filter=goal=Paid&measures=conversions,reached_visitors"),
+            &rates,
+        )
+        .await;
+    };
+    Case { forms: &[Form::Shards, Form::NewDays, Form::Months], ..Case::ONE_DAY }
+        .run(&mut cluster, check)
+        .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_counts_once_in_a_summary_and_beside_it() {
     let day = days_before(clock().now(), 40);
@@ -238,6 +299,13 @@ async fn stories_and_authors_can_exceed_the_limits_of_rows_and_filters() {
         ("filter=goal=Paid&filter=visit_story.section=News", json!([[stories]])),
     ];
     check(&cluster.http, "from=-1d", &cases).await;
+
+    // The view Authors asks for all its rows like this.
+    let authors = json!({
+        "site": SITE, "from": "-1d", "groupBy": ["author"], "measures": ["url.count"], "limit": MAX_PART_LIMIT,
+        "filters": [{"dimension": "site", "part": "0/1"}],
+    });
+    assert_eq!(cluster.http.rows(authors).await.iter().filter(|row| row[1] == 1).count(), stories);
 
     let export = format!(
         "/v1/query?site={SITE}&filter=goal=Paid&groupBy=visit_story.author&measures=conversions,reached_visitors&limit=all&format=csv"
