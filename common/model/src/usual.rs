@@ -4,7 +4,7 @@
 //! Does not own: asking. Each form names its queries, and makes its answer from theirs.
 //!
 //! One `rule` tells a difference from chance. It is applied to a [`period`] and its running `sums`, to the [`shares`] of rows, and to stories by
-//! their [`ages`]. Only days that were [`counted`] are a basis.
+//! their [`ages`]. Only days that were [`counted`] are a basis. Alerts need far more than a verdict: see [`surges`].
 
 pub mod ages;
 mod columns;
@@ -16,6 +16,7 @@ mod rule;
 pub mod sample;
 pub mod shares;
 mod sums;
+pub mod surges;
 #[cfg(test)]
 mod tests;
 mod weeks;

@@ -1,7 +1,7 @@
 //! Decision that a subject has far more or far fewer views than usual.
 //!
-//! Owns: the tests, and the incidents of one dimension of a site.
-//! Does not own: usual views (`usual`), messages (`outbox`).
+//! Owns: the windows, and the incidents of one dimension of a site.
+//! Does not own: usual views and chance (`tidemark_model::usual::surges`), messages (`outbox`).
 //!
 //! Views of a subject are tested every few seconds, so there are billions of tests a year, and each must be very strict. A subject has far
 //! more views than usual if chance explains them with a probability below 1 in 70 billion, even if its usual views were larger by the factor of the
@@ -11,12 +11,12 @@
 //! * A subject has at most one incident at a time in each direction.
 //! * Missing data never means fewer views: callers pass complete answers only, and a subject must have been as usual before.
 
-use super::counts::{Counts, Sample, Samples, Window};
+use super::counts::{Sample, Samples, Window};
 use super::incident::{Direction, Incident, IncidentId};
-use super::usual::{DAYS, Past, Usual, UsualRate};
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::usual::surges::{Counts, DAYS, Past, Usual, UsualRate, is_far_fewer, is_far_more};
 
 /// Window in which a large page is noticed soon. The long one notices smaller pages.
 const SHORT_WINDOW: Duration = Duration::from_secs(20);
@@ -24,8 +24,6 @@ const SHORT_WINDOW: Duration = Duration::from_secs(20);
 const FEWER_WINDOWS: [Duration; 2] = [Duration::from_secs(60), LONG_WINDOW];
 const LONG_WINDOW: Duration = Duration::from_secs(300);
 
-/// Negative logarithm of the probability at which chance does not explain a number of views.
-const CHANCE: f64 = 25.0;
 /// Share of the average views of [`LONG_WINDOW`] below which events are probably delayed.
 const STALLED: f64 = 0.65;
 /// Least views in a window that are worth a message.
@@ -261,7 +259,7 @@ impl Detector {
             let seconds = window.length.as_secs_f64();
             for (subject, usual, least) in self.usual.regular() {
                 let tolerated = least * seconds / self.usual.factor();
-                if tolerated < CHANCE || matches!(subject, "" | OTHER) {
+                if !is_far_fewer(0.0, tolerated) || matches!(subject, "" | OTHER) {
                     continue;
                 }
                 let views = window.views(subject);
@@ -299,25 +297,6 @@ impl Detector {
             since,
             until: None,
         }
-    }
-}
-
-/// Returns true if chance does not explain such a high number of views, if `tolerated` are expected.
-fn is_far_more(views: f64, tolerated: f64) -> bool {
-    views > tolerated && surprise(views, tolerated) >= CHANCE
-}
-
-/// Returns true if chance does not explain such a low number of views, if `tolerated` are expected.
-fn is_far_fewer(views: f64, tolerated: f64) -> bool {
-    views < tolerated && surprise(views, tolerated) >= CHANCE
-}
-
-/// Returns the negative logarithm of the Chernoff bound for a Poisson distribution.
-fn surprise(views: f64, expected: f64) -> f64 {
-    match (views, expected) {
-        (_, 0.0) => f64::INFINITY,
-        (0.0, expected) => expected,
-        (views, expected) => views * (views / expected).ln() - views + expected,
     }
 }
 

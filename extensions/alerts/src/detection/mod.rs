@@ -1,8 +1,8 @@
 //! Detects pages, sections and sites with far more or far fewer views than usual. This module does no I/O.
 //!
-//! Owns: the usual views of a subject ([`usual`]), the decision that its views are unusual ([`detector`]), and the time of messages
+//! Owns: the incidents of subjects with unusual views ([`detector`]), and the time of messages
 //! ([`outbox`], [`quiet_hours`], [`summary`]).
-//! Does not own: queries, the form of messages and their delivery.
+//! Does not own: the rule for the usual (`tidemark_model::usual::surges`), queries, the form of messages and their delivery.
 //!
 //! ```text
 //! views of the last minutes --.
@@ -18,7 +18,6 @@ pub mod incident;
 pub mod outbox;
 pub mod quiet_hours;
 pub mod summary;
-pub mod usual;
 
 #[cfg(test)]
 mod simulation;

@@ -6,10 +6,9 @@
 //! Only the [`DRAWN`] most viewed of all URLs are drawn one by one. The others have at most a few views per bucket, which can never be
 //! unusual, and are below the end of every list.
 
-use super::counts::{Counts, Sample};
+use super::counts::Sample;
 use super::detector::Detector;
 use super::outbox::Outbox;
-use super::usual::{DAYS, Past};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_distr::{Distribution as _, Poisson};
@@ -17,6 +16,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::usual::surges::{Counts, DAYS, Past};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const URLS: u32 = 200_000;

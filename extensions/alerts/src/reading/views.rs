@@ -7,13 +7,13 @@
 //! like fewer views.
 
 use crate::config::VIEWS;
-use crate::detection::counts::{Counts, Sample};
-use crate::detection::usual::{DAYS, Past};
+use crate::detection::counts::Sample;
 use std::collections::HashMap;
 use std::time::Duration;
 use tidemark_coordinator::{AnswerError, CoordinatorApi, RefreshCache};
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
+use tidemark_model::usual::surges::{Counts, DAYS, Past};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use v1::value::Kind;

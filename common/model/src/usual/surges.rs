@@ -1,7 +1,10 @@
-//! Usual views of subjects at a time of the week.
+//! The usual for alerts: views of the last seconds or minutes that are far from those of the last week.
 //!
-//! Owns: the usual rate of a subject, and the noise of the site.
-//! Does not own: the queries for the past, the decision (`detector`).
+//! Owns: the usual rate of a subject, the noise of the site, and the test against chance.
+//! Does not own: the queries for the past, incidents (`tidemark-alerts`).
+//!
+//! A verdict may be chance on one day in twenty, and needs three weeks. An alert is tested billions of times a year, and works after one week.
+//! Invariant: beside the same usual number, views that are far from usual also get the verdict `better` or `weaker`.
 //!
 //! The hours around the same time of the last seven days show how the views spread over pages. Former weeks show how many views the weekday
 //! has. So a page follows the news of the week, and the site its weekday; both need only data that nodes keep by default.
@@ -9,13 +12,18 @@
 //! Views of real pages vary more than by chance alone, by a share of their number. The share is a property of the site, measured on its
 //! larger subjects.
 
-use super::counts::Counts;
+mod counts;
+
+pub use counts::{Bounds, Counts};
+
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 /// Days whose hours are compared. The last one is the same weekday.
 pub const DAYS: usize = 7;
 
+/// Negative logarithm of the probability at which chance does not explain a number of views.
+const CHANCE: f64 = 25.0;
 /// Smallest factor that counts as far from usual.
 const MIN_FACTOR: f64 = 3.0;
 /// Largest factor, for sites whose past is very uneven.
@@ -193,9 +201,30 @@ fn relative_variance(rates: &[f64], length: Duration) -> Option<f64> {
     Some((variance - mean).max(0.0) / mean.powi(2))
 }
 
+/// Returns true if chance does not explain such a high number of views, if `tolerated` are expected.
+pub fn is_far_more(views: f64, tolerated: f64) -> bool {
+    views > tolerated && surprise(views, tolerated) >= CHANCE
+}
+
+/// Returns true if chance does not explain such a low number of views, if `tolerated` are expected.
+pub fn is_far_fewer(views: f64, tolerated: f64) -> bool {
+    views < tolerated && surprise(views, tolerated) >= CHANCE
+}
+
+/// Returns the negative logarithm of the Chernoff bound for a Poisson distribution.
+fn surprise(views: f64, expected: f64) -> f64 {
+    match (views, expected) {
+        (_, 0.0) => f64::INFINITY,
+        (0.0, expected) => expected,
+        (views, expected) => views * (views / expected).ln() - views + expected,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::usual::Verdict;
+    use crate::usual::rule::{MIN_WEEKS, Observed, Place, Scale, against_weeks};
 
     const HOUR: Duration = Duration::from_secs(3600);
 
@@ -220,6 +249,26 @@ mod tests {
         assert_eq!(usual_of(&past([360, 360, 360, 9_000, 360, 360, 360]), "/"), 0.1);
         assert_eq!(usual_of(&past([360, 360, 360, 360, 360, 360, 3_600]), "/"), 1.0);
         assert_eq!(Usual::new(&past([0, 0, 0, 360, 0, 0, 0])).of("/"), UsualRate::New);
+    }
+
+    #[test]
+    fn the_smallest_difference_for_an_alert_also_gets_a_verdict() {
+        for usual in [1_u32, 10, 75, 300, 300_000] {
+            let level = f64::from(usual);
+            let weeks = [Observed { value: level, events: level }; MIN_WEEKS];
+            let more =
+                (usual..100 * usual).map(f64::from).find(|&views| is_far_more(views, level * MIN_FACTOR));
+            let fewer = (0..usual).map(f64::from).rfind(|&views| is_far_fewer(views, level / MIN_FACTOR));
+            let verdicts = [more, fewer].map(|views| {
+                let own = views.map(|value| Observed { value, events: value });
+                against_weeks(Scale::Count, Place::InList, own, &weeks).verdict.ok()
+            });
+            assert_eq!(
+                verdicts,
+                [Some(Verdict::Better), (usual >= 75).then_some(Verdict::Weaker)],
+                "{usual}"
+            );
+        }
     }
 
     #[test]
