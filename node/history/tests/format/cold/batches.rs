@@ -97,6 +97,7 @@ async fn a_table_is_read_once_and_only_as_far_as_the_questions_need() {
     let month = Month { cold: &cold, bytes: cold.world.store.get(&segment.path).await.unwrap(), segment };
     assert_a_rare_kind_decodes_no_views(&month);
     assert_a_page_reads_only_its_days(&month);
+    assert_a_page_decodes_only_its_events(&month).await;
     assert_each_column_is_decoded_once(&month);
     assert_requests_get_their_own_rows_from_one_fetch(&month).await;
 }
@@ -139,6 +140,15 @@ fn assert_a_page_reads_only_its_days(month: &Month<'_>) {
         let query = question(month.cold, "country", filter, measures);
         assert_eq!(to_answer(&rows[0], &query), to_answer(&all_days.rows[0], &query));
     }
+}
+
+async fn assert_a_page_decodes_only_its_events(month: &Month<'_>) {
+    let [group, filter, measures] = ["country", "url=/only/0 device!=device1", "views visitors bytes"];
+    let rows = month.read(&month.batch(&[[group, filter, measures]])).rows;
+    assert_eq!(rows[0].facts.rows_scanned as usize, EVENTS / 10);
+    let whole = question(month.cold, group, filter, measures);
+    let hours = month.cold.question(v1::Query { granularity: "1h".to_owned(), ..whole.to_wire() });
+    month.cold.assert_answer(&hours).await;
 }
 
 fn assert_each_column_is_decoded_once(month: &Month<'_>) {
