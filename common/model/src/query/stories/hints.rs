@@ -6,7 +6,7 @@
 
 use super::fields::FactField;
 use super::goal::{GoalMeasure, goal_measures, has_goal};
-use super::{URL, field_names, first_group, include, is_nonzero, position, text};
+use super::{URL, field_names, first_group, include, is_nonzero, position, rank, text};
 use crate::data::schema::{MORE_PREFIX, Measure, Schema, is_of_person};
 use crate::data::web::visits::VISIT_STORY;
 use crate::pages::Fact;
@@ -32,7 +32,7 @@ pub fn hints(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Vec<Str
         for field in field_names(query) {
             let Some(better) = field_of_visit(field, schema) else { continue };
             let is_misleading = match position(&query.group_by, field) {
-                Some(at) => rows.iter().all(|row| text(row, first_group(query) + at).is_empty()),
+                Some(at) => is_mostly_unset(&rows, first_group(query) + at, column),
                 None => rows.is_empty(),
             };
             if is_goal || is_misleading {
@@ -57,6 +57,16 @@ pub fn hints(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Vec<Str
         }
     }
     hints
+}
+
+/// Returns true if at least half of a measure has no value in a group. A few conversions may happen on a story, at its paywall.
+fn is_mostly_unset(rows: &[&v1::Row], group: usize, measure: usize) -> bool {
+    let mut lead = 0.0;
+    for row in rows {
+        let amount = rank(&row.values[measure]).abs();
+        lead += if text(row, group).is_empty() { amount } else { -amount };
+    }
+    lead >= 0.0
 }
 
 fn is_conversion(kind: &str) -> bool {
@@ -91,4 +101,28 @@ fn field_of_visit(name: &str, schema: &Schema) -> Option<String> {
     };
     schema.dimension_index(dimension)?;
     Some(if dimension == VISIT_STORY { format!("{dimension}.{name}") } else { dimension.to_owned() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_few_conversions_on_stories_do_not_hide_the_hint() {
+        let columns = vec!["author".to_owned(), "count(subscribe)".to_owned()];
+        let query = v1::Query {
+            group_by: columns[..1].to_vec(),
+            measures: columns[1..].to_vec(),
+            ..v1::Query::default()
+        };
+        for (on_stories, count) in [(0, 1), (5, 1), (6, 0)] {
+            let rows = [("", 5), ("Ann", on_stories)].map(|(author, number)| v1::Row {
+                values: [Kind::Text(author.to_owned()), Kind::Integer(number)]
+                    .map(|kind| v1::Value { kind: Some(kind) })
+                    .into(),
+            });
+            let answer = v1::Answer { columns: columns.clone(), rows: rows.into(), ..v1::Answer::default() };
+            assert_eq!(hints(&query, &Schema::default(), &answer).len(), count, "{on_stories}");
+        }
+    }
 }
