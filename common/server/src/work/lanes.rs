@@ -85,6 +85,11 @@ impl fmt::Debug for FairPool {
 }
 
 impl Lane {
+    /// Returns the number of cores that its pool keeps busy.
+    pub fn cores(&self) -> usize {
+        self.pool.schedule().cores
+    }
+
     /// Like [`run`](super::run), after the lane's earlier work has begun. Skips `work` if the caller has gone by then.
     ///
     /// # Panics

@@ -18,6 +18,8 @@ pub struct ReadBudget {
     /// Bytes in flight, in KiB: requested, or held and not decoded yet.
     room: Arc<Semaphore>,
     room_kib: u32,
+    /// Cold tables of a folder in flight. More would only wait for a core, each in new memory, whose pages cost as much as the scan.
+    pub(super) folder_turns: Arc<Semaphore>,
     decoded: Arc<Mutex<MemoryMeter>>,
 }
 
@@ -34,7 +36,9 @@ impl ReadBudget {
         let most = (Semaphore::MAX_PERMITS as u64).min(u64::from(u32::MAX));
         let room_kib = (room_bytes / 1024).clamp(1, most) as u32;
         let decoded = Arc::new(Mutex::new(allowance.meter()));
-        Self { lane, allowance, room: Arc::new(Semaphore::new(room_kib as usize)), room_kib, decoded }
+        let room = Arc::new(Semaphore::new(room_kib as usize));
+        let folder_turns = Arc::new(Semaphore::new(2 * lane.cores().max(1)));
+        Self { lane, allowance, room, room_kib, folder_turns, decoded }
     }
 
     /// Returns the same budget, with a reservation of its own for decoded rows.

@@ -157,6 +157,8 @@ impl Inner {
         source: ByteSource,
         budget: &ReadBudget,
     ) -> Result<SizedBatch, ReadError> {
+        // The semaphore is never closed.
+        let _turn = if self.fetcher.reads_folder() { budget.folder_turns.acquire().await.ok() } else { None };
         let batch = ColdBatch::new(footer, requests, &budget.allowance);
         // Not among the scans: fetches would wait for them.
         let (ranges, locating, mut batch) =

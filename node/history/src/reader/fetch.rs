@@ -55,6 +55,10 @@ impl Fetcher {
         }
     }
 
+    pub(super) fn reads_folder(&self) -> bool {
+        self.store.is_folder()
+    }
+
     pub(super) fn disk(&self) -> Option<&DiskCache> {
         self.disk.as_deref()
     }

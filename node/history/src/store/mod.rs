@@ -143,6 +143,10 @@ impl Store {
         Self { pin: Arc::new(IdentityPin::new(Duration::ZERO)), ..self }
     }
 
+    pub(crate) fn is_folder(&self) -> bool {
+        self.backend.folder().is_some()
+    }
+
     /// Creates the folder of an [attached](Self::attach) store if it is absent. Does nothing for other stores.
     ///
     /// # Errors
