@@ -69,7 +69,13 @@ impl DayMerger {
 
     pub(super) async fn add(mut self, pieces: Vec<(DayStart, ScannedPiece)>) -> Result<Self, QueryRefused> {
         let ctx = Arc::clone(&self.ctx);
-        let merged = ctx.job.run(move || {
+        // A piece can complete its day, and then all rows so far may be visited.
+        let mut bytes = self.all.partial.len() * size_of::<u32>();
+        for (day, piece) in &pieces {
+            bytes += piece.scanned.partial.counted_bytes() + piece.scanned.distinct.heap_bytes();
+            bytes += self.days.get(day).map_or(0, |(_, scanned)| scanned.partial.counted_bytes());
+        }
+        let merged = ctx.job.run_sized(bytes, move || {
             for (day, piece) in pieces {
                 self.merge(day, piece);
             }

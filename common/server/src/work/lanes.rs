@@ -65,11 +65,21 @@ impl FairPool {
         loop {
             let Some((lane, work)) = self.schedule().start_next() else { return };
             let pool = self.clone();
-            spawn_on_pool(Box::new(move || {
-                work();
-                pool.schedule().finish(lane);
-                pool.dispatch();
-            }));
+            spawn_on_pool(Box::new(move || pool.work_off(lane, work)));
+        }
+    }
+
+    /// Goes on while work waits, because waking another thread costs more than many a computation.
+    fn work_off(&self, lane: u64, work: Work) {
+        let mut next = Some((lane, work));
+        while let Some((lane, work)) = next {
+            work();
+            next = {
+                let mut schedule = self.schedule();
+                schedule.finish(lane);
+                schedule.start_next()
+            };
+            self.dispatch();
         }
     }
 

@@ -84,7 +84,12 @@ impl Reading<'_> {
         let ctx = Arc::clone(self.ctx);
         let pass = self.pass.clone();
         let days = days.to_vec();
-        let scan = self.ctx.job.run(move || (scan_by_day(&rows, &days, &ctx, &pass), rows.facts.clone()));
+        // A ranking may wait for the sums that other tables are adding to.
+        let bytes = if matches!(pass, ReadPass::UrlSums(_)) { usize::MAX } else { rows.heap_bytes() };
+        let scan = self
+            .ctx
+            .job
+            .run_sized(bytes, move || (scan_by_day(&rows, &days, &ctx, &pass), rows.facts.clone()));
         let (scans, facts) = scan.await.map_err(|_| Stopped)?;
         let mut scans: Vec<ScanResult> = scans.into_iter().map(count_rows).collect();
         if let Some(last) = scans.last_mut() {
