@@ -219,7 +219,7 @@ impl Unique {
             }
             return;
         };
-        let set = usize::from(registers.iter().map(|&rank| u16::from(rank > 0)).sum::<u16>());
+        let set = count_set(registers);
         // A distance takes one or two bytes, so a set register takes at most three.
         if set * 3 >= REGISTERS {
             put_varint(ENCODED_DENSE, out);
@@ -297,11 +297,7 @@ impl Unique {
             }
             return;
         }
-        if self.exact().len() + more.len() > EXACT_MAX && has_many(self.exact().iter().chain(&*more)) {
-            let mut registers = registers_of(self.exact());
-            for hash in more.drain(..) {
-                observe(&mut registers, hash);
-            }
+        if let Some(registers) = registers_of_many(self.exact(), more) {
             *self = Self::Registers(registers);
         } else {
             more.sort_unstable();
@@ -335,19 +331,20 @@ impl Unique {
     }
 }
 
-/// Returns whether there are more than [`EXACT_MAX`] distinct hashes. This is faster than sorting them.
-fn has_many<'a>(hashes: impl Iterator<Item = &'a u64>) -> bool {
-    const SLOTS: usize = 4 * EXACT_MAX;
-    let mut slots = vec![0; SLOTS];
-    // An empty slot is 0, so a hash of 0 is left out.
-    let distinct = hashes.filter(|&&hash| {
-        let mut at = hash as usize % SLOTS;
-        while slots[at] != 0 && slots[at] != hash {
-            at = (at + 1) % SLOTS;
-        }
-        hash != 0 && std::mem::replace(&mut slots[at], hash) == 0
-    });
-    distinct.take(EXACT_MAX + 1).count() > EXACT_MAX
+/// Returns the registers of two lists, if they prove that these have more than [`EXACT_MAX`] distinct hashes. This is faster than sorting them.
+fn registers_of_many(first: &[u64], second: &[u64]) -> Option<Box<[u8; REGISTERS]>> {
+    if first.len() + second.len() <= EXACT_MAX {
+        return None;
+    }
+    let mut registers = registers_of(first);
+    for &hash in second {
+        observe(&mut registers, hash);
+    }
+    (count_set(&registers) > EXACT_MAX).then_some(registers)
+}
+
+fn count_set(registers: &[u8; REGISTERS]) -> usize {
+    registers.iter().map(|&rank| u16::from(rank > 0)).sum::<u16>().into()
 }
 
 const ENCODED_DENSE: u64 = EXACT_MAX as u64 + 1;

@@ -113,6 +113,12 @@ fn add_visitors_to_row(row: u32, run: &[u64], sets: &mut [Unique], pending: &mut
 fn add_single_visitors(rows: &[u32], hashes: &[u64], sets: &mut [Unique], pending: &mut PendingHashes) {
     let gathered_rows = if rows.len() >= sets.len() * MANY_EVENTS_PER_ROW { sets.len() } else { 0 };
     let mut by_row = vec![Vec::new(); gathered_rows];
+    if sets[..gathered_rows].iter().all(|set| matches!(set, Unique::Empty)) {
+        // Lists that grow would be copied several times.
+        let mut counts = vec![0; gathered_rows];
+        add_amounts(rows, std::iter::repeat(1), &mut counts);
+        by_row = counts.into_iter().map(|count| Vec::with_capacity(count as usize)).collect();
+    }
     for (&row, &hash) in rows.iter().zip(hashes).filter(|&(&row, &hash)| row != NO_ROW && hash != 0) {
         match (&mut sets[row as usize], by_row.get_mut(row as usize)) {
             (set @ Unique::Registers(_), _) => set.insert(hash),

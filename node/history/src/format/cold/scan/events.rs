@@ -238,13 +238,7 @@ impl SiteScan<'_, '_> {
         for (&field, keys) in grouped.iter().zip(&runs.keys) {
             columns.push(gather(&self.section.keys(slice, field)?, keys));
         }
-        let mut rows = Vec::with_capacity(runs.counts.len());
-        let mut key = Vec::new();
-        for run in 0..runs.counts.len() {
-            key.clear();
-            key.extend(columns.iter().map(|texts| texts[run]));
-            rows.push(self.state.rows.row(span, &key));
-        }
+        let rows = self.state.rows.rows_by_columns(span, &columns);
         Ok(EventRows::Runs { rows, counts: runs.counts })
     }
 }

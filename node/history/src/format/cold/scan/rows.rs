@@ -6,6 +6,7 @@
 mod packing;
 
 use super::texts::KnownTexts;
+use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::plan::ColdPlan;
 use foldhash::fast::RandomState;
 use std::cmp::Reverse;
@@ -92,18 +93,47 @@ impl<'a> SiteRows<'a> {
 
     /// Returns a row for each of these texts of the request's first field, which ascend. Only an export groups by further fields: they are not set.
     pub(super) fn rows_by_first_field(&mut self, span: usize, texts: &[u32]) -> Vec<u32> {
+        if self.keys.len() == 1 {
+            return self.first_rows(span, texts);
+        }
         let mut key = vec![0; self.keys.len()];
-        let [keys] = &mut self.keys[..] else {
-            let rows = texts.iter().map(|&text| {
-                if let Some(first) = key.first_mut() {
-                    *first = text;
-                }
-                self.row(span, &key)
-            });
-            return rows.collect();
-        };
+        let rows = texts.iter().map(|&text| {
+            if let Some(first) = key.first_mut() {
+                *first = text;
+            }
+            self.row(span, &key)
+        });
+        rows.collect()
+    }
+
+    /// Returns a row for each key, given their texts by field. It works column by column, so that cache misses overlap.
+    pub(super) fn rows_by_columns(&mut self, span: usize, columns: &[Vec<u32>]) -> Vec<u32> {
+        let known = self.starts.len();
+        let mut rows = self.first_rows(span, &columns[0]);
+        let new = Bitmap::from_values(&rows, |row| row as usize >= known).positions();
+        let mut others = Vec::new();
+        for (keys, texts) in self.keys.iter_mut().zip(columns).skip(1) {
+            keys.resize(self.starts.len(), 0);
+            for &at in &new {
+                keys[rows[at as usize] as usize] = texts[at as usize];
+            }
+            others.extend((0..rows.len()).filter(|&at| keys[rows[at] as usize] != texts[at]));
+        }
+        let mut key = Vec::new();
+        for at in others {
+            key.clear();
+            key.extend(columns.iter().map(|texts| texts[at]));
+            rows[at] = self.row(span, &key);
+        }
+        rows
+    }
+
+    /// Returns the first row of each of these texts of the first field. New rows lack the further fields.
+    fn first_rows(&mut self, span: usize, texts: &[u32]) -> Vec<u32> {
+        let keys = &mut self.keys[0];
         let start = self.plan.request.spans[span].first;
-        self.newest.resize(self.newest.len().max(texts.last().map_or(0, |&last| last as usize + 1)), NO_ROW);
+        self.newest
+            .resize(self.newest.len().max(texts.iter().copied().fold(0, u32::max) as usize + 1), NO_ROW);
         let rows = texts.iter().map(|&text| {
             let row = &mut self.newest[text as usize];
             if self.starts.get(*row as usize) != Some(&start) {
