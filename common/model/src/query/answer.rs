@@ -4,16 +4,20 @@
 //! Does not own: which shards answered (the coordinator adds that to the facts).
 
 pub(super) mod bounds;
+mod running;
 pub mod size;
 
+pub use running::RunningAnswer;
+
+use crate::data::frames::measure::MeasureColumn;
 use crate::data::frames::measure::distribution::{RELATIVE_ERROR, VALUE_MAX};
 use crate::data::frames::measure::unique::STANDARD_ERROR;
-use crate::data::frames::measure::{MeasureColumn, distribution::Distribution, unique::Unique};
 use crate::data::schema::Aggregate;
 use crate::data::time::{EventTime, Granularity};
 use crate::query::partial::Partial;
 use crate::query::statistic::read;
 use crate::query::{Query, QueryMeasure};
+use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use tidemark_proto::v1;
@@ -51,23 +55,24 @@ pub fn answer_within<E>(
     }
     let columns = columns(query);
     reserve(size::answer_bytes(&partial, columns.len()))?;
+    let mut rows: Vec<u32> = (0..partial.len() as u32).collect();
     // An estimate that gives way to a bound keeps its error.
-    let facts = v1::Facts { truncated, limit: query.limit as u32, ..facts(&partial, query, now) };
+    let facts = v1::Facts { truncated, ..facts(&partial, &rows, query, now) };
     bounds::apply(&mut partial, query);
     let keys = partial.order_keys(query);
-    let mut rows: Vec<u32> = (0..partial.len() as u32).collect();
-    rows.sort_by(|&a, &b| {
-        let time_a = partial.time[a as usize];
-        let time_b = partial.time[b as usize];
-        let by_key = || keys[b as usize].cmp(&keys[a as usize]);
-        time_a.cmp(&time_b).then_with(by_key).then_with(|| partial.compare_groups(a, b))
-    });
+    rows.sort_by(|&a, &b| compare_rows(&partial, a, b, |row| keys[row as usize]));
     let mut answer_rows = Vec::with_capacity(rows.len());
     for chunk in rows.chunks(ROWS_PER_CHECK) {
         reserve(0)?;
         answer_rows.extend(chunk.iter().map(|&row| answer_row(&partial, query, row as usize, columns.len())));
     }
     Ok(v1::Answer { columns, rows: answer_rows, facts: Some(facts) })
+}
+
+/// Orders two rows by their time, then by their descending keys, then by their groups.
+fn compare_rows<K: Ord>(partial: &Partial, a: u32, b: u32, key: impl Fn(u32) -> K) -> Ordering {
+    let by_time = partial.time[a as usize].cmp(&partial.time[b as usize]);
+    by_time.then_with(|| key(b).cmp(&key(a))).then_with(|| partial.compare_groups(a, b))
 }
 
 /// Returns whether nodes may have more rows than they returned. Nodes return one row more than the limit, but never more than
@@ -111,7 +116,8 @@ fn answer_row(partial: &Partial, query: &Query, row: usize, width: usize) -> v1:
     v1::Row { values }
 }
 
-fn facts(partial: &Partial, query: &Query, now: EventTime) -> v1::Facts {
+/// Returns the facts of an answer with these rows.
+fn facts(partial: &Partial, rows: &[u32], query: &Query, now: EventTime) -> v1::Facts {
     let facts = &partial.facts;
     let gaps = facts.gaps_with_causes();
     let text = |time: Option<EventTime>| time.map(|time| query.calendar.format(time)).unwrap_or_default();
@@ -123,7 +129,8 @@ fn facts(partial: &Partial, query: &Query, now: EventTime) -> v1::Facts {
         from_tables: facts.from_tables.iter().cloned().collect(),
         late: facts.late,
         rejected: facts.rejected,
-        errors: errors(partial, query),
+        errors: errors(partial, rows, query),
+        limit: query.limit as u32,
         capped: facts.capped.iter().cloned().collect(),
         ignored: facts.missed_names.iter().filter(|name| !query.reads(name)).cloned().collect(),
         missing: gaps.iter().map(|(cause, text)| missing_history(cause, text)).collect(),
@@ -154,20 +161,22 @@ fn missing_history(cause: v1::Cause, text: &str) -> v1::Missing {
 }
 
 /// Error of each sketch that the query reads; 0 if no row is estimated.
-fn errors(partial: &Partial, query: &Query) -> HashMap<String, f64> {
+fn errors(partial: &Partial, rows: &[u32], query: &Query) -> HashMap<String, f64> {
     let mut errors = HashMap::new();
     for (at, column) in partial.measures.iter().enumerate() {
         let (error, estimated) = match column {
             MeasureColumn::Integers(_) => continue,
-            MeasureColumn::Uniques(sets) => (STANDARD_ERROR, sets.iter().any(Unique::is_estimated)),
+            MeasureColumn::Uniques(sets) => {
+                (STANDARD_ERROR, rows.iter().any(|&row| sets[row as usize].is_estimated()))
+            }
             // Larger values count as the largest one, so a number may be too small by any share.
             MeasureColumn::Distributions(distributions)
-                if distributions.iter().any(|values| values.max() == Some(VALUE_MAX)) =>
+                if rows.iter().any(|&row| distributions[row as usize].max() == Some(VALUE_MAX)) =>
             {
                 (1.0, true)
             }
             MeasureColumn::Distributions(distributions) => {
-                (RELATIVE_ERROR, distributions.iter().any(Distribution::is_estimated))
+                (RELATIVE_ERROR, rows.iter().any(|&row| distributions[row as usize].is_estimated()))
             }
         };
         let worst: &mut f64 = errors.entry(query.columns[at % query.columns.len()].name.clone()).or_default();

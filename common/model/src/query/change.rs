@@ -21,6 +21,9 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Most classes of rows. A token has 8 bytes for each.
 pub const MAX_CLASSES: u32 = 32;
 
+/// Rows of the old answer among which an equal row is searched without a hash.
+const LOOKAHEAD: usize = 16;
+
 /// Version of the token format. A token of any other version is ignored, and the subscription starts with a full answer.
 const TOKEN_VERSION: u8 = 1;
 
@@ -31,20 +34,51 @@ pub struct ChangeError;
 
 /// Returns the change from `old` to `new`, two answers to the same query.
 pub fn diff(old: &v1::Answer, new: &v1::Answer) -> v1::Change {
-    let mut before: HashMap<Key<'_>, &v1::Row> = old.rows.iter().map(|row| (Key::of(row), row)).collect();
-    let mut change = v1::Change { facts: new.facts.clone(), ..v1::Change::default() };
+    compare(old, new).0
+}
+
+/// Returns the change, and the rows of `old` that `new` does not have in this form.
+fn compare<'a>(old: &'a v1::Answer, new: &v1::Answer) -> (v1::Change, Vec<&'a v1::Row>) {
+    let mut outdated: Vec<&v1::Row> = Vec::new();
+    let mut placed = Vec::new();
+    // Most rows are equal and in the same order, so only the others are hashed.
+    let mut rest = old.rows.as_slice();
     for (at, row) in new.rows.iter().enumerate() {
-        let placed = || v1::PlacedRow { at: at as u32, row: Some(row.clone()) };
-        match before.remove(&Key::of(row)) {
-            None => change.added.push(placed()),
-            Some(was) if was != row => change.changed.push(placed()),
+        // Numbers come last, and are cheaper to compare than texts.
+        let is_equal = |other: &v1::Row| other.values.iter().rev().eq(row.values.iter().rev());
+        if let Some(skipped) = rest.iter().take(LOOKAHEAD).position(is_equal) {
+            outdated.extend(&rest[..skipped]);
+            rest = &rest[skipped + 1..];
+        } else {
+            placed.push((at as u32, row));
+            // After many changed rows, the next equal one would be out of sight.
+            if old.rows.len() - rest.len() + LOOKAHEAD / 2 <= at {
+                outdated.extend(rest.split_off_first());
+            }
+        }
+    }
+    outdated.extend(rest);
+    let mut before: HashMap<Key<'_>, usize> =
+        outdated.iter().enumerate().map(|(at, &row)| (Key::of(row), at)).collect();
+    let mut change = v1::Change { facts: new.facts.clone(), ..v1::Change::default() };
+    let mut replaced = Vec::new();
+    for (at, row) in placed {
+        match before.remove(&Key::of(row)).map(|was| outdated[was]) {
+            None => change.added.push(v1::PlacedRow { at, row: Some(row.clone()) }),
+            Some(was) if was != row => {
+                change.changed.push(v1::PlacedRow { at, row: Some(row.clone()) });
+                replaced.push(was);
+            }
             Some(_) => {}
         }
     }
-    // In the order of the old answer.
-    let removed = old.rows.iter().filter(|row| before.contains_key(&Key::of(row)));
-    change.gone.extend(removed.map(|row| v1::Row { values: Key::of(row).0.to_vec() }));
-    change
+    let mut gone: Vec<usize> = before.into_values().collect();
+    gone.sort_unstable();
+    for at in gone {
+        change.gone.push(v1::Row { values: Key::of(outdated[at]).0.to_vec() });
+        replaced.push(outdated[at]);
+    }
+    (change, replaced)
 }
 
 /// Applies a change to `answer`.
@@ -98,13 +132,7 @@ impl QueryFingerprint {
 
 /// Creates the resume token of an answer.
 pub fn token(query: QueryFingerprint, answer: &v1::Answer) -> String {
-    let class_count = (answer.rows.len() as u32).clamp(1, MAX_CLASSES).next_power_of_two();
-    let mut bytes = vec![TOKEN_VERSION, class_count as u8];
-    bytes.extend(query.0.to_le_bytes());
-    for digest in &digests(&answer.rows, class_count) {
-        bytes.extend(digest.to_le_bytes());
-    }
-    URL_SAFE_NO_PAD.encode(bytes)
+    RowDigests::new(answer).token(query)
 }
 
 /// Returns the change from the answer of `token` to `new`, or `None` if the token is invalid or belongs to another query.
@@ -114,12 +142,12 @@ pub fn resume(token: &str, query: QueryFingerprint, new: &v1::Answer) -> Option<
     let class_count = u32::from(head[1]);
     let is_of_query = head[0] == TOKEN_VERSION && head[2..] == query.0.to_le_bytes();
     if !is_of_query
-        || !(1..=MAX_CLASSES).contains(&class_count)
+        || !MAX_CLASSES.is_multiple_of(class_count)
         || digests_then.len() != 8 * class_count as usize
     {
         return None;
     }
-    let now = digests(&new.rows, class_count);
+    let now = RowDigests::new(new).by_class(class_count);
     let pairs = digests_then.chunks_exact(8).zip(&now).enumerate();
     let differing = pairs.filter(|(_, (then, now))| **then != now.to_le_bytes());
     let classes: Vec<u32> = differing.map(|(class, _)| class as u32).collect();
@@ -134,17 +162,64 @@ pub fn resume(token: &str, query: QueryFingerprint, new: &v1::Answer) -> Option<
 }
 
 /// Digest of the rows of each class, independent of their order.
-fn digests(rows: &[v1::Row], class_count: u32) -> Vec<u64> {
-    let mut digests = vec![0_u64; class_count as usize];
-    let mut bytes = Vec::new();
-    for row in rows {
-        bytes.clear();
-        // Encoding into a vector cannot fail.
-        let _ = row.encode(&mut bytes);
-        let digest = &mut digests[Key::of(row).class(class_count) as usize];
-        *digest = digest.wrapping_add(xxh3_64(&bytes));
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowDigests {
+    sums: [u64; MAX_CLASSES as usize],
+    rows: usize,
+}
+
+impl RowDigests {
+    /// Digests all rows of an answer.
+    pub fn new(answer: &v1::Answer) -> Self {
+        let mut digests = Self { sums: [0; MAX_CLASSES as usize], rows: answer.rows.len() };
+        digests.count(&answer.rows, u64::wrapping_add);
+        digests
     }
-    digests
+
+    /// Turns the digests of `old` into those of `new`, and returns their [`diff`]. Encodes only the rows that differ.
+    pub fn advance(&mut self, old: &v1::Answer, new: &v1::Answer) -> v1::Change {
+        let (change, replaced) = compare(old, new);
+        if 2 * replaced.len() > old.rows.len() {
+            *self = Self::new(new);
+            return change;
+        }
+        self.count(replaced, u64::wrapping_sub);
+        self.count(
+            change.added.iter().chain(&change.changed).flat_map(|placed| &placed.row),
+            u64::wrapping_add,
+        );
+        self.rows = new.rows.len();
+        change
+    }
+
+    /// Creates the resume token of the answer.
+    pub fn token(&self, query: QueryFingerprint) -> String {
+        let class_count = (self.rows as u32).clamp(1, MAX_CLASSES).next_power_of_two();
+        let mut bytes = vec![TOKEN_VERSION, class_count as u8];
+        bytes.extend(std::iter::once(query.0).chain(self.by_class(class_count)).flat_map(u64::to_le_bytes));
+        URL_SAFE_NO_PAD.encode(bytes)
+    }
+
+    fn count<'a>(&mut self, rows: impl IntoIterator<Item = &'a v1::Row>, combine: fn(u64, u64) -> u64) {
+        let mut bytes = Vec::with_capacity(256);
+        for row in rows {
+            bytes.clear();
+            // Encoding into a vector cannot fail.
+            let _ = row.encode(&mut bytes);
+            let sum = &mut self.sums[Key::of(row).class(MAX_CLASSES) as usize];
+            *sum = combine(*sum, xxh3_64(&bytes));
+        }
+    }
+
+    /// Returns the digests for a number of classes that divides [`MAX_CLASSES`].
+    fn by_class(&self, class_count: u32) -> Vec<u64> {
+        let mut digests = vec![0_u64; class_count as usize];
+        for (class, &sum) in self.sums.iter().enumerate() {
+            let digest = &mut digests[class % class_count as usize];
+            *digest = digest.wrapping_add(sum);
+        }
+        digests
+    }
 }
 
 /// Key of a row: its time and groups.
@@ -225,8 +300,13 @@ mod tests {
         fn all_changes_applied_to_the_first_answer_give_the_last_one(all in prop::collection::vec(rows(), 1..6)) {
             let answers: Vec<v1::Answer> = all.iter().map(|rows| answer(rows)).collect();
             let mut held = answers[0].clone();
+            let mut digests = RowDigests::new(&held);
             for pair in answers.windows(2) {
-                apply(&mut held, diff(&pair[0], &pair[1])).unwrap();
+                let change = digests.advance(&pair[0], &pair[1]);
+                let new_rows = pair[1].rows.iter().filter(|row| !pair[0].rows.contains(row)).count();
+                prop_assert_eq!(change.added.len() + change.changed.len(), new_rows);
+                prop_assert_eq!(&digests, &RowDigests::new(&pair[1]));
+                apply(&mut held, change).unwrap();
                 prop_assert_eq!(&held, &pair[1]);
             }
         }

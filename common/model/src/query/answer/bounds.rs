@@ -24,36 +24,48 @@ enum Bound {
     ProbablyAtMost,
 }
 
-/// Replaces each estimate that is beyond a bound by that bound. The partial cannot be merged afterwards.
+/// Replaces each estimated set by its number, or by the bound that this is beyond. The partial cannot be merged afterwards.
 pub(super) fn apply(partial: &mut Partial, query: &Query) {
     let width = query.columns.len();
+    // These stay sketches until the end, because an estimate is no bound for another one.
+    let mut within_bounds = Vec::new();
     for at in 0..partial.measures.len() {
         let MeasureColumn::Uniques(sets) = &partial.measures[at] else { continue };
-        let Some(visitors) = query.definition(&query.columns[at % width]) else { continue };
         let estimated: Vec<usize> = (0..sets.len()).filter(|&row| sets[row].is_estimated()).collect();
         if estimated.is_empty() {
             continue;
         }
+        let visitors = query.definition(&query.columns[at % width]);
         // The columns of the earlier range follow those of the range.
-        let bounds = bounds(visitors, query, at - at % width);
+        let bounds = visitors.map(|visitors| bounds(visitors, query, at - at % width)).unwrap_or_default();
         for row in estimated {
-            let number = bounded(partial, at, row, &bounds);
-            if let (Some(number), MeasureColumn::Uniques(sets)) = (number, &mut partial.measures[at]) {
-                sets[row] = Unique::Counted(number);
+            let estimate = partial.measures[at].number(row);
+            match bounded(partial, estimate, row, &bounds) {
+                Some(number) => replace(&mut partial.measures[at], row, number),
+                None => within_bounds.push((at, row, estimate)),
             }
         }
+    }
+    for (at, row, estimate) in within_bounds {
+        replace(&mut partial.measures[at], row, estimate);
+    }
+}
+
+fn replace(column: &mut MeasureColumn, row: usize, number: u64) {
+    if let MeasureColumn::Uniques(sets) = column {
+        sets[row] = Unique::Counted(number);
     }
 }
 
 /// Returns the number that replaces an estimate, if one does.
-fn bounded(partial: &Partial, column: usize, row: usize, bounds: &[(usize, Bound)]) -> Option<u64> {
+fn bounded(partial: &Partial, estimate: u64, row: usize, bounds: &[(usize, Bound)]) -> Option<u64> {
     let mut replaced = None;
     for &(other, bound) in bounds {
         let exact = match &partial.measures[other] {
             MeasureColumn::Uniques(sets) if sets[row].is_estimated() => continue,
             numbers => numbers.number(row),
         };
-        let estimate = replaced.unwrap_or_else(|| partial.measures[column].number(row));
+        let estimate = replaced.unwrap_or(estimate);
         let contradicts = match bound {
             Bound::AtLeast => estimate < exact,
             // Days from before a measure existed may lack its numbers, which explains a large difference.
