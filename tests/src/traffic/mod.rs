@@ -4,3 +4,4 @@ pub mod history_support;
 pub mod logs;
 pub mod many_urls;
 pub mod rows;
+pub mod watching;

@@ -1,5 +1,6 @@
 //! Members that start, join, leave and change, in one region or two.
 
+mod live_answers;
 mod one_process;
 mod real_processes;
 mod regions;

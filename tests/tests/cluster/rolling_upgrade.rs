@@ -11,6 +11,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
+use tidemark_client::QueryClient;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
@@ -21,6 +22,7 @@ use tidemark_tests::churn::probes::Probes;
 use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, free_port, program, run};
 use tidemark_tests::clusters::released::unpack_release;
 use tidemark_tests::http::{Http, until_ready};
+use tidemark_tests::traffic::watching::{Random, Subscriber, lines, questions};
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -301,6 +303,40 @@ async fn pages_are_counted_beside_nodes_of_0_4_0() {
     }
     for member in cluster.nodes.iter_mut().chain([&mut coordinator]) {
         member.kill().await;
+    }
+}
+
+/// Coordinators of both versions keep their subscriptions while the nodes change.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn live_answers_equal_single_ones_during_an_upgrade_from_0_4_0() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(old) = unpack_release("0.4.0", "live answers across versions", folder.path()) else { return };
+    let mut cluster = Cluster::start(&old, folder.path()).await;
+    let questions = questions();
+    let mut watchers = Vec::new();
+    for (id, program) in [("c-old", &old), ("c-new", &program())] {
+        let mut coordinator =
+            Member::coordinator(id, &address(), &cluster.addresses().join(",")).with(&SHARDS);
+        coordinator.run(program);
+        coordinator.start().await;
+        until_ready(std::slice::from_ref(&coordinator.address)).await;
+        let client = QueryClient::connect(&format!("http://{}", coordinator.address)).await.unwrap();
+        watchers.push((Subscriber::open(&coordinator.address, &questions, false).await, client, coordinator));
+    }
+    let mut random = Random(1);
+    for upgraded in 0..=3 {
+        if upgraded > 0 {
+            cluster.change(upgraded - 1, Stop::Terminate, &program(), "new").await;
+        }
+        for late in [true, false] {
+            let events = lines(&mut random, 20, late, SystemClock.now());
+            let (status, reply) = Http::new(&watchers[1].2.address).post("/v1/events", events).await;
+            assert_eq!(status, 200, "{reply}");
+            for (subscriber, client, coordinator) in &mut watchers {
+                let when = format!("{} with {upgraded} new nodes", coordinator.id);
+                subscriber.until_fresh(client, &questions, &when).await;
+            }
+        }
     }
 }
 
