@@ -74,7 +74,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Generates the servers separately, because they read `SendRows` with another type than clients write.
+/// Generates the servers separately, because they have other types than clients for `SendRows` and `Subscribe`.
 fn compile_servers(descriptors: FileDescriptorSet, out_dir: &Path) -> io::Result<()> {
     fs::create_dir_all(out_dir)?;
     tonic_prost_build::configure()
@@ -82,6 +82,7 @@ fn compile_servers(descriptors: FileDescriptorSet, out_dir: &Path) -> io::Result
         .codec_path(CODEC)
         .extern_path(".tidemark.v1", "crate::v1")
         .extern_path(".tidemark.v1.EventBatch", "crate::encoded::EncodedBatch")
+        .extern_path(".tidemark.v1.Update", "crate::encoded::EncodedUpdate")
         .out_dir(out_dir)
         .compile_fds(descriptors)
 }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_client::{ClientError, Subscription, SubscriptionEvent};
 use tidemark_model::query::change::diff;
+use tidemark_proto::encoded::EncodedUpdate;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_server::{Analytics, AnalyticsServer};
 use tokio::net::{TcpListener, TcpSocket};
@@ -47,7 +48,7 @@ impl Coordinator {
 
 #[tonic::async_trait]
 impl Analytics for Coordinator {
-    type SubscribeStream = BoxStream<'static, Result<v1::Update, Status>>;
+    type SubscribeStream = BoxStream<'static, Result<EncodedUpdate, Status>>;
     type WatchFlowStream = BoxStream<'static, Result<v1::Flow, Status>>;
 
     async fn subscribe(
@@ -57,7 +58,7 @@ impl Analytics for Coordinator {
         self.asked.lock().unwrap().push(request.into_inner());
         let script = self.scripts.lock().unwrap().pop_front();
         let Script { updates, stays_open } = script.ok_or_else(|| Status::unavailable("no more scripts"))?;
-        let updates = stream::iter(updates);
+        let updates = stream::iter(updates).map(|update| update.map(EncodedUpdate::from));
         Ok(Response::new(if stays_open { updates.chain(stream::pending()).boxed() } else { updates.boxed() }))
     }
 

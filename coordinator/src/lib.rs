@@ -184,10 +184,16 @@ impl Coordinator {
         let clock = Arc::clone(&parts.clock);
         let access = parts.access;
         let metrics = parts.metrics.clone();
-        let queries =
-            QueryService::new(config.query_settings(), Arc::clone(&regions), clock, metrics, access.clone());
+        let queries = QueryService::new(
+            config.query_settings(),
+            Arc::clone(&regions),
+            clock,
+            metrics,
+            access.clone(),
+            parts.producer.as_u128(),
+        );
         let queries = Arc::new(queries);
-        let screens = Arc::new(ScreenService::new(Arc::clone(&queries), parts.producer.as_u128()));
+        let screens = Arc::new(ScreenService::new(Arc::clone(&queries)));
         let reader_memory = queries.memory();
         if regions.has_others() {
             let regions = Arc::clone(&regions);

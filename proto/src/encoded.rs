@@ -1,9 +1,10 @@
-//! Messages that servers decode only in part.
+//! Messages of which servers keep a part encoded.
 //!
-//! Owns: the batch of rows whose events stay encoded.
+//! Owns: the batch of rows whose events stay encoded, and the update that is encoded once for all subscribers.
 //! Does not own: decoding these events (`tidemark_model::data::event_ref`).
 
 use crate::v1;
+use crate::v1::update::Kind;
 use bytes::Bytes;
 use prost::Message;
 
@@ -39,9 +40,53 @@ impl From<&v1::EventBatch> for EncodedBatch {
     }
 }
 
+/// [`Update`](v1::Update) as it is sent.
+#[derive(Clone, PartialEq, Message)]
+pub struct EncodedUpdate {
+    /// Same as in `Update`.
+    #[prost(uint32, tag = "1")]
+    pub subscription: u32,
+    /// Encoded [`Answer`](v1::Answer).
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub answer: Option<Bytes>,
+    /// Encoded [`Change`](v1::Change), in place of an answer.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub change: Option<Bytes>,
+    /// Same as in `Update`.
+    #[prost(string, tag = "4")]
+    pub resume: String,
+    /// Same as in `Update`.
+    #[prost(message, optional, tag = "5")]
+    pub failure: Option<v1::Failure>,
+    /// Same as in `Update`.
+    #[prost(bool, tag = "6")]
+    pub more: bool,
+}
+
+impl From<v1::Update> for EncodedUpdate {
+    fn from(v1::Update { subscription, kind, resume, failure, more }: v1::Update) -> Self {
+        let (answer, change) = match kind {
+            Some(Kind::Answer(answer)) => (Some(answer.encode_to_vec().into()), None),
+            Some(Kind::Change(change)) => (None, Some(change.encode_to_vec().into())),
+            None => (None, None),
+        };
+        Self { subscription, answer, change, resume, failure, more }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_encoded_update_has_the_bytes_of_the_update() {
+        let answer = v1::Answer { columns: vec!["views".into()], ..v1::Answer::default() };
+        for kind in [None, Some(Kind::Answer(answer)), Some(Kind::Change(v1::Change::default()))] {
+            let failure = Some(v1::Failure::default());
+            let update = v1::Update { subscription: 3, kind, resume: "a".into(), failure, more: true };
+            assert_eq!(update.encode_to_vec(), EncodedUpdate::from(update).encode_to_vec());
+        }
+    }
 
     #[test]
     fn a_batch_of_encoded_events_has_the_bytes_of_the_batch() {

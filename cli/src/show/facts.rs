@@ -15,6 +15,9 @@ pub(crate) fn line(facts: &v1::Facts) -> String {
     if !facts.instead_of.is_empty() {
         parts.push(format!("from region {} instead of {}", facts.region, facts.instead_of));
     }
+    if facts.delay_ms > 0 {
+        parts.push(format!("the cluster is busy: up to {} s late", facts.delay_ms.div_ceil(1000)));
+    }
     if facts.truncated {
         parts.push(format!(
             "only the first {} rows, there are more: see --top and --all",

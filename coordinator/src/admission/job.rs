@@ -48,6 +48,7 @@ impl ReadResources {
             memory,
             permits,
             snapshot: OnceLock::new(),
+            tick: OnceLock::new(),
         };
         Job { state: Arc::new(state), abandoned: None }
     }
@@ -67,6 +68,7 @@ struct JobState {
     memory: Arc<Reservation>,
     permits: Option<Permits>,
     snapshot: OnceLock<u64>,
+    tick: OnceLock<u64>,
 }
 
 impl Job {
@@ -94,6 +96,15 @@ impl Job {
 
     pub(crate) fn name_snapshot(&self, name: u64) {
         _ = self.state.snapshot.set(name);
+    }
+
+    /// Returns the name that it shares with the other live queries of its site and moment.
+    pub(crate) fn tick(&self) -> Option<u64> {
+        self.state.tick.get().copied()
+    }
+
+    pub(crate) fn join_tick(&self, name: u64) {
+        _ = self.state.tick.set(name);
     }
 
     /// Starts another job for the same reader, without permits.

@@ -42,6 +42,9 @@ impl Lease {
     }
 
     pub(crate) fn grow(&self, bytes: usize) -> Result<(), MemoryError> {
+        if bytes == 0 {
+            return Ok(());
+        }
         self.reservation.grow(bytes as u64).map_err(|over| match over {
             OverBudget::Busy => MemoryError::Busy,
             OverBudget::TooLarge { limit, .. } => MemoryError::TooLarge { limit_bytes: limit },
@@ -58,7 +61,9 @@ impl Lease {
     /// Shrinks to at most `bytes`.
     pub(crate) fn shrink_to(&self, bytes: usize) {
         let before = self.bytes.fetch_min(bytes, Ordering::Relaxed);
-        self.reservation.shrink(before.saturating_sub(bytes) as u64);
+        if before > bytes {
+            self.reservation.shrink((before - bytes) as u64);
+        }
     }
 
     /// Takes over another lease of the same job.

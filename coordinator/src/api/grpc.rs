@@ -26,6 +26,7 @@ use refused::RefusedEventsApi;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::schema::Schema;
+use tidemark_proto::encoded::EncodedUpdate;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_server::{Analytics, AnalyticsServer};
 use tidemark_proto::v1::plans_server::{Plans, PlansServer};
@@ -74,7 +75,7 @@ impl Analytics for AnalyticsService {
         Ok(Response::new(self.queries.sites(&Caller::of(request.extensions()), deadline).await))
     }
 
-    type SubscribeStream = BoxStream<'static, Result<v1::Update, Status>>;
+    type SubscribeStream = BoxStream<'static, Result<EncodedUpdate, Status>>;
 
     async fn subscribe(
         &self,
@@ -153,7 +154,7 @@ impl Screens for AnalyticsService {
 }
 
 /// Converts a feed to a stream that ends with the first error. Each item has the updates of one moment.
-fn updates(feed: Feed) -> BoxStream<'static, Vec<Result<Held<v1::Update>, Status>>> {
+fn updates(feed: Feed) -> BoxStream<'static, Vec<Result<Held<EncodedUpdate>, Status>>> {
     let updates = stream::unfold(Some(feed), |feed| async move {
         let mut feed = feed?;
         Some(match feed.next_messages().await {

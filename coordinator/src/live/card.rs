@@ -4,6 +4,7 @@
 //! Does not own: the times of its updates, and publishing them (`live::upstream`).
 
 use super::fallback;
+use super::pace::Delay;
 use super::version::AnswerVersion;
 use crate::admission::Held;
 use crate::metrics::CoordinatorMetrics;
@@ -104,10 +105,11 @@ impl Card {
         &mut self,
         asker: &Asker,
         sources: &SourceStates,
+        delay: &Delay,
         metrics: &CoordinatorMetrics,
     ) -> Option<CardState> {
         // A panic must not leave subscribers with an answer that looks current.
-        let updated = AssertUnwindSafe(self.try_update(asker, sources)).catch_unwind().await;
+        let updated = AssertUnwindSafe(self.try_update(asker, sources, delay)).catch_unwind().await;
         let error = match updated.unwrap_or(Err(AnswerError::Failed)) {
             Ok(has_changed) => {
                 metrics.subscription_answers.with([if has_changed { "changed" } else { "unchanged" }]).inc();
@@ -139,7 +141,12 @@ impl Card {
     }
 
     /// Returns `true` if there is a new version.
-    async fn try_update(&mut self, asker: &Asker, states: &SourceStates) -> Result<bool, AnswerError> {
+    async fn try_update(
+        &mut self,
+        asker: &Asker,
+        states: &SourceStates,
+        delay: &Delay,
+    ) -> Result<bool, AnswerError> {
         let started = Instant::now();
         if let Some(position) = self.fallback_for
             && !states[&position].as_ref().is_ok_and(|version| fallback::is_needed(&version.answer))
@@ -153,11 +160,26 @@ impl Card {
         for reference in &self.query.checked.references {
             sources.push(&states[&reference.source].as_ref().map_err(|error| source_failed(error))?.answer);
         }
-        let Some(answer) = self.query.refresh(asker, &sources).await? else { return Ok(false) };
+        let Some(mut answer) = self.query.refresh(asker, &sources).await? else {
+            return self.renew_delay(asker, delay.current_ms()).await;
+        };
+        answer.value.facts.get_or_insert_default().delay_ms = delay.current_ms();
         let needs_polling = self.query.needs_polling(&answer.value);
         let has_changed = self.advance(answer, self.fingerprint, started).await?;
         self.health = if needs_polling { Health::Unsettled } else { Health::Settled };
         Ok(has_changed)
+    }
+
+    /// Makes a version with the same numbers, if the newest one tells another delay.
+    async fn renew_delay(&mut self, asker: &Asker, delay_ms: u32) -> Result<bool, AnswerError> {
+        let Some(newest) = &self.newest else { return Ok(false) };
+        if newest.answer.facts.as_ref().is_none_or(|facts| facts.delay_ms == delay_ms) {
+            return Ok(false);
+        }
+        let lease = asker.job().lease(newest.answer_bytes)?;
+        let mut answer = newest.answer_now();
+        answer.facts.get_or_insert_default().delay_ms = delay_ms;
+        self.advance(asker.job().hold(answer, lease), self.fingerprint, Instant::now()).await
     }
 
     async fn advance(
@@ -167,8 +189,8 @@ impl Card {
         started: Instant,
     ) -> Result<bool, AnswerError> {
         let previous = self.newest.clone();
-        let bytes =
-            answer.lease.bytes() + previous.as_ref().map_or(0, |previous| previous.answer_size.heap_bytes);
+        // Comparing is several times faster than the first digest of all rows.
+        let bytes = answer.lease.bytes() / if previous.is_some() { 4 } else { 1 };
         let job = answer.job.clone();
         let comparing = job
             .compute(bytes, move |_| AnswerVersion::after(previous.as_deref(), answer, fingerprint, started));

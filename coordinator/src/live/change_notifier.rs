@@ -10,6 +10,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tidemark_model::cluster::site_mask::SiteMask;
@@ -46,7 +47,8 @@ impl ChangeNotifier {
     /// Registers a listener for changes of these sites.
     pub(super) fn listen(&self, sites: &SiteSelection) -> Arc<ChangeListener> {
         let spellings = sites.only().map(site_spellings);
-        let listener = Arc::new(ChangeListener { spellings, notify: Notify::new() });
+        let listener =
+            Arc::new(ChangeListener { spellings, changes: AtomicU64::new(0), notify: Notify::new() });
         let mut listeners = self.listeners.0.lock().unwrap_or_else(PoisonError::into_inner);
         listeners.retain(|listener| listener.strong_count() > 0);
         listeners.push(Arc::downgrade(&listener));
@@ -57,13 +59,22 @@ impl ChangeNotifier {
 pub(super) struct ChangeListener {
     /// `None` listens to all sites.
     spellings: Option<Vec<String>>,
+    changes: AtomicU64,
     notify: Notify,
 }
 
 impl ChangeListener {
-    /// Waits for a change since the last call.
-    pub(super) async fn changed(&self) {
-        self.notify.notified().await;
+    /// Returns the number of notifications so far.
+    pub(super) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::SeqCst)
+    }
+
+    /// Waits until there are more than `seen`.
+    pub(super) async fn changed(&self, seen: u64) {
+        let notified = self.notify.notified();
+        if self.changes() == seen {
+            notified.await;
+        }
     }
 }
 
@@ -75,7 +86,8 @@ impl ChangeListeners {
         let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for listener in listeners.iter().filter_map(Weak::upgrade) {
             if listener.spellings.as_ref().is_none_or(|own| own.iter().any(|site| sites.may_hold(site))) {
-                listener.notify.notify_one();
+                listener.changes.fetch_add(1, Ordering::SeqCst);
+                listener.notify.notify_waiters();
             }
         }
     }

@@ -12,9 +12,11 @@ use crate::admission::{Held, Job, Lease, MemoryError};
 use crate::output::answer_json::{answer_event, change_event};
 use crate::query::AnswerError;
 use bytes::Bytes;
+use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::query::change::{diff, resume};
+use tidemark_proto::encoded::EncodedUpdate;
 use tidemark_proto::v1;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -48,9 +50,9 @@ impl FeedUpdate {
     /// Returns the size of the rows that the update has to read.
     fn input_bytes(&self) -> usize {
         match &self.base {
-            Base::Resumed(..) => self.version.answer_size.heap_bytes,
+            Base::Resumed(..) => self.version.answer_bytes,
             Base::Previous => self.version.change_size.heap_bytes,
-            Base::Older(older) => self.version.answer_size.heap_bytes.max(older.answer_size.heap_bytes),
+            Base::Older(older) => self.version.answer_bytes.max(older.answer_bytes),
             Base::Same => 0,
         }
     }
@@ -78,7 +80,7 @@ impl FeedUpdate {
         }
         let lease = job.empty_lease();
         let Some(change) = self.change(&lease)? else {
-            lease.grow_to(JSON_FACTOR * version.answer_size.encoded_bytes)?;
+            lease.grow_to(JSON_FACTOR * version.answer.encoded_len())?;
             return lease.fit(answer_event(&version.answer, version.facts_now(), &version.resume_token));
         };
         // The memory of the subscription covers its heartbeats.
@@ -89,29 +91,29 @@ impl FeedUpdate {
         lease.fit(change_event(&change, &version.resume_token))
     }
 
-    fn to_wire(&self, subscription: u32, job: &Job, buffer: &Lease) -> Result<Held<v1::Update>, MemoryError> {
-        use v1::update::Kind;
+    fn to_wire(
+        &self,
+        subscription: u32,
+        job: &Job,
+        buffer: &Lease,
+    ) -> Result<Held<EncodedUpdate>, MemoryError> {
         let version = &self.version;
         let lease = job.empty_lease();
-        let change = self.change(&lease)?;
-        if !matches!(self.base, Base::Same) {
-            let size = change.as_ref().map_or(version.answer_size, MessageSize::for_change);
-            lease.grow_to(size.heap_bytes + size.encoded_bytes)?;
-            buffer.grow_to(size.encoded_bytes)?;
+        let mut update =
+            EncodedUpdate { subscription, resume: version.resume_token.clone(), ..EncodedUpdate::default() };
+        if matches!(self.base, Base::Previous) {
+            update.change = Some(version.change_message(job)?);
+        } else if let Some(change) = self.change(&lease)? {
+            update.change = Some(change.encode_to_vec().into());
+        } else {
+            lease.grow_to(version.answer_bytes + version.answer.encoded_len())?;
+            update.answer = Some(version.answer_now().encode_to_vec().into());
         }
-        let kind = match change {
-            Some(change) => Kind::Change(change),
-            None => Kind::Answer(v1::Answer { facts: version.facts_now(), ..version.answer.clone() }),
-        };
-        Ok(job.hold(
-            v1::Update {
-                subscription,
-                kind: Some(kind),
-                resume: version.resume_token.clone(),
-                ..v1::Update::default()
-            },
-            lease,
-        ))
+        if !matches!(self.base, Base::Same) {
+            lease.grow_to(2 * update.encoded_len())?;
+            buffer.grow_to(update.encoded_len())?;
+        }
+        Ok(job.hold(update, lease))
     }
 }
 
@@ -180,7 +182,7 @@ impl Slot {
     async fn message(
         &self,
         update: Result<FeedUpdate, AnswerError>,
-    ) -> Result<Held<v1::Update>, AnswerError> {
+    ) -> Result<Held<EncodedUpdate>, AnswerError> {
         let update = update?;
         let subscription = self.position as u32;
         let copying = retry_while_busy(move || {
@@ -192,15 +194,15 @@ impl Slot {
     }
 
     /// Returns the message for an error in a screen. The memory of the subscription covers it.
-    fn fail(&mut self, error: AnswerError) -> Held<v1::Update> {
+    fn fail(&mut self, error: AnswerError) -> Held<EncodedUpdate> {
         if let Some(Ok(_)) = self.current {
             // The update has got no memory, so the subscriber lacks this version.
             self.current = Some(Err(Arc::new(error.clone())));
         }
-        let update = v1::Update {
+        let update = EncodedUpdate {
             subscription: self.position as u32,
             failure: Some(error.into()),
-            ..v1::Update::default()
+            ..EncodedUpdate::default()
         };
         self.seat.job.hold(update, self.seat.job.empty_lease())
     }
@@ -260,7 +262,7 @@ impl Feed {
     }
 
     /// Waits for the next updates for gRPC. They belong to one moment, and have to be sent without others between them.
-    pub(crate) async fn next_messages(&mut self) -> Result<Vec<Held<v1::Update>>, SubscriptionError> {
+    pub(crate) async fn next_messages(&mut self) -> Result<Vec<Held<EncodedUpdate>>, SubscriptionError> {
         let is_in_screen = self.upstream.as_ref().is_none_or(|upstream| upstream.is_in_screen);
         let due = self.next().await?;
         let count = due.len();

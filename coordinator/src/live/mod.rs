@@ -5,9 +5,9 @@
 //! (`live::change_notifier`), the wire formats (`grpc`, `http::watch`).
 //!
 //! ```text
-//! nodes -- changes --> change notifier --> upstream (one per group) ----> feed (one per subscriber) ----> gRPC, SSE
-//!       <------- partials, if changed ---'  newest answer, and its         difference to the answer
-//!                                           change from the last one       that the subscriber has
+//! nodes -- changes --> notifier --> ticker (one per site) --> upstream (one per group) --> feed (one per subscriber) --> gRPC, SSE
+//!       <------ one call per tick, for increments -----------' newest answer, and its       difference to the answer
+//!                                                              change from the last one     that the subscriber has
 //! ```
 //!
 //! Nothing is queued. An upstream keeps only its newest answer, and a feed takes it when the subscriber is ready for more.
@@ -19,6 +19,8 @@ pub(crate) mod event_feed;
 mod fallback;
 mod feed;
 mod group;
+mod pace;
+mod ticker;
 mod upstream;
 mod version;
 
@@ -37,8 +39,9 @@ use feed::Slot;
 use group::{Group, Source, belong_together};
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use ticker::{Tickers, lock};
 use tidemark_model::query::QueryError;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -56,7 +59,7 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 const MIN_LINK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum number of upstreams of a site that query the nodes at the same time; others wait. Long ranges and single queries have limits of their own.
+/// Maximum number of turns of a site at the same time, each for up to 64 queries; others wait. Long ranges and single queries have limits of their own.
 const MAX_CONCURRENT_ANSWERS: usize = 8;
 /// The same for the shared links of a site.
 const MAX_CONCURRENT_LINK_ANSWERS: usize = 2;
@@ -78,8 +81,7 @@ struct Seat {
 pub(crate) struct Subscriptions {
     context: Arc<UpstreamContext>,
     upstreams: Arc<UpstreamRegistry>,
-    /// Runs while at least one upstream exists.
-    notifier: Mutex<Weak<ChangeNotifier>>,
+    tickers: Mutex<Tickers>,
     permits: Budget,
     max: NonZeroUsize,
     shutdown: CancellationToken,
@@ -105,7 +107,7 @@ impl Subscriptions {
                 metrics,
             }),
             upstreams: Arc::default(),
-            notifier: Mutex::default(),
+            tickers: Mutex::default(),
             permits: Budget::new(max.get() as u64),
             max,
             shutdown,
@@ -124,10 +126,11 @@ impl Subscriptions {
         let bytes = STREAM_BYTES + request_bytes(&checked.wire, &checked.wire.filters);
         let seat = self.seat(&checked.reader, bytes, connection);
         let seat = seat.inspect_err(|_| self.context.metrics.subscriptions_refused.inc())?;
-        let notifier = self.notifier();
+        let notifier = lock(&self.tickers).notifier(&self.context.peers);
         Ok(SiteChanges {
             listener: notifier.listen(&checked.search.site),
             shutdown: self.shutdown.clone(),
+            seen: 0,
             _notifier: notifier,
             seat,
         })
@@ -307,26 +310,18 @@ impl Subscriptions {
         let bytes = group.queries.iter().map(|query| request_bytes(&query.wire, &query.wire.filters)).sum();
         let memory = self.context.queries.job(&reader).lease(bytes)?;
         let registration = UpstreamRegistration { key, registry: Arc::clone(&self.upstreams) };
+        let ticker = lock(&self.tickers).for_group(&group, caller, &self.context.peers);
         let upstream =
-            Upstream::start(group, caller, Arc::clone(&self.context), self.notifier(), registration, memory);
+            Upstream::start(group, caller, Arc::clone(&self.context), &ticker, registration, memory);
         entry.insert(Arc::downgrade(&upstream));
         Ok(upstream)
-    }
-
-    /// Returns the notifier, and starts it if necessary.
-    fn notifier(&self) -> Arc<ChangeNotifier> {
-        let mut notifier = self.notifier.lock().unwrap_or_else(PoisonError::into_inner);
-        notifier.upgrade().unwrap_or_else(|| {
-            let started = ChangeNotifier::start(Arc::clone(&self.context.peers));
-            *notifier = Arc::downgrade(&started);
-            started
-        })
     }
 }
 
 /// Notifications of changes of a site. Counts as a subscription until it is dropped.
 pub(crate) struct SiteChanges {
     listener: Arc<ChangeListener>,
+    seen: u64,
     shutdown: CancellationToken,
     _notifier: Arc<ChangeNotifier>,
     seat: Seat,
@@ -337,8 +332,9 @@ impl SiteChanges {
     ///
     /// # Errors
     /// If the coordinator is stopping.
-    pub(crate) async fn changed(&self) -> Result<(), SubscriptionError> {
-        let changed = self.shutdown.run_until_cancelled(self.listener.changed()).await;
+    pub(crate) async fn changed(&mut self) -> Result<(), SubscriptionError> {
+        let changed = self.shutdown.run_until_cancelled(self.listener.changed(self.seen)).await;
+        self.seen = self.listener.changes();
         changed.ok_or(SubscriptionError::Stopping)
     }
 }

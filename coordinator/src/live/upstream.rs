@@ -5,13 +5,13 @@
 //!
 //! The queries are repeated when a node reports a change, when an answer that they refer to changes, when time alone changes theirs (a step
 //! begins, or visitors of five minutes ago no longer count as active), and regularly while data is missing or another region answers. The
-//! pause between two rounds is four fifths of the interval that the subscriber asked for. So a change that just missed a round shows within
-//! the interval.
+//! first round starts at once, and the others with a tick of the site (`live::ticker`).
 
 use super::card::{Card, CardState, Health, SourceStates};
-use super::change_notifier::{ChangeListener, ChangeNotifier};
 use super::group::{Group, GroupKey, Source};
-use crate::admission::{FairQueue, Lease, Reader};
+use super::pace::{Delay, Pace};
+use super::ticker::{Tick, Ticker};
+use crate::admission::{FairQueue, Lease, Reader, Turn};
 use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
 use crate::query::{BUSY_RETRY, QueryService, link_scope};
@@ -29,10 +29,10 @@ use tidemark_model::data::time::BUCKET_SECONDS;
 use tidemark_model::query::MINUTE_STEPS;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{OnceCell, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::sync::DropGuard;
 
 /// Time for which an answer waits for the others of its round.
 const WAIT_FOR_OTHERS: Duration = Duration::from_millis(500);
@@ -76,7 +76,7 @@ pub(super) struct Upstream {
     _sources: BTreeMap<usize, Source>,
     /// Memory of the queries and the task.
     _memory: Lease,
-    _task: AbortOnDropHandle<()>,
+    _task: DropGuard,
 }
 
 impl Upstream {
@@ -89,7 +89,7 @@ impl Upstream {
         Group { queries, sources, fallback_for, interval, is_in_screen }: Group,
         caller: &Caller,
         context: Arc<UpstreamContext>,
-        notifier: Arc<ChangeNotifier>,
+        ticker: &Arc<Ticker>,
         registration: UpstreamRegistration,
         memory: Lease,
     ) -> Arc<Self> {
@@ -104,7 +104,6 @@ impl Upstream {
         let task = UpstreamTask {
             reader: Reader::new(queries[0].site.name(), caller),
             scope: link_scope::filter(caller),
-            listener: notifier.listen(&queries[0].site),
             period_seconds: queries.iter().map(|query| period_seconds(&query.wire)).fold(u64::MAX, u64::min),
             idle: queries
                 .into_iter()
@@ -115,13 +114,15 @@ impl Upstream {
             returns,
             returned,
             changes: 1,
+            notifications: 0,
+            pace: Pace::new(interval),
             next_step: Instant::now(),
             sources: followed.collect(),
             interval,
             is_in_screen,
             context,
             publisher,
-            notifier,
+            ticker: Arc::clone(ticker),
         };
         Arc::new(Self {
             state,
@@ -129,7 +130,7 @@ impl Upstream {
             _registration: registration,
             _sources: sources,
             _memory: memory,
-            _task: AbortOnDropHandle::new(tokio::spawn(task.run())),
+            _task: ticker.spawn(task.run().boxed()),
         })
     }
 }
@@ -161,6 +162,9 @@ struct UpstreamTask {
     returned: mpsc::UnboundedReceiver<Vec<Card>>,
     /// Number of reasons to repeat all queries. The start is the first.
     changes: u64,
+    /// Changes of the site that the last round covers.
+    notifications: u64,
+    pace: Pace,
     /// Time at which an answer changes even without new events.
     next_step: Instant,
     sources: Vec<FollowedSource>,
@@ -168,9 +172,8 @@ struct UpstreamTask {
     interval: Duration,
     is_in_screen: bool,
     context: Arc<UpstreamContext>,
-    listener: Arc<ChangeListener>,
     publisher: watch::Sender<GroupState>,
-    notifier: Arc<ChangeNotifier>,
+    ticker: Arc<Ticker>,
 }
 
 struct FollowedSource {
@@ -186,22 +189,33 @@ impl UpstreamTask {
     async fn run(mut self) {
         if self.is_in_screen && self.idle.iter().any(|card| card.query.is_slow()) {
             // Each stream of a new notifier begins with a notification, which would repeat an expensive first round.
-            sleep_until(self.notifier.started_at + OPENING_STREAMS).await;
+            sleep_until(self.ticker.notifier.started_at + OPENING_STREAMS).await;
         }
+        let mut tick: Option<Arc<Tick>> = None;
         while let Some(sources) = self.source_states().await {
             let started = Instant::now();
-            let cards = self.take_due();
-            let pause = if cards.is_empty() { Duration::ZERO } else { self.interval * 4 / 5 };
-            self.run_round(cards, sources).await;
+            let cards = self.take_due(tick.as_deref());
+            self.run_round(cards, sources, tick.as_deref()).await;
+            if tick.take().is_some() {
+                let is_settled = self.idle.iter().all(|card| card.health != Health::Unsettled);
+                self.pace.note_round(started.elapsed(), is_settled);
+            }
             match self.idle.first().filter(|_| !self.is_in_screen).map(|card| card.health) {
                 Some(Health::Failed { .. }) => return,
                 Some(Health::Refused { .. }) => sleep(BUSY_RETRY).await,
-                _ => {
-                    self.wait_for_work().await;
-                    sleep_until(started + pause).await;
-                }
+                _ => tick = Some(self.next_tick().await),
             }
         }
+    }
+
+    async fn next_tick(&mut self) -> Arc<Tick> {
+        // The snapshot of an earlier tick may be older than the answers.
+        let passed = self.ticker.passed();
+        if let Some(rest) = self.pace.rest() {
+            sleep(rest).await;
+        }
+        self.wait_for_work().await;
+        self.ticker.next(passed, &self.context.queries).await
     }
 
     /// Waits until each source has a state. Returns `None` if one has ended.
@@ -216,13 +230,13 @@ impl UpstreamTask {
         Some(states)
     }
 
-    fn take_due(&mut self) -> Vec<Card> {
+    fn take_due(&mut self, tick: Option<&Tick>) -> Vec<Card> {
         while self.late_rounds.try_join_next().is_some() {}
         while let Ok(cards) = self.returned.try_recv() {
             self.idle.extend(cards);
         }
-        // This round also covers the changes during the pause.
-        self.changes += u64::from(self.listener.changed().now_or_never().is_some());
+        let notifications = tick.map_or(self.ticker.listener.changes(), |tick| tick.changes);
+        self.changes += u64::from(std::mem::replace(&mut self.notifications, notifications) != notifications);
         if self.next_step <= Instant::now() {
             self.changes += 1;
         }
@@ -233,14 +247,12 @@ impl UpstreamTask {
     }
 
     /// Repeats queries in one evaluation. Slow ones go on in the background, and miss the rounds until they are done.
-    async fn run_round(&mut self, cards: Vec<Card>, sources: SourceStates) {
+    async fn run_round(&mut self, cards: Vec<Card>, sources: SourceStates, tick: Option<&Tick>) {
         if cards.is_empty() {
             return;
         }
-        let is_slow = cards.iter().any(|card| card.query.is_slow());
-        let queue = if is_slow { &self.context.long_ranges } else { &self.context.short_ranges };
-        let turn = queue.turn(&self.reader).await;
-        let mut round = self.start_round(cards, sources);
+        let turn = self.turn(&cards, tick).await;
+        let mut round = self.start_round(cards, sources, tick);
         // Cards that are not in this round must not wait for its first answer.
         if self.idle.is_empty() && self.late_rounds.is_empty() {
             self.idle = round.publish_next().await;
@@ -258,22 +270,39 @@ impl UpstreamTask {
         });
     }
 
-    fn start_round(&self, cards: Vec<Card>, sources: SourceStates) -> Round {
+    async fn turn(&self, cards: &[Card], tick: Option<&Tick>) -> Arc<OnceCell<Turn>> {
+        let is_slow = cards.iter().any(|card| card.query.is_slow());
+        let queue = if is_slow { &self.context.long_ranges } else { &self.context.short_ranges };
+        match tick.filter(|_| !is_slow && (self.is_in_screen || cards[0].query.is_kept())) {
+            Some(tick) => tick.turn(cards.len(), queue, &self.reader).await,
+            None => Arc::new(OnceCell::from(queue.turn(&self.reader).await)),
+        }
+    }
+
+    fn start_round(&self, cards: Vec<Card>, sources: SourceStates, tick: Option<&Tick>) -> Round {
         let queries = &self.context.queries;
         let has_answers = self.publisher.borrow().iter().flatten().any(Result::is_ok);
         let job =
             if has_answers { queries.job(&self.reader) } else { queries.job(&self.reader.subscribing()) };
-        if cards.len() > 1 {
+        if let Some(tick) = tick {
+            job.join_tick(tick.name);
+            if self.is_in_screen {
+                job.name_snapshot(tick.name);
+            }
+        } else if cards.len() > 1 {
             self.context.screens.share_snapshot(&job);
         }
+        let listener = Arc::clone(&self.ticker.listener);
+        let delay = Delay { ms: self.pace.delay_ms(), listener, changes: self.notifications };
         let asker = Asker::new(&self.context.screens, job, self.scope.clone(), None);
         let running = cards.into_iter().map(|mut card| {
             card.changes = self.changes;
             let asker = asker.clone();
             let sources = sources.clone();
+            let delay = delay.clone();
             let context = Arc::clone(&self.context);
             let updating = async move {
-                let state = card.update(&asker, &sources, &context.metrics).await;
+                let state = card.update(&asker, &sources, &delay, &context.metrics).await;
                 Updated { card, state }
             };
             updating.boxed()
@@ -287,10 +316,7 @@ impl UpstreamTask {
             let wake_at = retries.fold(self.next_step, Instant::min);
             tokio::select! {
                 biased;
-                () = self.listener.changed() => {
-                    self.changes += 1;
-                    return;
-                }
+                () = self.ticker.listener.changed(self.notifications) => return,
                 () = any_changed(&mut self.sources) => return,
                 () = sleep_until(wake_at) => return,
                 Some(cards) = self.returned.recv() => {
@@ -307,7 +333,8 @@ impl UpstreamTask {
     fn until_next_step(&self) -> Duration {
         let period_ms = self.period_seconds * 1000;
         let now_ms = self.context.queries.now().as_unix_ms().rem_euclid(period_ms as i64) as u64;
-        Duration::from_millis(period_ms - now_ms)
+        // At the very start of a period, a range until now and the window of `active` have not moved yet.
+        Duration::from_millis(period_ms - now_ms + 1)
     }
 }
 
@@ -342,6 +369,8 @@ impl Round {
             done.push(updated);
         }
         if done.iter().any(|updated| updated.state.is_some()) {
+            // The other rounds of the tick finish meanwhile, so a subscriber gets all updates with one write.
+            tokio::task::yield_now().await;
             self.publisher.send_modify(|group| {
                 for updated in done.iter_mut().filter(|updated| updated.state.is_some()) {
                     group[updated.card.at] = updated.state.take();

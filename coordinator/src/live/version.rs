@@ -8,14 +8,14 @@ use crate::output::answer_json::change_event;
 use bytes::Bytes;
 use prost::Message as _;
 use std::sync::OnceLock;
-use tidemark_model::query::change::{QueryFingerprint, diff, token};
+use tidemark_model::query::change::{QueryFingerprint, RowDigests};
 use tidemark_proto::v1;
 use tokio::time::Instant;
 
 /// Size of JSON and its buffers, in multiples of the same message in Protobuf.
 pub(super) const JSON_FACTOR: usize = 3;
 
-/// Size of an answer or a change.
+/// Size of a change.
 #[derive(Clone, Copy, Default)]
 pub(super) struct MessageSize {
     pub(super) heap_bytes: usize,
@@ -23,10 +23,6 @@ pub(super) struct MessageSize {
 }
 
 impl MessageSize {
-    fn for_answer(answer: &v1::Answer) -> Self {
-        Self { heap_bytes: rows_bytes(&answer.rows), encoded_bytes: answer.encoded_len() }
-    }
-
     pub(super) fn for_change(change: &v1::Change) -> Self {
         let placed = change.added.iter().chain(&change.changed).filter_map(|placed| placed.row.as_ref());
         Self { heap_bytes: rows_bytes(placed.chain(&change.gone)), encoded_bytes: change.encoded_len() }
@@ -40,7 +36,9 @@ pub(super) struct AnswerVersion {
     /// A change leads only from a version with the same one.
     pub(super) fingerprint: QueryFingerprint,
     pub(super) answer: v1::Answer,
-    pub(super) answer_size: MessageSize,
+    /// Memory of its rows.
+    pub(super) answer_bytes: usize,
+    digests: RowDigests,
     answered_at: Instant,
     /// Change from the previous version. Empty for the first one.
     pub(super) change: v1::Change,
@@ -49,6 +47,8 @@ pub(super) struct AnswerVersion {
     pub(super) resume_token: String,
     /// `change` as a server-sent event. Encoded once for all subscribers.
     pub(super) change_event: OnceLock<Bytes>,
+    /// The same for gRPC.
+    change_message: OnceLock<Bytes>,
     _memory: Lease,
 }
 
@@ -60,30 +60,37 @@ impl AnswerVersion {
         fingerprint: QueryFingerprint,
         answered_at: Instant,
     ) -> Result<Option<Self>, MemoryError> {
-        let answer_size = MessageSize::for_answer(&answer);
+        let answer_bytes = rows_bytes(&answer.rows);
         let mut change = v1::Change::default();
-        if let Some(previous) = previous.filter(|previous| previous.fingerprint == fingerprint) {
+        let digests = if let Some(previous) = previous.filter(|previous| previous.fingerprint == fingerprint)
+        {
             // Every row may have changed.
-            lease.grow_to(2 * answer_size.heap_bytes)?;
-            change = diff(&previous.answer, &answer);
+            lease.grow_to(2 * answer_bytes)?;
+            let mut digests = previous.digests.clone();
+            change = digests.advance(&previous.answer, &answer);
             if !is_relevant(&change, &previous.answer) {
                 return Ok(None);
             }
-        }
+            digests
+        } else {
+            RowDigests::new(&answer)
+        };
         let change_size = MessageSize::for_change(&change);
-        let bytes = answer_size.heap_bytes + change_size.heap_bytes;
+        let bytes = answer_bytes + change_size.heap_bytes;
         lease.grow_to(bytes)?;
         lease.shrink_to(bytes);
         Ok(Some(Self {
             number: previous.map_or(1, |previous| previous.number + 1),
-            resume_token: token(fingerprint, &answer),
+            resume_token: digests.token(fingerprint),
             answer,
-            answer_size,
+            answer_bytes,
+            digests,
             answered_at,
             fingerprint,
             change,
             change_size,
             change_event: OnceLock::new(),
+            change_message: OnceLock::new(),
             _memory: lease,
         }))
     }
@@ -96,6 +103,20 @@ impl AnswerVersion {
         let lease = job.lease(JSON_FACTOR * self.change_size.encoded_bytes)?;
         let event = lease.fit(change_event(&self.change, &self.resume_token))?;
         Ok(self.change_event.get_or_init(|| event).clone())
+    }
+
+    /// Returns the change in Protobuf, in the same way.
+    pub(super) fn change_message(&self, job: &Job) -> Result<Bytes, MemoryError> {
+        if let Some(message) = self.change_message.get() {
+            return Ok(message.clone());
+        }
+        let message = job.lease(self.change_size.encoded_bytes)?.fit(self.change.encode_to_vec())?;
+        Ok(self.change_message.get_or_init(|| message).clone())
+    }
+
+    /// Returns a copy of the answer, with the current age of the newest event.
+    pub(super) fn answer_now(&self) -> v1::Answer {
+        v1::Answer { facts: self.facts_now(), ..self.answer.clone() }
     }
 
     /// Returns the facts with the current age of the newest event.

@@ -168,6 +168,8 @@ struct FactsJson {
     hints: Vec<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     versus_hardly_counted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delay_ms: Option<u32>,
 }
 
 #[derive(Serialize)]
@@ -226,6 +228,7 @@ impl FactsJson {
             ignored: facts.ignored.clone(),
             hints: facts.hints.clone(),
             versus_hardly_counted: facts.versus_hardly_counted,
+            delay_ms: Some(facts.delay_ms).filter(|&ms| ms > 0),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! Does not own: failover between nodes (`scheduler`, `round`), the need for a census and its result (`cardinality`), merging
 //! (`query`), the calls for partials (`node_call`).
 //!
-//! 1. One node per shard is asked for a partial. Nearly always this round is the only one. The queries of a screen share it (`gathering`).
+//! 1. One node per shard is asked for a partial. Nearly always this round is the only one. The queries of a screen or tick share it (`gathering`).
 //! 2. If all nodes together may have more values of a dimension than the limit, the nodes whose replies count are asked for the
 //!    smallest hashes of the values (a census).
 //! 3. If there are more values, the nodes are asked for partials again, with the cutoffs that follow from the census.
@@ -25,6 +25,7 @@ mod node_call;
 pub(super) use gathering::Gatherings;
 
 use super::error::AnswerError;
+use super::has_long_range;
 use super::latency::LatencyTracker;
 use super::node_partial::{CollectedPartials, NodePartial};
 use super::partial_cache::PartialCache;
@@ -38,7 +39,7 @@ use crate::metrics::CoordinatorMetrics;
 use cardinality::CensusUnion;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use gathering::WaitingQuery;
+use gathering::{Occasion, WaitingQuery};
 use node_call::{Outcome, Question};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,6 +69,8 @@ pub(super) struct PartialCollector<'a> {
     pub(super) metrics: &'a CoordinatorMetrics,
     /// Earlier partials, if the query is repeated.
     pub(super) cache: Option<&'a PartialCache>,
+    /// Name under which nodes keep it, or 0.
+    pub(super) follower: u64,
 }
 
 impl PartialCollector<'_> {
@@ -80,7 +83,7 @@ impl PartialCollector<'_> {
             query.has_spread_urls = true;
             let query = Arc::new(query);
             drop(collected);
-            let again = PartialCollector { query: &query, cache: None, ..*self };
+            let again = PartialCollector { query: &query, cache: None, follower: 0, ..*self };
             return Step::new("start again: the site has several spellings").run(Box::pin(again.run())).await;
         }
         if self.shares_totals() && !collected.agree_on_history() {
@@ -132,6 +135,15 @@ impl PartialCollector<'_> {
         self.cache.is_none()
     }
 
+    fn is_kept(&self) -> bool {
+        self.cache.is_some_and(|cache| cache.is_kept)
+    }
+
+    fn occasion(&self) -> Occasion {
+        let tick = self.job.tick().filter(|_| self.is_kept() && !has_long_range(self.query));
+        tick.map_or(Occasion::Job(self.job.id()), Occasion::Tick)
+    }
+
     /// Asks for partials of all shards, together with the job's other queries of this moment.
     async fn first_round(&self) -> Result<CollectedPartials, AnswerError> {
         let question = self.question(&[], self.shares_totals());
@@ -152,7 +164,7 @@ impl PartialCollector<'_> {
         let (result, shared) = oneshot::channel();
         let waiting =
             WaitingQuery { question, routing: self.peers.routing(), deadline: self.deadline, result };
-        let group = self.gatherings.for_job(self.job).join(waiting).await;
+        let group = self.gatherings.at(self.occasion()).join(waiting).await;
         self.ask_for_group(group).await;
         shared.await.ok()
     }
@@ -165,8 +177,10 @@ impl PartialCollector<'_> {
         Step::current().count("queries", group.len() as u64);
         let questions: Vec<Arc<Question>> = group.iter().map(|query| Arc::clone(&query.question)).collect();
         let round = self.ask_all_shards(&questions).await;
-        // Each of the replies alone may fit.
-        if round.refusal.as_ref().is_some_and(AnswerError::is_too_large) {
+        // Each of the replies alone may fit, and the queries of a tick may have other callers.
+        let is_for_one_caller =
+            matches!((&round.refusal, self.occasion()), (Some(AnswerError::Memory(_)), Occasion::Tick(_)));
+        if is_for_one_caller || round.refusal.as_ref().is_some_and(AnswerError::is_too_large) {
             return;
         }
         for (at, query) in group.into_iter().enumerate() {
@@ -190,7 +204,7 @@ impl PartialCollector<'_> {
             round.run_until(end.at()).await;
         }
         let result = round.finish(end);
-        if !is_export_page(self.query) {
+        if self.has_usual_latency() {
             for &latency in &result.latencies {
                 self.latencies.record(self.query.site.name(), latency);
             }
@@ -268,12 +282,17 @@ impl PartialCollector<'_> {
         collected_alone(&round.finish(self.deadline))
     }
 
+    /// Returns false if an early hedge would not help: a page of an export takes long on any node, and another owner has to read all
+    /// events of a kept query.
+    fn has_usual_latency(&self) -> bool {
+        !is_export_page(self.query) && !self.is_kept()
+    }
+
     fn timing(&self, deadline: Deadline) -> FanoutTiming {
-        // A page of an export takes long on any node, so the latencies of other queries say nothing about a slow one.
-        let hedge_delay = if is_export_page(self.query) {
-            deadline.remaining()
-        } else {
+        let hedge_delay = if self.has_usual_latency() {
             self.latencies.hedge_delay(self.query.site.name())
+        } else {
+            deadline.remaining()
         };
         FanoutTiming { hedge_delay, until: deadline.at() }
     }

@@ -1,32 +1,61 @@
 //! The two forms of the result of a plain query: an answer, or the merged partial.
 //!
-//! Owns: the few steps in which they differ.
-//! Does not own: collecting, merging and failover, which are the same for both (`query`).
+//! Owns: merging the partials, and the few steps in which the forms differ.
+//! Does not own: collecting and failover, which are the same for both (`query`).
 
-use super::AnswerError;
-use crate::admission::{Lease, rows_bytes};
+use super::node_partial::CollectedPartials;
+use super::{AnswerError, missing};
+use crate::admission::{Job, Lease, rows_bytes};
 use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
-use tidemark_model::query::answer::{answer, answer_within};
+use tidemark_model::query::answer::{RunningAnswer, answer, answer_within, size};
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::versus::add_open_bucket;
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;
 
-/// Reserves memory, and fails if the caller has gone.
-type Reserve<'a> = &'a dyn Fn(usize) -> Result<(), AnswerError>;
+/// Computation of one result.
+pub(crate) struct Merging<'a> {
+    pub(super) collected: &'a CollectedPartials,
+    pub(super) query: &'a Arc<Query>,
+    pub(super) now: EventTime,
+    pub(super) job: &'a Job,
+    /// Memory of the result.
+    pub(super) lease: &'a Lease,
+}
+
+impl Merging<'_> {
+    /// Returns the partial of all shards, and its memory.
+    pub(super) fn all_rows(&self) -> Result<(Partial, Lease), AnswerError> {
+        let partials: Vec<&Partial> =
+            self.collected.replies.iter().map(|reply| &*reply.content.partial).collect();
+        let memory = self.job.lease(self.collected.bytes() + size::growth_by_merging(&partials))?;
+        let mut merged = Partial::new(self.query);
+        merged.merge_all(partials.into_iter().take_while(|_| !self.job.is_abandoned()));
+        self.check_awaited()?;
+        missing::note_gaps(&mut merged.facts, self.collected, self.query);
+        Ok((merged.checked()?, memory))
+    }
+
+    fn reserve(&self, bytes: usize) -> Result<(), AnswerError> {
+        self.check_awaited()?;
+        Ok(self.lease.grow(bytes)?)
+    }
+
+    /// Ends a computation whose caller has gone. No caller sees the error.
+    fn check_awaited(&self) -> Result<(), AnswerError> {
+        if self.job.is_abandoned() { Err(AnswerError::Failed) } else { Ok(()) }
+    }
+}
 
 pub(crate) trait Form: Send + Sync + Sized + 'static {
     /// Converts the partial of all shards, which has the given memory.
-    fn from_partial(
-        partial: Partial,
-        memory: &Lease,
-        query: &Arc<Query>,
-        now: EventTime,
-        reserve: Reserve<'_>,
-    ) -> Result<Self, AnswerError>;
+    fn from_partial(partial: Partial, memory: &Lease, merging: &Merging<'_>) -> Result<Self, AnswerError>;
+
+    /// Does the same for rows that stay for the next result.
+    fn from_running(running: &mut RunningAnswer, merging: &Merging<'_>) -> Result<Self, AnswerError>;
 
     fn facts(&mut self) -> &mut v1::Facts;
 
@@ -45,14 +74,12 @@ pub(crate) trait Form: Send + Sync + Sized + 'static {
 }
 
 impl Form for v1::Answer {
-    fn from_partial(
-        partial: Partial,
-        _: &Lease,
-        query: &Arc<Query>,
-        now: EventTime,
-        reserve: Reserve<'_>,
-    ) -> Result<Self, AnswerError> {
-        answer_within(partial, query, now, reserve)
+    fn from_partial(partial: Partial, _: &Lease, merging: &Merging<'_>) -> Result<Self, AnswerError> {
+        answer_within(partial, merging.query, merging.now, &|bytes| merging.reserve(bytes))
+    }
+
+    fn from_running(running: &mut RunningAnswer, merging: &Merging<'_>) -> Result<Self, AnswerError> {
+        running.answer(merging.query, merging.now, &|bytes| merging.reserve(bytes))
     }
 
     fn facts(&mut self) -> &mut v1::Facts {
@@ -92,22 +119,20 @@ pub(crate) struct Merged {
 }
 
 impl Form for Merged {
-    fn from_partial(
-        partial: Partial,
-        memory: &Lease,
-        query: &Arc<Query>,
-        now: EventTime,
-        reserve: Reserve<'_>,
-    ) -> Result<Self, AnswerError> {
-        let bytes = memory.bytes();
-        memory.shrink_to(0);
-        reserve(bytes)?;
+    fn from_partial(partial: Partial, memory: &Lease, merging: &Merging<'_>) -> Result<Self, AnswerError> {
+        let &Merging { query, now, lease, .. } = merging;
+        lease.absorb(memory);
         let mut without_rows = Partial::new(query);
         without_rows.facts = partial.facts.clone();
         let mut unfilled = Query::clone(query);
         unfilled.fill = false;
         let facts = answer(without_rows, &unfilled, now).facts.unwrap_or_default();
         Ok(Self { query: Arc::clone(query), partial, probe: None, facts })
+    }
+
+    fn from_running(running: &mut RunningAnswer, merging: &Merging<'_>) -> Result<Self, AnswerError> {
+        let memory = merging.job.lease(running.partial().counted_bytes())?;
+        Self::from_partial(running.partial().clone(), &memory, merging)
     }
 
     fn facts(&mut self) -> &mut v1::Facts {

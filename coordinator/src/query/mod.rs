@@ -40,6 +40,7 @@ use crate::cluster::regions::Regions;
 use crate::metrics::{CoordinatorMetrics, query_outcome};
 use collector::{Gatherings, PartialCollector};
 use field_access::FieldAccess;
+use form::Merging;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use latency::LatencyTracker;
@@ -52,13 +53,14 @@ use std::borrow::Cow;
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_model::data::calendar::{Calendar, SiteCalendars};
+use tidemark_model::data::dictionary::mix;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_model::query::answer::size;
 use tidemark_model::query::derived::DerivedQuery;
-use tidemark_model::query::partial::Partial;
 use tidemark_model::query::stories::fields;
 use tidemark_model::query::stories::goal::GoalQuery;
 use tidemark_model::query::{Query, QueryError, with_site_calendar};
@@ -107,6 +109,8 @@ pub(crate) struct QueryService {
     latencies: LatencyTracker,
     metrics: CoordinatorMetrics,
     access: Access,
+    /// Starts at random, because nodes keep the names of all coordinators.
+    next_name: AtomicU64,
 }
 
 impl QueryService {
@@ -116,8 +120,10 @@ impl QueryService {
         clock: Arc<dyn Clock>,
         metrics: CoordinatorMetrics,
         access: Access,
+        random: u128,
     ) -> Self {
         Self {
+            next_name: AtomicU64::new(mix(mix((random >> 64) as u64) ^ random as u64) | 1),
             peers: Arc::clone(&regions.own.peers),
             regions,
             clock,
@@ -226,6 +232,7 @@ impl QueryService {
             gatherings: &self.gatherings,
             latencies: &self.latencies,
             metrics: &self.metrics,
+            follower: cache.map_or(0, |cache| cache.follower(self)),
             cache,
         }
     }
@@ -238,28 +245,34 @@ impl QueryService {
         query: Arc<Query>,
         job: &Job,
     ) -> Result<Held<F>, AnswerError> {
+        let bytes = collected.work_bytes(&query);
+        let concluding = self.conclude(peers, collected, query, job, bytes, |merging| {
+            let (partial, memory) = merging.all_rows()?;
+            Ok((F::from_partial(partial, &memory, merging)?, ()))
+        });
+        Ok(concluding.await?.0)
+    }
+
+    /// Computes an answer from data of this size, and adds the facts about its shards. Passes on the second result of `build`.
+    async fn conclude<F: Form, T: Send + 'static>(
+        &self,
+        peers: &Peers,
+        collected: CollectedPartials,
+        query: Arc<Query>,
+        job: &Job,
+        bytes: usize,
+        build: impl FnOnce(&Merging<'_>) -> Result<(F, T), AnswerError> + Send + 'static,
+    ) -> Result<(Held<F>, T), AnswerError> {
         self.metrics.query_shards_missing.add(collected.missing.len() as u64);
         let routing = peers.routing();
-        let clock = Arc::clone(&self.clock);
-        // Rows without events have no size in a partial.
-        let bytes = if query.fill { usize::MAX } else { collected.bytes() };
+        // Read after the nodes replied, because their newest event may be younger than the query.
+        let now = self.clock.now();
         let merging = job.compute(bytes, move |job| {
-            let partials: Vec<&Partial> =
-                collected.replies.iter().map(|reply| &*reply.content.partial).collect();
-            let memory = job.lease(collected.bytes() + size::growth_by_merging(&partials))?;
-            let mut merged = Partial::new(&query);
-            merged.merge_all(partials.into_iter().take_while(|_| !job.is_abandoned()));
-            check_awaited(job)?;
-            missing::note_gaps(&mut merged.facts, &collected, &query);
-            // Read after the nodes replied, because their newest event may be younger than the query.
-            let now = clock.now();
             let lease = job.lease(FACTS_BYTES)?;
-            let mut answer = F::from_partial(merged.checked()?, &memory, &query, now, &|bytes| {
-                check_awaited(job)?;
-                lease.grow(bytes).map_err(AnswerError::from)
-            })?;
+            let (mut answer, rest) =
+                build(&Merging { collected: &collected, query: &query, now, job, lease: &lease })?;
             missing::note_shards(answer.facts(), &collected, &routing, query.to, now);
-            Ok(job.hold(answer, lease))
+            Ok::<_, AnswerError>((job.hold(answer, lease), rest))
         });
         // A panic must not close the connection, which other queries share.
         let merged = AssertUnwindSafe(Step::new("merge the replies").run(merging))
@@ -347,6 +360,11 @@ impl QueryService {
         self.clock.now()
     }
 
+    /// Returns a name for a snapshot or a repeated query. It is odd, because 0 stands for none.
+    pub(crate) fn unique_name(&self) -> u64 {
+        self.next_name.fetch_add(2, Ordering::Relaxed)
+    }
+
     /// Starts a job that has a limit of its own, like a subscription.
     pub(crate) fn job(&self, reader: &Reader) -> Job {
         self.resources.job(reader, None)
@@ -414,11 +432,6 @@ pub(crate) fn stand_in(query: &v1::Query, schema: &Schema) -> Result<Option<v1::
 
 fn without_goal(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>, QueryError> {
     Ok(GoalQuery::parse(query, schema)?.map(|asked| asked.stand_in(schema)))
-}
-
-/// Ends a computation whose caller has gone. No caller sees the error.
-fn check_awaited(job: &Job) -> Result<(), AnswerError> {
-    if job.is_abandoned() { Err(AnswerError::Failed) } else { Ok(()) }
 }
 
 /// Estimates the memory of a query or search itself: its task, its parsed forms, and its copies for the nodes.

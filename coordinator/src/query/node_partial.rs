@@ -5,6 +5,7 @@ use super::scheduler::MissingShard;
 use crate::admission::Lease;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tidemark_model::query::Query;
 use tidemark_model::query::partial::Partial;
 use tidemark_proto::v1;
 
@@ -44,6 +45,16 @@ impl CollectedPartials {
         let days = replies().filter_map(|content| content.reply.replaced_days);
         let mut numbers = days.flat_map(|days| [days.before, days.after]);
         numbers.next().is_none_or(|first| numbers.all(|other| other == first))
+    }
+
+    /// Returns true if the nodes keep the partials of all shards, and can tell their changes.
+    pub(super) fn are_kept(&self) -> bool {
+        self.missing.is_empty() && self.replies.iter().all(|reply| reply.content.reply.version != 0)
+    }
+
+    /// Returns the size of the data of their answer. Rows without events have no size in a partial.
+    pub(super) fn work_bytes(&self, query: &Query) -> usize {
+        if query.fill { usize::MAX } else { self.bytes() }
     }
 
     /// Returns the memory of all partials.

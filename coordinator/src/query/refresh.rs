@@ -3,6 +3,10 @@
 //! Owns: deciding if the answer can have changed, and the time limit.
 //! Does not own: the cached partials (`partial_cache`), the time of repetitions (`live`).
 
+mod running;
+
+pub(super) use running::Running;
+
 use super::partial_cache::{PartialCache, RefreshCache};
 use super::probe::collect_probe;
 use super::{AnswerError, Form, LONG_TIMEOUT, QueryService, missing};
@@ -17,6 +21,8 @@ use tokio::time::Instant;
 
 /// Length beyond which a range may take seconds until the nodes have its rows in their caches.
 const LONG_RANGE: Duration = Duration::from_secs(14 * 86_400);
+/// Time limit when the range of a kept query moves. That happens to all of them at once, and is no outage.
+const MOVING_TIMEOUT: Duration = Duration::from_secs(8);
 const MISSES_PER_LONG_ATTEMPT: u64 = 32;
 
 pub(crate) fn has_long_range(query: &Query) -> bool {
@@ -35,14 +41,27 @@ pub(super) struct RefreshTimes {
 }
 
 impl RefreshCache {
+    /// Returns a cache for one answer to a query that will be asked again.
+    pub(crate) fn unnamed() -> Self {
+        Self { answer: PartialCache::unnamed(), probe: PartialCache::unnamed(), ..Self::default() }
+    }
+
+    /// Returns true if all nodes keep the query.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.answer.is_kept
+    }
+
     /// Drops the partials, so that the next answer is computed in any case.
     pub(crate) fn clear(&mut self) {
-        *self = Self { times: self.times, ..Self::default() };
+        self.running = None;
+        for partials in [&mut self.answer, &mut self.probe].into_iter().chain(&mut self.lookups) {
+            partials.clear();
+        }
     }
 
     /// Makes the next refresh return an answer, even if no node has a change.
     pub(crate) fn forget_answer(&mut self) {
-        self.answer = PartialCache::default();
+        self.answer.forget_answer();
     }
 
     /// Returns true if the query is treated like a long range. On a busy node, each short attempt would end without any numbers.
@@ -69,7 +88,7 @@ impl RefreshTimes {
 }
 
 impl QueryService {
-    /// Answers a plain query that is repeated. Nodes without changes since the partials in `cache` do not send them again. Returns `None` if
+    /// Answers a plain query that is repeated. Nodes send only their changes since the partials in `cache`. Returns `None` if
     /// the answer is the same as the last one.
     pub(crate) fn refresh<'a, F: Form>(
         &'a self,
@@ -94,37 +113,46 @@ impl QueryService {
         let started = Instant::now();
         let needed =
             if has_long_range(&asked) || cache.is_slow() { cache.times.needed() } else { Duration::ZERO };
-        let timeout = self.settings.timeout.max(needed);
+        let mut timeout = self.settings.timeout.max(needed);
+        if cache.is_kept() && cache.answer.has_moved(&asked) {
+            timeout = timeout.max(MOVING_TIMEOUT);
+        }
         let deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
         let (query, unknown_urls) =
             self.with_stored_urls(job, &self.peers, &asked, deadline, Some(&mut cache.lookups)).await?;
         let probe = query.versus_probe().map(Arc::new);
         cache.answer.set_query(&query);
-        cache.probe.set_query(probe.as_ref().unwrap_or(&query));
+        match &probe {
+            Some(probe) => cache.probe.set_query(probe),
+            None => cache.probe.clear(),
+        }
         let measures = self.measure_definitions(&query);
         let answering = self.collector(job, &self.peers, &query, &measures, deadline, Some(&cache.answer));
         let probing = probe
             .as_ref()
             .map(|probe| self.collector(job, &self.peers, probe, &measures, deadline, Some(&cache.probe)));
-        let (collected, probed) = tokio::try_join!(answering.run(), collect_probe(probing))?;
+        let (mut collected, mut probed) = tokio::try_join!(answering.run(), collect_probe(probing))?;
         // A live answer has no permits. The further queries of a link's single query have.
         if job.has_permits() {
             self.quotas.charge(query.site.name(), collected.rows_scanned(), self.clock.now());
         }
         cache.times.note(started.elapsed(), collected.missing.is_empty());
-        let can_differ = cache.answer.update(&collected, &self.peers.routing());
-        if let Some(probed) = &probed {
-            cache.probe.update(probed, &self.peers.routing());
+        let progress = cache.answer.update(&mut collected, &self.peers.routing())?;
+        if let Some(probed) = &mut probed {
+            cache.probe.update(probed, &self.peers.routing())?;
         }
         if unknown_urls.is_some() {
             // The next answer may be complete with the same partials.
             cache.forget_answer();
         }
         // The earlier numbers of the open bucket grow with time alone.
-        if !can_differ && probed.is_none() && unknown_urls.is_none() {
+        if !progress.can_differ && probed.is_none() && unknown_urls.is_none() {
             return Ok(None);
         }
-        let mut own = self.merge::<F>(&self.peers, collected, Arc::clone(&query), job).await?;
+        let (mut own, running) = self
+            .merge_progress::<F>(collected, progress, cache.running.take(), Arc::clone(&query), job)
+            .await?;
+        cache.running = running;
         missing::add(own.value.facts(), unknown_urls);
         let own = self.with_probe(&self.peers, own, &query, probe.zip(probed)).await?;
         let mut answer = self.most_complete(own, &asked, timeout).await;

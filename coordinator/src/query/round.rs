@@ -19,6 +19,7 @@ use std::time::Duration;
 use tidemark_server::explain::Step;
 use tokio::time::{Instant, sleep_until};
 
+#[derive(Clone)]
 pub(super) struct NodeReply<T> {
     pub(super) peer: Arc<Peer>,
     /// Requested shards that the reply covers, ascending.

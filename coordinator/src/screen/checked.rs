@@ -216,6 +216,11 @@ impl LiveQuery {
         self.repeats.needs_polling.swap(false, Ordering::Relaxed) || !is_final
     }
 
+    /// Returns true for a direct query that all nodes keep.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.cache.is_kept()
+    }
+
     pub(crate) fn is_slow(&self) -> bool {
         self.checked.is_long || self.is_cold || self.cache.is_slow()
     }
@@ -242,7 +247,7 @@ async fn keep_viewed(
                 return Ok(answer);
             }
             let parsed = Arc::new(asker.parse(&further)?);
-            let mut cache = RefreshCache::default();
+            let mut cache = RefreshCache::unnamed();
             let answer =
                 asker.service().refresh::<v1::Answer>(asker.job(), &further, parsed, &mut cache).await?;
             let answer = answer.ok_or(AnswerError::Failed)?;

@@ -34,9 +34,7 @@ use crate::admission::Job;
 use crate::query::QueryService;
 use facts::FactsCache;
 use past::PastCache;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tidemark_model::data::dictionary::mix;
 use tidemark_proto::v1;
 
 /// Most queries of a screen.
@@ -45,22 +43,19 @@ pub(crate) const MAX_QUERIES: usize = 64;
 /// Answers screens, and keeps the caches that all of them share.
 pub(crate) struct ScreenService {
     pub(crate) queries: Arc<QueryService>,
-    /// Starts at random, because nodes keep the snapshots of all coordinators.
-    next_snapshot: AtomicU64,
     past: PastCache,
     page_facts: FactsCache,
 }
 
 impl ScreenService {
-    pub(crate) fn new(queries: Arc<QueryService>, random: u128) -> Self {
+    pub(crate) fn new(queries: Arc<QueryService>) -> Self {
         let past = PastCache::new((queries.memory().total() / 8) as usize);
-        let next_snapshot = AtomicU64::new(mix(mix((random >> 64) as u64) ^ random as u64));
-        Self { queries, next_snapshot, past, page_facts: FactsCache::default() }
+        Self { queries, past, page_facts: FactsCache::default() }
     }
 
     /// Lets all rounds of a job read one snapshot, so that the answers of its queries add up.
     pub(crate) fn share_snapshot(&self, job: &Job) {
-        job.name_snapshot(self.next_snapshot.fetch_add(1, Ordering::Relaxed));
+        job.name_snapshot(self.queries.unique_name());
     }
 }
 

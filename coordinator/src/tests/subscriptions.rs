@@ -194,6 +194,53 @@ async fn subscribers_of_the_same_query_share_the_requests_to_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn separate_subscriptions_of_a_site_share_one_call_for_64_queries() {
+    for count in [20, 64, 65] {
+        let cluster = PausedCluster::of(1).await;
+        cluster.nodes[0].set_behavior(Behavior::KeepsQueries);
+        let mut subscribers = Vec::new();
+        for hours in 1..=count {
+            let query = v1::Query { from: format!("-{hours}h"), ..by_url(10) };
+            let mut subscriber = Subscriber::of(&cluster, query).await;
+            subscriber.next().await;
+            subscribers.push(subscriber);
+        }
+        tokio::time::sleep(2 * EVERY).await;
+        cluster.nodes[0].take_calls();
+        cluster.ingest(views([1]));
+        for subscriber in &mut subscribers {
+            subscriber.next().await;
+            assert_eq!(subscriber.json()["rows"], json!([["/1", 1]]));
+        }
+        let calls = cluster.nodes[0].take_calls();
+        assert!(calls.contains(&NodeCall::Partials(count.min(64))), "{calls:?}");
+        assert_eq!(calls.iter().filter(|call| **call == NodeCall::Partial).count(), count);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_a_busy_node_updates_slow_down_and_say_so_until_they_have_caught_up() {
+    let cluster = PausedCluster::of(1).await;
+    let mut subscriber = Subscriber::of(&cluster, by_url(10)).await;
+    subscriber.settle().await;
+    cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_millis(900)));
+    cluster.nodes[0].take_calls();
+    for _ in 0..90 {
+        cluster.ingest(views([1]));
+        tokio::time::sleep(EVERY / 5).await;
+    }
+    let rounds = cluster.nodes[0].take_calls().into_iter().filter(|call| *call == NodeCall::Partial).count();
+    assert!((8..=11).contains(&rounds), "{rounds} of the 20 rounds that fit into 18 s");
+    subscriber.next().await;
+    assert_eq!(subscriber.json()["facts"]["delayMs"], 4_000);
+
+    tokio::time::sleep(4 * EVERY).await;
+    subscriber.settle().await;
+    assert_eq!(subscriber.json()["rows"], json!([["/1", 90]]));
+    assert_eq!(subscriber.json()["facts"]["delayMs"], Value::Null);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_subscriber_that_reconnects_to_another_coordinator_gets_only_the_changes() {
     let cluster = PausedCluster::of(2).await;
     cluster.ingest(views(0..100));

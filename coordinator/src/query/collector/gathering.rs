@@ -1,13 +1,13 @@
-//! Gathers the queries of a job that can share their first round.
+//! Gathers the queries of a job or tick that can share their first round.
 //!
 //! Owns: the queries that wait, and the choice of those that go together.
 //! Does not own: the round (`collector`), its calls (`node_call`).
 //!
 //! Queries go together if they ask the same nodes about the same site from the same time on. Those read the same files, and only their numbers
-//! can add up. The last five minutes therefore never wait for a year.
+//! can add up. The last five minutes therefore never wait for a year. Live queries that the nodes keep read only new events, so those of a tick
+//! go together whatever their start.
 
 use super::node_call::Question;
-use crate::admission::Job;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::routing::ReadRouting;
 use crate::query::node_partial::NodePartial;
@@ -18,24 +18,34 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tidemark_proto::{MAX_MESSAGE_BYTES, MAX_QUERIES_PER_CALL};
 use tokio::sync::oneshot;
 
-/// Gatherings by job. Each lasts while a query waits in it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Occasion {
+    Job(usize),
+    Tick(u64),
+}
+
+/// Each gathering lasts while a query waits in it.
 #[derive(Default)]
-pub(in crate::query) struct Gatherings(Mutex<BTreeMap<usize, Weak<Gathering>>>);
+pub(in crate::query) struct Gatherings(Mutex<BTreeMap<Occasion, Weak<Gathering>>>);
 
 impl Gatherings {
-    pub(super) fn for_job(&self, job: &Job) -> Arc<Gathering> {
-        let mut by_job = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        by_job.retain(|_, gathering| gathering.strong_count() > 0);
-        let place = by_job.entry(job.id()).or_default();
-        let gathering = place.upgrade().unwrap_or_default();
-        *place = Arc::downgrade(&gathering);
+    pub(super) fn at(&self, occasion: Occasion) -> Arc<Gathering> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(gathering) = all.get(&occasion).and_then(Weak::upgrade) {
+            return gathering;
+        }
+        all.retain(|_, gathering| gathering.strong_count() > 0);
+        let gathering = Arc::new(Gathering { occasion, waiting: Mutex::default() });
+        all.insert(occasion, Arc::downgrade(&gathering));
         gathering
     }
 }
 
-/// Queries of a job that are about to ask the nodes.
-#[derive(Default)]
-pub(super) struct Gathering(Mutex<Vec<WaitingQuery>>);
+/// Queries that are about to ask the nodes.
+pub(super) struct Gathering {
+    occasion: Occasion,
+    waiting: Mutex<Vec<WaitingQuery>>,
+}
 
 pub(super) struct WaitingQuery {
     pub(super) question: Arc<Question>,
@@ -69,7 +79,10 @@ impl Gathering {
         let mut group = vec![waiting.remove(at)];
         let mut bytes = 0;
         for other in std::mem::take(&mut *waiting) {
-            if group.len() < MAX_QUERIES_PER_CALL && bytes < MAX_MESSAGE_BYTES && group[0].goes_with(&other) {
+            if group.len() < MAX_QUERIES_PER_CALL
+                && bytes < MAX_MESSAGE_BYTES
+                && group[0].goes_with(&other, self.occasion)
+            {
                 bytes += other.question.request.encoded_len();
                 group.push(other);
             } else {
@@ -80,18 +93,19 @@ impl Gathering {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Vec<WaitingQuery>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl WaitingQuery {
-    fn goes_with(&self, other: &Self) -> bool {
+    fn goes_with(&self, other: &Self, occasion: Occasion) -> bool {
         let ours = &self.question.query;
         let theirs = &other.question.query;
         // A round has one deadline. That of a lookup, for example, leaves half of the time to its query.
         let time = self.deadline.remaining();
         Arc::ptr_eq(&self.routing, &other.routing)
-            && (&ours.site, ours.from) == (&theirs.site, theirs.from)
+            && ours.site == theirs.site
+            && (ours.from == theirs.from || matches!(occasion, Occasion::Tick(_)))
             && time.abs_diff(other.deadline.remaining()) <= time / 4
     }
 }

@@ -8,9 +8,10 @@
 use super::{PartialCollector, REPLY_FACTOR, unreadable};
 use crate::admission::Job;
 use crate::cluster::fanout::{Deadline, NodeFailure};
+use crate::cluster::routing::ReadRouting;
 use crate::query::AnswerError;
 use crate::query::node_partial::NodePartial;
-use crate::query::partial_cache::PartialCache;
+use crate::query::partial_cache::KnownReplies;
 use crate::query::round::{NodeReply, ReplyData, RoundResult};
 use crate::query::scheduler::ShardRequest;
 use futures::FutureExt as _;
@@ -24,14 +25,20 @@ use tidemark_proto::v1;
 use tidemark_proto::v1::cluster_client::ClusterClient;
 use tidemark_server::explain::Step;
 use tidemark_server::net::link::Link;
+use tokio::sync::Semaphore;
 use tonic::Code;
+
+/// Calls at a time for the live queries of a round, if a node takes one query in each. All sites together must stay within its `max_queries`.
+const SINGLE_LIVE_CALLS: usize = 4;
 
 /// A query as a round asks it.
 pub(super) struct Question {
     pub(super) query: Arc<Query>,
     /// Has the fields that are the same for all nodes.
     pub(super) request: v1::PartialRequest,
-    cache: Option<PartialCache>,
+    known: Option<KnownReplies>,
+    /// Pays for its partials.
+    job: Job,
 }
 
 /// Result of one query of a call. A call for a single query fails as a whole instead.
@@ -58,6 +65,7 @@ impl PartialCollector<'_> {
             folds: cutoffs.to_vec(),
             as_of_ms: self.query.as_of.as_unix_ms(),
             live: self.cache.is_some(),
+            follower: self.follower,
             measures: self.measures.to_vec(),
             shares_totals,
             stored_urls: self.query.stored_urls.to_wire(),
@@ -70,7 +78,9 @@ impl PartialCollector<'_> {
             snapshot: self.job.snapshot(),
             ..v1::PartialRequest::default()
         };
-        Arc::new(Question { query: Arc::clone(self.query), request, cache: self.cache.cloned() })
+        // Cutoffs are determined again for each answer, so partials with cutoffs are not cached.
+        let known = self.cache.filter(|_| cutoffs.is_empty()).map(|cache| cache.replies.clone());
+        Arc::new(Question { query: Arc::clone(self.query), request, known, job: self.job.clone() })
     }
 
     /// Asks a node. The reply has an outcome for each question.
@@ -84,36 +94,27 @@ impl PartialCollector<'_> {
         let received = Arc::new(job.empty_lease());
         let client = self.peers.metered_cluster(&request.peer.address, &received, REPLY_FACTOR);
         let routing = self.peers.routing();
-        let mut messages = Vec::new();
-        let mut decoders = Vec::new();
-        for question in questions {
-            let cached =
-                question.cache.as_ref().and_then(|cache| cache.find(request, &question.request.folds));
-            messages.push(v1::PartialRequest {
-                shards: request.shards.clone(),
-                known_version: cached.as_ref().map_or(0, |cached| cached.reply.version),
-                nodes: routing.settled_nodes().to_vec(),
-                ..question.request.clone()
-            });
-            decoders.push(Decoder { query: Arc::clone(&question.query), cached });
-        }
+        let questions = questions.to_vec();
         let request = request.clone();
         async move {
-            let mut outcomes = send(client?, messages, deadline).await?;
-            if outcomes.len() != decoders.len() {
+            let mut outcomes = send(client?, &questions, &request, &routing, deadline).await?;
+            if outcomes.len() != questions.len() {
                 return Err(unreadable());
             }
             for reply in outcomes.iter_mut().filter_map(|outcome| outcome.reply.as_mut()) {
                 record_plan(reply);
                 check_shards(reply, &request.shards)?;
             }
-            let decoding = job.compute(4 * received.bytes(), move |job| {
+            let decoding = job.compute(4 * received.bytes(), move |_| {
                 let _received = received;
-                let decoded =
-                    decoders.into_iter().zip(outcomes).map(|(decoder, outcome)| decoder.decode(outcome, job));
-                decoded.collect::<Result<Vec<Outcome>, NodeFailure>>()
+                let decoded = questions
+                    .iter()
+                    .zip(outcomes)
+                    .map(|(question, outcome)| question.decode(outcome, &request));
+                let outcomes = decoded.collect::<Result<Vec<Outcome>, NodeFailure>>();
+                outcomes.map(|outcomes| node_reply(request, outcomes))
             });
-            Ok(node_reply(request, decoding.await?))
+            decoding.await
         }
         .boxed()
     }
@@ -121,28 +122,37 @@ impl PartialCollector<'_> {
 
 async fn send(
     mut client: ClusterClient<Link>,
-    mut requests: Vec<v1::PartialRequest>,
+    questions: &[Arc<Question>],
+    request: &ShardRequest,
+    routing: &ReadRouting,
     deadline: Deadline,
 ) -> Result<Vec<v1::PartialOutcome>, NodeFailure> {
-    if requests.len() == 1 {
-        return Ok(vec![send_one(client, requests.remove(0), deadline).await?]);
+    if let [question] = questions {
+        return Ok(vec![send_one(client, question.message(request, routing), deadline).await?]);
     }
+    let requests = questions.iter().map(|question| question.message(request, routing)).collect();
     // One query that takes too long must not cost the others their answers.
     let patience_ms = deadline.remaining().as_millis() as u64 * 9 / 10;
-    let message = deadline.request(v1::PartialsRequest { requests: requests.clone(), patience_ms });
+    let message = deadline.request(v1::PartialsRequest { requests, patience_ms });
     match client.query_partials(message).await {
         Err(status) if status.code() == Code::Unimplemented => {}
         reply => return Ok(reply?.into_inner().outcomes),
     }
     // The node is of 0.4.0 or earlier.
+    let permits =
+        &Semaphore::new(if questions[0].request.live { SINGLE_LIVE_CALLS } else { questions.len() });
     let mut calls = Vec::new();
-    for request in requests {
-        calls.push(send_one(client.clone(), request, deadline).map(|result| match result {
-            Err(failure) if failure.refusal.is_some() || failure.lacks_schema => {
-                Ok(v1::PartialOutcome::default())
+    for question in questions {
+        let sending = send_one(client.clone(), question.message(request, routing), deadline);
+        calls.push(async move {
+            let _permit = permits.acquire().await;
+            match sending.await {
+                Err(failure) if failure.refusal.is_some() || failure.lacks_schema => {
+                    Ok(v1::PartialOutcome::default())
+                }
+                result => result,
             }
-            result => result,
-        }));
+        });
     }
     try_join_all(calls).await
 }
@@ -180,29 +190,40 @@ fn check_shards(reply: &mut v1::PartialReply, requested: &[u32]) -> Result<(), N
     }
 }
 
-struct Decoder {
-    query: Arc<Query>,
-    /// The node's last reply to the query.
-    cached: Option<NodePartial>,
-}
+impl Question {
+    /// Returns the node's last reply to the query.
+    fn known(&self, request: &ShardRequest) -> Option<&NodePartial> {
+        self.known.as_ref()?.find(&request.peer, &request.shards)
+    }
 
-impl Decoder {
-    fn decode(self, outcome: v1::PartialOutcome, job: &Job) -> Result<Outcome, NodeFailure> {
+    fn message(&self, request: &ShardRequest, routing: &ReadRouting) -> v1::PartialRequest {
+        v1::PartialRequest {
+            shards: request.shards.clone(),
+            known_version: self.known(request).map_or(0, |known| known.reply.version),
+            nodes: routing.settled_nodes().to_vec(),
+            ..self.request.clone()
+        }
+    }
+
+    /// An increment stays one until the cache takes it, because its reply may not count.
+    fn decode(&self, outcome: v1::PartialOutcome, request: &ShardRequest) -> Result<Outcome, NodeFailure> {
         let mut reply = match outcome.reply {
             Some(reply) => reply,
             None if outcome.over_limit.is_empty() => return Ok(Outcome::Failed),
             None => return Ok(Outcome::OverLimit(outcome.over_limit)),
         };
-        if reply.unchanged {
-            let cached = self
-                .cached
-                .filter(|cached| cached.reply.answered == reply.answered)
+        if reply.unchanged || reply.is_increment {
+            let known = self
+                .known(request)
+                .filter(|known| known.reply.answered == reply.answered)
                 .ok_or_else(unreadable)?;
-            reply.distinct_values.clone_from(&cached.reply.distinct_values);
-            return Ok(Outcome::Answered(NodePartial { reply: Arc::new(reply), ..cached }));
+            if reply.unchanged {
+                reply.distinct_values.clone_from(&known.reply.distinct_values);
+                return Ok(Outcome::Answered(NodePartial { reply: Arc::new(reply), ..known.clone() }));
+            }
         }
         let wire = reply.partial.take().unwrap_or_default();
-        let memory = Arc::new(job.lease(decoded_bytes(&wire, &self.query) + 4 * reply.encoded_len())?);
+        let memory = Arc::new(self.job.lease(decoded_bytes(&wire, &self.query) + 4 * reply.encoded_len())?);
         let partial = Arc::new(Partial::from_wire(wire, &self.query).ok_or_else(unreadable)?);
         Ok(Outcome::Answered(NodePartial { partial, memory, reply: Arc::new(reply) }))
     }

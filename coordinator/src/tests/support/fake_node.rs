@@ -2,6 +2,7 @@
 
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, future};
+use prost::Message as _;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -30,6 +31,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Reason of nodes that [lack history](Behavior::LacksHistory).
 pub(crate) const HISTORY_GAP: &str = "history cannot be read";
@@ -69,6 +71,8 @@ pub(crate) enum Behavior {
     OrdersBySums,
     /// Knows neither calls for several partials nor stamps, like nodes up to 0.4.0.
     AnswersSingleQueries,
+    /// Gives its partials a version, and does not send a known one again.
+    KeepsQueries,
     /// Sends a partial that matches no query.
     SendsGarbage,
     RefusesRows(v1::RefusalReason),
@@ -316,6 +320,17 @@ impl Cluster for FakeNodeState {
             }
             Behavior::OrdersBySums => {
                 self.partial(&v1::PartialRequest { derived_order: None, ..request }, &[])
+            }
+            Behavior::KeepsQueries => {
+                let reply = self.partial(&request, &[]);
+                let version = xxh3_64(&reply.encode_to_vec());
+                let unchanged = version == request.known_version;
+                v1::PartialReply {
+                    partial: reply.partial.filter(|_| !unchanged),
+                    version,
+                    unchanged,
+                    ..reply
+                }
             }
             Behavior::LacksHistory => self.partial_without_history(&request),
             Behavior::SeesOldDaysAs(shared, own) => {

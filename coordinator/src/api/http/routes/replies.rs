@@ -46,6 +46,7 @@ const FACTS: Shape = Object(
         Field::optional("hints", Shape::TEXTS).about("Advice for people, if the numbers may mislead."),
         Field::optional("versusHardlyCounted", Boolean)
             .about("True if the earlier period is no basis for a comparison."),
+        Field::optional("delayMs", Integer).about("Delay of a live answer whose updates have slowed down."),
     ],
 );
 
