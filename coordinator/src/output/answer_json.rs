@@ -170,6 +170,8 @@ struct FactsJson {
     versus_hardly_counted: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     delay_ms: Option<u32>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    goal: String,
 }
 
 #[derive(Serialize)]
@@ -229,6 +231,7 @@ impl FactsJson {
             hints: facts.hints.clone(),
             versus_hardly_counted: facts.versus_hardly_counted,
             delay_ms: Some(facts.delay_ms).filter(|&ms| ms > 0),
+            goal: facts.goal.clone(),
         }
     }
 }

@@ -47,6 +47,7 @@ const FACTS: Shape = Object(
         Field::optional("versusHardlyCounted", Boolean)
             .about("True if the earlier period is no basis for a comparison."),
         Field::optional("delayMs", Integer).about("Delay of a live answer whose updates have slowed down."),
+        Field::optional("goal", Text).about("Name of the goal, if the query selects one."),
     ],
 );
 
