@@ -39,7 +39,7 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def start(programs: Sequence[pathlib.Path], shards: int = 64) -> Iterator[Cluster]:
+def start(programs: Sequence[pathlib.Path], shards: int = 64, coordinator_flags: Sequence[object] = ()) -> Iterator[Cluster]:
     """Runs a node of each program, and a coordinator of the last one."""
     # A terminated benchmark stops its processes and removes its files, too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
@@ -56,7 +56,7 @@ def start(programs: Sequence[pathlib.Path], shards: int = 64) -> Iterator[Cluste
             member(port, program, "node", "--id", f"n{at}", "--data", folder / f"n{at}", "--store", folder / "store", "--listen")
             for at, (port, program) in enumerate(zip(ports, programs, strict=True))
         ]
-        cluster = Cluster(nodes, member(free_port(), programs[-1], "coordinator", "--http"), folder / "store")
+        cluster = Cluster(nodes, member(free_port(), programs[-1], "coordinator", *coordinator_flags, "--http"), folder / "store")
         for server in [*nodes, cluster.coordinator]:
             server.until_ready()
         cluster.verify(0)

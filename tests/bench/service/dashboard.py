@@ -1,20 +1,25 @@
-"""An open dashboard: the queries of its first view, on one stream of gRPC-Web."""
+"""An open dashboard: the queries of one view, on one stream of gRPC-Web."""
 
+import datetime
 import http.client
+import json
+import re
 import struct
 import threading
 import time
 
 import numpy as np
+from google.protobuf import json_format
 from tidemark.v1 import live_pb2
 
+from bench.peers.environment import ROOT
 from bench.peers.events import SITES, site_name, url_name
 
 TOP_URLS, TOP_VALUES, MORE_VALUES = 18, 8, 500
 FRAME_HEAD = struct.Struct(">BI")
 
 
-def queries(site: int) -> list[dict]:
+def separate_queries(site: int) -> list[dict]:
     """Returns the queries of the first screen of 0.3.0's dashboard. The first one has the site's total of views."""
     figures = ["views", "visitors", "engaged_ms", "bounce_rate", "visit_duration_ms"]
     load = ["load_ms.p50", "load_ms.p95", "load_ms.p99"]
@@ -43,37 +48,66 @@ def queries(site: int) -> list[dict]:
     return [{"site": site_name(site), "from": "-24h", "to": "now", "granularity": "all", "measures": ["views"], **part} for part in parts]
 
 
+def screen_queries(view: str, site: int) -> list[dict]:
+    """Returns the queries of a view of today's dashboard. A test keeps the manual's page equal to its requests."""
+    text = (ROOT / "docs" / "views.md").read_text().split(f"\n## {view}\n")[1].split("```json")[1].split("```")[0]
+    today = datetime.datetime.now(datetime.UTC).date()
+    text = re.sub(r'"from":"[\d-]{10}","to":"[\d-]{10}"', f'"from":"{today}","to":"{today + datetime.timedelta(1)}"', text)
+    return [query | {"site": site_name(site)} for query in json.loads(text)["queries"]]
+
+
+def is_total(query: dict) -> bool:
+    is_whole = query.get("granularity", "all") == "all" and not query.keys() & {"groupBy", "filters", "versus"}
+    return is_whole and query["to"] == "now" and query["measures"][0] == "views"
+
+
 class Dashboard:
     """Subscriber that records when its total of views grows."""
 
-    def __init__(self, port: int, site: int) -> None:
+    def __init__(self, port: int, site: int, view: str) -> None:
         self.site = site
-        self.updates = self.partial_updates = 0
+        queries = separate_queries(site) if view == "separate" else screen_queries(view, site)
+        self.total_at = list(map(is_total, queries)).index(True)
+        request = {"subscriptions": [{"query": query} for query in queries], "screen": view != "separate"}
+        self.body = json_format.ParseDict(request, live_pb2.SubscribeRequest()).SerializeToString()
+        self.updates = self.partial_updates = self.delayed_updates = 0
         # Each total that was higher than all before it, and its arrival on the monotonic clock.
         self.totals, self.arrivals = [0], [time.monotonic()]
         self.error = ""
         threading.Thread(target=self.run, args=(port,), daemon=True).start()
 
     def run(self, port: int) -> None:
-        body = live_pb2.SubscribeRequest(subscriptions=[{"query": query} for query in queries(self.site)]).SerializeToString()
         connection = http.client.HTTPConnection("127.0.0.1", port)
         try:
             headers = {"Content-Type": "application/grpc-web+proto"}
-            connection.request("POST", "/tidemark.v1.Analytics/Subscribe", FRAME_HEAD.pack(0, len(body)) + body, headers)
+            connection.request("POST", "/tidemark.v1.Analytics/Subscribe", FRAME_HEAD.pack(0, len(self.body)) + self.body, headers)
             reply = connection.getresponse()
-            while head := reply.read(FRAME_HEAD.size):
-                is_trailer, length = FRAME_HEAD.unpack(head)
-                if is_trailer:
-                    raise ConnectionError(reply.read(length).decode())
-                self.record(live_pb2.Update.FromString(reply.read(length)))
+            rest = b""
+            while data := reply.read1(1 << 16):
+                rest = self.record_frames(rest + data)
             raise ConnectionError(reply.getheader("grpc-message", "the stream has ended"))
         except (OSError, http.client.HTTPException) as error:
             self.error = repr(error)
 
+    def record_frames(self, data: bytes) -> bytes:
+        """Returns the start of an incomplete frame."""
+        at = 0
+        while (start := at + FRAME_HEAD.size) <= len(data):
+            is_trailer, length = FRAME_HEAD.unpack_from(data, at)
+            if start + length > len(data):
+                break
+            at = start + length
+            if is_trailer:
+                raise ConnectionError(data[start:at].decode())
+            self.record(live_pb2.Update.FromString(data[start:at]))
+        return data[at:]
+
     def record(self, update: live_pb2.Update) -> None:
         self.updates += 1
-        self.partial_updates += not (update.answer if update.HasField("answer") else update.change).facts.complete
-        if update.subscription == 0:
+        facts = (update.answer if update.HasField("answer") else update.change).facts
+        self.partial_updates += not facts.complete
+        self.delayed_updates += facts.delay_ms > 0
+        if update.subscription == self.total_at:
             for row in [*update.answer.rows, *(placed.row for placed in [*update.change.added, *update.change.changed])]:
                 if row.values[0].integer > self.totals[-1]:
                     self.arrivals.append(time.monotonic())
@@ -85,5 +119,5 @@ class Dashboard:
         return self.totals[-1] == views
 
     def delays(self, due: np.ndarray) -> np.ndarray:
-        """Returns the seconds from the site's nth event to the first total of at least n, for each n."""
+        """Returns the seconds from the site's nth view to the first total of at least n, for each n."""
         return np.repeat(self.arrivals[1:], np.diff(self.totals)) - due

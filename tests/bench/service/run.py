@@ -1,16 +1,19 @@
-"""Runs three nodes and a coordinator with producers and dashboards, verifies the counts, and prints the costs."""
+"""Runs nodes and a coordinator with producers and dashboards, verifies the counts, and prints the costs."""
 
 import argparse
+import itertools
 import os
+import resource
 import time
 from collections.abc import Callable
 from concurrent import futures
+from typing import NamedTuple
 
 import numpy as np
 
 from bench import cluster
 from bench.cluster import Cluster
-from bench.measure import cpu_seconds, machine, memory_bytes, number, print_table, report
+from bench.measure import cpu_seconds, machine, memory_bytes, print_table, report, spread
 from bench.peers.events import BATCH_SECONDS
 from bench.peers.producer import Producer
 from bench.peers.questions import STEP_SECONDS
@@ -20,9 +23,42 @@ from nodes import until
 
 # Shards still move for a moment after all nodes are ready.
 WARM_UP_SECONDS = 2
-BACKDATED = """Flushes: backdated. The first two thirds of the events fill one closed bucket each, and the last third has the current time.
-Late events make live queries read all data again, so this is the worst case for dashboards: compare with --real-time."""
+BACKDATED = "Flushes: backdated. The first two thirds of the events fill one closed bucket each, and the last third has the current time."
 REAL_TIME = "Flushes: by the clock. All events have the current time."
+
+
+class Setup(NamedTuple):
+    nodes: int
+    dashboards: int
+    view: str
+
+    def __str__(self) -> str:
+        return f"{self.nodes} nodes, {self.dashboards:,} dashboards" + (f", {self.view}" if self.dashboards else "")
+
+
+class FirstFlush:
+    """Watches the first bucket that ends under the load. Times are seconds from the start."""
+
+    def __init__(self, rate: int) -> None:
+        self.start = time.monotonic()
+        self.bucket_end = -time.time() % STEP_SECONDS
+        # The last batch may belong to either bucket.
+        self.events = max(rate * (self.bucket_end - BATCH_SECONDS), 1)
+        self.committed: float | None = None
+
+    def sample(self, members: Cluster) -> None:
+        is_awaited = self.committed is None and time.monotonic() - self.start > self.bucket_end
+        if is_awaited and members.metric("committed_rows_total") >= self.events:
+            self.committed = time.monotonic() - self.start
+
+    def figures(self) -> dict[str, float]:
+        if self.committed is None:
+            return {}
+        return {"events of the first bucket": self.events, "from its end to its commit, s": self.committed - self.bucket_end}
+
+    def covers(self, times: np.ndarray) -> np.ndarray:
+        """Selects the events that are on their way between the end of the bucket and the handover after its commit."""
+        return (times > self.bucket_end - 2) & (times < (self.committed or np.inf) + 5)
 
 
 def event_clock(options: argparse.Namespace) -> Callable[[int], int]:
@@ -51,22 +87,27 @@ class Role:
     def sample(self) -> None:
         self.most_bytes = max(self.most_bytes, sum(map(memory_bytes, self.pids)))
 
-    def row(self, events: int, seconds: float) -> list[str]:
+    def figures(self, events: int, seconds: float) -> dict[str, float]:
         cpu = sum(map(cpu_seconds, self.pids)) - self.first_cpu_seconds
         growth = self.most_bytes - self.first_bytes
-        return [self.name, *map(number, [cpu / seconds, cpu / events * 1e6, self.most_bytes / 1e6, growth / events])]
+        return {
+            f"{self.name}: cores": cpu / seconds,
+            f"{self.name}: CPU per event, µs": cpu / events * 1e6,
+            f"{self.name}: most memory, MB": self.most_bytes / 1e6,
+            f"{self.name}: its growth per event, bytes": growth / events,
+        }
 
 
-def open_dashboards(members: Cluster, options: argparse.Namespace) -> list[Dashboard]:
+def open_dashboards(members: Cluster, setup: Setup, options: argparse.Namespace) -> list[Dashboard]:
     dashboards = []
-    for at in range(options.dashboards):
-        dashboards.append(Dashboard(members.coordinator.port, at % options.watched_sites))
+    for at in range(setup.dashboards):
+        dashboards.append(Dashboard(members.coordinator.port, at % options.watched_sites, setup.view))
         time.sleep(1 / options.watched_sites if at < options.watched_sites else 0.005)
     until("each dashboard has an answer", lambda: all(dashboard.shows(0) and dashboard.updates for dashboard in dashboards))
     return dashboards
 
 
-def send(members: Cluster, producers: list[Producer], starts: list[float], roles: list[Role]) -> float:
+def send(members: Cluster, producers: list[Producer], starts: list[float], roles: list[Role], flush: FirstFlush | None) -> float:
     """Runs the producers to their end. Returns the bytes of all journals per event, as last seen before the first commit."""
     journal_bytes, has_committed = float("nan"), False
     # The pool is not joined on an error: the producers end when the cluster stops.
@@ -78,6 +119,8 @@ def send(members: Cluster, producers: list[Producer], starts: list[float], roles
             future.result()
         for role in roles:
             role.sample()
+        if flush:
+            flush.sample(members)
         if not has_committed:
             size = members.metric("journal_bytes")
             events = sum(len(producer.latencies) * producer.batches[0].events for producer in producers)
@@ -99,9 +142,21 @@ def dashboard_figures(members: Cluster, dashboards: list[Dashboard], traffic: Tr
     return {
         "updates of all dashboards per second": updates / (time.monotonic() - start),
         "partial updates, %": sum(one.partial_updates for one in dashboards) / updates * 100,
+        "updates that say they are late, %": sum(one.delayed_updates for one in dashboards) / updates * 100,
         "live queries that read all data again, %": full_reads / max(members.metric("live_queries_total"), 1) * 100,
         **percentiles("from an event to a dashboard", np.concatenate([one.delays(start + traffic.due[one.site]) for one in dashboards])),
     }
+
+
+def longest_delays(dashboards: list[Dashboard], traffic: Traffic, start: float, flush: FirstFlush) -> dict[str, float]:
+    longest: dict[str, float] = {}
+    for one in dashboards:
+        delays, during = one.delays(start + traffic.due[one.site]), flush.covers(traffic.due[one.site])
+        for when, part in [("around the first flush", delays[during]), ("at other times", delays[~during])]:
+            if len(part):
+                name = f"longest delay {when}, ms"
+                longest[name] = max(longest.get(name, 0), float(part.max()) * 1000)
+    return longest
 
 
 def storage_figures(members: Cluster, committed_events: float) -> dict[str, float]:
@@ -112,30 +167,30 @@ def storage_figures(members: Cluster, committed_events: float) -> dict[str, floa
     return {
         "store per committed event, bytes": stored / (members.metric("committed_rows_total") or float("nan")),
         "tables in memory per event and owner, bytes": members.metric("rollup_bytes") / max(members.metric("rollup_rows"), 1),
+        "the same for committed events, bytes": members.metric("closed_table_bytes") / (members.metric("closed_table_rows") or np.nan),
     }
 
 
-def measure_service(options: argparse.Namespace) -> None:
-    report(f"generating {options.rate * options.seconds:,} events")
-    traffic = Traffic(options.rate, options.seconds, options.producers)
-    with cluster.start([options.program] * 3) as members:
+def run_once(setup: Setup, options: argparse.Namespace, traffic: Traffic, figures: dict[str, float]) -> None:
+    """Adds to `figures` as it goes, because those of an overloaded cluster help to explain its failure."""
+    flags = ["--max-subscriptions", 32 * setup.dashboards] if setup.dashboards > 500 else []
+    with cluster.start([options.program] * setup.nodes, coordinator_flags=flags) as members:
         time.sleep(WARM_UP_SECONDS)
-        dashboards = open_dashboards(members, options)
+        dashboards = open_dashboards(members, setup, options)
+        if options.full_bucket:
+            time.sleep(-time.time() % STEP_SECONDS + BATCH_SECONDS)
         nodes, coordinator = [node.pid for node in members.nodes], [members.coordinator.pid]
-        report(f"sending for {options.seconds} s; processes: {','.join(map(str, nodes + coordinator))}")
-        roles = [Role("three nodes", nodes), Role("coordinator", coordinator), Role("this benchmark", [os.getpid()])]
+        report(f"{setup}: sending for {options.seconds} s; processes: {','.join(map(str, nodes + coordinator))}")
+        roles = [Role("nodes", nodes), Role("coordinator", coordinator), Role("this benchmark", [os.getpid()])]
         start, clock = time.monotonic(), event_clock(options)
+        flush = FirstFlush(options.rate) if options.real_time else None
         producers = [Producer(members.nodes[0].address, batches, clock) for batches in traffic.batches]
-        journal_bytes = send(members, producers, [start + offset for offset in traffic.offsets], roles)
+        journal_bytes = send(members, producers, [start + offset for offset in traffic.offsets], roles, flush)
         seconds = time.monotonic() - start
-        load = f"{options.rate:,} events a second for {options.seconds} s from {options.producers} producers"
-        readers = f"{options.dashboards} dashboards of {min(options.dashboards, options.watched_sites)} sites"
-        print_table(
-            f"{load}, {readers}, on {machine()}.\n{REAL_TIME if options.real_time else BACKDATED}",
-            ["", "cores", "CPU per event, µs", "most memory, MB", "its growth per event, bytes"],
-            [role.row(traffic.count, seconds) for role in roles],
-        )
-        figures = {
+        for role in roles:
+            figures |= role.figures(traffic.count, seconds)
+        figures |= {
+            "nodes and coordinator: cores": figures["nodes: cores"] + figures["coordinator: cores"],
             "acknowledged events per second": traffic.count / seconds,
             **percentiles("from a batch to its acknowledgement", np.concatenate([producer.latencies for producer in producers])),
             "blocks sent again": sum(producer.retries for producer in producers),
@@ -144,12 +199,40 @@ def measure_service(options: argparse.Namespace) -> None:
             "sent per event, bytes": sum(len(batch.message) for batches in traffic.batches for batch in batches) / traffic.count,
             "all journals per event, bytes": journal_bytes,
         }
-        try:
-            if dashboards:
-                figures |= dashboard_figures(members, dashboards, traffic, start)
-            figures |= storage_figures(members, 0 if options.real_time else traffic.count * 2 // 3)
-            members.verify(traffic.count)
-        finally:
-            # The figures of an overloaded cluster help to explain its failure.
-            print_table("Latency and size:", ["", "value"], [[name, number(value)] for name, value in figures.items()])
-        print(f"\nVerified: a query has all {traffic.count:,} views, and each dashboard those of its site.")
+        if dashboards:
+            figures |= dashboard_figures(members, dashboards, traffic, start)
+        if flush:
+            figures |= flush.figures() | longest_delays(dashboards, traffic, start, flush)
+        figures |= storage_figures(members, 0 if options.real_time else traffic.count * 2 // 3)
+        members.verify(traffic.views)
+
+
+def cell(name: str, runs: list[dict[str, float]]) -> str:
+    values = [run[name] for run in runs if not np.isnan(run.get(name, np.nan))]
+    return spread(values) if values else ""
+
+
+def measure_service(options: argparse.Namespace) -> None:
+    # Each dashboard has a connection.
+    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    report(f"generating {options.rate * options.seconds:,} events")
+    traffic = Traffic(options.rate, options.seconds, options.producers, options.edge)
+    results: dict[Setup, list[dict[str, float]]] = {}
+    for nodes, dashboards, view in itertools.product(options.nodes, options.dashboards, options.view):
+        results[Setup(nodes, dashboards, view if dashboards else "")] = []
+    try:
+        # Setups take turns, so that a slow minute of the machine affects all of them.
+        for _ in range(options.runs):
+            for setup, runs in results.items():
+                runs.append({})
+                run_once(setup, options, traffic, runs[-1])
+    finally:
+        names = dict.fromkeys(name for runs in results.values() for run in runs for name in run)
+        load = f"{options.rate:,} events a second for {options.seconds} s from {options.producers} producers"
+        print_table(
+            f"{load}, dashboards of {options.watched_sites} sites, on {machine()}.\n{REAL_TIME if options.real_time else BACKDATED}",
+            ["", *map(str, results)],
+            [[name, *(cell(name, runs) for runs in results.values())] for name in names],
+        )
+    print(f"\nVerified: a query has all {traffic.views:,} views, and each dashboard those of its site.")

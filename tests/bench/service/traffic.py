@@ -1,4 +1,4 @@
-"""Page views with a value in 20 dimensions and all 6 values of the default schema."""
+"""Page views with a value in 20 dimensions and 6 values, alone or with the further events of an edge."""
 
 import numpy as np
 import pyarrow as pa
@@ -7,6 +7,9 @@ from bench.peers import events
 from bench.peers.blocks import Batch, BlockMaker
 from bench.peers.events import BATCH_SECONDS, HOUR_START, SITES, URLS, texts
 from bench.peers.node import SHARDS
+
+# Blocks store a value plus one, and 0 for none.
+NO_VALUE = -1
 
 
 def numbered(pattern: str, count: int) -> list[str]:
@@ -45,12 +48,39 @@ def fill_schema(table: pa.Table) -> pa.Table:
     return table
 
 
+def with_reading(views: pa.Table, rate: int) -> pa.Table:
+    """Keeps two of seven events as views. The others repeat an earlier view: as two reports of reading for each, and a mark for one."""
+    group, place = np.divmod(np.arange(len(views)), 7)
+    kind = np.array([0, 0, 1, 1, 1, 1, 2])[place]
+    seconds_later = np.array([0, 0, 15, 15, 30, 30, 30])[place]
+    view = (group - seconds_later * rate // 7) % (len(views) // 7) * 7 + place % 2
+    columns = dict(zip(views.column_names, views.take(view).columns, strict=True))
+    visitor = columns["visitor"].to_numpy()
+    columns |= {
+        "kind": texts(kind, ["view", "engage", "visit_continued"]),
+        "visitor": pa.array(np.where(kind == 2, np.uint64(0), visitor)),
+        "visit_entry": columns["previous_url"],
+        "visit_story": columns["previous_url"],
+        "reader": texts(visitor % np.uint64(3), ["anonymous", "registered", "subscriber"]),
+        "loyalty": texts(visitor // np.uint64(3) % np.uint64(3), ["new", "returning", "loyal"]),
+        "depth_gain": pa.array(view % 50),
+        "depth_start": pa.array(seconds_later == 15),
+    }
+    del columns["bytes"]
+    for wanted, names in enumerate([["load_ms", "visit_start", "visit_view"], ["engaged_ms", "visit_ms", "depth_gain", "depth_start"]]):
+        for name in names:
+            columns[name] = pa.array(np.where(kind == wanted, columns[name].cast(pa.int32()).to_numpy(), NO_VALUE))
+    return pa.table(columns)
+
+
 class Traffic:
     """Batches of all producers. They are made before the run, so that sending takes little CPU time from the cluster."""
 
-    def __init__(self, rate: int, seconds: int, producers: int) -> None:
+    def __init__(self, rate: int, seconds: int, producers: int, as_edge: bool) -> None:
         self.count = rate * seconds
         table = fill_schema(events.generate(self.count))
+        if as_edge:
+            table = with_reading(table, rate // producers)
         share = self.count // producers
         # Producers in step would send their batches at the same moment.
         self.offsets = [BATCH_SECONDS * producer / producers for producer in range(producers)]
@@ -61,5 +91,7 @@ class Traffic:
             list(BlockMaker(table.slice(producer * share, share), SHARDS).batches(size)) for producer in range(producers)
         ]
         sites = table["site"].chunk(0).indices.to_numpy()
-        # Times at which the events of each site happen, in seconds from the start.
-        self.due = [np.sort(due[sites == site]) for site in range(SITES)]
+        is_view = table["kind"].chunk(0).indices.to_numpy() == 0
+        self.views = int(is_view.sum())
+        # Times at which the views of each site happen, in seconds from the start.
+        self.due = [np.sort(due[is_view & (sites == site)]) for site in range(SITES)]
