@@ -55,6 +55,7 @@ pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answe
             }
         }
     }
+    answer.facts.get_or_insert_default().goal.clone_from(&goal.name);
     let bytes = answer.rows.len() * answer.columns.len() * VALUE_BYTES;
     Ok(run_in_place(bytes, || plan.finish(answer)))
 }

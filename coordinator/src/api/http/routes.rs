@@ -73,7 +73,7 @@ fn numbers() -> Routes<Arc<AppState>> {
         )
         .route(
             Route::get("/v1/dimensions", Requirement::QUERY, "Dimensions of a site that the schema lacks")
-                .manual("querying.md#define-a-measure")
+                .manual("measures.md")
                 .parameters(&[Field::SITE])
                 .reply(200, &[Json(replies::DIMENSIONS)])
                 .asks_nodes(),
