@@ -44,8 +44,18 @@ impl<T: FairTable> FairTables<T> {
         self.size == 0
     }
 
+    /// Returns the size of all tables.
+    pub fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Returns the table of an owner who has ever had one.
+    pub fn get(&self, owner: &str) -> Option<&T> {
+        self.tables.get(owner)
+    }
+
     /// Returns the owners with their tables.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &T)> {
         self.tables.iter().map(|(owner, table)| (owner.as_str(), table))
     }
 

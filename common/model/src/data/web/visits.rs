@@ -17,6 +17,7 @@ mod carried;
 mod device;
 mod mark;
 mod pack;
+mod packed_reader;
 mod page;
 mod reader;
 mod visit;
@@ -28,8 +29,9 @@ use bytes::Bytes;
 pub use carried::{CarriedVisit, LONGEST_STAY_MS, Session};
 pub use device::{DevicePlace, DeviceTrail};
 pub use pack::{Packer, Unpacker};
+use packed_reader::PackedReader;
 pub use page::{Link, LinkPlace, Page};
-use reader::Reader;
+use reader::{MAX_STOPS, Reader};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -86,12 +88,13 @@ pub fn is_mark(kind: &str) -> bool {
 #[derive(Debug)]
 pub struct VisitTracker {
     /// By visitor, and by the session of a device.
-    readers: HashMap<u64, Reader>,
+    readers: HashMap<u64, PackedReader>,
     /// Groups of visits by the arrival of their last event. The latest comes last.
     groups: VecDeque<VisitGroup>,
     bytes: usize,
     max_bytes: usize,
     changes: u64,
+    keep_ended_ms: i64,
 }
 
 #[derive(Debug)]
@@ -131,7 +134,7 @@ pub struct VisitChange {
     visitor: u64,
     change: u64,
     /// State before the event; `None` if the event started the only visit of the visitor.
-    before: Option<Reader>,
+    before: Option<PackedReader>,
 }
 
 /// Effect of an event on its visit.
@@ -146,7 +149,20 @@ pub struct PlacedEvent {
 impl VisitTracker {
     /// Creates a tracker that takes up to about `max_bytes` of memory.
     pub fn new(max_bytes: usize) -> Self {
-        Self { readers: HashMap::new(), groups: VecDeque::new(), bytes: 0, max_bytes, changes: 0 }
+        Self {
+            readers: HashMap::new(),
+            groups: VecDeque::new(),
+            bytes: 0,
+            max_bytes,
+            changes: 0,
+            keep_ended_ms: 0,
+        }
+    }
+
+    /// Keeps visits for this time after their end, for late events. They are the first to make room, and [`forget_ended`](Self::forget_ended) forgets them.
+    #[must_use]
+    pub fn keeping_ended(self, keep: Duration) -> Self {
+        Self { keep_ended_ms: keep.as_millis() as i64, ..self }
     }
 
     /// Adds the place in its visit to an event that arrives at `now_ms`. The event needs a time.
@@ -175,13 +191,38 @@ impl VisitTracker {
         }
     }
 
+    /// Places an event that opens no page. Its credit also follows from `pages` with their times, whose own posts may arrive later.
+    pub fn place_after(
+        &mut self,
+        pages: &[(i64, Arc<Page>)],
+        event: &mut v1::Event,
+        clues: &Clues,
+        post: &mut PlacedPost,
+    ) {
+        let own_dimensions = event.dimensions.len();
+        self.place_by_time(event, clues, post);
+        let Some(key) = visitor_key(event).filter(|_| is_placeable(event, clues, post.now_ms)) else {
+            return;
+        };
+        // The pages count by their own posts, so only a copy gets them. A page that it has twice changes no credit.
+        let mut copy = self.readers.get(&key).map(PackedReader::unpack).unwrap_or_default();
+        for (time_ms, page) in &pages[pages.len().saturating_sub(MAX_STOPS)..] {
+            let time_ms = copy.align(*time_ms, clues.lag_ms);
+            copy.place_page(&mut v1::Event::default(), page, time_ms);
+        }
+        let time_ms = copy.align(event.time_ms, clues.lag_ms);
+        let values = event.values.len();
+        event.dimensions.truncate(own_dimensions);
+        copy.place_action(event, time_ms);
+        event.values.truncate(values);
+    }
+
     fn copy_if_later(&mut self, from: u64, to: u64, post: &mut PlacedPost) {
         let [from_ms, to_ms] = [from, to].map(|key| {
-            self.readers.get(&key).and_then(Reader::latest).map(|stop| (stop.time_ms, stop.last_ms))
+            self.readers.get(&key).and_then(PackedReader::head).map(|stop| (stop.time_ms, stop.last_ms))
         });
         if let Some(later) = self.readers.get(&from).filter(|_| from_ms > to_ms).cloned() {
-            let change = self.change(to, post.now_ms, |reader| *reader = later);
-            post.changes.extend(change);
+            post.changes.extend(self.replace(to, post.now_ms, |_| Some(later)));
         }
     }
 
@@ -204,17 +245,29 @@ impl VisitTracker {
     fn share_with_address(&mut self, device: u64, event: &v1::Event, post: &mut PlacedPost) {
         let (Some(key), Some(told)) = (visitor_key(event), self.readers.get(&device)) else { return };
         let told = told.clone();
-        let change = self.change(key, post.now_ms, |reader| reader.adopt(told));
+        let change = self
+            .replace(key, post.now_ms, |own| own.is_none_or(|own| own.gives_way_to(&told)).then_some(told));
         post.changes.extend(change);
     }
 
     /// Changes a reader, or a new one. A reader without a page is not kept.
     fn change(&mut self, key: u64, now_ms: i64, change: impl FnOnce(&mut Reader)) -> Option<VisitChange> {
+        self.replace(key, now_ms, |current| {
+            let mut reader = current.map(PackedReader::unpack).unwrap_or_default();
+            change(&mut reader);
+            reader.pack()
+        })
+    }
+
+    fn replace(
+        &mut self,
+        key: u64,
+        now_ms: i64,
+        next: impl FnOnce(Option<&PackedReader>) -> Option<PackedReader>,
+    ) -> Option<VisitChange> {
         let group = self.latest_group(now_ms);
         let current = self.readers.get_mut(&key);
-        let mut reader = current.as_deref().cloned().unwrap_or_default();
-        change(&mut reader);
-        reader.latest()?;
+        let mut reader = next(current.as_deref())?;
         self.changes += 1;
         reader.change = self.changes;
         reader.group = group;
@@ -223,7 +276,7 @@ impl VisitTracker {
             Some(current) => Some(std::mem::replace(current, reader)),
             None => self.readers.insert(key, reader),
         };
-        let bytes_before = before.as_ref().map_or(0, Reader::bytes);
+        let bytes_before = before.as_ref().map_or(0, PackedReader::bytes);
         self.bytes = self.bytes + bytes - bytes_before;
         if let Some(latest) = self.groups.back_mut() {
             let has_joined = before.as_ref().is_none_or(|before| before.group != group);
@@ -237,7 +290,7 @@ impl VisitTracker {
         out.number(self.readers.len() as u64);
         for (key, reader) in &self.readers {
             out.number(*key);
-            out.bytes(&reader.pack());
+            reader.save(out);
         }
     }
 
@@ -245,8 +298,8 @@ impl VisitTracker {
     pub fn restore(&mut self, input: &mut Unpacker<'_>, saved_ms: i64) -> Option<()> {
         for _ in 0..input.number()? {
             let key = input.number()?;
-            let saved = Reader::unpack(input.bytes()?)?;
-            self.change(key, saved_ms, |reader| *reader = saved);
+            let saved = PackedReader::restore(input)?;
+            self.replace(key, saved_ms, |_| Some(saved));
         }
         Some(())
     }
@@ -299,7 +352,7 @@ impl VisitTracker {
             return group.number;
         }
         let number = self.groups.back().map_or(0, |group| group.number + 1);
-        self.forget_ended(now_ms);
+        self.forget_ended(now_ms.saturating_sub(self.keep_ended_ms));
         while self.bytes + group_bytes > self.max_bytes && !self.groups.is_empty() {
             self.forget_groups(1);
         }

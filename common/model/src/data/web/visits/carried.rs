@@ -3,15 +3,16 @@
 //! Owns: the state that a device gets from one edge and hands to the next, and placing events in it.
 //! Does not own: the visit after a page (`visit`), the state as a text (edges).
 //!
-//! A post has the state of an earlier reply and all pages since, so its events need no memory of the edge. Memory adds only the dimensions of
+//! A post has the state of an earlier reply and all pages since, so its events need no memory of the edge. Memory adds only further dimensions of
 //! marks, and the way to a host that cannot read the device's state.
 //!
 //! Invariant: the state has nothing from memory but one flag. Other people may share the device's address.
 
-use super::mark::{KeptView, mark_at};
+use super::mark::{CarriedView, KeptView, mark_at};
 use super::pack::{Packer, Unpacker};
+use super::packed_reader::PackedReader;
 use super::page::{LinkPlace, Page, own_story};
-use super::reader::{Reader, Stop};
+use super::reader::Reader;
 use super::visit::{LastStory, Visit};
 use super::{
     Clues, PlacedPost, RECENT_STORY, VisitTracker, add_dimension, add_pause, count_view, is_placeable,
@@ -22,6 +23,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use tidemark_proto::v1;
 
+const USUAL_BYTES: usize = 384;
 const DAY_MS: i64 = 86_400_000;
 /// Time for which a story, or a visit that a server has got, can win a conversion.
 const RECENT_MS: i64 = 30 * DAY_MS;
@@ -53,6 +55,7 @@ pub struct CarriedVisit {
     /// Hash of the visitor, so that it stays the same at all edges and addresses, and the time at which it was made.
     visitor: u64,
     visitor_ms: i64,
+    last_view: CarriedView,
 }
 
 impl CarriedVisit {
@@ -79,9 +82,17 @@ impl CarriedVisit {
         true
     }
 
+    /// Returns a shorter copy for [`credit`](Self::credit).
+    #[must_use]
+    pub fn for_server(&self) -> Self {
+        let visit =
+            self.visit.as_deref().map(|visit| Arc::new(Visit { page: Bytes::new(), ..visit.clone() }));
+        Self { session: 0, visit, last_view: CarriedView::default(), ..self.clone() }
+    }
+
     /// Returns the binary form.
     pub fn pack(&self) -> Vec<u8> {
-        let mut out = Packer::default();
+        let mut out = Packer::with_capacity(USUAL_BYTES);
         out.number(self.session);
         out.flag(self.visit.is_some());
         if let Some(visit) = &self.visit {
@@ -92,12 +103,14 @@ impl CarriedVisit {
         out.signed(self.recent_ms);
         out.number(self.visitor);
         out.signed(self.visitor_ms);
+        out.bytes(&self.last_view.0);
         out.finish()
     }
 
     /// Reads the binary form, and ignores any bytes after it. Returns `None` if it is malformed.
     pub fn unpack(packed: &[u8]) -> Option<Self> {
-        let mut input = Unpacker::new(packed);
+        let buffer = Bytes::copy_from_slice(packed);
+        let mut input = Unpacker::within(&buffer, &buffer);
         Some(Self {
             session: input.number()?,
             visit: if input.flag()? { Some(Arc::new(Visit::unpack(&mut input)?)) } else { None },
@@ -106,6 +119,7 @@ impl CarriedVisit {
             recent_ms: input.signed()?,
             visitor: input.number()?,
             visitor_ms: input.signed()?,
+            last_view: CarriedView(buffer.slice_ref(input.bytes()?)),
         })
     }
 
@@ -156,7 +170,7 @@ impl VisitTracker {
         let Some(page) = &clues.page else { return };
         if state.visit.is_none() && !session.is_relayed {
             state.is_by_address =
-                self.running_at_address(event).is_some_and(|(reader, _)| match page.link.place {
+                self.running_at_address(event).is_some_and(|reader| match page.link.place {
                     LinkPlace::Outside => false,
                     // The page before had no storage, or an earlier tracker.
                     LinkPlace::SameHost => reader.session == 0,
@@ -164,6 +178,9 @@ impl VisitTracker {
                 });
         }
         state.open(page, event.time_ms);
+        if page.is_view {
+            state.last_view = CarriedView::new(event);
+        }
     }
 
     /// Places an event in the state of its device, and advances that state.
@@ -199,15 +216,17 @@ impl VisitTracker {
             let is_view = page.is_some_and(|page| page.is_view);
             if is_view {
                 count_view(event, visit.views == 1);
-                let continued = before.visit.as_deref().filter(|_| visit.views > 1);
-                post.marks.extend(continued.and_then(|before| self.carried_mark(before, event, session)));
             }
+            let continued = before.visit.as_deref().filter(|_| is_view && visit.views > 1);
+            let detour = continued.and_then(|before| self.mark_after_detour(before, event, session));
             let key = key_in_site(event, session.id);
             let change = self.change(key, post.now_ms, |reader| {
-                reader.session = session.id;
+                post.marks
+                    .extend(detour.or_else(|| carried_mark(reader, continued?, &before.last_view, event)));
+                reader.rest.session = session.id;
                 let time_ms = reader.align(event.time_ms, clues.lag_ms);
                 if reader.note(visit, state.recent_story_at(event.time_ms), time_ms) && is_view {
-                    reader.last_view = KeptView::new(event);
+                    reader.rest.last_view = KeptView::new(event);
                 }
             });
             post.changes.extend(change);
@@ -223,10 +242,10 @@ impl VisitTracker {
 
     /// Returns the visit of an event's visitor for [`CarriedVisit::credit`]. It is from memory, so the sender must not be able to read it.
     pub fn visit_at_address(&self, event: &v1::Event) -> CarriedVisit {
-        let stop = self.running_at_address(event).map(|(_, stop)| stop);
+        let stop = self.running_at_address(event).and_then(PackedReader::latest);
         CarriedVisit {
-            visit: stop.map(|stop| Arc::clone(&stop.visit)),
-            recent_story: stop.map(|stop| stop.recent_story.clone()).unwrap_or_default(),
+            visit: stop.as_ref().map(|stop| Arc::clone(&stop.visit)),
+            recent_story: stop.map(|stop| stop.recent_story).unwrap_or_default(),
             recent_ms: event.time_ms,
             visitor: event.visitor_hash,
             visitor_ms: event.time_ms,
@@ -234,24 +253,24 @@ impl VisitTracker {
         }
     }
 
-    fn running_at_address(&self, event: &v1::Event) -> Option<(&Reader, &Stop)> {
-        let reader = self.readers.get(&visitor_key(event)?)?;
-        Some((reader, reader.latest().filter(|stop| stop.lasts_until(event.time_ms))?))
+    fn running_at_address(&self, event: &v1::Event) -> Option<&PackedReader> {
+        self.readers.get(&visitor_key(event)?).filter(|reader| reader.lasts_until(event.time_ms))
     }
 
-    fn carried_mark(&self, before: &Visit, view: &v1::Event, session: Session) -> Option<v1::Event> {
-        // The reader is back from pages that could not read the state.
-        if let Some((reader, stop)) = self.running_at_address(view)
-            && reader.session == session.id
-            && stop.page.is_some()
-            && stop.visit.views > before.views
-        {
-            return reader.last_view.mark(stop.visit.views, view);
-        }
-        let reader = self.readers.get(&key_in_site(view, session.id));
-        let reader = reader.filter(|reader| reader.latest().is_some_and(|stop| *stop.visit == *before));
-        reader
-            .and_then(|reader| reader.last_view.mark(before.views, view))
-            .or_else(|| mark_at(&before.page, before.views, view))
+    /// Returns the mark of a view if the reader is back from pages that could not read the state.
+    fn mark_after_detour(&self, before: &Visit, view: &v1::Event, session: Session) -> Option<v1::Event> {
+        let reader = self.running_at_address(view).filter(|reader| reader.session == session.id)?;
+        reader.head().filter(|head| head.has_page)?;
+        let stop = reader.latest().filter(|stop| stop.visit.views > before.views)?;
+        reader.last_view.mark(stop.visit.views, view)
     }
+}
+
+fn carried_mark(reader: &Reader, before: &Visit, told: &CarriedView, view: &v1::Event) -> Option<v1::Event> {
+    let kept = reader.latest().filter(|stop| *stop.visit == *before);
+    kept.and_then(|_| reader.rest.last_view.mark(before.views, view)).or_else(|| {
+        let mut mark = mark_at(&before.page, before.views, view)?;
+        told.add_to(&mut mark);
+        Some(mark)
+    })
 }

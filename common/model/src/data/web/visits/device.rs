@@ -127,7 +127,7 @@ impl DevicePlace {
         let mark = self.mark(reader, event);
         if current.is_none_or(|current| current.views < visit.views) {
             reader.note(&Arc::new(visit), Bytes::new(), time_ms);
-            reader.last_view = KeptView::new(event);
+            reader.rest.last_view = KeptView::new(event);
         }
         mark
     }
@@ -138,8 +138,8 @@ impl DevicePlace {
             return None;
         }
         match (reader.latest().map(|stop| stop.visit.views), &self.previous_url) {
-            (Some(kept), Some(_)) if kept == self.views - 1 => reader.last_view.mark(kept, view),
-            (Some(kept), None) if kept < self.views => reader.last_view.mark(kept, view),
+            (Some(kept), Some(_)) if kept == self.views - 1 => reader.rest.last_view.mark(kept, view),
+            (Some(kept), None) if kept < self.views => reader.rest.last_view.mark(kept, view),
             (_, url) => mark_at(url.as_ref()?, self.views - 1, view),
         }
     }

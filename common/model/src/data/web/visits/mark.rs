@@ -3,8 +3,8 @@
 //! Owns: their kinds and dimensions.
 //! Does not own: the choice of the view (`reader`, `carried`, `device`).
 
-use super::pack::Unpacker;
-use super::{VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_ENTRY, VISIT_SOURCE};
+use super::pack::{Packer, Unpacker};
+use super::{VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_ENTRY, VISIT_SOURCE, add_dimension};
 use crate::data::wire::put_varint;
 use bytes::Bytes;
 use tidemark_proto::v1;
@@ -27,6 +27,41 @@ const OF_VISIT: [&str; 14] = [
     VISIT_SOURCE,
     VISIT_CAMPAIGN,
 ];
+
+/// Dimensions of a single view by which exits and bounces are listed. Devices store the positions, so only append.
+const OF_VIEW: [&str; 7] = ["author", "section", "tag", "channel", "source", "campaign", "referrer"];
+/// They must fit into a cookie.
+const MAX_CARRIED_BYTES: usize = 512;
+
+/// Those dimensions of a device's last view, for an edge that has not seen it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct CarriedView(pub(super) Bytes);
+
+impl CarriedView {
+    pub(super) fn new(view: &v1::Event) -> Self {
+        let mut out = Packer::with_capacity(MAX_CARRIED_BYTES / 2);
+        let mut room = MAX_CARRIED_BYTES;
+        for DimensionsEntry { key, value } in &view.dimensions {
+            if let Some(at) = OF_VIEW.iter().position(|name| key == name.as_bytes())
+                && value.len() <= room
+            {
+                room -= value.len();
+                out.number(at as u64);
+                out.bytes(value);
+            }
+        }
+        Self(out.finish().into())
+    }
+
+    pub(super) fn add_to(&self, mark: &mut v1::Event) {
+        let mut input = Unpacker::new(&self.0);
+        while let Some(name) = input.number().and_then(|at| OF_VIEW.get(at as usize).copied())
+            && let Some(value) = input.bytes().filter(|value| str::from_utf8(value).is_ok())
+        {
+            add_dimension(mark, name, &self.0.slice_ref(value));
+        }
+    }
+}
 
 /// URL and dimensions of a view in one buffer, each after its length. Empty if no view is kept.
 #[derive(Clone, Debug, Default)]

@@ -1,4 +1,4 @@
-//! Short binary form of visits, for devices and for restarts.
+//! Short binary form of visits, for memory, devices and restarts.
 //!
 //! Owns: numbers and texts. A repeated text takes one byte, because first page, last page and story are often the same.
 //! Does not own: the order of fields (each type), versions (edges).
@@ -10,6 +10,13 @@ use std::ops::Range;
 
 /// Number of texts that later ones can repeat.
 const REPEATABLE: usize = 8;
+const LENGTH_BYTES: usize = 4;
+
+/// Returns the fields of the first record, and the records after it.
+pub(super) fn split_record(records: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = records.split_first_chunk::<LENGTH_BYTES>()?;
+    rest.split_at_checked(u32::from_le_bytes(*length) as usize)
+}
 
 /// Writes fields.
 #[derive(Debug, Default)]
@@ -19,6 +26,20 @@ pub struct Packer {
 }
 
 impl Packer {
+    pub(super) fn with_capacity(bytes: usize) -> Self {
+        Self { out: Vec::with_capacity(bytes), texts: SmallVec::new() }
+    }
+
+    /// Appends fields that can be read or skipped without any others.
+    pub(super) fn record(&mut self, write: impl FnOnce(&mut Self)) {
+        self.texts.clear();
+        self.out.extend_from_slice(&[0; LENGTH_BYTES]);
+        let start = self.out.len();
+        write(self);
+        let length = (self.out.len() - start) as u32;
+        self.out[start - LENGTH_BYTES..start].copy_from_slice(&length.to_le_bytes());
+    }
+
     /// Appends a number.
     pub fn number(&mut self, number: u64) {
         put_varint(number, &mut self.out);
@@ -61,13 +82,19 @@ impl Packer {
 #[derive(Debug)]
 pub struct Unpacker<'a> {
     rest: &'a [u8],
+    buffer: Option<&'a Bytes>,
     texts: SmallVec<[Bytes; REPEATABLE]>,
 }
 
 impl<'a> Unpacker<'a> {
     /// Starts at the first field.
     pub fn new(packed: &'a [u8]) -> Self {
-        Self { rest: packed, texts: SmallVec::new() }
+        Self { rest: packed, buffer: None, texts: SmallVec::new() }
+    }
+
+    /// Reads a part of a buffer, which the texts then share.
+    pub(super) fn within(buffer: &'a Bytes, part: &'a [u8]) -> Self {
+        Self { rest: part, buffer: Some(buffer), texts: SmallVec::new() }
     }
 
     /// Reads a number.
@@ -98,7 +125,8 @@ impl<'a> Unpacker<'a> {
         if let Some(at) = self.number()?.checked_sub(1) {
             return self.texts.get(usize::try_from(at).ok()?).cloned();
         }
-        let text = Bytes::copy_from_slice(str::from_utf8(self.bytes()?).ok()?.as_bytes());
+        let text = str::from_utf8(self.bytes()?).ok()?.as_bytes();
+        let text = self.buffer.map_or_else(|| Bytes::copy_from_slice(text), |buffer| buffer.slice_ref(text));
         if self.texts.len() < REPEATABLE {
             self.texts.push(text.clone());
         }

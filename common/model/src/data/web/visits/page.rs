@@ -31,7 +31,8 @@ impl Origin {
     pub(super) fn from_dimensions(event: &v1::Event, names: [&str; 2]) -> Self {
         // Nodes ignore a longer value, and each later event of the visit would copy it.
         let [source, campaign] = names.map(|name| {
-            let value = dimension(event, name).filter(|value| value.len() <= MAX_DIMENSION_BYTES);
+            let value = dimension(event, name)
+                .filter(|value| value.len() <= MAX_DIMENSION_BYTES && str::from_utf8(value).is_ok());
             value.map_or_else(Bytes::new, |value| Bytes::copy_from_slice(value))
         });
         Self { source, campaign }

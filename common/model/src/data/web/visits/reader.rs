@@ -1,12 +1,12 @@
 //! The latest pages of one reader, in memory.
 //!
 //! Owns: their order and pauses, and placing an event by its time.
-//! Does not own: the visit after a page (`visit`), finding and forgetting readers (`visits`).
+//! Does not own: the visit after a page (`visit`), their form in memory (`packed_reader`), finding and forgetting readers (`visits`).
 //!
 //! Invariant: the visit at each stop follows from the stops before it, in whatever order their pages have arrived.
 
 use super::mark::{KeptView, mark_at};
-use super::pack::{Packer, Unpacker};
+use super::packed_reader::PackedReader;
 use super::page::Page;
 use super::visit::{LastStory, Visit};
 use super::{PAUSE_MS, RECENT_STORY, add_dimension, add_pause, count_view};
@@ -18,22 +18,14 @@ use tidemark_proto::v1;
 pub(super) const MAX_STOPS: usize = 12;
 /// Time by which a server's event may seem to precede its visit.
 const CLOCK_ERROR_MS: i64 = 60_000;
-/// Memory of a reader and of a stop, besides their texts.
-const READER_BYTES: usize = 160;
-const STOP_BYTES: usize = 480;
 
-/// A clone shares pages and visits.
-#[derive(Clone, Debug, Default)]
+/// Reader while an event is placed.
+#[derive(Debug, Default)]
 pub(super) struct Reader {
-    stops: Vec<Stop>,
-    pub(super) last_view: KeptView,
-    /// Shortest time from the device's clock to the arrival of a post.
-    lag_ms: Option<i64>,
-    /// Session of the device that has told the stops, or 0.
-    pub(super) session: u64,
-    /// Number of the change that made this state.
-    pub(super) change: u64,
-    pub(super) group: u64,
+    /// The latest stop, or for a late event all of them, and those that were added.
+    pub(super) stops: Vec<Stop>,
+    /// The stops before these, and all other facts.
+    pub(super) rest: PackedReader,
 }
 
 /// The time from one page to the next.
@@ -73,22 +65,32 @@ impl Reader {
         self.stops.last()
     }
 
-    /// Returns the time of an event among the stops. A post that the network has held up would otherwise seem to follow later ones.
+    /// Returns the time of an event among the stops, and unpacks those around it. A post that the network has held up would otherwise seem to
+    /// follow later ones.
     pub(super) fn align(&mut self, time_ms: i64, lag_ms: Option<i64>) -> i64 {
-        let Some(lag_ms) = lag_ms else { return time_ms };
-        let delay_ms = lag_ms.saturating_sub(*self.lag_ms.get_or_insert(lag_ms));
-        if (0..=PAUSE_MS).contains(&delay_ms) {
-            return time_ms.saturating_sub(delay_ms);
+        let time_ms = time_ms.saturating_sub(lag_ms.map_or(0, |lag_ms| self.delay_ms(time_ms, lag_ms)));
+        if self.stops.first().is_some_and(|first| time_ms < first.time_ms) {
+            self.unpack_rest();
         }
-        // The earlier posts were held up. A larger difference is that of another clock.
-        if (-PAUSE_MS..0).contains(&delay_ms) {
-            for stop in &mut self.stops {
-                stop.time_ms = stop.time_ms.saturating_add(delay_ms);
-                stop.last_ms = stop.last_ms.saturating_add(delay_ms);
-            }
-        }
-        self.lag_ms = Some(lag_ms);
         time_ms
+    }
+
+    fn delay_ms(&mut self, time_ms: i64, lag_ms: i64) -> i64 {
+        let is_recent = self.latest().is_some_and(|stop| stop.lasts_until(time_ms.saturating_sub(PAUSE_MS)));
+        match self.rest.lag_ms.filter(|_| is_recent).map(|shortest| lag_ms.saturating_sub(shortest)) {
+            Some(delay_ms @ 0..=PAUSE_MS) => return delay_ms,
+            // The earlier posts were held up. Packed stops move with the lag.
+            Some(delay_ms) if (-PAUSE_MS..0).contains(&delay_ms) => {
+                for stop in &mut self.stops {
+                    stop.time_ms = stop.time_ms.saturating_add(delay_ms);
+                    stop.last_ms = stop.last_ms.saturating_add(delay_ms);
+                }
+            }
+            // This is another clock, so no stop may move.
+            _ => self.unpack_rest(),
+        }
+        self.rest.lag_ms = Some(lag_ms);
+        0
     }
 
     /// Places an event that opens no page. A page that was left open may send events after hours, which start no visit.
@@ -143,7 +145,7 @@ impl Reader {
             }
         }
         let starts = self.starts_from(at);
-        self.insert(at, stop);
+        self.stops.insert(at, stop);
         self.replay_from(at + 1);
         let mut mark = None;
         if page.is_view {
@@ -154,10 +156,9 @@ impl Reader {
                 mark = self.mark(at, visit_before, event);
             }
             if self.is_last_view(at) {
-                self.last_view = KeptView::new(event);
+                self.rest.last_view = KeptView::new(event);
             }
         }
-        self.trim();
         mark
     }
 
@@ -168,27 +169,16 @@ impl Reader {
         match self.stops[..at].last_mut().filter(|stop| stop.visit == *visit) {
             Some(stop) => stop.last_ms = stop.last_ms.max(time_ms),
             None => {
-                self.insert(
+                self.stops.insert(
                     at,
                     Stop { time_ms, last_ms: time_ms, page: None, visit: Arc::clone(visit), recent_story },
                 );
-                self.trim();
                 if is_latest {
-                    self.last_view = KeptView::default();
+                    self.rest.last_view = KeptView::default();
                 }
             }
         }
         is_latest
-    }
-
-    /// Takes the stops that a device has told, unless this reader has a later page.
-    pub(super) fn adopt(&mut self, told: Self) {
-        let Some(time_ms) = told.latest().map(|stop| stop.time_ms) else { return };
-        // Aligning may have moved the stops of a session since they were copied.
-        let is_copy = self.session == told.session && self.latest().is_some_and(|stop| stop.page.is_none());
-        if is_copy || self.position(time_ms) == self.stops.len() {
-            *self = told;
-        }
     }
 
     /// Returns the mark that the view of a stop makes.
@@ -203,7 +193,7 @@ impl Reader {
             return Some(v1::Event { time_ms: last.time_ms.max(view.time_ms), ..mark });
         }
         let before = before.filter(|visit| visit.views > 0)?;
-        let kept = if self.is_last_view(at) { self.last_view.mark(before.views, view) } else { None };
+        let kept = if self.is_last_view(at) { self.rest.last_view.mark(before.views, view) } else { None };
         kept.or_else(|| mark_at(&before.page, before.views, view))
     }
 
@@ -217,7 +207,9 @@ impl Reader {
     }
 
     fn first_shortly_after(&self, time_ms: i64) -> Option<&Stop> {
-        self.stops.first().filter(|first| (1..=PAUSE_MS).contains(&first.time_ms.saturating_sub(time_ms)))
+        self.stops
+            .get(self.position(time_ms))
+            .filter(|first| (1..=PAUSE_MS).contains(&first.time_ms.saturating_sub(time_ms)))
     }
 
     fn starts_from(&self, at: usize) -> usize {
@@ -235,71 +227,5 @@ impl Reader {
             let visit = Visit::after(before, page);
             self.stops[at].visit = Arc::new(visit);
         }
-    }
-
-    fn insert(&mut self, at: usize, stop: Stop) {
-        // Most readers have one or two stops.
-        self.stops.reserve_exact(1);
-        self.stops.insert(at, stop);
-    }
-
-    fn trim(&mut self) {
-        if self.stops.len() > MAX_STOPS {
-            self.stops.remove(0);
-            self.stops[0].page = None;
-        }
-    }
-
-    pub(super) fn bytes(&self) -> usize {
-        let mut bytes = READER_BYTES + self.last_view.0.len();
-        for stop in &self.stops {
-            // A visit that follows from pages shares their texts.
-            bytes += STOP_BYTES
-                + match &stop.page {
-                    Some(page) => page.url.len() + page.link.origin.text_bytes(),
-                    None => stop.visit.text_bytes() + stop.recent_story.len(),
-                };
-        }
-        bytes
-    }
-
-    pub(super) fn pack(&self) -> Vec<u8> {
-        let mut out = Packer::default();
-        out.bytes(&self.last_view.0);
-        out.flag(self.lag_ms.is_some());
-        out.signed(self.lag_ms.unwrap_or(0));
-        out.number(self.session);
-        out.number(self.stops.len() as u64);
-        for stop in &self.stops {
-            out.signed(stop.time_ms);
-            out.signed(stop.last_ms);
-            out.flag(stop.page.is_some());
-            if let Some(page) = &stop.page {
-                page.pack(&mut out);
-            }
-            stop.visit.pack(&mut out);
-            out.text(&stop.recent_story);
-        }
-        out.finish()
-    }
-
-    pub(super) fn unpack(packed: &[u8]) -> Option<Self> {
-        let mut input = Unpacker::new(packed);
-        let mut reader = Self {
-            last_view: KeptView(Bytes::copy_from_slice(input.bytes()?)),
-            lag_ms: input.flag()?.then_some(input.signed()?),
-            session: input.number()?,
-            ..Self::default()
-        };
-        for _ in 0..input.number()? {
-            reader.stops.push(Stop {
-                time_ms: input.signed()?,
-                last_ms: input.signed()?,
-                page: if input.flag()? { Some(Arc::new(Page::unpack(&mut input)?)) } else { None },
-                visit: Arc::new(Visit::unpack(&mut input)?),
-                recent_story: input.text()?,
-            });
-        }
-        Some(reader)
     }
 }

@@ -146,7 +146,7 @@ fn memory_is_bounded_and_ended_visits_are_forgotten() {
     for visitor in 1..50_000 {
         visits.place(&mut event("view", "/a", visitor, 0), NOW);
     }
-    assert!((1_000..2_000).contains(&visits.len()), "{}", visits.len());
+    assert!((2_000..8_000).contains(&visits.len()), "{}", visits.len());
     let mut latest = event("view", "/b", 49_999, 1);
     assert!(visits.place(&mut latest, NOW).mark.is_some());
     visits.forget_ended(NOW + 41 * MINUTE);

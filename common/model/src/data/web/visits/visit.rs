@@ -99,11 +99,6 @@ impl Visit {
         }
     }
 
-    pub(super) fn text_bytes(&self) -> usize {
-        let story_bytes = if let LastStory::Url(url) = &self.story { url.len() } else { 0 };
-        self.origin.text_bytes() + self.entry.len() + self.page.len() + story_bytes
-    }
-
     pub(super) fn pack(&self, out: &mut Packer) {
         out.number(self.views);
         self.origin.pack(out);
