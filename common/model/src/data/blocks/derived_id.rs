@@ -17,6 +17,7 @@ const PRODUCERS: u64 = 16;
 const EVENTS_WITH_TIME: u64 = 1 << 32;
 pub(crate) const EVENTS_WITHOUT_TIME: u64 = 2 << 32;
 const ORDERS: u64 = 3 << 32;
+const ORDER_RECORDS: u64 = 4 << 32;
 
 /// Producer and sequence number that are derived from a key or id. The shard follows from the events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -51,6 +52,11 @@ impl DerivedId {
         let seq = Self::of_event(site, &[&order_hash.to_be_bytes()[..], kind.as_bytes()].concat(), None).seq;
         Self { producer: ProducerId::derived(ORDERS | (seq % PRODUCERS)), seq }
     }
+
+    /// Returns the identity of the record that a row has counted the order with this number.
+    pub(super) const fn for_order_record(seq: u64) -> Self {
+        Self { producer: ProducerId::derived(ORDER_RECORDS | (seq % PRODUCERS)), seq }
+    }
 }
 
 impl ProducerId {
@@ -59,7 +65,7 @@ impl ProducerId {
         self.has_derived_ids() && (self.as_u128() as u64) < EVENTS_WITH_TIME
     }
 
-    /// Returns true if each block of this producer has exactly one event, and so belongs to one bucket.
+    /// Returns true if each block of this producer stands for exactly one event, and so belongs to one bucket.
     pub const fn has_single_events(self) -> bool {
         self.has_derived_ids() && self.as_u128() as u64 >= EVENTS_WITH_TIME
     }

@@ -1,6 +1,6 @@
 //! Orders: events that count once by site, kind and id, whatever their URL and time.
 //!
-//! Owns: the block of an order as an edge sends it, and as nodes store it.
+//! Owns: the events whose id names an order, and the block of an order as an edge sends it, and as nodes store it.
 //! Does not own: looking for the order in other shards (nodes).
 //!
 //! The block travels under its producer's own number, as spools and earlier releases need it. The receiving node derives the stored identity
@@ -9,10 +9,39 @@
 use crate::data::blocks::block::{BlockId, ColumnsRef, DecodedBlock, ProducerId};
 use crate::data::blocks::derived_id::DerivedId;
 use crate::data::blocks::sharding::ShardCount;
+use crate::data::schema::REVENUE;
 use crate::data::time::EventTime;
 use crate::data::web::canonical;
 use prost::Message as _;
 use tidemark_proto::v1;
+
+/// Words of kinds that name an order.
+const ORDER_WORDS: &str = "purchase purchased order ordered buy bought sale payment paid transaction conversion refund refunded \
+    subscribe subscribed subscription renewal trial donate donated donation booking booked reservation signup signedup register registered registration lead";
+/// Words of kinds that name a step before an order. The id and the price of such an event are those of a product.
+const STEP_WORDS: &str = "cart addtocart basket bag wishlist add added remove removed view viewed click clicked select selected sort button impression begin initiate";
+
+/// Returns true if the id of an event names an order. Pages also send the ids of products and stories, whose events must all count.
+pub fn is_order(kind: &str, has_revenue: bool) -> bool {
+    let words = spaced_words(kind).replace(" up ", "up ");
+    let [names_order, names_step] = [ORDER_WORDS, STEP_WORDS]
+        .map(|list| words.split_whitespace().any(|word| list.split(' ').any(|listed| listed == word)));
+    if names_step { names_order && has_revenue } else { names_order || has_revenue }
+}
+
+/// Turns `AddToCart` and `add_to_cart` into words in lower case, each followed by a space.
+fn spaced_words(kind: &str) -> String {
+    let mut words = String::new();
+    let mut previous = ' ';
+    for letter in kind.chars() {
+        if letter.is_uppercase() && previous.is_lowercase() {
+            words.push(' ');
+        }
+        words.push(if letter.is_alphabetic() { letter.to_ascii_lowercase() } else { ' ' });
+        previous = letter;
+    }
+    words + " "
+}
 
 /// Turns the block of an event with an id into an order of `producer`, which must still number it. Other blocks stay as they are.
 pub fn mark_order(block: &mut v1::Block, producer: ProducerId) {
@@ -66,5 +95,65 @@ impl Order {
             time: decoded.time(0),
             block,
         })
+    }
+}
+
+/// Order that came as a row. It keeps the identity of an event with an id, which depends on its time. So a record tells edges' copies of it.
+#[derive(Debug)]
+pub struct RowOrder {
+    /// Identity of a copy from an edge, apart from the shard.
+    pub id: BlockId,
+    /// Site as the block has it.
+    pub site: String,
+    /// Time of the event.
+    pub time: EventTime,
+}
+
+impl RowOrder {
+    /// Reads a block that a node has made of rows; `None` if it is not an order. `decoded` is a buffer.
+    pub fn from_block(block: &v1::Block, shards: ShardCount, decoded: &mut DecodedBlock) -> Option<Self> {
+        if block.event_count != 1 || !ProducerId::from_wire(&block.producer)?.has_single_events() {
+            return None;
+        }
+        decoded.read(block, shards).ok()?;
+        let event = decoded.event(0);
+        let kind = str::from_utf8(&event.kind).ok().filter(|kind| !matches!(*kind, "" | "view"))?;
+        if !is_order(kind, event.values.iter().any(|entry| entry.key == REVENUE)) {
+            return None;
+        }
+        let site = str::from_utf8(&event.site).ok()?;
+        let DerivedId { producer, seq } =
+            DerivedId::for_order(&canonical::site_name(site), kind, block.seq.max(1));
+        let id = BlockId { producer, shard: shards.shard(block.shard)?, seq };
+        Some(Self { id, site: site.to_owned(), time: decoded.time(0) })
+    }
+}
+
+/// Returns the identity of the record of a [`RowOrder`] in the same shard.
+pub const fn record_id(order: BlockId) -> BlockId {
+    BlockId { producer: DerivedId::for_order_record(order.seq).producer, ..order }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_names_an_order_only_by_its_revenue_or_a_whole_word_of_its_kind() {
+        for (kinds, expected) in [
+            (
+                "purchase,Order Completed,sign_up,SignUp,refund:donate,generate_lead,product_purchase",
+                [true, true],
+            ),
+            (
+                "favorite,rate,border,reorder_list,sign_in,video_rental,interview,Kauf,one_click_purchase,subscribe_click",
+                [false, true],
+            ),
+            ("add_to_cart,AddToCart,view_item,Product Added,begin_checkout", [false, false]),
+        ] {
+            for kind in kinds.split(',') {
+                assert_eq!([is_order(kind, false), is_order(kind, true)], expected, "{kind}");
+            }
+        }
     }
 }

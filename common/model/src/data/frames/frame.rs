@@ -335,7 +335,10 @@ impl Frame {
     pub(crate) fn reject(&mut self, site: &str, reason: Reason, events: u32) {
         let site = self.site(site);
         let facts = &mut Arc::make_mut(&mut self.sites)[site as usize].facts;
-        *facts.rejected.entry(reason).or_default() += u64::from(events);
+        // A block without events names its bucket by an empty receipt.
+        if events > 0 {
+            *facts.rejected.entry(reason).or_default() += u64::from(events);
+        }
     }
 
     /// Records that events of a site have a dimension or value that the schema lacks. The first names in alphabetical order stay, so the result does not depend

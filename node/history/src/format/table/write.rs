@@ -310,7 +310,9 @@ impl<'a> SortedEvents<'a> {
         for (block, &origin) in events.blocks.iter().zip(&self.ids.origins) {
             for rejected in &block.rejected {
                 let facts = facts.entry(&rejected.site).or_default().entry(origin).or_default();
-                *facts.rejected.entry(rejected.reason()).or_default() += u64::from(rejected.events);
+                if rejected.events > 0 {
+                    *facts.rejected.entry(rejected.reason()).or_default() += u64::from(rejected.events);
+                }
             }
         }
         for (at, origin) in (0..).zip(origins) {

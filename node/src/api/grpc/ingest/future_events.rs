@@ -10,7 +10,7 @@
 //! Events with ids are left out: each is a block of its own, which counts once it is acceptable.
 
 use super::Inner;
-use super::identities::OPTIONAL_LOOKUP;
+use super::identities::{OPTIONAL_LOOKUP, record_block};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use prost::Message as _;
@@ -18,13 +18,13 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use tidemark_history::regions::parts::CoverageByShard;
 use tidemark_model::cluster::identity_scope::{IdentityScope, SiteSet};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::block::{BlockId, ProducerId};
 use tidemark_model::data::canonical;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::MAX_AHEAD;
 use tidemark_model::data::event_ref::{EventRef, site_of};
 use tidemark_model::data::sharding::{ShardCount, ShardId, page_hash};
-use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::time::EventTime;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
@@ -82,27 +82,9 @@ impl FutureRecord {
         let site = std::str::from_utf8(site_of(batch.events.get(first.index as usize)?)?).ok()?;
         let limit_ms = sealed_at.plus(MAX_AHEAD).as_unix_ms();
         let events = latest_first(batch).iter().take_while(|event| event.time_ms > limit_ms).count();
-        // A block is stored in the buckets of its receipts. Another block of the batch has this receipt with the real number.
-        let receipt = v1::Rejected {
-            site: canonical::site(site).ok()?.into_owned(),
-            bucket_start_s: BucketStart::containing(sealed_at).as_unix_seconds(),
-            reason: Reason::FromFuture.into(),
-            events: 0,
-        };
-        // The dictionary has only the empty string, with a length of one byte.
-        let columns = v1::Columns {
-            dictionary_lengths: vec![1, 0].into(),
-            rejected: vec![receipt],
-            ..v1::Columns::default()
-        };
-        (events > 0).then(|| v1::Block {
-            producer: self.producer.to_wire(),
-            shard: self.shard.get(),
-            seq: events as u64,
-            sealed_at_ms: sealed_at.as_unix_ms(),
-            event_count: 0,
-            columns: columns.encode_to_vec().into(),
-        })
+        let site = canonical::site(site).ok()?.into_owned();
+        let id = BlockId { producer: self.producer, shard: self.shard, seq: events as u64 };
+        (events > 0).then(|| record_block(id, site, sealed_at, sealed_at.as_unix_ms()))
     }
 }
 

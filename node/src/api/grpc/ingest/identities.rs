@@ -10,6 +10,7 @@ use super::Inner;
 use crate::api::grpc::acceptance::{read_blocks, write_blocks};
 use crate::ingest::refusal::refusal;
 use futures::future::join_all;
+use prost::Message as _;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +18,9 @@ use tidemark_history::day::DayStart;
 use tidemark_history::regions::parts::CoverageByShard;
 use tidemark_model::cluster::member::Member;
 use tidemark_model::data::block::BlockId;
-use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
-use tidemark_proto::v1::RefusalReason;
+use tidemark_proto::v1::{Reason, RefusalReason};
 use tonic::Status;
 
 /// Time for which a block waits for an answer that it can do without.
@@ -131,6 +132,27 @@ impl Inner {
         tokio::time::timeout(within, asking)
             .await
             .map_err(|_| Status::deadline_exceeded("no reply in time"))?
+    }
+}
+
+/// Returns a block without events, which only makes the cluster remember its identity.
+pub(super) fn record_block(id: BlockId, site: String, time: EventTime, sealed_at_ms: i64) -> v1::Block {
+    // A block is stored in the buckets of its receipts.
+    let bucket_start_s = BucketStart::containing(time).as_unix_seconds();
+    let receipt = v1::Rejected { site, bucket_start_s, reason: Reason::FromFuture.into(), events: 0 };
+    // The dictionary has only the empty string, with a length of one byte.
+    let columns = v1::Columns {
+        dictionary_lengths: vec![1, 0].into(),
+        rejected: vec![receipt],
+        ..v1::Columns::default()
+    };
+    v1::Block {
+        producer: id.producer.to_wire(),
+        shard: id.shard.get(),
+        seq: id.seq,
+        sealed_at_ms,
+        event_count: 0,
+        columns: columns.encode_to_vec().into(),
     }
 }
 
