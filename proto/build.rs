@@ -15,7 +15,7 @@ const CODEC: &str = "crate::codec::FastCodec";
 /// Folder of the generated servers, in the build's output folder.
 const SERVERS: &str = "servers";
 const QUERY_TYPES: [&str; 4] = ["Query", "Filter", "RowsOf", "Screen"];
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "events.proto",
     "query.proto",
     "plan.proto",
@@ -30,6 +30,7 @@ const FILES: [&str; 14] = [
     "notes.proto",
     "regions.proto",
     "acceptance.proto",
+    "edges.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

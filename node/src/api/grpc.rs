@@ -6,6 +6,7 @@
 mod acceptance;
 mod admin;
 mod cluster;
+mod edges;
 mod events;
 mod health;
 pub(crate) mod ingest;

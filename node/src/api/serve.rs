@@ -11,6 +11,7 @@ use std::time::Duration;
 use tidemark_proto::v1::acceptance_server::AcceptanceServer;
 use tidemark_proto::v1::admin_server::AdminServer;
 use tidemark_proto::v1::cluster_server::ClusterServer;
+use tidemark_proto::v1::edges_server::EdgesServer;
 use tidemark_proto::v1::ingest_server::IngestServer;
 use tidemark_proto::v1::note_store_server::NoteStoreServer;
 use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
@@ -97,6 +98,9 @@ const INGEST_CALLS: &[Call] = &[
     Call::stream("SendBlockBatches", Requirement::INGEST),
 ];
 
+const EDGE_CALLS: &[Call] =
+    &[Call::new("Publish", Requirement::INGEST), Call::stream("Poll", Requirement::INGEST)];
+
 const ADMIN_CALLS: &[Call] = &[
     Call::new("Members", Requirement::ADMIN),
     Call::new("Drain", Requirement::ADMIN),
@@ -122,6 +126,7 @@ pub(crate) fn routes(
     let routes = GrpcServices::new(access)
         .with_upload_bytes(services.upload_bytes())
         .service(ingest, INGEST_CALLS)
+        .service(EdgesServer::new(services.edges()), EDGE_CALLS)
         .service(admin, ADMIN_CALLS)
         .service(refused, tidemark_refused::CALLS)
         .service_for_members(cluster)

@@ -24,6 +24,7 @@ use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::v1;
 use tidemark_proto::v1::acceptance_client::AcceptanceClient;
 use tidemark_proto::v1::cluster_client::ClusterClient;
+use tidemark_proto::v1::edges_client::EdgesClient;
 use tidemark_server::net::link::{AddressError, Connect, Link, LinkPool};
 
 /// Connections and send queues to the other nodes.
@@ -57,6 +58,10 @@ impl Peers {
     /// If the node's address is invalid.
     pub(crate) fn acceptance_client(&self, node: &Member) -> Result<AcceptanceClient<Link>, AddressError> {
         Ok(AcceptanceClient::new(self.links.to(&node.address)?))
+    }
+
+    pub(crate) fn edges_client(&self, node: &Member) -> Result<EdgesClient<Link>, AddressError> {
+        Ok(EdgesClient::new(self.links.to(&node.address)?))
     }
 
     /// Queues blocks for a node at once. The future returns their acknowledgements in order.

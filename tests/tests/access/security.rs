@@ -165,6 +165,7 @@ async fn all_calls(world: &TestWorld, token: &str) -> Vec<(&'static str, Code)> 
     let mut ingest = IngestClient::new(world.node(token).await);
     let mut analytics = AnalyticsClient::new(world.coordinator(token).await);
     let mut refused = RefusedEventsClient::new(world.node(token).await);
+    let mut edges = v1::edges_client::EdgesClient::new(world.node(token).await);
     let mut notes = NoteStoreClient::new(world.node(token).await);
     let mut all_refused = RefusedEventsClient::new(world.coordinator(token).await);
     let subscription = v1::Subscription { query: Some(wire_question(OURS)), ..v1::Subscription::default() };
@@ -177,6 +178,7 @@ async fn all_calls(world: &TestWorld, token: &str) -> Vec<(&'static str, Code)> 
         ("Ingest/SendRows", code(ingest.send_rows(one_batch()).await)),
         ("Ingest/SendBlocks", code(ingest.send_blocks(one_block()).await)),
         ("Ingest/SendBlockBatches", code(ingest.send_block_batches(one_group()).await)),
+        ("Edges/Publish", code(edges.publish(v1::PublishRequest::default()).await)),
         ("Analytics/Query", code(analytics.query(wire_question(OURS)).await)),
         ("Analytics/Sites", code(analytics.sites(v1::SitesRequest {}).await)),
         ("Analytics/Describe", code(analytics.describe(v1::DescribeRequest {}).await)),
@@ -263,6 +265,7 @@ async fn every_call_is_refused_without_a_token_that_is_for_it() {
         "Ingest/SendRows" | "Ingest/SendBlocks" | "Ingest/SendBlockBatches" | "RefusedEvents/Keep" => {
             scope == "ingest"
         }
+        "Edges/Publish" => scope == "ingest",
         "Admin/Placement" => ["ingest", "query", "admin"].contains(&scope),
         "Admin/WatchPlacement" => scope == "ingest" || scope == "admin",
         "Analytics/WatchFlow" => false,
