@@ -19,9 +19,8 @@ const MODULES: [&str; 8] = [
     "editors.js",
     "tidemark.js",
 ];
-/// The edge replaces the last name by its setting.
-const START: &str =
-    r#"run(document.currentScript || document.querySelector("script[data-site]"), HONORS_REQUESTS);"#;
+/// The edge replaces the last two names by its settings.
+const START: &str = r#"run(document.currentScript || document.querySelector("script[data-site]"), HONORS_REQUESTS, HAS_SUBDOMAINS);"#;
 /// Properties of the tracker's `page` and `posts` that are never stored or sent, so their names can be shortened.
 const SHORTEN_PROPERTIES: [&str; 2] = [
     "--mangle-props",

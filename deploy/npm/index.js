@@ -32,7 +32,7 @@ export function init(options) {
   if (options.params) dataset.params = options.params.join(",");
   if (options.hash) dataset.hash = "";
   if (options.links) dataset.links = "";
-  if (options.consent) dataset.consent = "";
+  if (options.consent) dataset.consent = options.consent === "link" ? "link" : "";
   if (options.storage) dataset.storage = "";
   for (const [name, text] of Object.entries(options.dimensions ?? {})) dataset[`dim${name}`] = text;
   setFacts(options);

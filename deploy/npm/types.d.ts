@@ -31,8 +31,8 @@ export interface Options extends Page {
   storage?: boolean;
   /** Counts clicks on links to other sites and on downloads. */
   links?: boolean;
-  /** Counts nothing until `consent(true)`. */
-  consent?: boolean;
+  /** Counts nothing until `consent(true)`. With `"link"`, `sessionStorage` keeps the link that brought the reader until then. */
+  consent?: boolean | "link";
   /** With `ignore`, browsers that ask not to be tracked count too. The edge needs `--do-not-track ignore` as well. */
   doNotTrack?: "honor" | "ignore";
   /** Address of the dashboard, which may then open its overlay on the page. */

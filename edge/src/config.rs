@@ -128,6 +128,13 @@ impl EdgeConfig {
         }
         Ok(())
     }
+
+    /// Returns the addresses of the nodes without their scheme.
+    pub(crate) fn plain_nodes(&self) -> Vec<String> {
+        let plain =
+            self.nodes.iter().map(|node| node.split_once("://").map_or(node.as_str(), |(_, rest)| rest));
+        plain.map(|node| node.trim_end_matches('/').to_owned()).collect()
+    }
 }
 
 fn body_size(text: &str) -> Result<u64, String> {

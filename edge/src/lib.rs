@@ -182,17 +182,19 @@ impl Edge {
             memory
         });
         let memory = restoring.await;
-        let forget = intake::forgetting(Arc::clone(&visitors), Arc::clone(&visits), Arc::clone(&parts.clock));
         let (refused, sending) =
-            RefusedEvents::start(parts.producer, &config.nodes, Arc::clone(&parts.connect));
+            RefusedEvents::start(parts.producer, config.plain_nodes(), Arc::clone(&parts.connect));
         let intake_parts = IntakeParts {
             clock: Arc::clone(&parts.clock),
             connect: parts.connect,
             producer: parts.producer,
             metrics: parts.metrics.clone(),
+            visitors: Arc::clone(&visitors),
+            visits: Arc::clone(&visits),
         };
-        let (intake, delivery) = Intake::new(&config, intake_parts, forget, shutdown.clone());
+        let (intake, delivery) = Intake::new(&config, intake_parts, shutdown.clone());
         let connections = parts.metrics.connections.clone();
+        let has_subdomains = config.sites.names().any(|site| config.sites.has_subdomains(site));
         let app = AppState {
             sites: config.sites.clone(),
             proxies: TrustedProxies {
@@ -225,7 +227,7 @@ impl Edge {
             refused,
             reading: Budget::new(api::http::MAX_BODIES * config.max_body_bytes as u64),
             clock: parts.clock,
-            tracker: PageScript::tracker(config.ignore_do_not_track),
+            tracker: PageScript::tracker(config.ignore_do_not_track, has_subdomains),
             overlay: PageScript::overlay(),
             warnings: api::setting_warnings::SettingWarnings::default(),
             metrics: parts.metrics,

@@ -24,8 +24,10 @@ tidemark_server::metrics! {
         values_capped: Counter,
         /// Events acknowledged by nodes, with duplicates.
         events_delivered: Counter,
-        /// Of these, counted before: a block was resent.
+        /// Of these, counted before: a block was resent, an order was repeated, or another edge had the post.
         events_duplicate: Counter,
+        /// Posts of other edges, or of earlier runs, whose ids this edge has learned from the nodes. It recognises their retries.
+        posts_of_other_edges: Counter,
         /// Rejected events.
         events_rejected: Family<Counter> [reason],
         /// Events in blocks that nodes refused for good, or that are unreadable. Must stay 0.
@@ -65,9 +67,9 @@ impl EdgeMetrics {
     }
 
     /// Follows the totals of the edge's producer.
-    pub(crate) fn show_totals(&self, totals: &Totals) {
-        self.events_delivered.follow(totals.accepted);
-        self.events_duplicate.follow(totals.duplicate);
+    pub(crate) fn show_totals(&self, totals: &Totals, repeated_events: u64) {
+        self.events_delivered.follow(totals.accepted + repeated_events);
+        self.events_duplicate.follow(totals.duplicate + repeated_events);
         self.events_lost.follow(totals.refused + totals.given_up);
         self.blocks_sent_again.follow(totals.retries);
         self.events_spooled.set(totals.spooled);

@@ -14,8 +14,8 @@ const MAX_RETRY_MS = 300e3;
 export const askers = [];
 
 /** Returns the queue of posts. If it `isStored`, the next page sends what this one could not. `retry` is called when a post is due. */
-export function outbox(api, site, isStored, retry) {
-  const hasVisit = isStored || undefined;
+export function outbox(api, site, isStored, hasSubdomains, retry) {
+  const hasVisit = isStored;
   let memory = [];
   let backoffMs = RETRY_MS;
   let retryTimer;
@@ -34,11 +34,17 @@ export function outbox(api, site, isStored, retry) {
     keep(unanswered().filter((post) => post.id !== id || (!isDone && Object.assign(post, { sent: 0 }))));
   }
 
+  /** Returns the unanswered views as the trail of a conversion, whose post may arrive before theirs. */
+  function overtaken(events) {
+    const steps = [].concat(...memory.map((post) => post.events)).filter((event) => event.kind === "view");
+    if (steps[0] && JSON.stringify(memory).length < MAX_POST_CHARACTERS && events.some((event) => !/^(view|engage|link_click)$/.test(event.kind))) return { steps };
+  }
+
   function pack(all, isLeaving) {
     const events = all.map((event, at) => (at && event.markup && event.markup === all[at - 1].markup ? Object.assign({}, event, { markup: "same" }) : event));
     const half = events.length >> 1;
     if (half && JSON.stringify(events).length > MAX_POST_CHARACTERS) return [...pack(all.slice(0, half), isLeaving), ...pack(all.slice(half), isLeaving)];
-    const trail = hasVisit && takeTrail(site, all, isLeaving);
+    const trail = hasVisit ? takeTrail(site, all, isLeaving && hasSubdomains) : overtaken(all);
     return events.length ? [{ site, id: randomId(), sent: 0, events, trail, ask: askers[0] && true }] : [];
   }
 

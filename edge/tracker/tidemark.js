@@ -55,8 +55,9 @@ function watchLoad() {
  * Starts the tracker, unless it runs already.
  * @param {{ src: string, nonce?: string, dataset: Record<string, string> }} script Its element.
  * @param {boolean} honorsRequests False to count browsers that ask not to be tracked.
+ * @param {boolean} [hasSubdomains] True if the visit may need a cookie before an edge has replied.
  */
-export function run(script, honorsRequests) {
+export function run(script, honorsRequests, hasSubdomains) {
   const before = window.tidemark;
   if (before && before.site) return;
   const settings = script.dataset;
@@ -68,7 +69,7 @@ export function run(script, honorsRequests) {
   // Served as s.js, the script posts to a path beside it that filter lists do not block.
   const api = settings.api ? settings.api + "/v1/collect" : new URL(/\/s\.js/.test(script.src) ? "e" : "v1/collect", script.src).href;
   const hasStorage = "storage" in settings;
-  const posts = outbox(api, site, hasStorage, () => flush());
+  const posts = outbox(api, site, hasStorage, hasSubdomains, () => flush());
   const loadTime = watchLoad();
 
   /** Dimensions of all events. */
@@ -86,8 +87,10 @@ export function run(script, honorsRequests) {
   let page = {};
   /** Page that the browser has loaded. Later ones are those of a single-page app. */
   let firstPage;
-  /** Its link, while the reader has not agreed to be counted. */
-  let landing;
+  /** True if the site allows this one value on the device before the reader's answer. */
+  let keepsLink = settings.consent === "link";
+  /** Link that brought the reader, who has not agreed to be counted. */
+  let landing = (keepsLink && document.referrer.split("/")[2] === location.host && load(CONSENT, "sessionStorage")) || undefined;
   let isLoaded;
   // Unsent engaged time, the time of its last measurement, and the end of the reader's current activity.
   let engaged = 0;
@@ -124,7 +127,10 @@ export function run(script, honorsRequests) {
     const agrees = !!answer.consent;
     // The default needs nothing on the device.
     consent = save(CONSENT, agrees === "consent" in settings ? agrees : undefined) ? undefined : agrees;
-    if (!agrees) forgetVisit(site);
+    if (agrees) return;
+    forgetVisit(site);
+    keepLanding();
+    keepsLink = false;
   }
 
   function add(kind, details) {
@@ -268,7 +274,13 @@ export function run(script, honorsRequests) {
     if (page.view) {
       Object.assign(page.view, { status: page.status, landing });
       landing = undefined;
-    } else if (page === firstPage) landing = { url: page.url, referrer: page.referrer };
+    } else if (page === firstPage) landing = landing || { url: page.url, referrer: page.referrer };
+    keepLanding(landing);
+  }
+
+  /** Hands the link to the next page of the tab, or removes it. */
+  function keepLanding(link) {
+    if (keepsLink) save(CONSENT, link, "sessionStorage");
   }
 
   function viewAgain() {

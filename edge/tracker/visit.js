@@ -69,7 +69,7 @@ export function addSession(site, event) {
 }
 
 /** Returns what came before the events of a post, and keeps its views as steps. */
-export function takeTrail(site, events, isLeaving) {
+export function takeTrail(site, events, mayChangeHost) {
   let trail;
   changeVisit(site, (visit) => {
     trail = { known: visit.known, steps: [...visit.steps], version: visit.version };
@@ -77,7 +77,7 @@ export function takeTrail(site, events, isLeaving) {
       if (event.kind === "view" && event.session) visit.steps.push(Object.assign({}, event, { values: undefined, properties: undefined, version: visit.version }));
     }
     // No edge has told yet if the site has other hosts, and the next page may be on one.
-    if (isLeaving && !visit.known) visit.shared = true;
+    if (mayChangeHost && !visit.known) visit.shared = true;
   });
   return trail;
 }

@@ -9,11 +9,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
-import { start, until } from "../world.mjs";
+import { PATIENCE_MS, start, until } from "../world.mjs";
+
+/** Process that first got each post, by the post's id. */
+const firstReceivers = new Map();
 
 class Edge {
   /** Edge with the same key, which gets the orders of servers. */
   twin = this;
+  #ownPosts;
+  #knownPosts;
+  #catchingUp;
 
   constructor(flags, environment) {
     Object.assign(this, { flags, environment });
@@ -21,6 +27,8 @@ class Edge {
 
   async start() {
     this.process = await start(["edge", "--listen", "127.0.0.1:0", ...this.flags], "the edge is listening", this.environment);
+    this.#ownPosts = 0;
+    this.#knownPosts = 0;
     this.agent = new Agent({ keepAlive: true, timeout: 2_000 });
     await until("the edge is ready", async () => (await this.#get("/readyz")).ok);
     this.script ??= await (await this.#get("/tidemark.js")).text();
@@ -36,12 +44,31 @@ class Edge {
     return /^tidemark_edge_events_spooled 0$/m.test(await (await this.#get("/metrics")).text());
   }
 
+  /** Waits until the edge knows the posts of all others. That takes milliseconds, but the test's clock skips the seconds between two steps. */
+  catchUp() {
+    this.#catchingUp ??= this.#readUntilKnown().finally(() => (this.#catchingUp = undefined));
+    return this.#catchingUp;
+  }
+
+  async #readUntilKnown() {
+    const deadline = Date.now() + PATIENCE_MS;
+    while (this.#ownPosts + this.#knownPosts < firstReceivers.size) {
+      assert.ok(Date.now() < deadline, "an edge does not learn the posts of the others");
+      this.#knownPosts = Number((await (await this.#get("/metrics")).text()).match(/^tidemark_edge_posts_of_other_edges_total (\d+)$/m)[1]);
+    }
+  }
+
   #get(path) {
     return fetch(`http://${this.process.address}${path}`);
   }
 
   /** Returns a reply like that of `fetch`, which takes much more CPU time. */
   async post(body, headers) {
+    const { id } = JSON.parse(body);
+    if (id && !firstReceivers.has(id)) {
+      firstReceivers.set(id, this.process);
+      this.#ownPosts++;
+    } else if (id && firstReceivers.get(id) !== this.process) await this.catchUp();
     const [reply] = await once(request(`http://${this.process.address}/v1/collect`, { method: "POST", headers, agent: this.agent }).end(body), "response");
     const answer = await text(reply);
     if (process.env.TIDEMARK_READERS_TRACE) console.log(this.process.address, body, answer);
@@ -62,7 +89,7 @@ export class Cluster {
     writeFileSync(this.#environment.READERS_CLOCK, "");
     this.setTime(time);
     // The clock may skip weeks while a block is on its way.
-    const node = "node --single --listen 127.0.0.1:0 --http 127.0.0.1:0 --shards 1 --add-dimensions sale --accept-late 40d".split(" ");
+    const node = "node --single --listen 127.0.0.1:0 --http 127.0.0.1:0 --shards 1 --add-dimensions sale,seed --accept-late 40d".split(" ");
     this.#node = await start([...node, "--data", join(this.#folder, "node")], "coordinator is listening", this.#environment);
     const [, address] = this.#node.logged().match(/the node serves.*address=(\S+)/);
     const origins = sites.flatMap((site) => [`${site}=http://${site}`, `${site}=http://checkout.${site}`]);
@@ -83,6 +110,11 @@ export class Cluster {
 
   setTime(time) {
     writeFileSync(this.#environment.READERS_CLOCK, BigInt64Array.of(BigInt(time)), { flag: "r+" });
+  }
+
+  async post(event) {
+    const reply = await fetch(`http://${this.#node.address}/v1/events`, { method: "POST", body: JSON.stringify(event) });
+    assert.equal((await reply.json()).accepted, 1);
   }
 
   /** Returns the coordinator's answer, once the node has all events. */

@@ -25,3 +25,18 @@ export function expectedSales({ steps }, hasStorage) {
   }
   return sales;
 }
+
+/** Returns the other numbers of a walk. A reader is a new visitor on each day, but not in the middle of a stay. */
+export function expectedTotals(steps) {
+  const days = new Set();
+  let stay;
+  let views = 0;
+  for (const { at, seen } of steps.filter(({ seen, sale }) => seen || sale)) {
+    if (!stay || at - stay.at > 30 * MINUTE) stay = { day: Math.floor(at / DAY) };
+    stay.at = at;
+    if (!seen || seen.isError) continue;
+    views++;
+    days.add(stay.day);
+  }
+  return { views, visitors: days.size, gifts: new Set(steps.flatMap(({ gift }) => gift ?? [])).size };
+}

@@ -14,10 +14,10 @@ export class Reader {
   #referrer;
   #text;
 
-  constructor(walk, { site, edges, hasStorage, Browser }) {
-    Object.assign(this, { walk, site, hasStorage });
+  constructor(walk, { site, cluster, edges, hasStorage, Browser }) {
+    Object.assign(this, { walk, site, cluster });
     this.line = new Line(edges, `10.${walk.seed >> 16}.${(walk.seed >> 8) & 255}.${walk.seed & 255}`);
-    const dataset = { site, ...(hasStorage && { storage: "" }), ...(walk.asksConsent && { consent: "" }) };
+    const dataset = { site, dimseed: `${walk.seed}`, ...(hasStorage && { storage: "" }), ...(walk.asksConsent && { consent: walk.keepsLink ? "link" : "" }) };
     this.browser = new Browser(this.line, edges[0].script, dataset);
   }
 
@@ -30,9 +30,7 @@ export class Reader {
     // A `hurried` reader goes on before the tracker's timers fire.
     await browser.setTime(step.at, !wasHurried);
     if (leavesPage) await browser.leave();
-    // Without storage, a sale can know only the views that have arrived before it.
-    if (step.sale && !this.hasStorage) await browser.run(`dispatchEvent(new Event("online"))`);
-    await line.settle(step.sale && !this.hasStorage ? delayed.splice(0) : []);
+    await line.settle();
     line.fault = browser.allows(step.fault) ? step.fault : undefined;
     await this[step.act](step);
     if (line.fault !== "hurried") await browser.setTime(step.at + SENDING_MS, true);
@@ -83,6 +81,14 @@ export class Reader {
 
   buy({ sale }) {
     return this.browser.run(`tidemark("purchase", ${JSON.stringify({ id: sale.id, ...details(sale) })})`);
+  }
+
+  give({ gift }) {
+    return this.browser.run(`tidemark("donate", { id: "${gift}" })`);
+  }
+
+  postGift({ gift, at }) {
+    return this.cluster.post({ site: this.site, kind: "donate", url: "/gift", id: gift, time: at, dimensions: { seed: `${this.walk.seed}` } });
   }
 
   askForText() {

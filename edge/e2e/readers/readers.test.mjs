@@ -8,7 +8,7 @@ import { isDeepStrictEqual } from "node:util";
 import { chromium } from "playwright-core";
 import { ChromiumProfile } from "./chromium.mjs";
 import { Cluster } from "./cluster.mjs";
-import { expectedSales } from "./model.mjs";
+import { expectedSales, expectedTotals } from "./model.mjs";
 import { Reader } from "./reader.mjs";
 import { SmallBrowser } from "./small-browser.mjs";
 import { DAY, EVENINGS, MINUTE, START, Walk } from "./walk.mjs";
@@ -49,7 +49,7 @@ function schedule() {
   actions.set(CROWD.end, CHECKED.map(({ site }) => async () => (findings[site] = (await cluster.ask("/v1/check", { site, since: "24h" })).findings)));
   for (const { walks, edges, end = Infinity, ...setup } of [...COUNTED, ...CHECKED]) {
     for (const walk of walks) {
-      const reader = new Reader(walk, { ...setup, edges: edges.map((name) => cluster.edges[name]) });
+      const reader = new Reader(walk, { ...setup, cluster, edges: edges.map((name) => cluster.edges[name]) });
       readers.push(reader);
       for (const step of walk.steps.filter(({ at }) => at < end)) actions.set(step.at, [...(actions.get(step.at) ?? []), () => reader.take(step)]);
     }
@@ -63,6 +63,8 @@ before(async () => {
   for (const [time, actions] of schedule()) {
     cluster.setTime(time);
     await Promise.all(actions.map((act) => act()));
+    await cluster.edges.first.catchUp();
+    await cluster.edges.second.catchUp();
   }
   cluster.setTime(EVENINGS.at(-1) + DAY / 2);
 });
@@ -101,6 +103,18 @@ for (const { site, walks, hasStorage } of COUNTED.filter(({ walks }) => walks.le
     context.diagnostic(`${walks.length} seeds, ${Object.values(counted).flatMap(Object.keys).length} sales`);
     const reports = wrong.slice(0, 5).map((walk) => `${walk}\n${differences(expectedSales(walk, hasStorage), counted[walk.seed])}`);
     assert.ok(wrong.length === 0, `wrong seeds: ${wrong.map(({ seed }) => seed)}\n${reports.join("\n\n")}`);
+  });
+}
+
+for (const { site, walks, end = Infinity } of [...COUNTED, CHECKED[0]].filter(({ walks }) => walks.length > 0)) {
+  test(`each view, visitor and gift counts once at ${site}`, async () => {
+    const { rows } = await cluster.ask("/v1/query", { site, from: "-40d", groupBy: "seed,kind", measures: "count(),visitors", limit: 10_000 });
+    for (const walk of walks) {
+      const [view, gift] = ["view", "donate"].map((kind) => rows.find((row) => row[0] === `${walk.seed}` && row[1] === kind));
+      const counted = { views: view?.[2], visitors: view?.[3], gifts: gift?.[2] ?? 0 };
+      const expected = expectedTotals(walk.steps.filter(({ at }) => at < end));
+      assert.deepEqual(counted, expected, `${walk}\n${differences(expected, counted)}`);
+    }
   });
 }
 

@@ -66,7 +66,8 @@ export class SmallBrowser {
       ...eventTarget(),
       location: url,
       document: this.#document(url, referrer),
-      localStorage: this.#storage(url),
+      localStorage: this.#storage(url.origin),
+      sessionStorage: this.#storage(`tab ${url.origin}`),
       history: { pushState: (_state, _title, next) => (window.location = next) },
       navigator: { platform: "Linux", onLine: true, sendBeacon: () => false },
       performance: { getEntriesByType: () => [timing], getEntriesByName: () => [] },
@@ -112,7 +113,7 @@ export class SmallBrowser {
     });
   }
 
-  #storage({ origin }) {
+  #storage(origin) {
     return {
       getItem: (key) => this.#stored.get(`${origin} ${key}`) ?? null,
       setItem: (key, value) => this.#stored.set(`${origin} ${key}`, value),

@@ -1,7 +1,7 @@
 // Walks: the steps of one reader in a month, as a function of a seed.
 //
 // A step has a time `at`, an action `act` (a method of `Reader`), and perhaps a `fault` of its posts (line.mjs). The model reads only the `link` that
-// brought the reader, the page that is `seen` with consent, and the `sale`.
+// brought the reader, the page that is `seen` with consent, the `sale`, and a `gift`, which a coordinator gets as well.
 
 import { createHash } from "node:crypto";
 import { sitePages } from "./pages.mjs";
@@ -41,8 +41,9 @@ export class Walk {
   constructor(seed) {
     this.seed = seed;
     this.#pages = sitePages(seed);
-    // The first seed has both, because it also runs in Chromium.
+    // The first seed has all of these, because it also runs in Chromium.
     this.asksConsent = seed % 3 === 1;
+    this.keepsLink = seed % 6 === 1;
     this.checkout = seed % 2 === 1 ? "checkout." : "";
     for (const evening of [this.#pick(EVENINGS.slice(0, 2)), this.#pick(EVENINGS.slice(2))]) {
       this.#at = evening + this.#below(10) * MINUTE;
@@ -92,14 +93,15 @@ export class Walk {
   #arrive() {
     const arrival = this.#pick(ARRIVALS);
     this.#show("open", this.#oneIn(4) ? this.#pick(this.#pages.errors) : this.#otherPage(), arrival);
-    // Nothing may be stored before consent, so the next document knows only the tags in its referrer.
+    // Unless the site lets the tab keep the link, the next document knows only the tags in its referrer.
+    if (!this.#isCounted() && this.keepsLink) for (let left = this.#below(2); left >= 0; left--) this.#show("click", this.#otherPage());
     if (!this.#isCounted() && this.#oneIn(2)) this.#show(arrival.query ? this.#pick(["click", "route"]) : "route", this.#otherPage());
     this.#agree();
     if (this.#page.isError) this.#show("click", this.#otherPage());
   }
 
   #browse() {
-    const action = this.#pick(["click", "click", "route", "reload", "dead link", "return", "return", "sign up", "pause"]);
+    const action = this.#pick(["click", "click", "route", "reload", "dead link", "return", "return", "sign up", "sign up and sleep", "pause"]);
     switch (action) {
       case "reload":
         return this.#show("reload", this.#page);
@@ -109,9 +111,12 @@ export class Walk {
         return this.#arrive();
       case "sign up":
         return this.#add("signUp", { sale: this.#newSale() });
+      case "sign up and sleep":
+        this.#add("signUp", { sale: this.#newSale(), fault: "offline" });
+        this.#at += 45 * MINUTE;
+        return this.#show("click", this.#otherPage());
       case "pause":
-        // Timers fire only at steps. This one is for the retries that are due early in the pause.
-        this.#at += MINUTE;
+        // Timers fire only at steps, so a retry may come after the pause, as from a laptop that has slept.
         this.#add("wait", { fault: undefined });
         this.#at += this.#pick([25, 35]) * MINUTE;
         return this.#show("click", this.#otherPage());
@@ -146,6 +151,7 @@ export class Walk {
         this.#add("buy", { sale });
       }
     }
+    if (this.#oneIn(3)) for (const act of this.#pick([["give", "postGift"], ["postGift", "give"]])) this.#add(act, { gift: sale.id });
     this.#add("leave", clean);
     this.#at += this.#pick([0, 45]) * MINUTE;
     if (hasText) this.#add("postByText", { order: sale, ...clean });

@@ -33,7 +33,7 @@ const PLATFORM: HeaderName = HeaderName::from_static("sec-ch-ua-platform");
 /// Post whose result holds as soon as its events are stored.
 #[must_use]
 pub(crate) struct TakenPost<'a> {
-    result: PostResult,
+    pub(super) result: PostResult,
     /// `None` if the post is ignored, or has counted before.
     queued: Option<Box<QueuedEvents<'a>>>,
     /// `None` if the post is ignored.

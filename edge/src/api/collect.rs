@@ -102,8 +102,13 @@ fn take<'a>(
         let key = headers.get(IDEMPOTENCY_KEY).map(|header| idempotency_key(header.as_bytes()));
         post.id = key.filter(|key| !key.is_empty()).map(String::from_utf8_lossy);
     }
+    let ignores_id = app.conversion_ids.keep_only_orders(&mut post, client.address);
     app.conversion_ids.assign(&mut post, app.clock.now());
-    app.take(post, client, headers, body.clone())
+    let mut taken = app.take(post, client, headers, body.clone())?;
+    if ignores_id {
+        taken.result.ignored.insert("id".to_owned());
+    }
+    Ok(taken)
 }
 
 #[derive(Serialize)]

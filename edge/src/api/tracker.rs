@@ -16,8 +16,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const TRACKER: &str = include_str!(concat!(env!("OUT_DIR"), "/tidemark.js"));
 const OVERLAY: &str = include_str!(concat!(env!("OUT_DIR"), "/overlay.js"));
-/// Name in the tracker that stands for the edge's setting.
+/// Names in the tracker that stand for the edge's settings.
 const HONORS_REQUESTS: &str = "HONORS_REQUESTS";
+const HAS_SUBDOMAINS: &str = "HAS_SUBDOMAINS";
 /// Browsers may cache the script for an hour, and use it for a day more while they fetch a newer one.
 const CACHE: &str = "public, max-age=3600, stale-while-revalidate=86400";
 const TYPE: &str = "text/javascript; charset=utf-8";
@@ -34,8 +35,9 @@ pub(crate) struct PageScript {
 
 impl PageScript {
     /// Prepares the tracker. With `ignore_do_not_track`, it also counts visitors who ask not to be tracked.
-    pub(crate) fn tracker(ignore_do_not_track: bool) -> Self {
-        Self::new(&TRACKER.replace(HONORS_REQUESTS, &(!ignore_do_not_track).to_string()))
+    pub(crate) fn tracker(ignore_do_not_track: bool, has_subdomains: bool) -> Self {
+        let script = TRACKER.replace(HONORS_REQUESTS, &(!ignore_do_not_track).to_string());
+        Self::new(&script.replace(HAS_SUBDOMAINS, &u8::from(has_subdomains).to_string()))
     }
 
     pub(crate) fn overlay() -> Self {
@@ -109,20 +111,20 @@ mod tests {
             let _ = writeln!(std::io::stderr(), "SKIPPED: the size of the tracker: it was built without npm");
             return;
         }
-        let tracker = PageScript::tracker(false);
+        let tracker = PageScript::tracker(false, false);
         assert!(!tracker.gzip.is_empty() && tracker.gzip.len() < 6_144, "{} bytes", tracker.gzip.len());
     }
 
     #[test]
     fn the_script_respects_do_not_track_as_configured() {
         let at = TRACKER.find(HONORS_REQUESTS).unwrap();
-        assert!(PageScript::tracker(false).plain[at..].starts_with(b"true"));
-        assert!(PageScript::tracker(true).plain[at..].starts_with(b"false"));
+        assert!(PageScript::tracker(false, false).plain[at..].starts_with(b"true"));
+        assert!(PageScript::tracker(true, false).plain[at..].starts_with(b"false"));
     }
 
     #[test]
     fn a_browser_gets_a_supported_encoding_and_caches_it_by_its_tag() {
-        let tracker = PageScript::tracker(false);
+        let tracker = PageScript::tracker(false, false);
         let zipped = tracker.reply(&headers(&[(ACCEPT_ENCODING, "br, gzip;q=0.8")]));
         assert_eq!(zipped.headers()[CONTENT_ENCODING], "gzip");
         let plain = tracker.reply(&headers(&[(ACCEPT_ENCODING, "gzip;q=0, br")]));

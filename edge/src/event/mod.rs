@@ -205,7 +205,7 @@ impl EventBuilder {
         };
         let rejected = wrong_url.or_else(|| check(kind, time_ms, &posted_values, context).err());
         let visitor_hash = if posted.visitor.is_empty() && !context.is_retry {
-            self.visitors.hash(context.site, address, agent, context.now)?
+            self.visitors.hash(context.site, address, agent, EventTime::from_unix_ms(time_ms), context.now)?
         } else {
             0
         };

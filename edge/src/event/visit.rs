@@ -12,6 +12,7 @@ use std::io;
 use std::sync::Arc;
 use tidemark_model::data::canonical;
 use tidemark_model::data::enrich::{LinkTags, NO_HOST, referrer_host};
+use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{
     Clues, DevicePlace, DeviceTrail, LastStory, Link, LinkPlace, Page, Session,
 };
@@ -44,9 +45,15 @@ impl EventBuilder {
             && !posted.address.is_empty()
             && !posted.is_view()
         {
+            let time = EventTime::from_unix_ms(event.time_ms);
             let address = visitor_address(posted, context);
-            clues.device_hash =
-                Some(self.visitors.hash(context.site, address, posted.user_agent.as_bytes(), context.now)?);
+            clues.device_hash = Some(self.visitors.hash(
+                context.site,
+                address,
+                posted.user_agent.as_bytes(),
+                time,
+                context.now,
+            )?);
         }
         let Some(session) = &posted.session else {
             return Ok(VisitOf::Visitor { clues, text: posted.visit_text.clone() });

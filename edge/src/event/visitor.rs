@@ -4,10 +4,11 @@
 //! Does not own: the hash function (`tidemark_model::data::visitor`). Addresses and user agents are hashed and not stored.
 //!
 //! Invariants:
-//! * Without the salt, no hash leads back to its visitor. The salt of a day is deleted from disk when the day is over, and from memory when
-//!   the last reader of that day has left, at most four hours later.
+//! * Without the salt, no hash leads back to its visitor. The salt of a day is deleted from disk when the day is over, and from memory four
+//!   hours later.
 //! * The salt of a day survives a restart, as long as the folder does. Only a stopped edge has yesterday's on disk (`visits::restart`).
 
+use crate::intake::Hashes;
 use crate::visits::restart::{restore_tables, save_tables};
 use std::collections::HashMap;
 use std::fs;
@@ -20,6 +21,7 @@ use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visitor::{self, SALT_BYTES, salt_of_day, salt_of_key, visitor_hash};
 use tidemark_model::data::visits::{LONGEST_STAY_MS, Packer, Unpacker};
+use tidemark_proto::v1;
 
 const MS_PER_DAY: i64 = 86_400_000;
 /// Time without events after which a visitor has left.
@@ -61,6 +63,8 @@ struct DailySalts {
     today: Option<DatedSalt>,
     late_readers: FairTables<LateReaders>,
     yesterday: Option<Yesterday>,
+    /// Readers around midnight, for other edges with the same key.
+    unpublished: Hashes,
 }
 
 struct Yesterday {
@@ -118,42 +122,45 @@ impl DailySalts {
         let ended = self.today.take_if(|salt| !is_of(salt.day, now));
         if let Some(salt) = ended {
             let readers = std::mem::replace(&mut self.late_readers, LateReaders::by_site());
-            let was_yesterday = salt.day + 1 == day_of(now);
-            self.yesterday = (was_yesterday && !readers.is_empty()).then_some(Yesterday { salt, readers });
+            self.yesterday = Some(Yesterday { salt, readers });
         }
-        let since_midnight = now.as_unix_ms().rem_euclid(MS_PER_DAY);
-        let is_over = |yesterday: &mut Yesterday| {
-            yesterday.salt.day + 1 != day_of(now)
-                || since_midnight > LONGEST_STAY_MS
-                || (since_midnight > STAY_MS && yesterday.readers.is_empty())
-        };
-        self.yesterday.take_if(is_over);
+        self.yesterday.take_if(|yesterday| !is_night_after(yesterday.salt.day, now));
         ended.is_some()
     }
 
-    /// Returns yesterday's hash of a visitor who was active at midnight and has not left since.
-    fn stayed(&mut self, site: &str, now: EventTime, hash: impl Fn(&visitor::Salt) -> u64) -> Option<u64> {
-        let yesterday = self.yesterday.as_mut()?;
-        let hash = hash(&yesterday.salt.bytes);
-        let now_ms = now.as_unix_ms();
-        yesterday.readers.update(site, |LateReaders(readers)| {
-            let seen_ms = readers.get_mut(&hash)?;
-            if now_ms - *seen_ms > STAY_MS {
-                readers.remove(&hash);
-                return None;
-            }
-            *seen_ms = now_ms.max(*seen_ms);
-            Some(hash)
-        })
+    /// Derives the salts that are valid at this time. Another edge may have readers of yesterday.
+    fn derive(&mut self, key: &str, now: EventTime) -> DatedSalt {
+        let day = day_of(now);
+        if self.yesterday.is_none() && is_night_after(day - 1, now) {
+            let salt = DatedSalt { day: day - 1, bytes: salt_of_day(key, day - 1) };
+            self.yesterday = Some(Yesterday { salt, readers: LateReaders::by_site() });
+        }
+        *self.today.get_or_insert_with(|| DatedSalt { day, bytes: salt_of_day(key, day) })
     }
 
-    /// Records a visitor of the last minutes of the day.
-    fn note(&mut self, site: &str, hash: u64, now: EventTime) {
-        let now_ms = now.as_unix_ms();
-        let is_late = now_ms.rem_euclid(MS_PER_DAY) >= MS_PER_DAY - STAY_MS;
-        if is_late {
-            self.late_readers.update(site, |readers| readers.0.insert(hash, now_ms));
+    /// Returns yesterday's hash for an event of yesterday, and for a visitor who was active at midnight and had not left at this time.
+    fn stayed(&self, site: &str, time: EventTime, hash: impl Fn(&visitor::Salt) -> u64) -> Option<u64> {
+        let Yesterday { salt, readers } = self.yesterday.as_ref()?;
+        if day_of(time) == salt.day {
+            return Some(hash(&salt.bytes));
         }
+        let LateReaders(readers) = readers.get(site)?;
+        let hash = hash(&salt.bytes);
+        (time.as_unix_ms().saturating_sub(*readers.get(&hash)?) <= STAY_MS).then_some(hash)
+    }
+
+    /// Records the event of a visitor in the last minutes of a day, or in the night after it with that day's hash.
+    fn note(&mut self, site: &str, hash: u64, time_ms: i64) {
+        let day = time_ms.saturating_add(STAY_MS).div_euclid(MS_PER_DAY) - 1;
+        let readers = match &mut self.yesterday {
+            Some(yesterday) if yesterday.salt.day == day => &mut yesterday.readers,
+            _ if self.today.is_some_and(|salt| salt.day == day) => &mut self.late_readers,
+            _ => return,
+        };
+        readers.update(site, |LateReaders(readers)| {
+            let seen_ms = readers.entry(hash).or_insert(time_ms);
+            *seen_ms = time_ms.max(*seen_ms);
+        });
     }
 }
 
@@ -163,15 +170,27 @@ impl Visitors {
         let file = folder.join(FILE);
         let is_random = mode == VisitorMode::Daily { key: None };
         let today = is_random.then(|| read(&file)).flatten();
-        let days = Mutex::new(DailySalts { today, late_readers: LateReaders::by_site(), yesterday: None });
+        let days = Mutex::new(DailySalts {
+            today,
+            late_readers: LateReaders::by_site(),
+            yesterday: None,
+            unpublished: Hashes::default(),
+        });
         Self { mode, entropy, file, days }
     }
 
-    /// Returns the hash of a visitor of a site; 0 if visitors are not identified.
+    /// Returns the hash of a visitor of a site, for an event at `time`; 0 if visitors are not identified.
     ///
     /// # Errors
     /// If a new salt is needed and the system has no random numbers.
-    pub(crate) fn hash(&self, site: &str, address: IpAddr, agent: &[u8], now: EventTime) -> io::Result<u64> {
+    pub(crate) fn hash(
+        &self,
+        site: &str,
+        address: IpAddr,
+        agent: &[u8],
+        time: EventTime,
+        now: EventTime,
+    ) -> io::Result<u64> {
         let hash = |salt: &visitor::Salt| visitor_hash(salt, site, address, agent);
         let key = match &self.mode {
             VisitorMode::None => return Ok(0),
@@ -181,17 +200,38 @@ impl Visitors {
         let mut days = self.days.lock().unwrap_or_else(PoisonError::into_inner);
         days.rotate(now);
         let salt = match (days.today, key) {
-            (Some(salt), _) => salt,
-            (None, Some(key)) => DatedSalt { day: day_of(now), bytes: salt_of_day(key, day_of(now)) },
+            (_, Some(key)) => days.derive(key, now),
+            (Some(salt), None) => salt,
             (None, None) => self.draw(now)?,
         };
         days.today = Some(salt);
-        if let Some(hash) = days.stayed(site, now, hash) {
-            return Ok(hash);
+        let time = time.min(now);
+        let (hash, day) = days
+            .stayed(site, time, hash)
+            .map_or_else(|| (hash(&salt.bytes), salt.day), |hash| (hash, salt.day - 1));
+        if time.as_unix_ms() >= (day + 1) * MS_PER_DAY - STAY_MS {
+            days.note(site, hash, time.as_unix_ms());
+            if key.is_some() {
+                days.unpublished.add_reader(site, hash, time.as_unix_ms());
+            }
         }
-        let hash = hash(&salt.bytes);
-        days.note(site, hash, now);
         Ok(hash)
+    }
+
+    /// Returns the readers around midnight since the last call.
+    pub(crate) fn take_unpublished(&self) -> Hashes {
+        std::mem::take(&mut self.days.lock().unwrap_or_else(PoisonError::into_inner).unpublished)
+    }
+
+    /// Adds the readers around midnight that another edge has seen.
+    pub(crate) fn add_readers(&self, hashes: &v1::SiteHashes, now: EventTime) {
+        let VisitorMode::Daily { key: Some(key) } = &self.mode else { return };
+        let mut days = self.days.lock().unwrap_or_else(PoisonError::into_inner);
+        days.rotate(now);
+        days.derive(key, now);
+        for (&hash, &time_ms) in hashes.readers.iter().zip(&hashes.reader_times_ms) {
+            days.note(&hashes.site, hash, time_ms);
+        }
     }
 
     /// Deletes the salt of a past day, even if no visitor comes.
@@ -256,6 +296,11 @@ fn day_of(now: EventTime) -> i64 {
     now.as_unix_ms().div_euclid(MS_PER_DAY)
 }
 
+/// Returns true while readers may keep their hashes of `day`, which has ended.
+fn is_night_after(day: i64, now: EventTime) -> bool {
+    day + 1 == day_of(now) && now.as_unix_ms().rem_euclid(MS_PER_DAY) <= LONGEST_STAY_MS
+}
+
 /// Reports if the salt of `day` is valid at this time. A clock that is set back a little over midnight does not cause a new salt.
 fn is_of(day: i64, now: EventTime) -> bool {
     let today = day_of(now);
@@ -305,7 +350,7 @@ mod tests {
     }
 
     fn at(visitors: &Visitors, site: &str, address: &str, agent: &str, now: EventTime) -> u64 {
-        visitors.hash(site, address.parse().unwrap(), agent.as_bytes(), now).unwrap()
+        visitors.hash(site, address.parse().unwrap(), agent.as_bytes(), now, now).unwrap()
     }
 
     fn later(ms: i64) -> EventTime {
@@ -395,6 +440,21 @@ mod tests {
         let fixed = VisitorMode::Fixed { key };
         assert_eq!(visitor_in(fixed.clone(), DAY), visitor_in(fixed, later(400 * MS_PER_DAY)));
         assert_eq!(visitor_in(VisitorMode::None, DAY), 0);
+    }
+
+    #[test]
+    fn a_reader_who_changes_the_edge_at_midnight_is_one_visitor() {
+        let mode = VisitorMode::Daily { key: Some("sixteen characters".to_owned()) };
+        let edges = [0; 2].map(|_| Visitors::new(mode.clone(), Path::new("absent"), entropy()));
+        let mut hashes = Vec::new();
+        for (turn, ms) in [-1, 1, STAY_MS + 1, 2 * STAY_MS + 2].into_iter().enumerate() {
+            hashes.push(at(&edges[turn % 2], "a.example", ADDRESS, "agent", later(ms)));
+            for readers in edges[turn % 2].take_unpublished().into_sites() {
+                edges[1 - turn % 2].add_readers(&readers, later(ms + 1));
+            }
+        }
+        assert_eq!(hashes[..3], [hashes[0]; 3]);
+        assert_ne!(hashes[3], hashes[0]);
     }
 
     #[test]

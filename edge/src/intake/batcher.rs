@@ -5,9 +5,10 @@
 //!
 //! Only the first request of a batch and large ones wake the task. It collects the others when the batch is due.
 
+use super::other_edges::OtherEdges;
 use super::own_defaults::OwnDefaults;
 use super::spool_shares::SpoolShares;
-use super::{IncomingEvents, IntakeParts, IntakeRules, PeriodicWork, TakeError, waiter};
+use super::{IncomingEvents, IntakeParts, IntakeRules, TakeError, waiter};
 use crate::config::EdgeConfig;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use tidemark_client::Producer;
 use tidemark_model::data::block::MAX_BLOCK_EVENTS;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -46,9 +48,11 @@ pub(super) struct EventBatcher {
     retry_at: Option<Instant>,
     /// Tasks that wait until a batch is stored. Their number is limited by the blocks in memory.
     notifying: JoinSet<()>,
-    forget: PeriodicWork,
+    others: Arc<OtherEdges>,
     rules: watch::Sender<Arc<IntakeRules>>,
     own_defaults: OwnDefaults,
+    /// Events of posts that another edge had stored.
+    repeated_events: u64,
     /// Oldest accepted time of an event, as a node reported it last, and the rules that follow from it.
     accepted_since: Option<EventTime>,
     times: TimeRules,
@@ -73,7 +77,7 @@ impl EventBatcher {
         producer: Producer,
         work: IntakeParts,
         age: Duration,
-        forget: PeriodicWork,
+        others: Arc<OtherEdges>,
         rules: watch::Sender<Arc<IntakeRules>>,
         own_defaults: OwnDefaults,
         is_shared: bool,
@@ -93,7 +97,8 @@ impl EventBatcher {
             retry_at: None,
             shares: SpoolShares::default(),
             notifying: JoinSet::new(),
-            forget,
+            others,
+            repeated_events: 0,
             rules,
             own_defaults,
             accepted_since: None,
@@ -160,7 +165,13 @@ impl EventBatcher {
 
     /// Sends the next batch. Returns false if the producer has no space, so that the batch waits.
     fn send(&mut self) -> bool {
+        self.confirm_posts_of_other_edges();
+        if self.requests.is_empty() {
+            self.retry_at = None;
+            return true;
+        }
         let size = self.next_batch();
+        let hashes = self.hashes_for_other_edges(size.requests);
         let mut counts = Vec::with_capacity(size.requests);
         let mut events = Vec::with_capacity(size.events);
         for request in self.requests.range_mut(..size.requests) {
@@ -173,8 +184,11 @@ impl EventBatcher {
         match self.producer.try_send(events, self.work.clock.now()) {
             Ok(mut ticket) => {
                 let waiters = self.requests.drain(..size.requests).map(|request| request.waiter).collect();
-                let stored =
-                    async move { ticket.safe().await.map_err(|why| TakeError::Lost(why.to_string())) };
+                let others = Arc::clone(&self.others);
+                let stored = async move {
+                    let outcome = ticket.safe().await.map_err(|why| TakeError::Lost(why.to_string()));
+                    outcome.inspect(|()| others.publish(hashes))
+                };
                 self.notifying.spawn(waiter::answer(waiters, stored, self.rules.subscribe()));
                 self.retry_at = None;
                 true
@@ -191,6 +205,31 @@ impl EventBatcher {
         }
     }
 
+    /// Runs just before a batch is sent, so that the id of a post has had the age of the batch to arrive.
+    fn confirm_posts_of_other_edges(&mut self) {
+        if !self.others.have_posts() {
+            return;
+        }
+        for request in std::mem::take(&mut self.requests) {
+            if request.post().is_some_and(|(site, id)| self.others.have_stored(site, id)) {
+                self.repeated_events += request.events.len() as u64;
+                request.waiter.finish(Ok(()));
+            } else {
+                self.requests.push_back(request);
+            }
+        }
+    }
+
+    fn hashes_for_other_edges(&self, requests: usize) -> Vec<v1::SiteHashes> {
+        let mut hashes = self.work.visitors.take_unpublished();
+        for (site, id) in self.requests.range(..requests).filter_map(IncomingEvents::post) {
+            hashes.add_post(site, id);
+        }
+        // Nothing of a site that is bound to another region may reach these nodes.
+        let rules = self.rules.borrow();
+        hashes.into_sites().filter(|hashes| !rules.foreign.is_bound(&hashes.site)).collect()
+    }
+
     /// Drops the events of requests that are late or have ended. Their clients retry.
     fn drop_ended_requests(&mut self) {
         let rules = self.rules.borrow();
@@ -201,13 +240,15 @@ impl EventBatcher {
     }
 
     async fn tick(&mut self) {
-        (self.forget)();
+        let now = self.work.clock.now();
+        self.work.visitors.rotate(now);
+        self.work.visits.forget_ended(now);
         if let Err(error) = self.producer.settle_ready().await {
             tracing::error!(%error, "some events of this edge do not count");
         }
         self.update_shares();
         self.update_status();
-        self.work.metrics.show_totals(self.producer.totals());
+        self.work.metrics.show_totals(self.producer.totals(), self.repeated_events);
         self.work.metrics.show_copies(self.producer.copies());
     }
 
@@ -263,7 +304,7 @@ impl EventBatcher {
     async fn close(mut self) {
         while !self.requests.is_empty() && self.send() {}
         let totals = self.producer.close(CLOSE_TIMEOUT).await;
-        self.work.metrics.show_totals(&totals);
+        self.work.metrics.show_totals(&totals, self.repeated_events);
         // All blocks are on disk or acknowledged now, so these tasks end at once.
         while self.notifying.join_next().await.is_some() {}
         tracing::info!(

@@ -8,11 +8,13 @@
 //! * Accepted events that are not stored yet never take more than [`IN_FLIGHT_BYTES`], and no site takes all of these.
 
 mod batcher;
+mod other_edges;
 mod own_defaults;
 mod rules;
 mod spool_shares;
 mod waiter;
 
+pub(crate) use other_edges::Hashes;
 pub(crate) use rules::IntakeRules;
 
 use crate::config::EdgeConfig;
@@ -21,6 +23,7 @@ use crate::metrics::EdgeMetrics;
 use crate::post::retries::OutcomeSender;
 use crate::visits::Visits;
 use batcher::EventBatcher;
+use other_edges::OtherEdges;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -33,7 +36,7 @@ use tidemark_proto::v1;
 use tidemark_server::net::link::Connect;
 use tidemark_server::work::budget::{Budget, Owner};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use waiter::Waiter;
 
@@ -47,6 +50,8 @@ const WAKE_EVERY_BYTES: usize = 128 << 10;
 const MAX_BATCH_AGE: Duration = Duration::from_secs(4);
 /// Time limit for storing the events of a request.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for which a stopping edge waits to publish its last posts.
+const LAST_EXCHANGE: Duration = Duration::from_secs(1);
 /// Pause between attempts to reach a first node, which a new spool needs.
 const RECONNECT_AFTER: Duration = Duration::from_millis(500);
 
@@ -76,6 +81,14 @@ struct IncomingEvents {
     waiter: Waiter,
 }
 
+impl IncomingEvents {
+    /// Returns the site and the id of the post, if it has one.
+    fn post(&self) -> Option<(&str, u64)> {
+        let id = self.waiter.counted.post_id()?;
+        Some((str::from_utf8(&self.events.first()?.site).ok()?, id))
+    }
+}
+
 /// Outcome of queued events. It arrives within [`STORE_TIMEOUT`].
 pub(crate) struct Confirmation(oneshot::Receiver<Result<(), TakeError>>);
 
@@ -101,6 +114,8 @@ pub(crate) struct IntakeParts {
     pub(crate) connect: Arc<dyn Connect>,
     pub(crate) producer: ProducerId,
     pub(crate) metrics: EdgeMetrics,
+    pub(crate) visitors: Arc<Visitors>,
+    pub(crate) visits: Arc<Visits>,
 }
 
 impl Intake {
@@ -109,7 +124,6 @@ impl Intake {
     pub(crate) fn new(
         config: &EdgeConfig,
         work: IntakeParts,
-        forget: PeriodicWork,
         shutdown: CancellationToken,
     ) -> (Self, impl Future<Output = Result<(), ClientError>> + Send + use<>) {
         let (arrivals, receiver) = mpsc::unbounded_channel();
@@ -127,6 +141,7 @@ impl Intake {
         let is_shared = config.sites.only().is_none();
         let age = config.batch_age.min(MAX_BATCH_AGE);
         let own_defaults = own_defaults::OwnDefaults::load(&config.spool);
+        let others = Arc::new(OtherEdges::new(config, &work));
         let task = async move {
             let Some(producer) = begin(&producer_config, &work, &shutdown).await? else { return Ok(()) };
             let spooled = producer.found();
@@ -138,9 +153,14 @@ impl Intake {
             for damage in &spooled.damaged {
                 tracing::error!(?damage, "spool is damaged: some events are lost");
             }
-            EventBatcher::new(producer, work, age, forget, rules, own_defaults, is_shared)
-                .run(receiver, &may_be_full)
-                .await;
+            let batcher =
+                EventBatcher::new(producer, work, age, Arc::clone(&others), rules, own_defaults, is_shared);
+            let closed = CancellationToken::new();
+            let open = closed.clone().drop_guard();
+            let exchange = tokio::spawn(async move { others.exchange(&closed).await });
+            batcher.run(receiver, &may_be_full).await;
+            drop(open);
+            _ = timeout(LAST_EXCHANGE, exchange).await;
             Ok(())
         };
         (intake, task)
@@ -184,21 +204,6 @@ impl Intake {
         }
         Ok(Confirmation(outcome))
     }
-}
-
-pub(crate) type PeriodicWork = Box<dyn Fn() + Send>;
-
-/// Returns the work that deletes the salt of a past day, and visits that have ended.
-pub(crate) fn forgetting(
-    visitors: Arc<Visitors>,
-    visits: Arc<Visits>,
-    clock: Arc<dyn Clock>,
-) -> PeriodicWork {
-    Box::new(move || {
-        let now = clock.now();
-        visitors.rotate(now);
-        visits.forget_ended(now);
-    })
 }
 
 fn memory_bytes(event: &v1::Event) -> usize {

@@ -37,7 +37,7 @@ impl Waiter {
         }
     }
 
-    fn finish(self, outcome: Result<(), TakeError>) {
+    pub(super) fn finish(self, outcome: Result<(), TakeError>) {
         drop(self.permit);
         if outcome.is_ok() {
             self.counted.counts();

@@ -5,20 +5,23 @@
 
 use super::{Post, PostedEvent};
 use serde_json::value::RawValue;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
 use tidemark_model::cluster::rates::{Rate, RateLimiter};
+use tidemark_model::data::json::shortened;
+use tidemark_model::data::order::is_order;
 use tidemark_model::data::time::EventTime;
+use tidemark_server::log_throttle::LogThrottle;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 /// Texts that templates and scripts write for a missing id. They would make one order of all.
 const PLACEHOLDERS: [&str; 9] =
     ["", "0", "undefined", "null", "none", "nan", "false", "(not set)", "[object Object]"];
-/// Parts of kinds whose id names a product, even if they have its price.
-const CARTS: [&str; 3] = ["cart", "basket", "wishlist"];
-/// Parts of kinds whose id names a product or some content, unless they have a revenue.
-const INTERACTIONS: [&str; 11] =
-    ["item", "product", "view", "click", "share", "like", "play", "video", "download", "search", "scroll"];
-/// Parts of kinds whose id names an order, whatever else the kind has.
-const ORDERS: [&str; 3] = ["purchase", "order", "refund"];
+/// Senders of one id that an order can have: a browser, a server, and a second device.
+const MAX_SENDERS: usize = 3;
+/// Recent orders whose senders are remembered.
+const ORDER_SLOTS: u64 = 4_096;
 /// Ids that a site and kind can get at once. After that, they get one a second.
 const BURST_IDS: u32 = 600;
 const MAX_BUDGETS: usize = 100_000;
@@ -33,21 +36,19 @@ pub(super) fn parse(id: Option<&RawValue>) -> String {
     if json.starts_with('"') { serde_json::from_str(json).unwrap_or_default() } else { String::new() }
 }
 
+pub(crate) fn is_placeholder(id: &str) -> bool {
+    PLACEHOLDERS.iter().any(|text| id.trim().eq_ignore_ascii_case(text))
+}
+
 impl PostedEvent<'_> {
     /// Returns the id by which the event counts once.
     pub(crate) fn order_id(&self) -> Option<&str> {
         let id = self.id.trim();
-        (self.may_convert() && !PLACEHOLDERS.iter().any(|text| id.eq_ignore_ascii_case(text))).then_some(id)
+        (self.may_convert() && !is_placeholder(id)).then_some(id)
     }
 
-    /// Returns true if the id names a thing, which the events of many readers share.
-    fn has_id_of_thing(&self) -> bool {
-        if self.id.is_empty() {
-            return false;
-        }
-        let kind = self.kind.to_ascii_lowercase();
-        let has = |parts: &[&str]| parts.iter().any(|part| kind.contains(*part));
-        !has(&ORDERS) && (has(&CARTS) || (has(&INTERACTIONS) && !self.values.contains_key("revenue_cents")))
+    fn is_order(&self) -> bool {
+        is_order(&self.kind, self.values.keys().any(|name| name.trim() == "revenue_cents"))
     }
 
     fn may_convert(&self) -> bool {
@@ -56,20 +57,66 @@ impl PostedEvent<'_> {
 }
 
 /// Source of ids for conversions. Each id costs a block, so a frequent kind like `scroll` gets few.
-pub(crate) struct ConversionIds(RateLimiter<(u64, u8)>);
+pub(crate) struct ConversionIds {
+    budgets: RateLimiter<(u64, u8)>,
+    senders: Mutex<HashMap<u64, OrderSenders>>,
+    shared_id: LogThrottle,
+}
+
+#[derive(Default)]
+struct OrderSenders {
+    order: u64,
+    senders: Vec<u16>,
+}
 
 impl Default for ConversionIds {
     fn default() -> Self {
-        Self(RateLimiter::new(Rate::new(1, BURST_IDS), MAX_BUDGETS))
+        Self {
+            budgets: RateLimiter::new(Rate::new(1, BURST_IDS), MAX_BUDGETS),
+            senders: Mutex::default(),
+            shared_id: LogThrottle::default(),
+        }
     }
 }
 
 impl ConversionIds {
-    /// Removes the ids of things. Gives each conversion without an id one that a retry of the post has as well.
-    pub(crate) fn assign(&self, post: &mut Post<'_>, now: EventTime) {
-        for event in post.events.iter_mut().flatten().filter(|event| event.has_id_of_thing()) {
-            event.id.clear();
+    /// Removes the ids of events that are not orders, and returns true if there was one. Warns of an order whose id seems to name a product.
+    pub(crate) fn keep_only_orders(&self, post: &mut Post<'_>, address: IpAddr) -> bool {
+        let mut has_removed = false;
+        for event in
+            post.events.iter_mut().flatten().filter(|event| !event.id.is_empty() && event.may_convert())
+        {
+            if event.order_id().is_none() || !event.is_order() {
+                event.id.clear();
+                has_removed = true;
+            } else if self.has_too_many_senders(&post.site, event, address) && self.shared_id.due().is_some()
+            {
+                let remedy = "an id names one order; send that of a product or a plan as a dimension";
+                let kind = shortened(&event.kind);
+                tracing::warn!(site = ?post.site, ?kind, remedy, "many readers send one id, which counts once");
+            }
         }
+        has_removed
+    }
+
+    fn has_too_many_senders(&self, site: &str, event: &PostedEvent<'_>, address: IpAddr) -> bool {
+        let order = xxh3_64(format!("{site} {} {}", event.kind, event.id).as_bytes());
+        // A short hash does not lead back to an address.
+        let sender =
+            xxh3_64(format!("{order} {address} {} {}", event.address, event.visitor).as_bytes()) as u16;
+        let mut slots = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = slots.entry(order % ORDER_SLOTS).or_default();
+        if slot.order != order {
+            *slot = OrderSenders { order, senders: Vec::new() };
+        }
+        if slot.senders.len() <= MAX_SENDERS && !slot.senders.contains(&sender) {
+            slot.senders.push(sender);
+        }
+        slot.senders.len() > MAX_SENDERS
+    }
+
+    /// Gives each conversion without an id one that a retry of the post has as well.
+    pub(crate) fn assign(&self, post: &mut Post<'_>, now: EventTime) {
         let Some(post_id) = post.id.as_deref() else { return };
         for (at, event) in post.events.iter_mut().flatten().enumerate() {
             if !event.may_convert() || event.order_id().is_some() {
@@ -77,7 +124,7 @@ impl ConversionIds {
             }
             // One byte for the kind bounds the budgets of a site.
             let budget = (xxh3_64(post.site.as_bytes()), xxh3_64(event.kind.as_bytes()) as u8);
-            if self.0.take(&budget, 1.0, now).is_ok() {
+            if self.budgets.take(&budget, 1.0, now).is_ok() {
                 event.id = format!("{:x} {at} {}", xxh3_128(post_id.as_bytes()), event.time_ms.unwrap_or(0));
             }
         }
@@ -93,6 +140,7 @@ mod tests {
     fn ids(post_id: &str, events: &str) -> Vec<String> {
         let body = format!(r#"{{"site":"a","id":"{post_id}","events":[{events}]}}"#);
         let mut post = from_body(body.as_bytes()).unwrap();
+        ConversionIds::default().keep_only_orders(&mut post, IpAddr::from([192, 0, 2, 1]));
         ConversionIds::default().assign(&mut post, EventTime::EPOCH);
         post.events.iter().filter_map(|event| event.as_ref().unwrap().order_id()).map(str::to_owned).collect()
     }
@@ -117,12 +165,23 @@ mod tests {
     }
 
     #[test]
+    fn an_id_is_suspect_from_its_fourth_sender_on() {
+        let ids = ConversionIds::default();
+        let event = PostedEvent { kind: "subscribe".into(), id: "yearly".into(), ..PostedEvent::default() };
+        let suspect = [1, 2, 3, 1, 4]
+            .map(|host| ids.has_too_many_senders("a", &event, IpAddr::from([192, 0, 2, host])));
+        assert_eq!(suspect, [false, false, false, false, true]);
+    }
+
+    #[test]
     fn the_id_of_a_product_does_not_make_an_order() {
         let price = r#""revenue_cents":990"#;
         for (kind, values, orders) in [
             ("add_to_cart", "", 0),
             ("AddToCart", price, 0),
             ("video_play", "", 0),
+            ("bookmark", "", 0),
+            ("view_item", price, 0),
             ("video_rental", price, 1),
             ("product_purchase", "", 1),
             ("signup", "", 1),

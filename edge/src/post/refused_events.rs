@@ -33,14 +33,9 @@ impl RefusedEvents {
     /// Starts the task that sends copies to the first node that takes them.
     pub(crate) fn start(
         producer: ProducerId,
-        nodes: &[String],
+        nodes: Vec<String>,
         connect: Arc<dyn Connect>,
     ) -> (Self, CopyTask) {
-        let plain = |address: &String| {
-            let plain = address.split_once("://").map_or(address.as_str(), |(_, rest)| rest);
-            plain.trim_end_matches('/').to_owned()
-        };
-        let nodes: Vec<String> = nodes.iter().map(plain).collect();
         let links = LinkPool::new(connect);
         let queue = Arc::new(CopyQueue::new(DEFAULT_SPACE_BYTES));
         let refused = Self { queue: Arc::clone(&queue), producer, next_post: AtomicU64::new(1) };

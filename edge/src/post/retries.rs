@@ -6,7 +6,7 @@
 //! A post with an id is remembered in any case, because a browser may lose the reply. A post without one is recognised by its content, and
 //! only if its sender got no answer: a disk may take longer than the time limit of a request, and store the events a moment later.
 //!
-//! Ids outlast a clean restart. After a crash or at another edge, only the conversions of a retry are recognised (`ids`).
+//! Ids outlast a clean restart. After a crash and at other edges they are known through the nodes (`intake::other_edges`).
 
 use crate::visits::restart::{restore_tables, save_tables};
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{Packer, Unpacker};
 
 /// Limits of one site. All sites have twice as much, because `FairTables` protects half for quiet ones.
-const MAX_IDS: usize = 100_000;
+pub(crate) const MAX_IDS: usize = 100_000;
 const MAX_UNANSWERED: usize = 10_000;
 /// Time after which an equal post without an id is a new one.
 const UNANSWERED_TTL: Duration = Duration::from_secs(600);
@@ -43,17 +43,25 @@ type PostsBySite = FairTables<RecentPosts<Outcome>>;
 
 /// Sets the outcome of a post. If it is dropped unused, the events do not count.
 #[derive(Debug)]
-pub(crate) struct OutcomeSender(Outcome);
+pub(crate) struct OutcomeSender {
+    outcome: Outcome,
+    post_id: Option<u64>,
+}
 
 impl OutcomeSender {
+    /// Returns the short form of the id, by which other edges know the post.
+    pub(crate) fn post_id(&self) -> Option<u64> {
+        self.post_id
+    }
+
     pub(crate) fn counts(self) {
-        _ = self.0.counts.set(true);
+        _ = self.outcome.counts.set(true);
     }
 }
 
 impl Drop for OutcomeSender {
     fn drop(&mut self) {
-        _ = self.0.counts.set(false);
+        _ = self.outcome.counts.set(false);
     }
 }
 
@@ -130,7 +138,15 @@ impl Retries {
             }
             PostKey::Content { .. } | PostKey::None => {}
         }
-        Ok((Attempt { retries: self, site, key, outcome: Arc::clone(&outcome) }, OutcomeSender(outcome)))
+        let post_id = if let PostKey::Id(hash) = &key {
+            Some(u128::from_le_bytes(hash.to_bytes()) as u64)
+        } else {
+            None
+        };
+        Ok((
+            Attempt { retries: self, site, key, outcome: Arc::clone(&outcome) },
+            OutcomeSender { outcome, post_id },
+        ))
     }
 
     /// Writes the ids of the posts that count.
@@ -169,6 +185,9 @@ impl Retries {
 
 /// Forgets the attempts of a post that do not count, and fails if there is another one.
 fn check_earlier(posts: &mut RecentPosts<Outcome>, hash: PostHash, now: EventTime) -> Result<(), Earlier> {
+    if posts.get(hash, now).next().is_none() {
+        return Ok(());
+    }
     while posts.take(hash, now, |earlier| earlier.counts.get() == Some(&false)).is_some() {}
     match posts.get(hash, now).next() {
         None => Ok(()),

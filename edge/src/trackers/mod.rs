@@ -172,7 +172,7 @@ fn host_of(page: &str) -> Option<String> {
 /// Makes an event an order, which counts once although a page may report it again. Returns the id for its post, if the order has one.
 fn set_order(event: &mut PostedEvent<'_>, product: &str, id: String) -> Option<String> {
     event.id = id;
-    (!event.id.is_empty()).then(|| format!("{product} order {}", event.id))
+    (!crate::post::ids::is_placeholder(&event.id)).then(|| format!("{product} order {}", event.id))
 }
 
 #[derive(Debug, Default, PartialEq)]

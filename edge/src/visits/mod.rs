@@ -1,6 +1,6 @@
 //! Visits of the edge's visitors.
 //!
-//! Owns: the visits of the last half hour, the marks of a post's events, and the visit in the reply.
+//! Owns: recent visits, the marks of a post's events, and the visit in the reply.
 //! Does not own: the rules of visits (`tidemark_model::data::visits`).
 //!
 //! A crash and a second edge start a new visit for a visitor who is in the middle of one, unless the device carries it.
@@ -16,17 +16,25 @@ use crate::story::StoryReader;
 use seen_pages::SeenPages;
 use serde::Serialize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use texts::VisitTexts;
 use tidemark_model::cluster::quota::fair_tables::FairTables;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{
-    CarriedVisit, Clues, DevicePlace, DeviceTrail, PlacedPost, Session, VisitChange, VisitTracker,
+    CarriedVisit, Clues, DevicePlace, DeviceTrail, Page, PlacedPost, Session, VisitChange, VisitTracker,
 };
 use tidemark_proto::v1;
 
-/// Memory for visits. A visit of two stories takes about 2 KB. If those of half an hour need more, the largest site splits its oldest ones.
+/// Memory for visits. A visit of two stories takes about 1 KB. If those of half an hour need more, the largest site splits its oldest ones.
 const MAX_BYTES: usize = 192 << 20;
+/// Times for which ended visits wait for late sales. The first one holds with which all visits fit into a quarter of the memory.
+const KEEP_ENDED: [Duration; 4] = [
+    Duration::from_secs(24 * 3_600),
+    Duration::from_secs(4 * 3_600),
+    Duration::from_secs(3_600),
+    Duration::ZERO,
+];
 
 /// Visit that a tracker of 0.4.0 or earlier remembers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,7 +95,9 @@ pub(crate) struct Visits {
 
 impl Visits {
     pub(crate) fn new(texts: VisitTexts) -> Self {
-        let by_site = Mutex::new(FairTables::new(MAX_BYTES, || VisitTracker::new(MAX_BYTES)));
+        let by_site = Mutex::new(FairTables::new(MAX_BYTES, || {
+            VisitTracker::new(MAX_BYTES).keeping_ended(KEEP_ENDED[0])
+        }));
         Self { by_site, texts, pages: SeenPages::new() }
     }
 
@@ -131,6 +141,8 @@ impl Visits {
         result: &mut PostResult,
     ) -> Vec<VisitChange> {
         let ToldVisits { by_event, mut trail, asks_for_visit } = told;
+        let has_session = by_event.iter().any(|visit| matches!(visit, VisitOf::Session(..)));
+        let unanswered = trail.take_if(|_| !has_session).map(Trail::into_pages).unwrap_or_default();
         let mut post = PlacedPost { now_ms: now.as_unix_ms(), ..PlacedPost::default() };
         let mut in_order: Vec<(&mut v1::Event, &VisitOf)> = events.iter_mut().zip(&by_event).collect();
         in_order.sort_by_key(|(event, _)| event.time_ms);
@@ -151,6 +163,9 @@ impl Visits {
                             visits.place_by_time(event, clues, &mut post);
                         }
                     }
+                    (VisitOf::Visitor { clues, .. }, _) if clues.page.is_none() && !unanswered.is_empty() => {
+                        visits.place_after(&unanswered, event, clues, &mut post)
+                    }
                     (VisitOf::Visitor { clues, .. } | VisitOf::Session(_, clues), _) => {
                         visits.place_by_time(event, clues, &mut post)
                     }
@@ -165,10 +180,11 @@ impl Visits {
             result.visit.shared = Some(trail.has_subdomains);
         }
         if let Some(event) = events.last().filter(|_| asks_for_visit) {
-            let is_carried = matches!(by_event.last(), Some(VisitOf::Session(..)))
-                && trail.is_some_and(|trail| !trail.state.is_by_address());
-            result.visit.visit = if is_carried {
-                result.visit.known.clone()
+            let carried = trail.filter(|trail| {
+                matches!(by_event.last(), Some(VisitOf::Session(..))) && !trail.state.is_by_address()
+            });
+            result.visit.visit = if let Some(trail) = carried {
+                Some(texts::plain(&trail.state.for_server()))
             } else {
                 let visit = self.lock().update(site, |visits| visits.visit_at_address(event));
                 self.texts.encrypted(&visit)
@@ -185,7 +201,13 @@ impl Visits {
 
     /// Forgets visits that have ended, even if no visitor comes.
     pub(crate) fn forget_ended(&self, now: EventTime) {
-        self.lock().expire(|visits| visits.forget_ended(now.as_unix_ms()));
+        let mut by_site = self.lock();
+        for keep in KEEP_ENDED {
+            by_site.expire(|visits| visits.forget_ended(now.minus(keep).as_unix_ms()));
+            if by_site.size() <= MAX_BYTES / 4 {
+                break;
+            }
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, FairTables<VisitTracker>> {
@@ -194,6 +216,17 @@ impl Visits {
 }
 
 impl Trail {
+    /// Returns the steps of a device without storage, with their times.
+    fn into_pages(self) -> Vec<(i64, Arc<Page>)> {
+        let mut pages = Vec::new();
+        for step in self.steps {
+            if let VisitOf::Visitor { clues, .. } = step.visit {
+                pages.extend(clues.page.map(|page| (step.event.time_ms, page)));
+            }
+        }
+        pages
+    }
+
     /// Returns the state after the steps.
     fn replay(&mut self, visits: &VisitTracker) -> &mut CarriedVisit {
         for step in &self.steps {

@@ -392,3 +392,53 @@ fn later_events_do_not_copy_a_campaign_that_is_too_long() {
         check(&[first], 1, &format!(",{},/a,", "x".repeat(copied)));
     }
 }
+
+#[test]
+fn a_sale_that_is_repeated_hours_later_has_the_visit_of_its_time() {
+    const HOUR: i64 = DAY / 24;
+    for (view_ms, arrival_ms) in [(HOUR, 20 * HOUR), (-1, 4 * HOUR), (-HOUR, HOUR)] {
+        for key in [None, KEY] {
+            let edge = TestEdge::start(Path::new("absent"), key, 0);
+            edge.send(view("/storm", GOOGLE), view_ms);
+            edge.memory.visits.forget_ended(EventTime::from_unix_ms(MIDNIGHT + arrival_ms));
+            assert!(is_start(&edge.send(view("/s2", ""), arrival_ms)));
+            let retry = with(body(sale(), view_ms + 2), "sent", MIDNIGHT + arrival_ms);
+            assert_eq!(credit(&edge.post(&retry, arrival_ms).0[0]), "Google,,/storm,/storm", "{view_ms}");
+            edge.memory.visits.forget_ended(EventTime::from_unix_ms(MIDNIGHT + arrival_ms + DAY + HOUR));
+            assert!(edge.memory.visits.lock().is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_sale_that_overtakes_its_view_has_its_link_and_the_view_counts_once() {
+    let edge = TestEdge::new();
+    edge.send(view("/storm", GOOGLE), 0);
+    let mail = body(view("/offer?utm_campaign=may", ""), 1);
+    let sale = with(body(sale(), 2), "trail", json!({"steps": mail["events"]}));
+    let (events, result) = edge.post(&sale, 2);
+    assert_eq!(
+        (credit(&events[0]).as_str(), events.len(), result.visit),
+        (",may,/offer,", 1, VisitReply::default())
+    );
+    assert!(is_start(&edge.post(&mail, 3).0[0]));
+    assert_eq!(credit(&edge.post(&sale, 4).0[0]), ",may,/offer,");
+}
+
+#[test]
+fn a_mark_at_another_edge_has_the_author_and_the_source_of_its_page() {
+    for (loses_replies, tag, carried) in [(false, 400, 400), (true, 400, 400), (false, 513, 0)] {
+        let mut device = Device { loses_replies, ..Device::default() };
+        let first =
+            with(view("/storm", GOOGLE), "dimensions", json!({"author": "Ann Lee", "tag": "x".repeat(tag)}));
+        device.send(&TestEdge::new(), first, 0);
+        let second = body(with(view("/b", OWN), "session", json!({"id": "0", "ms": 1})), 1);
+        let second = with(second, "trail", json!({"known": device.known, "steps": device.steps}));
+        let mark = TestEdge::new().post(&second, 1).0.remove(1);
+        assert_eq!(
+            ["author", "source", "channel"].map(|name| dimension(&mark, name)),
+            ["Ann Lee", "Google", "search"]
+        );
+        assert_eq!(dimension(&mark, "tag").len(), carried);
+    }
+}

@@ -31,7 +31,11 @@ pub(crate) struct VisitTexts {
 }
 
 pub(super) fn plain(visit: &CarriedVisit) -> String {
-    [PLAIN, &URL_SAFE_NO_PAD.encode(visit.pack())].concat()
+    let packed = visit.pack();
+    let mut text = String::with_capacity(PLAIN.len() + 2 * packed.len());
+    text.push_str(PLAIN);
+    URL_SAFE_NO_PAD.encode_string(packed, &mut text);
+    text
 }
 
 pub(super) fn read_plain(text: &str) -> Option<CarriedVisit> {

@@ -29,9 +29,13 @@ async fn collect(rig: &TestEdge, events: Value) {
 }
 
 async fn until_delivered(rig: &TestEdge, events: u64) {
+    until_metric(rig, "tidemark_edge_events_delivered_total", events).await;
+}
+
+async fn until_metric(rig: &TestEdge, name: &str, value: u64) {
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    while rig.metric("tidemark_edge_events_delivered_total").await < events {
-        assert!(Instant::now() < deadline, "events are not delivered");
+    while rig.metric(name).await < value {
+        assert!(Instant::now() < deadline, "{name} stays below {value}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -206,4 +210,63 @@ async fn equal_refunds_of_google_count_apart_and_their_retries_do_not() {
     }
     until_delivered(&rig, 16).await;
     assert_eq!(ask(&rig, "measures=revenue_cents").await, json!([[-800.0]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_order_counts_once_at_an_edge_and_a_coordinator_whose_own_rule_stays() {
+    let rig = start().await;
+    collect(&rig, json!([sale("purchase", "1", "/thanks", 990)])).await;
+    until_delivered(&rig, 1).await;
+    let mut rows = ["1", "2", "3", "4", "4"].map(|id| sale("purchase", id, "/hook", 990)).to_vec();
+    for (row, minutes) in rows[2..].iter_mut().zip([10, 20, 30]) {
+        row["time"] = json!(NOW.as_unix_ms() - minutes * 60_000);
+    }
+    rows.push(sale("donate", "5", "/hook", 990));
+    let (_, reply) = http(&rig).post("/v1/events", json!({"site": SITE, "events": rows}).to_string()).await;
+    assert_eq!(json!([reply["accepted"], reply["duplicate"]]), json!([6, 1]));
+    collect(&rig, json!(["2", "3", "5"].map(|id| sale("purchase", id, "/thanks", 990)))).await;
+    until_delivered(&rig, 4).await;
+    assert_eq!(
+        ask(&rig, "measures=count(purchase)&groupBy=url").await,
+        json!([["/hook", 4], ["/thanks", 2]])
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_that_is_repeated_at_another_edge_is_one_conversion_of_its_page() {
+    let clock = TestClock::at(NOW);
+    let cluster = Cluster::start(3, 8, clock.clone(), |_, _| {}).await;
+    let other = TestEdge::start_on(cluster.url(1), None, Arc::clone(&clock), |_| {}).await.ready().await;
+    let rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await.ready().await;
+    let post = json!({"site": SITE, "id": "x", "events": [{"url": "/thanks"}]});
+    send(&rig, "/v1/collect", post.clone()).await;
+    until_metric(&other, "tidemark_edge_posts_of_other_edges_total", 1).await;
+    send(&other, "/v1/collect", post).await;
+    tokio::join!(until_delivered(&rig, 1), until_delivered(&other, 1));
+    add_goal(&rig, "url", "/thanks").await;
+    assert_eq!(ask(&rig, "filter=goal=/thanks").await, json!([[1]]));
+    assert_eq!(ask(&rig, "measures=views,visits").await, json!([[1, 1]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_events_with_the_id_of_a_product_count_and_the_reply_says_so() {
+    let rig = start().await;
+    let bookmark = json!({"kind": "bookmark", "id": "cup", "url": "/"});
+    let seen = sale("view_item", "cup", "/", 990);
+    let post = json!({"site": SITE, "events": [bookmark, bookmark, seen, seen]});
+    assert_eq!(rig.beacon(&post).send().await.unwrap().headers()["x-tidemark-ignored"], "id");
+    until_delivered(&rig, 4).await;
+    assert_eq!(ask(&rig, "measures=count()").await, json!([[4]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn orders_whose_template_has_lost_the_id_all_count() {
+    let rig = start().await;
+    for (id, value) in [(json!(null), 1), (json!(null), 2), (json!("undefined"), 3), (json!("undefined"), 4)]
+    {
+        let event = json!({"name": "purchase", "params": {"transaction_id": id, "value": value}});
+        send(&rig, "/mp/collect", json!({"client_id": "1.2", "events": [event]})).await;
+    }
+    until_delivered(&rig, 4).await;
+    assert_eq!(ask(&rig, "measures=revenue_cents").await, json!([[1_000]]));
 }
