@@ -9,16 +9,18 @@ use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::frame::{Frame, FramePosition};
+use tidemark_model::data::frame::{Frame, FramePosition, NewEvents};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::answer::answer;
-use tidemark_model::query::scan::{ScanContext, ScanResult, scan_changes, scan_without_active};
+use tidemark_model::query::partial::{KeptPartial, Partial};
+use tidemark_model::query::scan::{ScanContext, ScanResult, scan_all, scan_changes, scan_without_active};
 use tidemark_proto::v1;
 
 fn shard() -> Shard {
@@ -214,6 +216,41 @@ proptest! {
                 }
                 reader = Some((whole, rewound.position(None)));
             }
+        }
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_receiver_of_increments_has_the_first_rows_in_any_order(
+        events in prop::collection::vec(any_event(), 1..150),
+        // A percentile can fall.
+        order_by in prop::sample::select(vec!["views", "visitors", "load_ms.p95", "bytes"]),
+        granularity in prop::sample::select(vec!["all", "1h"]),
+        limit in 1_u32..6,
+        of in any::<u8>(),
+    ) {
+        let (mut shard, site) = (shard(), site(of));
+        let wire = v1::Query { order_by: order_by.into(), granularity: granularity.into(), limit, ..query(site) };
+        let query = parse(&wire);
+        let scan = |frames: Vec<&Frame>| scan_all(&frames, &query, &context()).partial;
+        let unlimited = Allowance::default();
+        let mut kept = KeptPartial::new(Partial::new(&query));
+        let mut received = kept.whole(&query, &unlimited).unwrap();
+        for block in blocks(&events) {
+            let before = positions(&shard, site);
+            shard.apply(&block).unwrap();
+            let mut new = NewEvents::new(&Schema::default(), query.all_dimensions().into_iter(), &unlimited);
+            for bucket in shard.buckets() {
+                new.add(bucket, before.get(&bucket.start()), &bucket.position(site)).unwrap();
+            }
+            match kept.add(scan(new.frames().collect()), &query) {
+                Some(increment) => _ = received.add_increment(&increment),
+                None => received = kept.whole(&query, &unlimited).unwrap(),
+            }
+            let fresh = scan(shard.buckets().map(Arc::as_ref).collect());
+            prop_assert_eq!(received.facts.late, fresh.facts.late);
+            prop_assert_eq!(rows(&answer(received.clone(), &query, now())), rows(&answer(fresh, &query, now())));
         }
     }
 }

@@ -138,6 +138,11 @@ impl BucketTables {
         self.blocks.contains_key(&shard)
     }
 
+    /// Returns the number of counted and rejected events in a shard: of one site, or of all without a name.
+    pub(crate) fn events_of(&self, shard: ShardId, site: Option<&str>) -> u64 {
+        self.tables.iter().map(|sized| sized.table.events_of(shard, site)).sum()
+    }
+
     /// Returns the sites that have events.
     pub(crate) fn sites(&self) -> impl Iterator<Item = &str> {
         self.tables.iter().flat_map(|sized| sized.table.rows().sites())

@@ -1,42 +1,65 @@
 //! Answers the queries of one call together.
 //!
 //! Owns: the order of the steps that they share, and that no query fails because of another.
-//! Does not own: their snapshot (`watermark`), their reads (`shared_reads`), the plan of each (`query`, `live_queries`).
+//! Does not own: their snapshot (`watermark`), their reads (`shared_reads`), the plan of each (`query`, `live`).
 
 use super::job::Job;
-use super::live_queries::LivePartial;
-use super::partial_cache::{CacheKey, LockedEntry};
+use super::live::Tick;
+use super::live::cache::{CacheKey, LockedEntry, Repetition};
+use super::live::spans::ALL_TIME;
 use super::query_context::QueryContext;
 use super::shared_reads::SharedReads;
 use super::watermark::{SnapshotName, Watermark};
-use super::{QueryExecutor, QueryRefused};
+use super::{NodePartial, QueryExecutor, QueryRefused};
 use crate::shard::ShardReader;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
-use tidemark_model::query::scan::{ScanContext, ranges_of};
+use tidemark_model::query::partial::Partial;
+use tidemark_model::query::scan::{DimensionOfBucket, ScanContext, ranges_of};
 use tidemark_server::explain::Step;
 use tokio::time::{Instant, timeout_at};
 
 /// One query of a call.
 pub(crate) struct NodeQuery {
     pub(crate) job: Job,
-    pub(crate) shards: Vec<ShardReader>,
+    pub(crate) shards: Arc<[ShardReader]>,
     pub(crate) query: Query,
     pub(crate) scan_context: ScanContext,
-    /// Set if the partial is cached for the next time: the version that the caller has, or 0.
-    pub(crate) known_version: Option<u64>,
+    /// Set if the partial is kept for the next time.
+    pub(crate) repetition: Option<Repetition>,
     pub(crate) steps: Step,
+}
+
+/// Result of a query, as the reply has it.
+#[derive(Default)]
+pub(crate) struct NodeAnswer {
+    /// Not set if the caller has this version.
+    pub(crate) partial: Option<Partial>,
+    /// Upper bounds for the dimensions that may exceed the limit on values.
+    pub(crate) values: Vec<(DimensionOfBucket, u64)>,
+    pub(crate) answered: Vec<ShardId>,
+    /// 0 if the partial is not kept.
+    pub(crate) version: u64,
+    pub(crate) is_increment: bool,
+}
+
+impl NodeAnswer {
+    pub(super) fn once(NodePartial { partial, distinct, answered }: NodePartial, ctx: &QueryContext) -> Self {
+        let bounds = distinct.bounds(answered.len() as u32, ctx.scan_context.share);
+        let values = bounds.map(|(of, at_most)| (of.clone(), at_most)).collect();
+        Self { partial: Some(partial), values, answered, version: 0, is_increment: false }
+    }
 }
 
 /// A query with its part of the call's state.
 struct SeatedQuery {
     /// Each try renews its commits and days.
-    ctx: QueryContext,
-    shards: Vec<ShardReader>,
-    known_version: u64,
+    ctx: Arc<QueryContext>,
+    shards: Arc<[ShardReader]>,
     steps: Step,
     until: Option<Instant>,
 }
@@ -50,16 +73,17 @@ impl QueryExecutor {
         queries: Vec<NodeQuery>,
         now: EventTime,
         until: Option<Instant>,
-    ) -> Vec<Result<LivePartial, QueryRefused>> {
+    ) -> Vec<Result<NodeAnswer, QueryRefused>> {
         // Before the watermark, because a cached partial that another call has moved beyond it must be read again.
         let entries = self.lock_entries(&queries, until).await;
-        let watermark = Arc::new(self.common_watermark(call, snapshot, &queries).await);
+        let (watermark, tick) = self.visit_shards(call, snapshot, &queries, &entries).await;
         let reads = SharedReads::new(call, queries.len());
         let mut seated = Vec::new();
-        for NodeQuery { job, shards, query, scan_context, known_version, steps } in queries {
+        for NodeQuery { job, shards, query, scan_context, steps, .. } in queries {
             let ctx = QueryContext {
                 query,
                 scan_context,
+                span: ALL_TIME,
                 now,
                 committed: Arc::default(),
                 days: BTreeSet::new(),
@@ -69,12 +93,12 @@ impl QueryExecutor {
                 watermark: Arc::clone(&watermark),
                 seat: reads.seat(),
             };
-            seated.push(SeatedQuery { ctx, shards, known_version: known_version.unwrap_or(0), steps, until });
+            seated.push(SeatedQuery { ctx: Arc::new(ctx), shards, steps, until });
         }
 
         let mut answers = Vec::new();
         for (query, entry) in seated.iter().zip(entries) {
-            answers.push(self.answer_in_time(query, entry));
+            answers.push(self.answer_in_time(query, entry.zip(tick.as_ref())));
         }
         let mut results = join_all(answers).await;
         for (query, result) in seated.iter().zip(&mut results) {
@@ -90,26 +114,55 @@ impl QueryExecutor {
     async fn lock_entries(&self, queries: &[NodeQuery], until: Option<Instant>) -> Vec<Option<LockedEntry>> {
         let mut by_key = BTreeMap::new();
         let mut entries = Vec::new();
+        let is_of_one_site = queries.windows(2).all(|pair| {
+            pair[0].query.site == pair[1].query.site && Arc::ptr_eq(&pair[0].shards, &pair[1].shards)
+        });
         for (at, query) in queries.iter().enumerate() {
             entries.push(None);
-            if query.known_version.is_some() {
-                let mut key = CacheKey::of(&query.query, &query.shards);
+            if let Some(repetition) = query.repetition.filter(|_| is_of_one_site) {
+                let mut key = CacheKey::of(repetition, &query.query, &query.shards);
                 while by_key.contains_key(&key) {
                     key = key.for_copy();
                 }
-                by_key.insert(key, at);
+                by_key.insert(key, (at, repetition));
             }
         }
         // A slow query of another call may hold an entry. Half of the time remains to answer without it.
         let half = until.map(|until| until - until.saturating_duration_since(Instant::now()) / 2);
-        for (key, at) in by_key {
-            let locking = self.partial_cache.entry(key, queries[at].job.owner()).lock();
+        for (key, (at, repetition)) in by_key {
+            let locking = self.live_cache.lock(key, repetition, queries[at].job.owner());
             entries[at] = match half {
                 Some(half) => timeout_at(half, locking).await.ok().flatten(),
                 None => locking.await,
             };
         }
         entries
+    }
+
+    /// Returns the end of the events that the call reads, and the changes for its live queries.
+    async fn visit_shards(
+        &self,
+        call: &Job,
+        snapshot: SnapshotName,
+        queries: &[NodeQuery],
+        entries: &[Option<LockedEntry>],
+    ) -> (Arc<Watermark>, Option<Arc<Tick>>) {
+        let is_live = entries.iter().any(Option::is_some);
+        let is_named = snapshot.number != 0;
+        if is_live
+            && !is_named
+            && let Some(tick) = self.tick(call, queries, entries, Arc::default()).await
+        {
+            return (tick.watermark(), Some(tick));
+        }
+        let marks = Arc::new(self.common_watermark(call, snapshot, queries).await);
+        if is_live
+            && is_named
+            && let Some(tick) = self.tick(call, queries, entries, Arc::clone(&marks)).await
+        {
+            return (tick.watermark(), Some(tick));
+        }
+        (marks, None)
     }
 
     /// A single query outside of a screen has nothing to agree with, and needs no marks.
@@ -126,30 +179,32 @@ impl QueryExecutor {
     async fn answer_in_time(
         &self,
         query: &SeatedQuery,
-        entry: Option<LockedEntry>,
-    ) -> Result<LivePartial, QueryRefused> {
-        let answer = query.steps.run(Box::pin(self.answer_one(query, entry)));
+        live: Option<(LockedEntry, &Arc<Tick>)>,
+    ) -> Result<NodeAnswer, QueryRefused> {
+        let answer = query.steps.run(Box::pin(self.answer_one(query, live)));
         let result = match query.until {
             Some(until) => timeout_at(until, answer).await.unwrap_or(Err(QueryRefused::Abandoned)),
             None => answer.await,
         };
         query.ctx.seat.release_others();
+        if result.is_ok() {
+            self.metrics.partial_queries.inc();
+        }
         result
     }
 
     async fn answer_one(
         &self,
-        SeatedQuery { ctx, shards, known_version, .. }: &SeatedQuery,
-        entry: Option<LockedEntry>,
-    ) -> Result<LivePartial, QueryRefused> {
-        if let Some(entry) = entry
-            && let Some(live) = self.answer_live(entry, shards, ctx, *known_version).await?
+        SeatedQuery { ctx, shards, .. }: &SeatedQuery,
+        live: Option<(LockedEntry, &Arc<Tick>)>,
+    ) -> Result<NodeAnswer, QueryRefused> {
+        if let Some((entry, tick)) = live
+            && let Some(answer) = self.answer_live(entry, tick, shards, ctx).await?
         {
-            return Ok(live);
+            return Ok(answer);
         }
-        let part = self.plan_and_run(shards, &Arc::new(self.renewed(ctx))).await?;
-        self.metrics.partial_queries.inc();
-        Ok(LivePartial { part, version: 0, is_unchanged: false })
+        let part = Box::pin(self.plan_and_run(shards, &Arc::new(self.renewed(ctx)))).await?;
+        Ok(NodeAnswer::once(part, ctx))
     }
 }
 

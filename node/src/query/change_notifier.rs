@@ -23,6 +23,8 @@ use tonic::Status;
 
 /// Time for which changes are collected before a notification.
 const GATHER_FOR: Duration = Duration::from_millis(10);
+/// Time after a notification in which no other one begins. Each wakes all coordinators.
+const QUIET_FOR: Duration = Duration::from_millis(30);
 /// Notifications that a subscriber may lag behind. Beyond this it is notified that all sites may have changed.
 const MAX_LAG: usize = 16;
 
@@ -112,6 +114,7 @@ impl ChangeNotifier {
             if !mask.is_empty() {
                 // Fails only if there are no subscribers.
                 let _ = self.subscribers.send(mask);
+                tokio::time::sleep(QUIET_FOR).await;
             }
         }
     }

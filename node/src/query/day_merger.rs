@@ -4,6 +4,7 @@
 //! Does not own: reading the pieces (`read`).
 
 use super::QueryRefused;
+use super::pass::ReadPass;
 use crate::query::query_context::QueryContext;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,8 +40,7 @@ impl ScannedPiece {
 pub(super) struct DayMerger {
     ctx: Arc<QueryContext>,
     days: BTreeMap<DayStart, (usize, ScanResult)>,
-    /// Days from here on are not truncated: repeated queries add to them later.
-    uncut_from: Option<DayStart>,
+    keeps_all_rows: bool,
     all: ScanResult,
     /// Distinct values in committed pieces. Several parts of one dimension are counted together.
     committed: DistinctCounts,
@@ -48,12 +48,12 @@ pub(super) struct DayMerger {
 }
 
 impl DayMerger {
-    pub(super) fn new(ctx: &Arc<QueryContext>, uncut_from: Option<DayStart>) -> Self {
+    pub(super) fn new(ctx: &Arc<QueryContext>, pass: &ReadPass) -> Self {
         let all = ctx.empty_result();
         Self {
             ctx: Arc::clone(ctx),
             days: BTreeMap::new(),
-            uncut_from,
+            keeps_all_rows: matches!(pass, ReadPass::Live),
             all,
             committed: Default::default(),
             committed_memory: ctx.job.allowance.meter(),
@@ -107,14 +107,12 @@ impl DayMerger {
         }
         let Some((_, mut complete)) = self.days.remove(&day) else { return };
         let query = &self.ctx.query;
-        let goes_on = self.uncut_from.is_some_and(|from| day >= from);
-        if query.has_independent_days() && !goes_on {
+        if query.has_independent_days() && !self.keeps_all_rows {
             complete.partial.truncate_to_limit(query);
         }
         self.all.absorb(complete);
-        let unread = self.days.keys().next().into_iter().chain(&self.uncut_from).min();
-        if !query.has_independent_days() && !goes_on {
-            let unread = unread.map_or(EventTime::MAX, |day| day.time());
+        if !query.has_independent_days() && !self.keeps_all_rows {
+            let unread = self.days.keys().next().map_or(EventTime::MAX, |day| day.time());
             self.all.partial.truncate_finished_steps(unread, query);
         }
     }

@@ -6,7 +6,7 @@
 //! Open buckets keep changing, so each view is taken just before its open buckets are scanned. Closed and committed ones are scanned afterwards.
 
 use super::job::Job;
-use super::pass::{OpenResults, OpenScan, ReadPass};
+use super::pass::{OpenScan, ReadPass};
 use super::query_context::QueryContext;
 use super::{QueryExecutor, QueryRefused};
 use crate::shard::rebuild::rebuild_bucket;
@@ -20,7 +20,7 @@ use tidemark_history::reader::ShardFilter;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::{ScanKind, ScanResult};
+use tidemark_model::query::scan::ScanResult;
 use tidemark_server::telemetry::trace::{SPAN_TARGET, span_if_sampled};
 use tracing::{Instrument as _, debug_span};
 
@@ -34,8 +34,6 @@ pub(super) struct ShardViews {
     pub(super) views: Vec<ShardView>,
     /// Scans of their open buckets.
     pub(super) open: Vec<ScanResult>,
-    /// Scans of their active visitors, if the query is repeated.
-    pub(super) active: Vec<ScanResult>,
 }
 
 impl ShardViews {
@@ -104,7 +102,7 @@ impl QueryExecutor {
     }
 
     /// Scans the open buckets of the shards that respond. Asks only the actors that must do work first.
-    pub(super) async fn views_of(
+    async fn views_of(
         &self,
         shards: &[ShardReader],
         ctx: &Arc<QueryContext>,
@@ -166,9 +164,8 @@ impl QueryExecutor {
             scans.push(job.run(move || (scan_open(&mut part, &ctx, &pass), part)));
         }
         let mut unread = Vec::new();
-        for (results, part) in try_join_all(scans).await? {
-            views.open.extend(results.open);
-            views.active.extend(results.active);
+        for (open, part) in try_join_all(scans).await? {
+            views.open.extend(open);
             for (shard, view) in part {
                 if let Some(view) = view {
                     let at = views.answered.partition_point(|&other| other < shard.id());
@@ -180,33 +177,6 @@ impl QueryExecutor {
             }
         }
         Ok(unread)
-    }
-
-    /// Returns `active` for a query that is repeated: that of the tables, with the scans of the shards.
-    pub(super) async fn active(
-        &self,
-        of_shards: Vec<ScanResult>,
-        ctx: &Arc<QueryContext>,
-        filter: &Arc<ShardFilter>,
-    ) -> Result<Option<ScanResult>, QueryRefused> {
-        let Some(from) = ctx.query.active_from().filter(|_| !of_shards.is_empty()) else { return Ok(None) };
-        let starts: Vec<BucketStart> = filter.in_memory.range(from..).map(|(&start, _)| start).collect();
-        let shards = self.resources.rules.shards;
-        let job = &ctx.job;
-        let ctx = Arc::clone(ctx);
-        let filter = Arc::clone(filter);
-        let scan = job.run(move || {
-            let mut scan = ctx.scan(ScanKind::Active);
-            for frame in table_frames(&starts, &filter, shards, &ctx) {
-                scan.add(&[&frame]);
-            }
-            let mut active = scan.finish();
-            for scanned in of_shards {
-                active.absorb(scanned);
-            }
-            Some(active)
-        });
-        scan.await
     }
 
     /// Reads an evicted, uncommitted bucket from the journal. Returns `None` if it was committed meanwhile.
@@ -242,17 +212,17 @@ impl QueryExecutor {
 type ViewedShard = (ShardReader, Option<ShardView>);
 
 /// Scans the open buckets of shards. Takes the missing views, if that is possible without the actors.
-fn scan_open(shards: &mut [ViewedShard], ctx: &QueryContext, pass: &ReadPass) -> OpenResults {
+fn scan_open(shards: &mut [ViewedShard], ctx: &QueryContext, pass: &ReadPass) -> Option<ScanResult> {
     let mut scan = OpenScan::new(pass, ctx);
     for (shard, view) in shards {
         // The results would be dropped.
         if ctx.job.allowance.is_stopped() || ctx.is_outdated.load(Ordering::Relaxed) {
             *view = Some(ShardView::default());
         } else if let Some(view) = view {
-            scan.add(shard.id(), view);
+            scan.add(view);
         } else {
             *view = shard.try_view(ctx, |mut view| {
-                scan.add(shard.id(), &mut view);
+                scan.add(&mut view);
                 view
             });
         }

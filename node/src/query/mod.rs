@@ -12,9 +12,8 @@ pub(crate) mod call;
 pub(crate) mod change_notifier;
 mod day_merger;
 pub(crate) mod job;
-pub(crate) mod live_queries;
+pub(crate) mod live;
 mod memory;
-mod partial_cache;
 mod pass;
 pub(crate) mod plan;
 pub(crate) mod query_context;
@@ -34,7 +33,7 @@ use crate::shard::{ShardReader, ShardResources};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use job::{Job, QueryBudgets, SiteTurns};
-use partial_cache::PartialCache;
+use live::cache::LiveCache;
 use pass::ReadPass;
 use plan::{Attempt, LARGE_SEGMENT_ROWS, MANY_ROWS, Ranking, ShardScope, Snapshot, Strategy, can_rank, plan};
 use query_context::QueryContext;
@@ -54,7 +53,7 @@ use tidemark_model::query::partial::{Partial, TooManyRows};
 use tidemark_model::query::scan::{DistinctCounts, OtherUrls, RankedUrls, order_query};
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use watermark::KeptWatermarks;
 
 /// Tries of a pass. Each change of the commits during a read requires another one.
@@ -116,7 +115,9 @@ pub(crate) struct QueryExecutor {
     metrics: NodeMeter,
     history: Arc<NodeHistory>,
     resources: Arc<ShardResources>,
-    partial_cache: Arc<PartialCache>,
+    live_cache: Arc<LiveCache>,
+    /// Lets live queries visit the shards on half of the cores, so that the others are left to events.
+    tick_turns: Semaphore,
     watermarks: KeptWatermarks,
     log_throttles: QueryLogThrottles,
 }
@@ -145,7 +146,8 @@ impl QueryExecutor {
             metrics,
             history,
             resources,
-            partial_cache: PartialCache::new(now, budgets.cached.clone()),
+            live_cache: LiveCache::new(now, budgets.cached.clone()),
+            tick_turns: Semaphore::new(budgets.cores.div_ceil(2)),
             budgets,
             watermarks: KeptWatermarks::default(),
             log_throttles: QueryLogThrottles::default(),
@@ -177,7 +179,7 @@ impl QueryExecutor {
     async fn select_files(&self, ctx: &QueryContext, filter: &ShardFilter) -> SelectedSegments {
         let Some(history) = ctx.committed.history() else { return SelectedSegments::default() };
         let query = &ctx.query;
-        let files = select_segments(query, history, &ctx.days, filter);
+        let files = select_segments(query, &ctx.span, history, &ctx.days, filter);
         let dimensions = query.all_dimensions();
         if dimensions.is_empty() && query.definitions().all(Measure::needs_no_column) {
             return files;
@@ -204,7 +206,11 @@ impl QueryExecutor {
                 }
             }
         }
-        if cold_days == ctx.days { files } else { select_segments(query, history, &cold_days, filter) }
+        if cold_days == ctx.days {
+            files
+        } else {
+            select_segments(query, &ctx.span, history, &cold_days, filter)
+        }
     }
 
     /// Returns an upper bound on the rows of the queried sites in large files.

@@ -153,7 +153,7 @@ fn lists_few_urls(query: &Query) -> bool {
         && filters.any(|filter| matches!(&filter.predicate, Predicate::In(urls) if urls.len() <= FEW_URLS))
 }
 
-/// Returns true if a live query should be ranked for each update. Caching all of its rows would read all measures of all URLs after each commit.
+/// Returns true if a live query should be ranked for each update. Keeping its rows would read all measures of all URLs.
 pub(super) fn ranks_each_update(query: &Query, snapshot: &Snapshot) -> bool {
     let cold_days: usize = snapshot.files.cold.iter().map(|file| file.days.len()).sum();
     cold_days > 1

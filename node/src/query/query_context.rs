@@ -4,6 +4,7 @@
 //! Does not own: the passes (`plan`), scanning and merging (`read`).
 
 use super::job::Job;
+use super::live::spans::Span;
 use super::shared_reads::Seat;
 use super::watermark::Watermark;
 use crate::committed::closed_tables::BucketTables;
@@ -13,7 +14,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::{ShardFilter, ShardSet};
-use tidemark_model::data::frame::FramePosition;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
@@ -26,6 +26,8 @@ pub(crate) struct QueryContext {
     pub query: Query,
     /// Cutoffs that all nodes use for this query.
     pub scan_context: ScanContext,
+    /// Only the buckets of this time are read. It has all of each of `days`, or nothing.
+    pub span: Span,
     /// Separates open buckets from closed ones.
     pub now: EventTime,
     /// Commits that history answers for.
@@ -53,6 +55,10 @@ impl QueryContext {
         ScanResult::within(&self.query, &self.job.allowance)
     }
 
+    pub(crate) fn needs_bucket(&self, start: BucketStart) -> bool {
+        self.span.contains(&start.time()) && needs_bucket(&self.query, start)
+    }
+
     /// Returns the tables of a bucket, unless daily rows answer for it.
     pub(crate) fn tables_of(&self, start: BucketStart) -> Option<&BucketTables> {
         self.committed.tables().of(start).filter(|_| !self.days.contains(&DayStart::of(start)))
@@ -71,7 +77,7 @@ impl QueryContext {
             }
         }
         for (start, tables) in self.committed.tables().iter() {
-            if needs_bucket(&self.query, start) && self.tables_of(start).is_some() {
+            if self.needs_bucket(start) && self.tables_of(start).is_some() {
                 let in_memory: &mut ShardSet = filter.in_memory.entry(start).or_default();
                 in_memory.add_all(&tables.complete().intersection(&filter.shards));
             }
@@ -79,6 +85,3 @@ impl QueryContext {
         filter
     }
 }
-
-/// Position up to which each open bucket of a shard was read.
-pub(crate) type OpenPositions = BTreeMap<BucketStart, FramePosition>;

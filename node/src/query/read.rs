@@ -10,7 +10,6 @@ pub(super) use cold::ColdRequests;
 
 use super::day_merger::{DayMerger, ScannedPiece};
 use super::memory::{ShardViews, table_frames};
-use super::partial_cache::ShardBasis;
 use super::pass::ReadPass;
 use super::query_context::QueryContext;
 use super::segment_selection::{SelectedCold, SelectedSegment, SelectedSegments};
@@ -22,7 +21,6 @@ use futures::{FutureExt as _, StreamExt as _};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::catalog::History;
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
 use tidemark_model::data::allowance::Stopped;
@@ -63,12 +61,8 @@ pub(super) struct ReadResult {
     /// The pass, with its results.
     pub(super) pass: ReadPass,
     pub(super) part: NodePartial,
-    /// Commits that the read used.
-    pub(super) committed: Option<Arc<History>>,
-    /// State of the shards, if the query is repeated.
-    pub(super) bases: Vec<(ShardId, ShardBasis)>,
-    /// Visitors of the last five minutes, if the query is repeated.
-    pub(super) active: Option<ScanResult>,
+    /// Has the commits that the read used.
+    pub(super) ctx: Arc<QueryContext>,
 }
 
 /// Events that one scan reads.
@@ -195,12 +189,6 @@ struct Reading<'a> {
 
 impl Reading<'_> {
     async fn run(self, mut views: ShardViews) -> Result<ReadResult, ReadStopped> {
-        let mut bases = Vec::new();
-        for (&shard, view) in views.answered.iter().zip(&views.views) {
-            bases.extend(ShardBasis::for_view(view).map(|basis| (shard, basis)));
-        }
-        let active = self.executor.active(std::mem::take(&mut views.active), self.ctx, &self.filter).await?;
-
         let files = self.files(&views).await;
         let sources = self.sources(&mut views, &files);
         if self.shares_reads() && files.segments.len() + files.cold.len() > 0 {
@@ -212,13 +200,12 @@ impl Reading<'_> {
         for (timezone, end_s) in &files.other_days {
             partial.facts.note_other_day(timezone, *end_s);
         }
-        let committed = self.ctx.committed.history().cloned();
-        let not_loaded = committed.is_none().then(|| HistoryError::NotLoaded.to_string());
+        let not_loaded = self.ctx.committed.history().is_none().then(|| HistoryError::NotLoaded.to_string());
         for gap in self.ctx.unreadable_days.values().cloned().chain(not_loaded) {
             partial.facts.note_unreadable(gap);
         }
         let part = NodePartial { partial, distinct, answered: views.answered };
-        Ok(ReadResult { pass: self.pass.clone(), part, committed, bases, active })
+        Ok(ReadResult { pass: self.pass.clone(), part, ctx: Arc::clone(self.ctx) })
     }
 
     /// Returns the files of the plan, unless there are new commits, or a shard is silent or answers for committed blocks itself.
@@ -308,7 +295,7 @@ impl Reading<'_> {
 
     /// Scans the sources, the oldest first, and merges their pieces.
     async fn merge(&self, sources: Vec<Source<'_>>) -> Result<ScanResult, ReadStopped> {
-        let mut merger = DayMerger::new(self.ctx, self.first_open.filter(|_| self.pass.goes_on()));
+        let mut merger = DayMerger::new(self.ctx, &self.pass);
         let mut scans = Vec::new();
         // Sources of one kind share a step.
         let mut kind = OPEN_BUCKETS;
@@ -405,7 +392,8 @@ impl Reading<'_> {
                     FileRows { rows, reader }
                 }
             };
-        let frames = rows?;
+        let mut frames = rows?;
+        frames.retain(|frame| self.ctx.span.contains(&frame.start().time()));
         // Only the first pass of the first round reports numbers of values.
         let reports_counts =
             !matches!(self.pass, ReadPass::Winners(_)) && self.ctx.scan_context.cutoffs.is_empty();
@@ -424,7 +412,7 @@ impl Reading<'_> {
     fn narrow(&self, request: &mut ScanRequest) {
         let query = &self.ctx.query;
         match &self.pass {
-            ReadPass::Everything | ReadPass::Live(_) => {}
+            ReadPass::Everything | ReadPass::Live => {}
             ReadPass::UrlSums(_) => request.measures.retain(|measure| measure.name == order_measure(query)),
             ReadPass::Winners(winners) => {
                 request.urls = winners.page_names(query).or(request.urls.take());

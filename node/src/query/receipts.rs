@@ -1,6 +1,7 @@
 //! Other reads of history: receipts, censuses and sites.
 
 use super::job::Job;
+use super::live::spans::ALL_TIME;
 use super::{QueryExecutor, QueryRefused, TRIES};
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::committed::history::HistoryError;
@@ -70,7 +71,7 @@ impl QueryExecutor {
                 };
                 if let Ok(query) = Query::parse(&question, schema, EventTime::MAX) {
                     let keep = all_of(shards);
-                    let selected = select_segments(&query, history, &BTreeSet::new(), &keep);
+                    let selected = select_segments(&query, &ALL_TIME, history, &BTreeSet::new(), &keep);
                     gaps.extend(selected.gaps.texts());
                     let mut cold_reads = Vec::new();
                     for SelectedCold { segment, days } in selected.cold {

@@ -5,6 +5,7 @@
 
 mod day_fit;
 
+use super::live::spans::{Span, overlap, span_of_day};
 use day_fit::{DayFit, OtherDays, day_fit};
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -134,28 +135,22 @@ pub(super) fn may_have_site(site: Option<&str>, commit: &v1::Commit) -> bool {
     site.is_none_or(|site| commit.sites.is_empty() || has_site(&commit.sites, site))
 }
 
-/// Returns true if a query reads the same records in two states of history.
-pub(super) fn reads_same_records(query: &Query, then: &History, now: &History) -> bool {
-    let [days_then, days_now] = [then, now].map(|history| {
-        let within = ranges_of(query).flat_map(|range| days_of(history, range));
-        let beside = days_beside(query, history).into_iter().filter_map(|day| history.day(day));
-        // Each change of a day makes another object.
-        within.chain(beside).map(Arc::as_ptr).collect::<Vec<_>>()
-    });
-    days_then == days_now && then.damaged().is_empty() && now.damaged().is_empty()
-}
-
-/// Selects the segments for the data that memory does not have. `filter.in_memory` lists the buckets that memory has.
+/// Selects the segments for the data of a span that memory does not have. `filter.in_memory` lists the buckets that memory has.
 pub(crate) fn select_segments(
     query: &Query,
+    span: &Span,
     history: &History,
     as_days: &BTreeSet<DayStart>,
     filter: &ShardFilter,
 ) -> SelectedSegments {
     let mut selected = SelectedSegments::default();
-    let ranges: Vec<(EventTime, EventTime)> = ranges_of(query).collect();
+    let ranges: Vec<(EventTime, EventTime)> = ranges_of(query)
+        .map(|(from, to)| (from.max(span.start), to.min(span.end)))
+        .filter(|(from, to)| from < to)
+        .collect();
+    let whole = as_days.iter().copied().filter(|&day| overlap(&span_of_day(day), span));
     let in_ranges = ranges.iter().flat_map(|range| days_of(history, *range)).map(|day| day.start());
-    let days: BTreeSet<DayStart> = in_ranges.chain(as_days.iter().copied()).collect();
+    let days: BTreeSet<DayStart> = in_ranges.chain(whole).collect();
     for day in days.iter().filter_map(|&day| history.day(day)) {
         for damage in history.damage_of(day.start()) {
             selected.gaps.note(Cause::Other, damage.to_string());
@@ -376,6 +371,7 @@ fn scan_request(query: &Query, from: BucketStart, to: BucketStart) -> ScanReques
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::query::live::spans::ALL_TIME;
     use tidemark_history::catalog::replacement::ReplacementRecord;
     use tidemark_history::store::paths::{DaySegment, ObjectPath};
     use tidemark_model::cluster::member::NodeId;
@@ -434,7 +430,7 @@ mod tests {
 
     fn found(query: &Query, history: &History) -> (Vec<String>, Vec<String>) {
         let days = whole_days(query, history);
-        let selected = select_segments(query, history, &days, &ShardFilter::default());
+        let selected = select_segments(query, &ALL_TIME, history, &days, &ShardFilter::default());
         let name = |source: &SelectedSegment| {
             let range = format!("{} to {}", source.request.from.time(), source.request.to.time());
             (source.segment.path[..20].to_owned(), range)
@@ -487,7 +483,7 @@ mod tests {
         let now = EventTime::parse_rfc3339("2015-05-17T00:00:00Z").unwrap();
         let query = Query::parse(&wire, &Schema::default(), now).unwrap();
         let days = whole_days(&query, &history);
-        let selected = select_segments(&query, &history, &days, &ShardFilter::default());
+        let selected = select_segments(&query, &ALL_TIME, &history, &days, &ShardFilter::default());
         assert_eq!(selected.gaps, Gaps::default());
         let counted = |site: &str| -> Vec<String> {
             let rows = selected.segments.iter().flat_map(|source| {

@@ -47,7 +47,7 @@ impl QueryExecutor {
         drop(self.history.hand_over.pause().await);
         let after = self.loaded_history()?;
         let site = site.map(str::to_owned);
-        let unique = self.partial_cache.next_version();
+        let unique = self.live_cache.next_version();
         let stamps = job.run(move || {
             let mut pieces = uncommitted_pieces(&watermark, unique);
             for history in [before, after] {

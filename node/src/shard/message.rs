@@ -7,7 +7,7 @@ use super::state::commits::CommitChange;
 use super::state::receipts::ReceiptsInMemory;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::ingest::quotas::SiteUsage;
-use crate::query::query_context::{OpenPositions, QueryContext};
+use crate::query::query_context::QueryContext;
 use ractor::RpcReplyPort;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -84,12 +84,20 @@ pub struct ShardView {
     pub complete: Vec<BucketStart>,
     /// Evicted buckets with uncommitted blocks: only the journal has these blocks.
     pub journal_only: Vec<BucketStart>,
-    /// Position up to which a repeated query has scanned each open bucket. Not set if it could not continue from its last positions.
-    pub positions: Option<Arc<OpenPositions>>,
     /// Reason why the shard lacks some visitors of the last five minutes.
     pub active_gap: Option<String>,
     /// Days whose coverage must be loaded first. The rest of the view is empty in this case.
     pub unloaded_days: Vec<DayStart>,
+}
+
+/// A shard as live queries follow it.
+#[derive(Debug, Default)]
+pub(crate) struct ShardFrames {
+    pub(crate) frames: Vec<Arc<Frame>>,
+    /// As in [`ShardView`].
+    pub(crate) complete: Vec<BucketStart>,
+    /// Buckets that have no frame to follow. Those in the journal come with their number of blocks.
+    pub(crate) unreadable: Vec<(BucketStart, Option<usize>)>,
 }
 
 /// Memory use of a shard.

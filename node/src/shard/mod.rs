@@ -30,6 +30,7 @@ pub(crate) use ack_collector::AckCollector;
 pub use error::{ApplyError, ShardError};
 pub use handle::ShardHandle;
 pub(crate) use incoming::IncomingBlock;
+pub(crate) use message::ShardFrames;
 pub use message::{BucketToFlush, Eviction, ShardUsage, ShardView};
 pub(crate) use reader::ShardReader;
 pub use resources::ShardResources;

@@ -2,7 +2,7 @@
 
 use super::error::ShardError;
 use super::mailbox::Mailbox;
-use super::message::{Receipts, ShardMsg, ShardView};
+use super::message::{Receipts, ShardFrames, ShardMsg, ShardView};
 use super::resources::ShardResources;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::query_context::QueryContext;
@@ -52,6 +52,11 @@ impl ShardReader {
     /// Returns the positions of the buckets that end after `from`; `None` if the shard is released, or its actor must do work first.
     pub(crate) fn try_mark(&self, site: Option<&str>, from: EventTime) -> Option<ShardMark> {
         self.mailbox.state()?.scan(|state| state.mark(site, from), |mark| mark)
+    }
+
+    /// Like [`try_view`](Self::try_view), for all buckets. They agree with this version of the commits.
+    pub(crate) fn try_frames<T>(&self, version: u64, scan: impl FnOnce(ShardFrames) -> T) -> Option<T> {
+        self.mailbox.state()?.scan(|state| state.frames(version), scan)
     }
 
     /// Returns the receipts of blocks that these commits do not cover, by bucket and site.

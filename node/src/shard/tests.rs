@@ -5,6 +5,7 @@ mod backlog;
 mod budgets;
 mod calls;
 mod hand_over;
+mod live;
 mod owners;
 mod passes;
 mod priority;

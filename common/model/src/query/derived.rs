@@ -136,15 +136,14 @@ impl Formula {
 
     /// Returns the sort key of each row of a partial.
     pub(super) fn order_keys(&self, partial: &Partial, query: &Query) -> Vec<u64> {
-        let columns = query.columns.iter().zip(&partial.measures);
-        let inputs: Vec<_> = columns.filter(|(column, _)| self.reads(column)).collect();
-        let mut keys = Vec::with_capacity(partial.len());
-        for row in 0..partial.len() {
-            keys.push(order_key(self.compute(|name| {
-                inputs.iter().find(|(column, _)| column.name == name).map(|(_, numbers)| numbers.number(row))
-            })));
-        }
-        keys
+        (0..partial.len()).map(|row| self.order_key(partial, query, row)).collect()
+    }
+
+    pub(super) fn order_key(&self, partial: &Partial, query: &Query, row: usize) -> u64 {
+        order_key(self.compute(|name| {
+            let at = query.columns.iter().position(|column| column.name == name)?;
+            Some(partial.measures[at].number(row))
+        }))
     }
 
     /// Computes the number from its inputs; `None` without a number, or if the ratio has no denominator.

@@ -7,12 +7,14 @@
 
 mod facts;
 mod gaps;
+mod kept;
 mod memory;
 mod pages;
 mod readers;
 
 pub use facts::{MAX_GAPS, PartialFacts};
 pub use gaps::Gaps;
+pub use kept::KeptPartial;
 pub(crate) use pages::{PAGE_BYTES, PageSet};
 pub use pages::{PageList, counted_hash};
 pub(crate) use readers::{READER_BYTES, Sighting};

@@ -6,12 +6,14 @@
 use super::cluster::{read_dimension, write_dimension};
 use super::reads::reserved;
 use super::{Inner, schema_mismatch};
-use crate::query::call::NodeQuery;
+use crate::query::call::{NodeAnswer, NodeQuery};
 use crate::query::job::{Job, JobGuard, JobOwner};
-use crate::query::live_queries::LivePartial;
+use crate::query::live::cache::Repetition;
 use crate::query::watermark::SnapshotName;
+use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardHandle, ShardReader};
 use prost::Message as _;
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::allowance::MemoryMeter;
@@ -26,6 +28,7 @@ use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_QUERIES_PER_CALL, MAX_STAMPED
 use tidemark_server::explain::Step;
 use tokio::time::Instant;
 use tonic::{Response, Status};
+use xxhash_rust::xxh3::xxh3_128;
 
 /// Copies of a query while it runs. Its filters can have megabytes.
 const QUERY_COPIES: usize = 4;
@@ -39,6 +42,16 @@ struct PendingReply {
     steps: Step,
     /// Has the fields that are known before the query runs.
     reply: v1::PartialReply,
+}
+
+/// Shards of a request. Those of a call are mostly the same.
+struct AskedShards {
+    /// Has only the fields that select them.
+    request: v1::PartialRequest,
+    /// Taken before anything is read: the answer need not include later blocks.
+    routing: Arc<ShardRouting>,
+    ready: Arc<[ShardReader]>,
+    not_ready: Vec<u32>,
 }
 
 impl Inner {
@@ -113,8 +126,9 @@ impl Inner {
         let mut replies = Vec::new();
         let mut queries = Vec::new();
         let mut pending = Vec::new();
+        let mut shards = None;
         for (at, request) in requests.into_iter().enumerate() {
-            match self.begin_reply(call, request, now).await {
+            match self.begin_reply(call, request, &mut shards, now).await {
                 Ok((query, reply)) => {
                     queries.push(query);
                     pending.push((at, reply));
@@ -133,16 +147,37 @@ impl Inner {
         replies
     }
 
+    /// Takes the shards out of a request. `last` has those of the one before.
+    fn asked_shards<'a>(
+        &self,
+        request: &mut v1::PartialRequest,
+        last: &'a mut Option<AskedShards>,
+    ) -> Result<&'a AskedShards, Status> {
+        let request = v1::PartialRequest {
+            shards: take(&mut request.shards),
+            nodes: take(&mut request.nodes),
+            shard_count: request.shard_count,
+            ..v1::PartialRequest::default()
+        };
+        if let Some(same) = last.take().filter(|last| last.request == request) {
+            return Ok(last.insert(same));
+        }
+        let routing = Arc::clone(&self.router.routing.borrow());
+        let (ready, not_ready) =
+            self.shards(&routing, &request.shards, request.shard_count, &request.nodes)?;
+        Ok(last.insert(AskedShards { request, routing, ready: ready.into(), not_ready }))
+    }
+
     async fn begin_reply(
         &self,
         call: &Job,
-        request: v1::PartialRequest,
+        mut request: v1::PartialRequest,
+        last_shards: &mut Option<AskedShards>,
         now: EventTime,
     ) -> Result<(NodeQuery, PendingReply), Status> {
-        // Taken before anything is read: the answer need not include later blocks.
-        let routing = Arc::clone(&self.router.routing.borrow());
-        let (shards, not_ready) =
-            self.shards(&routing, &request.shards, request.shard_count, &request.nodes)?;
+        let AskedShards { routing, ready: shards, not_ready, .. } =
+            self.asked_shards(&mut request, last_shards)?;
+        let repetition = request.live.then(|| repetition(&mut request));
         let wire = request.query.ok_or_else(|| Status::invalid_argument("query: is missing"))?;
         // All nodes answer for the caller's time. The clock that closes buckets decides which of them are open.
         let as_of = if request.as_of_ms > 0 { EventTime::from_unix_ms(request.as_of_ms) } else { now };
@@ -153,7 +188,7 @@ impl Inner {
         query.sought_pages = request.sought_pages;
         let ranges: Vec<_> = ranges_of(&query).collect();
         let asked: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
-        let gaps = self.gaps(&routing, query.site.only(), &asked, &ranges);
+        let gaps = self.gaps(routing, query.site.only(), &asked, &ranges);
         if let Some(order) = &request.derived_order {
             query.set_derived_order(order);
         }
@@ -172,24 +207,23 @@ impl Inner {
         };
         // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
         let lacks_blocks = self.resources.unreadable.has_any();
-        let is_kept = request.live && scan_context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
+        let is_kept = scan_context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
         let replaced_days = (!query.dimensions().is_empty())
             .then(|| v1::ReplacedDays { before: self.newest_replacement(&ranges), after: 0 });
         let reply = v1::PartialReply {
-            not_ready,
+            not_ready: not_ready.clone(),
             removes_parameters,
             has_derived_order: query.derived_order.is_some(),
             replaced_days,
             ..v1::PartialReply::default()
         };
         let steps = if request.explain { Step::root() } else { Step::default() };
-        let known_version = is_kept.then_some(request.known_version);
         let query = NodeQuery {
             job: Job::clone(&job),
-            shards,
+            shards: Arc::clone(shards),
             query,
             scan_context,
-            known_version,
+            repetition: repetition.filter(|_| is_kept),
             steps: steps.clone(),
         };
         Ok((query, PendingReply { job, _filters: filters, ranges, gaps, steps, reply }))
@@ -198,24 +232,26 @@ impl Inner {
     async fn finish_reply(
         &self,
         PendingReply { job, ranges, gaps, steps, mut reply, .. }: PendingReply,
-        LivePartial { mut part, version, is_unchanged }: LivePartial,
+        NodeAnswer { partial, values, answered, version, is_increment }: NodeAnswer,
     ) -> Result<v1::PartialReply, Status> {
-        let unreadable = self.resources.unreadable.gap(&part.answered, &ranges, &self.history.committed());
-        for gap in gaps.into_iter().chain(unreadable) {
-            part.partial.facts.note_unreadable(gap);
-        }
-        for (dimension, at_most) in part.distinct.bounds(part.answered.len() as u32, self.share_of_values()) {
-            reply.distinct_values.push(v1::DistinctValues { of: Some(write_dimension(dimension)), at_most });
+        for (dimension, at_most) in values {
+            reply.distinct_values.push(v1::DistinctValues { of: Some(write_dimension(&dimension)), at_most });
         }
         if let Some(days) = &mut reply.replaced_days {
             days.after = self.newest_replacement(&ranges);
         }
-        reply.answered = part.answered.iter().map(|shard| shard.get()).collect();
-        let rows_bytes = part.partial.counted_bytes();
-        let _encoding = job.reserve(rows_bytes)?;
-        let partial =
-            job.run_sized(rows_bytes, move || (!is_unchanged).then(|| part.partial.to_wire())).await?;
-        Ok(v1::PartialReply { partial, version, unchanged: is_unchanged, plan: steps.to_wire(), ..reply })
+        reply.answered = answered.iter().map(|shard| shard.get()).collect();
+        reply.unchanged = partial.is_none();
+        if let Some(mut partial) = partial {
+            let unreadable = self.resources.unreadable.gap(&answered, &ranges, &self.history.committed());
+            for gap in gaps.into_iter().chain(unreadable) {
+                partial.facts.note_unreadable(gap);
+            }
+            let rows_bytes = partial.counted_bytes();
+            let _encoding = job.reserve(rows_bytes)?;
+            reply.partial = Some(job.run_sized(rows_bytes, move || partial.to_wire()).await?);
+        }
+        Ok(v1::PartialReply { version, is_increment, plan: steps.to_wire(), ..reply })
     }
 
     /// Half of the limit on values is for the shards' memory, half for the node's history.
@@ -225,6 +261,24 @@ impl Inner {
 
     fn newest_replacement(&self, ranges: &[(EventTime, EventTime)]) -> u64 {
         self.history.committed().history().map_or(0, |history| history.newest_replacement(ranges))
+    }
+}
+
+fn repetition(request: &mut v1::PartialRequest) -> Repetition {
+    let follower = take(&mut request.follower);
+    let known_version = take(&mut request.known_version);
+    let times = (take(&mut request.as_of_ms), take(&mut request.snapshot));
+    let range = request.query.as_mut().map(|query| (take(&mut query.from), take(&mut query.to)));
+    let timeless = request.encode_to_vec();
+    (request.as_of_ms, request.snapshot) = times;
+    if let Some((query, range)) = request.query.as_mut().zip(range) {
+        (query.from, query.to) = range;
+    }
+    Repetition {
+        follower,
+        known_version,
+        shape: xxh3_128(&timeless),
+        query_bytes: QUERY_COPIES * timeless.len(),
     }
 }
 

@@ -36,7 +36,7 @@ impl ColdRequests {
         request.shards.clone_from(&self.shards);
         request.shares_totals = self.shards.is_some() && self.ctx.scan_context.shares_totals;
         match &self.pass {
-            ReadPass::Everything | ReadPass::Live(_) => {}
+            ReadPass::Everything | ReadPass::Live => {}
             ReadPass::UrlSums(_) => {
                 request.purpose = Purpose::Rank;
                 request.first_pages =

@@ -7,7 +7,7 @@ use super::ShardState;
 use super::commits::PartlyCommitted;
 use crate::query::query_context::QueryContext;
 use crate::query::watermark::ShardMark;
-use crate::shard::message::ShardView;
+use crate::shard::message::{ShardFrames, ShardView};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,7 @@ use tidemark_model::data::active;
 use tidemark_model::data::event::{GRACE, MAX_AHEAD};
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::scan::{needs_bucket, ranges_of};
+use tidemark_model::query::scan::ranges_of;
 
 /// Buckets that the window of `active`, with events slightly ahead of the clock, can touch.
 const MAX_ACTIVE_BUCKETS: usize = 3;
@@ -51,6 +51,30 @@ impl ShardState {
         let in_memory = buckets.map(|bucket| (bucket.start(), Some(bucket.position(site))));
         let evicted = self.journal_only.iter().map(|&start| (start, None));
         (self.is_readable() && !self.is_released).then(|| in_memory.chain(evicted).collect())
+    }
+
+    /// Returns all buckets, if they agree with this version of the commits.
+    pub(in crate::shard) fn frames(&self, version: u64) -> Option<ShardFrames> {
+        let agrees = (self.min_commit_version..=self.commits.version()).contains(&version);
+        if !agrees || !self.is_readable() || self.is_released {
+            return None;
+        }
+        let mut all = ShardFrames::default();
+        for frame in self.shard.buckets() {
+            match self.partly_committed_buckets.get(&frame.start()) {
+                None => all.frames.push(Arc::clone(frame)),
+                Some(PartlyCommitted::HasAllCommits) => {
+                    all.complete.push(frame.start());
+                    all.frames.push(Arc::clone(frame));
+                }
+                Some(_) => all.unreadable.push((frame.start(), None)),
+            }
+        }
+        for &start in &self.journal_only {
+            all.unreadable
+                .push((start, Some(self.resources.journal.blocks_of(self.shard.id(), start).len())));
+        }
+        Some(all)
     }
 
     /// Returns the view. The shard must know the commits of the query.
@@ -89,14 +113,14 @@ impl ShardState {
             |start: BucketStart| committed.coverage(start, self.shard.id()).err().map(|day| day.0);
         // The answer reports an unreadable day as a gap.
         let is_readable = |day: &DayStart| !unreadable_days.contains_key(day);
-        for &start in self.journal_only.iter().filter(|&&start| needs_bucket(query, start)) {
+        for &start in self.journal_only.iter().filter(|&&start| ctx.needs_bucket(start)) {
             match unloaded_day(start) {
                 None => view.journal_only.push(start),
                 day => view.unloaded_days.extend(day.filter(is_readable)),
             }
         }
         let mut buckets = Vec::new();
-        for bucket in self.shard.buckets().filter(|bucket| needs_bucket(query, bucket.start())) {
+        for bucket in self.shard.buckets().filter(|bucket| ctx.needs_bucket(bucket.start())) {
             let start = bucket.start();
             let Some(bucket) = ctx.watermark.rewind(self.shard.id(), bucket, query.site.only()) else {
                 continue;
@@ -132,8 +156,10 @@ impl ShardState {
         };
         let last = BucketStart::containing(query.as_of.plus(MAX_AHEAD));
         let buckets = std::iter::successors(query.active_from(), |start| Some(start.next()));
-        let lacking =
-            buckets.take_while(|&start| start <= last).take(MAX_ACTIVE_BUCKETS).filter(|&start| lacks(start));
+        let lacking = buckets
+            .take_while(|&start| start <= last)
+            .take(MAX_ACTIVE_BUCKETS)
+            .filter(|&start| ctx.needs_bucket(start) && lacks(start));
         let complete_at = lacking.last()?.end().plus(active::WINDOW);
         let minutes = (complete_at.as_unix_ms() - query.as_of.as_unix_ms()).max(0) as u64 / 60_000 + 1;
         Some(format!(

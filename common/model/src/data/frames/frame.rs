@@ -18,6 +18,7 @@ mod events;
 mod facts;
 mod merge;
 mod more;
+mod recent;
 mod site_rows;
 
 use crate::data::blocks::block::ProducerId;
@@ -37,6 +38,7 @@ pub(crate) use count::{CountScratch, Timeliness};
 pub(crate) use events::{EventColumns, EventNames};
 pub use facts::SiteFacts;
 use more::MoreRecords;
+pub use recent::NewEvents;
 pub(crate) use site_rows::SiteRows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

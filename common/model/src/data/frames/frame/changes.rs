@@ -25,7 +25,17 @@ pub struct FramePosition {
 impl FramePosition {
     /// Returns the number of counted and rejected events before the position.
     pub fn events(&self) -> u64 {
-        self.sites.values().map(|facts| facts.counted + facts.rejected_total()).sum()
+        self.sites.values().map(SiteFacts::events).sum()
+    }
+
+    /// Returns false if the position belongs to another frame, such as the same bucket before a rebuild.
+    pub fn is_in(&self, frame: &Frame) -> bool {
+        Arc::ptr_eq(&self.identity, &frame.identity)
+    }
+
+    /// Returns true if both positions are in the same frame.
+    pub fn has_frame_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.identity, &other.identity)
     }
 }
 
@@ -43,30 +53,44 @@ impl Frame {
     /// Returns the events after `position`, of one site or of all as [`position`](Self::position) does. `None` if the position belongs to an earlier
     /// copy of the bucket, which was rebuilt since, or if the frame is [rewound](Self::rewind) to an earlier position.
     pub fn changes_since(&self, position: &FramePosition, site: Option<&str>) -> Option<Self> {
-        if !Arc::ptr_eq(&self.identity, &position.identity) {
+        if !position.is_in(self) {
             return None;
         }
         let mut rows = vec![RowSet::default(); self.sites.len()];
         let mut sites = vec![Site::default(); self.sites.len()];
-        for id in self.ids_of(site) {
-            let at = id as usize;
-            let before = position.sites.get(&id).cloned().unwrap_or_default();
-            let now = &self.sites[at];
-            if now.facts.is_behind(&before) {
-                return None;
-            }
-            if now.facts != before {
-                let among_all_rows = || self.columns.rows_of(id).skip(before.counted as usize);
-                let later = self.columns.rows_since(position.rows, id).unwrap_or_else(among_all_rows);
-                let facts = now.facts.since(&before);
-                rows[at] = later.take(facts.counted as usize);
-                let values = now.values.clone();
-                let missed_names = now.missed_names.clone();
-                sites[at] = Site { facts, values, missed_names };
-            }
+        for (id, facts, later) in self.between(Some(position), &self.position(site))? {
+            rows[id as usize] = later;
+            sites[id as usize] = Site { facts, ..self.sites[id as usize].clone() };
         }
         let columns = Arc::new(self.columns.select(&rows));
         Some(Self { origin: FrameOrigin::Changes, ..self.with_rows(sites, columns) })
+    }
+
+    /// Returns the id, the facts and the rows of each site that has changed between two positions; `None` if these are in the wrong order.
+    pub(super) fn between(
+        &self,
+        from: Option<&FramePosition>,
+        to: &FramePosition,
+    ) -> Option<Vec<(u32, SiteFacts, RowSet)>> {
+        let nothing = SiteFacts::default();
+        let mut earlier = from.into_iter().flat_map(|from| &from.sites);
+        if earlier.any(|(id, before)| to.sites.get(id).unwrap_or(&nothing).is_behind(before)) {
+            return None;
+        }
+        let mut changed = Vec::new();
+        for (&id, now) in &to.sites {
+            let before = from.and_then(|from| from.sites.get(&id)).unwrap_or(&nothing);
+            if now != before {
+                let among_all_rows = || self.columns.rows_of(id).skip(before.counted as usize);
+                let later = from
+                    .and_then(|from| self.columns.rows_since(from.rows, id))
+                    .unwrap_or_else(among_all_rows);
+                let facts = now.since(before);
+                let rows = later.take(facts.counted as usize);
+                changed.push((id, facts, rows));
+            }
+        }
+        Some(changed)
     }
 
     /// Returns a frame in which scans of one site, or of all, see only the events before `position`. It copies no rows. A bucket that was rebuilt
@@ -75,7 +99,7 @@ impl Frame {
         let ids = self.ids_of(site);
         let is_unchanged =
             ids.iter().all(|id| position.sites.get(id) == Some(&self.sites[*id as usize].facts));
-        if is_unchanged || !Arc::ptr_eq(&self.identity, &position.identity) {
+        if is_unchanged || !position.is_in(self) {
             return Arc::clone(self);
         }
         let mut sites = vec![Site::default(); self.sites.len()];

@@ -59,6 +59,12 @@ impl ClosedTable {
         &self.rows
     }
 
+    /// Returns the number of counted and rejected events in a shard: of one site, or of all without a name.
+    pub fn events_of(&self, shard: ShardId, site: Option<&str>) -> u64 {
+        let Some(facts) = self.facts.get(&shard) else { return 0 };
+        self.rows.ids_of(site).iter().filter_map(|id| facts.get(id)).map(SiteFacts::events).sum()
+    }
+
     /// Returns a copy with the events and facts of some shards: of one site, or of all without a name.
     pub fn select(
         &self,

@@ -50,6 +50,11 @@ impl SiteFacts {
             || self.rejected_total() < other.rejected_total()
     }
 
+    /// Returns the number of counted and rejected events.
+    pub(crate) fn events(&self) -> u64 {
+        self.counted + self.rejected_total()
+    }
+
     /// Returns the number of rejected events, for all reasons.
     pub fn rejected_total(&self) -> u64 {
         self.rejected.values().sum()

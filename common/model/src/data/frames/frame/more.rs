@@ -112,6 +112,22 @@ impl MoreRecords {
         }
     }
 
+    /// Adds one record of another frame. Returns its number.
+    pub(super) fn copy(&mut self, other: &Self, record: u32) -> u64 {
+        self.texts.intern("");
+        let mut entries: Vec<(u64, u64)> = Vec::new();
+        for (key, number) in other.entries(record) {
+            let name = (key / 2) as u32;
+            entries.push(if key == dimension_key(name) {
+                let text = self.texts.intern(other.texts.get(number as u32));
+                (dimension_key(self.dimension_names.intern(other.dimension_names.get(name))), text.into())
+            } else {
+                (value_key(self.value_names.intern(other.value_names.get(name))), number)
+            });
+        }
+        self.push(&entries)
+    }
+
     pub(super) fn count(&self) -> u64 {
         self.ends.len() as u64
     }

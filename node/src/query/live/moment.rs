@@ -1,0 +1,267 @@
+//! The events of a site on this node at one moment, and their changes since earlier moments.
+//!
+//! Owns: the one visit to each shard for all live queries of a call, and proving that a commit has only moved events.
+//! Does not own: copying events (`tidemark_model::data::frame`), their effect on a query (`kept`).
+//!
+//! Invariant: between two moments, each bucket has gained exactly its new events, or it is reported as unknown.
+//!
+//! A read at a moment sees further events if a bucket is committed or rebuilt meanwhile. That bucket is unknown at the next moment, so
+//! these events are not added twice.
+
+use super::spans::{ALL_TIME, Span, overlap, span_of_bucket, span_of_day, with_days_beside};
+use crate::committed::commit_snapshot::CommitSnapshot;
+use crate::query::segment_selection::may_have_site;
+use crate::query::watermark::{ShardMark, Watermark};
+use crate::shard::{ShardFrames, ShardReader};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidemark_history::catalog::{DayHistory, History};
+use tidemark_history::reader::ShardSet;
+use tidemark_model::data::frame::{FramePosition, NewEvents};
+use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::scan::DimensionOfBucket;
+
+/// It holds no events.
+pub(super) struct Moment {
+    pub(super) history: Arc<History>,
+    pub(super) watermark: Arc<Watermark>,
+    /// Buckets of which the shards may have events of the site.
+    pub(super) uncommitted: BTreeSet<BucketStart>,
+    /// Events in the tables beside each frame that has commits, if memory has all of them.
+    in_tables: BTreeMap<(ShardId, BucketStart), u64>,
+    /// See [`ShardFrames::unreadable`].
+    unreadable: BTreeMap<(ShardId, BucketStart), Option<usize>>,
+}
+
+/// Difference between an earlier moment and the current one.
+pub(super) struct Changes {
+    pub(super) since: Arc<Moment>,
+    /// Times that the queries read. Other events are left out.
+    pub(super) wanted: Vec<Span>,
+    pub(super) events: NewEvents,
+    /// Times that have changed in another way.
+    pub(super) unknown: Vec<Span>,
+}
+
+/// The shards of a call, with the commits that they must agree with.
+pub(super) struct Sources<'a> {
+    pub(super) shards: &'a [ShardReader],
+    pub(super) committed: &'a CommitSnapshot,
+    pub(super) site: Option<&'a str>,
+}
+
+impl Sources<'_> {
+    /// Returns the current moment, or that of the marks, and fills in the changes. Returns `None` if the actor of a shard must do work first.
+    pub(super) fn moment(&self, marks: &Watermark, changes: &mut [Changes]) -> Option<Moment> {
+        let mut now = Moment {
+            history: Arc::clone(self.committed.history()?),
+            watermark: Arc::default(),
+            uncommitted: BTreeSet::new(),
+            in_tables: BTreeMap::new(),
+            unreadable: BTreeMap::new(),
+        };
+        let mut watermark = Watermark::default();
+        for shard in self.shards {
+            let id = shard.id();
+            shard.try_frames(self.committed.version(), |frames| {
+                let mark = self.mark(id, &frames, marks.shards.get(&id).map(Arc::as_ref), &mut now);
+                for changes in &mut *changes {
+                    self.compare_shard(id, &frames, &mark, changes);
+                }
+                watermark.shards.insert(id, Arc::new(mark));
+            })?;
+        }
+        now.watermark = Arc::new(watermark);
+        now.uncommitted.extend(now.unreadable.keys().map(|&(_, start)| start));
+        for changes in changes {
+            self.compare_commits(&now, changes);
+            let then = &changes.since.unreadable;
+            for (key, blocks) in then.iter().chain(&now.unreadable) {
+                if blocks.is_none() || then.get(key) != now.unreadable.get(key) {
+                    changes.unknown.push(span_of_bucket(key.1));
+                }
+            }
+        }
+        Some(now)
+    }
+
+    /// Returns the positions of a shard's frames, and notes its other state in the moment.
+    fn mark(
+        &self,
+        id: ShardId,
+        shard: &ShardFrames,
+        earlier: Option<&ShardMark>,
+        now: &mut Moment,
+    ) -> ShardMark {
+        let mut mark = ShardMark::new();
+        for &(start, blocks) in &shard.unreadable {
+            mark.insert(start, None);
+            now.unreadable.insert((id, start), blocks);
+        }
+        for frame in &shard.frames {
+            let start = frame.start();
+            let is_complete = shard.complete.contains(&start);
+            let position = match earlier.map(|earlier| earlier.get(&start)) {
+                Some(Some(Some(position))) if position.is_in(frame) => position.clone(),
+                Some(None) if !is_complete => continue,
+                _ => frame.position(self.site),
+            };
+            if position.events() > 0 {
+                now.uncommitted.insert(start);
+            }
+            if has_commits(&now.history, id, start) {
+                now.in_tables
+                    .extend(self.in_tables(id, start, is_complete).map(|events| ((id, start), events)));
+            }
+            mark.insert(start, Some(position));
+        }
+        mark
+    }
+
+    /// Copies the new events of a shard, and checks that those of the frames which have left are in the tables.
+    fn compare_shard(&self, id: ShardId, shard: &ShardFrames, mark: &ShardMark, changes: &mut Changes) {
+        let Changes { since, wanted, events, unknown } = changes;
+        for frame in &shard.frames {
+            let start = frame.start();
+            let from = since.position(id, start).filter(|position| position.is_in(frame));
+            if let Some(Some(to)) = mark.get(&start)
+                && wanted.iter().any(|span| span.contains(&start.time()))
+                && events.add(frame, from, to).is_none()
+            {
+                unknown.push(span_of_bucket(start));
+            }
+        }
+        for &start in since.watermark.shards.get(&id).into_iter().flat_map(|then| then.keys()) {
+            let position = mark.get(&start).and_then(Option::as_ref);
+            if since.events_that_left(id, start, position) > 0 {
+                let in_tables = self.in_tables(id, start, shard.complete.contains(&start));
+                if !since.explains(id, start, position, in_tables) {
+                    unknown.push(span_of_bucket(start));
+                }
+            }
+        }
+    }
+
+    /// Checks that new records have no events but those that the shards had.
+    fn compare_commits(&self, now: &Moment, Changes { since, unknown, .. }: &mut Changes) {
+        let then = &since.history;
+        if Arc::ptr_eq(then, &now.history) {
+            return;
+        }
+        let is_damaged = |history: &History| !history.damaged().is_empty();
+        let has_lost_a_day = then.all_days().any(|day| now.history.day(day.start()).is_none());
+        if has_lost_a_day || is_damaged(then) || is_damaged(&now.history) {
+            unknown.push(ALL_TIME);
+            return;
+        }
+        let replacement = |day: &Arc<DayHistory>| day.replacement().map(|replacement| replacement.number);
+        for day in now.history.all_days() {
+            let earlier = then.day(day.start());
+            if earlier.and_then(replacement) != replacement(day) {
+                unknown.push(with_days_beside(&span_of_day(day.start())));
+            } else if !earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, day)) {
+                let changed = day.open_buckets().filter(|&start| self.has_unseen_commit(since, now, start));
+                unknown.extend(changed.map(span_of_bucket));
+            }
+        }
+    }
+
+    fn has_unseen_commit(&self, then: &Moment, now: &Moment, start: BucketStart) -> bool {
+        let known = then.history.bucket(start).commits;
+        let commits = now.history.bucket(start).commits;
+        if commits.len() == known.len() {
+            return false;
+        }
+        let new = commits.iter().filter(|commit| {
+            known.iter().all(|known| known.number() != commit.number())
+                && may_have_site(self.site, commit.message())
+        });
+        new.flat_map(|commit| commit.shards()).filter(|id| now.watermark.shards.contains_key(id)).any(|id| {
+            let in_tables =
+                now.in_tables.get(&(id, start)).copied().or_else(|| self.in_tables(id, start, false));
+            !then.explains(id, start, now.position(id, start), in_tables)
+        })
+    }
+
+    /// Returns the site's events in the tables of a shard's bucket; `None` if memory may lack committed ones.
+    fn in_tables(&self, id: ShardId, start: BucketStart, is_complete: bool) -> Option<u64> {
+        let tables = self.committed.tables().of(start);
+        let has_all = is_complete || tables.is_some_and(|tables| tables.complete().contains(id));
+        has_all.then(|| tables.map_or(0, |tables| tables.events_of(id, self.site)))
+    }
+
+    /// Returns the number of values that the shards have together; `None` if memory cannot tell.
+    pub(super) fn count_values(&self, of: &DimensionOfBucket, shard_count: ShardCount) -> Option<u64> {
+        let history = self.committed.history()?;
+        let mut hashes = Vec::new();
+        for shard in self.shards {
+            let id = shard.id();
+            let of_shard = shard.try_frames(self.committed.version(), |shard| {
+                let is_stored = has_commits(history, id, of.bucket)
+                    && self.in_tables(id, of.bucket, shard.complete.contains(&of.bucket)).is_none();
+                if is_stored || shard.unreadable.iter().any(|&(start, _)| start == of.bucket) {
+                    return None;
+                }
+                let frame = shard.frames.iter().find(|frame| frame.start() == of.bucket);
+                frame.map_or(Some(Vec::new()), |frame| frame.value_hashes(&of.site, &of.dimension))
+            });
+            hashes.extend(of_shard??);
+        }
+        if let Some(tables) = self.committed.tables().of(of.bucket) {
+            let shards: ShardSet = self.shards.iter().map(ShardReader::id).collect();
+            for frame in tables.rows_of(&shards, Some(&of.site), shard_count) {
+                hashes.extend(frame.value_hashes(&of.site, &of.dimension)?);
+            }
+        }
+        hashes.sort_unstable();
+        hashes.dedup();
+        Some(hashes.len() as u64)
+    }
+}
+
+impl Moment {
+    /// Returns false if a read of this time would find nothing.
+    pub(super) fn may_have_events(&self, span: &Span, site: Option<&str>) -> bool {
+        let is_within = |start: &BucketStart| span.contains(&start.time());
+        let has_records = |day: &Arc<DayHistory>| {
+            let mut commits =
+                day.open_buckets().filter(is_within).flat_map(|start| day.bucket(start).commits);
+            day.replacement().is_some() || commits.any(|commit| may_have_site(site, commit.message()))
+        };
+        self.uncommitted.iter().any(is_within)
+            || self.history.all_days().filter(|day| overlap(&span_of_day(day.start()), span)).any(has_records)
+            || !self.history.damaged().is_empty()
+    }
+
+    fn position(&self, id: ShardId, start: BucketStart) -> Option<&FramePosition> {
+        self.watermark.shards.get(&id)?.get(&start)?.as_ref()
+    }
+
+    /// Returns the events of a frame, unless the shard still has it at a later position.
+    fn events_that_left(&self, id: ShardId, start: BucketStart, later: Option<&FramePosition>) -> u64 {
+        let has_left = |position: &&FramePosition| !later.is_some_and(|later| later.has_frame_of(position));
+        self.position(id, start).filter(has_left).map_or(0, FramePosition::events)
+    }
+
+    /// Returns true if later tables have just the events of this moment. They lose none, so equal numbers mean equal events.
+    fn explains(
+        &self,
+        id: ShardId,
+        start: BucketStart,
+        later: Option<&FramePosition>,
+        in_tables: Option<u64>,
+    ) -> bool {
+        let before = if has_commits(&self.history, id, start) {
+            self.in_tables.get(&(id, start)).copied()
+        } else {
+            Some(0)
+        };
+        before.is_some_and(|before| in_tables == Some(before + self.events_that_left(id, start, later)))
+    }
+}
+
+fn has_commits(history: &History, id: ShardId, start: BucketStart) -> bool {
+    let bucket = history.bucket(start);
+    bucket.through > 0 || bucket.commits.iter().any(|commit| commit.shards().any(|shard| shard == id))
+}

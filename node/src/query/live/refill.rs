@@ -1,0 +1,147 @@
+//! Reads what the state of a live query lacks.
+//!
+//! Owns: the reads of gained spans, of the window of `active`, of pieces, and of everything.
+//! Does not own: a read (`read`), the spans (`kept`, `spans`).
+
+use super::kept::{KeptQuery, Piece, Total};
+use super::spans::{ALL_TIME, Span, active_span, overlap, pieces};
+use super::{Update, cache};
+use crate::query::call::NodeAnswer;
+use crate::query::pass::ReadPass;
+use crate::query::plan::ranks_each_update;
+use crate::query::query_context::QueryContext;
+use crate::query::read::{ReadResult, ReadScope};
+use crate::query::{NodePartial, QueryExecutor, QueryRefused};
+use std::sync::Arc;
+use tidemark_model::data::allowance::Allowance;
+use tidemark_model::query::partial::Partial;
+use tidemark_model::query::scan::{ScanResult, ranks_urls_by_sums};
+
+pub(super) enum Refill {
+    /// The total is complete. The text is the label of the metric.
+    Done(Update, &'static str),
+    /// Without an answer, the query must be answered like any other.
+    NotKept(Option<Box<NodeAnswer>>),
+}
+
+impl QueryExecutor {
+    pub(super) async fn refill(&self, mut update: Update) -> Result<Refill, QueryRefused> {
+        update = self.complete_total(update).await?;
+        if update.kept().is_complete() {
+            return Ok(Refill::Done(update, "since"));
+        }
+        let ctx = Arc::clone(&update.ctx);
+        if ranks_urls_by_sums(&ctx.query)
+            && ranks_each_update(&ctx.query, &self.snapshot(&update.shards, &self.renewed(&ctx)).await)
+        {
+            update.entry.pause(cache::TOO_LARGE);
+            return Ok(Refill::NotKept(None));
+        }
+        if update.kept().reads_pieces {
+            let extent = if update.kept().pieces.is_empty() { "everything" } else { "since" };
+            update = self.join_pieces(update).await?;
+            if update.kept().is_complete() {
+                return Ok(Refill::Done(update, extent));
+            }
+        }
+        let (mut part, lasts) = self.read_span(&update, ALL_TIME).await?;
+        if lasts {
+            let all = ScanResult { partial: part.partial, distinct: part.distinct };
+            return Ok(Refill::Done(self.keep_total(update, all).await?, "everything"));
+        }
+        update.entry.state.kept = None;
+        if ctx.query.has_shard_local_groups() {
+            part = part.change(&ctx, Partial::truncate_to_limit).await?.0;
+        }
+        Ok(Refill::NotKept(Some(Box::new(NodeAnswer::once(part, &ctx)))))
+    }
+
+    /// Reads what the total lacks, as far as that can be read alone.
+    async fn complete_total(&self, mut update: Update) -> Result<Update, QueryRefused> {
+        while let Some(total) = &update.kept().total {
+            let window = active_span(&update.ctx.query).filter(|_| total.has_stale_active);
+            let Some(span) = total.unread.last().cloned().or(window) else { break };
+            let Some(read) = self.read_piece(&update, span).await? else { break };
+            let bytes = update.kept().row_bytes() + read.partial.counted_bytes();
+            let added = update.change(bytes, move |kept, ctx| {
+                let shards = kept.shards();
+                if let Some(total) = &mut kept.total {
+                    total.complete(read, shards, ctx);
+                }
+            });
+            update = added.await?.0;
+        }
+        Ok(update)
+    }
+
+    /// Makes a new total of the kept pieces and the others, unless one of these cannot be read alone.
+    async fn join_pieces(&self, mut update: Update) -> Result<Update, QueryRefused> {
+        let ctx = Arc::clone(&update.ctx);
+        let moment = Arc::clone(&update.kept().moment);
+        let planning = QueryContext { days: update.kept().days.clone(), ..self.renewed(&ctx) };
+        let mut spans = pieces(&planning, &moment.history);
+        let window = active_span(&ctx.query);
+        let is_active = |span: &Span| window.as_ref().is_some_and(|window| overlap(window, span));
+        spans.retain(|span| is_active(span) || moment.may_have_events(span, ctx.query.site.only()));
+        let mut all;
+        (update, (all, spans)) =
+            update.change(usize::MAX, move |kept, ctx| merge_kept(kept, spans, ctx)).await?;
+        for span in spans {
+            let Some(mut result) = self.read_piece(&update, span.clone()).await? else { return Ok(update) };
+            let bytes = size_of::<Piece>() + result.partial.counted_bytes() + result.distinct.heap_bytes();
+            let will_change =
+                is_active(&span) || moment.uncommitted.iter().any(|start| span.contains(&start.time()));
+            let memory = if will_change { None } else { update.entry.spare_memory(bytes) };
+            let merged = update.change(bytes, move |kept, _| {
+                all.merge(&result);
+                if let Some(memory) = memory
+                    && result.partial.charge_to(&Allowance::default()).is_ok()
+                {
+                    kept.pieces.push(Piece { span, result, _memory: memory });
+                }
+                all
+            });
+            (update, all) = merged.await?;
+        }
+        self.keep_total(update, all).await
+    }
+
+    async fn keep_total(&self, update: Update, mut all: ScanResult) -> Result<Update, QueryRefused> {
+        all.partial = all.partial.checked()?;
+        let kept = update.change(0, move |kept, ctx| {
+            kept.reads_pieces = all.partial.facts.gaps.is_empty();
+            kept.total = Some(Total::new(all, kept.shards(), ctx.scan_context.share));
+        });
+        Ok(kept.await?.0)
+    }
+
+    /// Returns `None` if everything must be read at once. That is so with any gap, because its text names the days of the whole range.
+    async fn read_piece(&self, update: &Update, span: Span) -> Result<Option<ScanResult>, QueryRefused> {
+        let (NodePartial { partial, distinct, .. }, lasts) = self.read_span(update, span).await?;
+        Ok((lasts && partial.facts.gaps.is_empty()).then_some(ScanResult { partial, distinct }))
+    }
+
+    /// Returns the rows of a span, and whether they hold until its events or records change.
+    async fn read_span(&self, update: &Update, span: Span) -> Result<(NodePartial, bool), QueryRefused> {
+        let ctx = Arc::new(QueryContext { span, ..self.renewed(&update.ctx) });
+        let read = Box::pin(self.read(ReadScope::new(&update.shards, &ctx), ReadPass::Live));
+        let ReadResult { part, ctx: used, .. } = read.await?;
+        let lasts = part.answered.len() == update.shards.len()
+            && !part.partial.facts.ask_another_owner
+            && used.days == update.kept().days;
+        Ok((NodePartial { partial: part.partial.checked()?, ..part }, lasts))
+    }
+}
+
+/// Merges the kept pieces among these spans, and drops all others. Returns the spans that remain to be read.
+fn merge_kept(kept: &mut KeptQuery, mut spans: Vec<Span>, ctx: &QueryContext) -> (ScanResult, Vec<Span>) {
+    kept.pieces.retain(|piece| spans.contains(&piece.span));
+    spans.retain(|span| kept.pieces.iter().all(|piece| piece.span != *span));
+    let mut all = ctx.empty_result();
+    for Piece { result, .. } in &mut kept.pieces {
+        result.partial.move_to(&ctx.query);
+        all.distinct.merge(&result.distinct);
+    }
+    all.partial.merge_all(kept.pieces.iter().map(|piece| &piece.result.partial));
+    (all, spans)
+}
