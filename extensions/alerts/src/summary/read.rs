@@ -98,11 +98,14 @@ impl Summary {
         let site_views = usual.total(VIEWS);
         for dimension in DIMENSIONS {
             if site_views > 0 && api.schema().dimension_index(dimension).is_some() {
-                let field = if dimension == "source" && has_visits(api, totals).await? { VISIT_SOURCE } else { dimension };
+                let field = if dimension == "source" && has_visits(api, totals).await? {
+                    VISIT_SOURCE
+                } else {
+                    dimension
+                };
                 let rows = ask_versus(api, &views_by(totals, field, MAX_LIMIT as u32), USUAL).await?;
-                self.changes.extend(
-                    changes(&rows, field, site_views).into_iter().map(|change| (dimension, change)),
-                );
+                self.changes
+                    .extend(changes(&rows, field, site_views).into_iter().map(|change| (dimension, change)));
             }
         }
         Ok(self)
@@ -150,7 +153,7 @@ fn views_by(totals: &v1::Query, field: &str, limit: u32) -> v1::Query {
     v1::Query { measures: vec![VIEWS.to_owned()], group_by: vec![field.to_owned()], limit, ..totals.clone() }
 }
 
-pub(super) /// Returns true if the views of a period have visits. Their sources count then, as in the dashboard: a payment provider is none.
+/// Returns true if the views of a period have visits. Their sources count then, as in the dashboard: a payment provider is none.
 async fn has_visits(api: &CoordinatorApi, totals: &v1::Query) -> Result<bool, ReadError> {
     const VISIT_VIEWS: &str = "visit_views";
     if api.schema().dimension_index(VISIT_SOURCE).is_none() {
@@ -165,7 +168,7 @@ async fn has_visits(api: &CoordinatorApi, totals: &v1::Query) -> Result<bool, Re
     Ok(rows.iter().any(|row| !row.text(VISIT_SOURCE).is_empty() || row.count(VISIT_VIEWS) > 0))
 }
 
-async fn ask_versus(
+pub(super) async fn ask_versus(
     api: &CoordinatorApi,
     query: &v1::Query,
     versus: &str,
