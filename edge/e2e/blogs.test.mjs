@@ -49,6 +49,7 @@ const PAGES = [
   ["a plain time", post(time(12)), DATED],
   ["a post with empty JSON-LD", `${linked({ "@type": "Article" })}<body class="single">${post(time(12))}`, DATED],
   ["a time and its update", post(time(12) + time(14)), DATED],
+  ["an update before the time of a post", `<body class="single">${post(time(14) + time(12))}`, DATED],
   ["a time among those of comments and teasers", time(20) + post(`<div id="comments">${time(13)}</div>${time(12)}`) + teaser(11), { ...NO_STORY, ...DATED }],
   ["a heading above its article", `<h1>Ferry line opens</h1><article>${time(12)}</article>${teaser(11)}`, DATED],
   ["a list of teasers", `<h1>Travel</h1>${teaser(12)}${teaser(11)}`, NO_STORY],

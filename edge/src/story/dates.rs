@@ -98,7 +98,7 @@ impl DateReader {
 }
 
 /// Returns true if two times can be of the same day in some zone.
-fn is_near(one: Publication, other: Publication) -> bool {
+pub(super) fn is_near(one: Publication, other: Publication) -> bool {
     one.time().as_unix_ms().abs_diff(other.time().as_unix_ms()) <= 36 * 3_600_000
 }
 

@@ -5,7 +5,7 @@
 //! the story's `article` is `loose:NAME`. `html:kind` is `post` or `other` if the theme says so, `form` for a page that
 //! looks like a checkout, and else empty. Trackers before 0.5.0 lack it.
 
-use super::dates::{DateReader, Permalink};
+use super::dates::{DateReader, Permalink, is_near};
 use super::things::{Class, PageIdentity, Things};
 use super::{Story, byline, checkout};
 use Source::{Articles, Meta, Others};
@@ -364,12 +364,20 @@ impl<'a> OwnMarkup<'a> {
             return None;
         }
         let mut times = self.times_in("date", MAX_TIMES);
-        if times.is_empty() && (is_post || self.has_links_of_one_post("loose:section")) {
+        if times.is_empty() && (is_post || self.is_article() || self.has_links_of_one_post("loose:section")) {
             times = self.times_in("line", MAX_LINES);
         }
         if let Some(permalink) = self.dates.permalink {
             let agreeing = times.iter().copied().find(|&time| permalink.agrees_with(time));
             return agreeing.or_else(|| permalink.day()).or(times.first().copied());
+        }
+        // Some themes show the update of a post first.
+        if is_post
+            && times.len() == 2
+            && !self.markup.texts("html:date").is_empty()
+            && !is_near(times[0], times[1])
+        {
+            times.sort_by_key(|time| time.time());
         }
         // An update follows the publication, but a list begins with its latest story.
         let is_of_one_story = times.len() <= 2 && times.is_sorted_by_key(|time| time.time());
