@@ -333,12 +333,12 @@ pub(crate) fn is_export_page(query: &Query) -> bool {
     query.is_part() && !query.filters.contains(&all_rows)
 }
 
-fn contents(collected: &CollectedPartials) -> Vec<&NodePartial> {
+pub(super) fn contents(collected: &CollectedPartials) -> Vec<&NodePartial> {
     collected.replies.iter().map(|reply| &reply.content).collect()
 }
 
 /// Returns true if nodes took the rows of a URL for those of one shard, although a site is stored in several spellings.
-fn has_spread_urls(query: &Query, partials: &[&NodePartial]) -> bool {
+pub(super) fn has_spread_urls(query: &Query, partials: &[&NodePartial]) -> bool {
     query.has_shard_local_groups()
         && PartialFacts::have_several_spellings(partials.iter().map(|content| &content.partial.facts))
 }

@@ -25,6 +25,8 @@ pub struct RefreshCache {
     pub(super) probe: PartialCache,
     /// Partials of the lookups of its URLs.
     pub(super) lookups: Vec<PartialCache>,
+    /// True if the last answer needed all rows of the nodes, because the site has several spellings.
+    pub(super) has_spread_urls: bool,
     pub(super) times: RefreshTimes,
 }
 
@@ -103,6 +105,7 @@ impl PartialCache {
             cached.as_of = query.as_of;
         }
         if self.query.as_ref() != Some(query) {
+            self.is_kept &= self.has_moved(query);
             self.query = Some(query.clone());
             self.replies = KnownReplies::default();
             self.view = None;

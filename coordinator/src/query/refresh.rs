@@ -7,6 +7,7 @@ mod running;
 
 pub(super) use running::Running;
 
+use super::collector::{contents, has_spread_urls};
 use super::partial_cache::{PartialCache, RefreshCache};
 use super::probe::collect_probe;
 use super::{AnswerError, Form, LONG_TIMEOUT, QueryService, missing};
@@ -118,8 +119,11 @@ impl QueryService {
             timeout = timeout.max(MOVING_TIMEOUT);
         }
         let deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
-        let (query, unknown_urls) =
+        let (mut query, unknown_urls) =
             self.with_stored_urls(job, &self.peers, &asked, deadline, Some(&mut cache.lookups)).await?;
+        if cache.has_spread_urls {
+            Arc::make_mut(&mut query).has_spread_urls = true;
+        }
         let probe = query.versus_probe().map(Arc::new);
         cache.answer.set_query(&query);
         match &probe {
@@ -137,6 +141,7 @@ impl QueryService {
             self.quotas.charge(query.site.name(), collected.rows_scanned(), self.clock.now());
         }
         cache.times.note(started.elapsed(), collected.missing.is_empty());
+        cache.has_spread_urls = has_spread_urls(&asked, &contents(&collected));
         let progress = cache.answer.update(&mut collected, &self.peers.routing())?;
         if let Some(probed) = &mut probed {
             cache.probe.update(probed, &self.peers.routing())?;

@@ -116,11 +116,10 @@ impl RunningAnswer {
             (0..partial.len() as u32).filter(|&row| states[row as usize].key.is_none()).collect();
         let mut staying = std::mem::replace(order, Vec::with_capacity(partial.len()));
         staying.retain(|&row| states[row as usize].key.is_some());
-        let derived_keys = query.derived_order.is_some().then(|| partial.order_keys(query));
         let measure = &query.measures[query.order_by];
         for row in changed.iter().map(|&row| row as usize) {
-            states[row].key = Some(match &derived_keys {
-                Some(keys) => keys[row],
+            states[row].key = Some(match &query.derived_order {
+                Some(derived) => derived.order_key(partial, query, row),
                 None => order_key(read(&partial.measures[measure.column], row, measure.statistic)),
             });
         }
