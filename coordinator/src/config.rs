@@ -64,7 +64,7 @@ tidemark_server::settings! {
         /// Subscriptions at a time; further ones are refused
         ///
         /// Subscriptions to the same query share its cost. One site gets three quarters of them.
-        pub max_subscriptions: NonZeroUsize = const { NonZeroUsize::new(14_000).unwrap() } => Flag::positive_count().under("Limits"),
+        pub max_subscriptions: NonZeroUsize = const { NonZeroUsize::new(28_000).unwrap() } => Flag::positive_count().under("Limits"),
 
         /// Posts of events at a time; further ones are refused until one ends
         ///
