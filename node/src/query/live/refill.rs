@@ -79,7 +79,7 @@ impl QueryExecutor {
         let ctx = Arc::clone(&update.ctx);
         let moment = Arc::clone(&update.kept().moment);
         let planning = QueryContext { days: update.kept().days.clone(), ..self.renewed(&ctx) };
-        let mut spans = pieces(&planning, &moment.history);
+        let mut spans = pieces(&planning, &moment.history, update.entry.repetition.shape as u32);
         let window = active_span(&ctx.query);
         let is_active = |span: &Span| window.as_ref().is_some_and(|window| overlap(window, span));
         spans.retain(|span| is_active(span) || moment.may_have_events(span, ctx.query.site.only()));
@@ -89,8 +89,10 @@ impl QueryExecutor {
         for span in spans {
             let Some(mut result) = self.read_piece(&update, span.clone()).await? else { return Ok(update) };
             let bytes = size_of::<Piece>() + result.partial.counted_bytes() + result.distinct.heap_bytes();
-            let will_change =
-                is_active(&span) || moment.uncommitted.iter().any(|start| span.contains(&start.time()));
+            // Shards count their values apart, and such loose bounds must not outlast the commit.
+            let has_loose_bounds = !result.distinct.is_empty()
+                && moment.uncommitted.iter().any(|start| span.contains(&start.time()));
+            let will_change = is_active(&span) || has_loose_bounds;
             let memory = if will_change { None } else { update.entry.spare_memory(bytes) };
             let merged = update.change(bytes, move |kept, _| {
                 all.merge(&result);

@@ -20,8 +20,7 @@ pub(crate) const ALL_TIME: Span = EventTime::EPOCH..EventTime::MAX;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);
-/// Longest range whose pieces are buckets. Others have hours.
-const SHORT_RANGE: Duration = Duration::from_secs(2 * 3_600);
+const BUCKETS_PER_HOUR: u32 = 3_600 / BUCKET_SECONDS;
 
 pub(super) fn span_of_bucket(start: BucketStart) -> Span {
     start.time()..start.end()
@@ -99,8 +98,12 @@ fn buckets(span: Span) -> impl Iterator<Item = BucketStart> {
     times.map(|ms| BucketStart::containing(EventTime::from_unix_ms(ms)))
 }
 
-/// Divides all time. Only the first and the last day of each range have several pieces, because ranges and events change there.
-pub(super) fn pieces(ctx: &QueryContext, history: &History) -> Vec<Span> {
+/// Divides all time. Ranges and events change at the ends, so the first and the last day of a range have hours, and its first and last hour buckets.
+/// `seed` shifts the hours, so that not all queries read one at the same time.
+pub(super) fn pieces(ctx: &QueryContext, history: &History, seed: u32) -> Vec<Span> {
+    let moves_by_buckets = matches!(ctx.query.granularity, Granularity::All | Granularity::FiveMinutes);
+    let shift = if moves_by_buckets { seed % BUCKETS_PER_HOUR } else { 0 };
+    let number = |start: BucketStart| start.as_unix_seconds() / BUCKET_SECONDS + shift;
     let is_cold =
         |day: &&DayStart| history.day(**day).is_some_and(|day| matches!(day.form(), DayForm::Cold { .. }));
     // Cold days share files, whose totals depend on the days that are read together.
@@ -114,14 +117,17 @@ pub(super) fn pieces(ctx: &QueryContext, history: &History) -> Vec<Span> {
     let mut cuts = BTreeSet::from([ALL_TIME.start, ALL_TIME.end]);
     for (from, to) in ranges_of(&ctx.query) {
         let to = to.min(ctx.query.as_of);
-        let seconds = if to.since(from) <= SHORT_RANGE { BUCKET_SECONDS } else { HOUR.as_secs() as u32 };
         let days = [from, to].map(DayStart::containing);
+        let end_hours = [from, to].map(|time| number(BucketStart::containing(time)) / BUCKETS_PER_HOUR);
+        let begins_piece = |start: &BucketStart| {
+            start.time() == DayStart::of(*start).time()
+                || number(*start).is_multiple_of(BUCKETS_PER_HOUR)
+                || moves_by_buckets && end_hours.contains(&(number(*start) / BUCKETS_PER_HOUR))
+        };
         let starts =
             days.into_iter().flat_map(DayStart::buckets).chain([BucketStart::containing(days[0].end())]);
-        let even = starts.filter(|start| {
-            (from..=to).contains(&start.time()) && start.as_unix_seconds().is_multiple_of(seconds)
-        });
-        cuts.extend(even.filter(can_cut).map(BucketStart::time));
+        let within = starts.filter(|start| (from..=to).contains(&start.time()));
+        cuts.extend(within.filter(begins_piece).filter(can_cut).map(BucketStart::time));
     }
     cuts.iter().zip(cuts.iter().skip(1)).map(|(&start, &end)| start..end).collect()
 }
