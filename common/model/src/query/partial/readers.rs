@@ -31,13 +31,22 @@ pub(crate) struct Sighting {
     pub(crate) order: u64,
 }
 
-type Rows = SmallVec<[u32; 2]>;
-
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug)]
 struct Reader {
     latest: Sighting,
-    /// None if the event fails a filter, and several if it has several authors or tags.
-    rows: Rows,
+    /// 0 if the event fails a filter, and more than 1 if it has several authors or tags.
+    row_count: u32,
+    /// The only row, or the position of the first one in [`Readers::lists`].
+    first: u32,
+}
+
+impl Reader {
+    fn rows<'a>(&'a self, lists: &'a [u32]) -> &'a [u32] {
+        match self.row_count {
+            1 => std::slice::from_ref(&self.first),
+            count => &lists[self.first as usize..][..count as usize],
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -45,11 +54,13 @@ pub(super) struct Readers {
     /// Position of `reading` among the measures.
     pub(super) column: Option<usize>,
     table: HashTable<Reader>,
+    /// Rows of readers who have several, end to end.
+    lists: Vec<u32>,
 }
 
 impl Readers {
     pub(super) fn new(query: &Query) -> Self {
-        Self { column: query.columns.iter().position(QueryColumn::counts_readers), table: HashTable::new() }
+        Self { column: query.columns.iter().position(QueryColumn::counts_readers), ..Self::default() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -58,11 +69,11 @@ impl Readers {
 
     pub(super) fn to_wire(&self) -> Option<v1::Readers> {
         let mut wire = v1::Readers::default();
-        for Reader { latest, rows } in &self.table {
-            wire.readers.push(latest.reader);
-            wire.orders.push(latest.order);
-            wire.row_counts.push(rows.len() as u32);
-            wire.rows.extend_from_slice(rows);
+        for reader in &self.table {
+            wire.readers.push(reader.latest.reader);
+            wire.orders.push(reader.latest.order);
+            wire.row_counts.push(reader.row_count);
+            wire.rows.extend_from_slice(reader.rows(&self.lists));
         }
         self.column.is_some().then_some(wire)
     }
@@ -95,38 +106,48 @@ impl Partial {
         rows: impl Iterator<Item = u32>,
     ) -> Result<(), Stopped> {
         let Some(column) = self.readers.column else { return Ok(()) };
-        let new = Reader { latest: seen, rows: rows.filter(|&row| row != NO_ROW).collect() };
+        let rows: SmallVec<[u32; 4]> = rows.filter(|&row| row != NO_ROW).collect();
         let hash = mix(seen.reader);
         let is_same = |known: &Reader| known.latest.reader == seen.reader;
         match self.readers.table.find(hash, is_same) {
-            Some(known) if self.compare_events(&new, known).is_le() => return Ok(()),
-            Some(known) => self.memory.add(spilled_bytes(&new).saturating_sub(spilled_bytes(known)))?,
+            Some(known) if self.compare_event(seen, &rows, known).is_le() => return Ok(()),
+            Some(_) => {}
             None if self.readers.table.len() >= MAX_PARTIAL_ROWS => {
                 self.over_limit = true;
                 return Err(Stopped);
             }
-            None => self.memory.add(READER_BYTES + spilled_bytes(&new))?,
+            None => self.memory.add(READER_BYTES)?,
+        }
+        let Readers { table, lists, .. } = &mut self.readers;
+        let mut new = Reader { latest: seen, row_count: rows.len() as u32, first: lists.len() as u32 };
+        if let [row] = rows[..] {
+            new.first = row;
+        } else {
+            self.memory.add(size_of_val(rows.as_slice()))?;
+            lists.extend_from_slice(&rows);
         }
         let MeasureColumn::Integers(counts) = &mut self.measures[column] else {
             unreachable!("readers are counted exactly")
         };
-        for &row in &new.rows {
+        for row in rows {
             counts[row as usize] += 1;
         }
-        if let Some(known) = self.readers.table.find_mut(hash, is_same) {
-            for row in std::mem::replace(known, new).rows {
+        if let Some(known) = table.find_mut(hash, is_same) {
+            for &row in known.rows(lists) {
                 counts[row as usize] -= 1;
             }
+            *known = new;
         } else {
-            self.readers.table.insert_unique(hash, new, |known| mix(known.latest.reader));
+            table.insert_unique(hash, new, |known| mix(known.latest.reader));
         }
         Ok(())
     }
 
     /// Breaks ties by the names of the rows, because their positions depend on the order of merging.
-    fn compare_events(&self, a: &Reader, b: &Reader) -> Ordering {
-        (a.latest.order, a.rows.len()).cmp(&(b.latest.order, b.rows.len())).then_with(|| {
-            let mut orders = a.rows.iter().zip(&b.rows).map(|(&a, &b)| self.compare_groups(a, b));
+    fn compare_event(&self, seen: Sighting, rows: &[u32], known: &Reader) -> Ordering {
+        let known_rows = known.rows(&self.readers.lists);
+        (seen.order, rows.len()).cmp(&(known.latest.order, known_rows.len())).then_with(|| {
+            let mut orders = rows.iter().zip(known_rows).map(|(&a, &b)| self.compare_groups(a, b));
             orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
         })
     }
@@ -136,8 +157,9 @@ impl Partial {
         // In the order of a larger table, readers would pile up in a few slots of this one.
         let more = other.readers.table.len().saturating_sub(self.readers.table.len());
         self.readers.table.reserve(more, |known| mix(known.latest.reader));
-        for Reader { latest, rows } in &other.readers.table {
-            self.place_reader(*latest, rows.iter().map(|&row| own_rows[row as usize]))?;
+        for reader in &other.readers.table {
+            let rows = reader.rows(&other.readers.lists);
+            self.place_reader(reader.latest, rows.iter().map(|&row| own_rows[row as usize]))?;
         }
         Ok(())
     }
@@ -161,10 +183,6 @@ impl Partial {
         }
         rest.is_empty().then_some(())
     }
-}
-
-fn spilled_bytes(reader: &Reader) -> usize {
-    if reader.rows.spilled() { reader.rows.capacity() * size_of::<u32>() } else { 0 }
 }
 
 #[cfg(test)]
