@@ -378,7 +378,7 @@ impl SiteScan<'_, '_> {
         let texts = self.section.texts(field)?;
         let passes = self.passes(field)?;
         let mut keys = self.section.keys(slice, field)?.to_vec();
-        keys.retain(|&key| passes.as_ref().is_none_or(|passes| passes[key as usize]));
+        keys.retain(|&key| passes.as_ref().is_none_or(|passes| passes.contains(key)));
         let Some(list) = list.filter(|_| !joins_forms) else { return Ok(keys.len() > 1) };
         let mut seen = BTreeSet::new();
         Ok(!keys.iter().flat_map(|&key| list.split(texts.text(key))).all(|item| seen.insert(item)))

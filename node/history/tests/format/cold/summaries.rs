@@ -96,6 +96,29 @@ async fn assert_ranking(cold: &ColdWorld, filter: &str, first_pages: usize) -> u
 }
 
 #[tokio::test]
+async fn filters_and_rows_find_their_texts_in_each_part() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
+    cold.commit_day(0, 4_200, |at, event| {
+        event.site = SITE.to_owned();
+        event.url = format!("/{:04}", at % 2_100);
+        event.dimensions.insert("country", format!("c{:04}", at / 2));
+    })
+    .await;
+    cold.compact().await;
+    for (group, filter) in [
+        ("", "country=c2099"),
+        ("", "url=/2099"),
+        ("url", "country=c1022,c1023,c2099,nowhere"),
+        ("country", "url=/2099"),
+        ("country", "url=/2099 country!=c2099"),
+        ("url country", ""),
+    ] {
+        cold.assert_answer(&question(&cold, group, filter, "count() visitors bytes")).await;
+    }
+    cold.assert_verified().await;
+}
+
+#[tokio::test]
 async fn listed_pages_and_sums_have_the_numbers_of_the_events() {
     for timezone in ["UTC", NEW_YORK] {
         let mut cold = many_pages(timezone, OldEvents::Anonymous).await;

@@ -5,7 +5,7 @@
 
 use super::SiteScan;
 use super::selection::SelectedEvents;
-use super::texts::KnownTexts;
+use super::texts::{KnownTexts, TextSet};
 use crate::format::SegmentError;
 use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::{EventColumn, EventsPlace, IndexedSlice};
@@ -20,8 +20,8 @@ use tidemark_model::query::Predicate;
 /// Size of the selections of a slice that are kept for further requests.
 const MAX_SELECTION_BYTES: usize = 4 << 20;
 
-/// By text of a field: true if a request includes it. Not set if it includes all.
-pub(super) type PassingTexts = Option<Arc<Vec<bool>>>;
+/// Texts of a field that a request includes. Not set if it includes all.
+pub(super) type PassingTexts = Option<Arc<TextSet>>;
 
 /// The parts of a request that decide on the texts of a field.
 #[derive(PartialEq)]
@@ -55,6 +55,7 @@ pub(super) struct Condition {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct Passing {
     pub(super) len: usize,
+    pub(super) most_urls: usize,
     are_rare: bool,
     /// Position of the last condition's [`FilterStep`]; not set for all events.
     step: Option<usize>,
@@ -62,7 +63,8 @@ pub(super) struct Passing {
 
 impl Passing {
     pub(super) fn all(place: &EventsPlace) -> Self {
-        Self { len: place.events.range.len(), are_rare: place.is_rare(), step: None }
+        let len = place.events.range.len();
+        Self { len, most_urls: len, are_rare: place.is_rare(), step: None }
     }
 }
 
@@ -205,7 +207,9 @@ impl SiteScan<'_, '_> {
             keys.retain(&mut events, &condition.keys, key_count)
                 .ok_or_else(|| self.section.invalid(NO_KEY))?;
         }
-        let after = Passing { len: events.count(), step: Some(self.filters.steps.len()), ..before };
+        let most_urls = if condition.field == URL { condition.keys.len() } else { before.most_urls };
+        let after =
+            Passing { len: events.count(), most_urls, step: Some(self.filters.steps.len()), ..before };
         self.filters.steps.push(FilterStep { before, condition: condition.clone(), after, events });
         Ok(after)
     }

@@ -76,7 +76,8 @@ impl KeyCounts {
         let mut runs = Self::default();
         while let Some(&first) = events.first() {
             let key = ends.partition_point(|&end| end <= first);
-            let count = events.iter().take_while(|&&event| event < ends[key]).count();
+            let most = events.len().min((ends[key] - first) as usize);
+            let count = events[..most].partition_point(|&event| event < ends[key]);
             runs.keys.push(key as u32);
             runs.counts.push(count as u32);
             events = &events[count..];
@@ -273,7 +274,8 @@ impl<'a> Selection<'a> {
 
     /// Counts the selected events of each run. The last run ends with the slice.
     fn count_runs(&self, ends: &[u32]) -> KeyCounts {
-        if self.is_sparse(ends.len()) {
+        // The events of a few pages are adjacent, and need few searches.
+        if self.len.min(self.shared.passing.most_urls) * SPARSE < ends.len() {
             return KeyCounts::search_runs(ends, self.positions());
         }
         let mut before = 0;

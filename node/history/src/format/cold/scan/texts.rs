@@ -22,8 +22,47 @@ use tidemark_model::data::rows::builder::{PackedTexts, TextList};
 use tidemark_model::data::sharding::page_hash;
 use tidemark_model::query::Predicate;
 
-/// Number of texts that can be tested while all salted pages of one URL are looked up.
+/// Number of texts that can be tested while one is searched for.
 const TEXTS_PER_LOOKUP: usize = 32;
+
+/// Some texts of a field, by their positions.
+pub(super) struct TextSet {
+    by_text: Vec<bool>,
+    /// Ascending.
+    members: Vec<u32>,
+}
+
+impl TextSet {
+    fn new(by_text: Vec<bool>) -> Self {
+        Self { members: Bitmap::from_values(&by_text, |is_member| is_member).positions(), by_text }
+    }
+
+    pub(super) fn contains(&self, text: u32) -> bool {
+        self.by_text[text as usize]
+    }
+
+    /// Returns the positions of its members among keys, which ascend.
+    fn find_in(&self, keys: &[u32]) -> Vec<u32> {
+        if self.members.len() * TEXTS_PER_LOOKUP <= keys.len() {
+            return search(keys, &self.members);
+        }
+        Bitmap::from_lookups(keys, |key| self.contains(key)).positions()
+    }
+}
+
+/// Returns the positions of some texts among keys. Both ascend.
+fn search(keys: &[u32], texts: &[u32]) -> Vec<u32> {
+    let mut found = Vec::new();
+    let mut at = 0;
+    for &text in texts {
+        // Keys are distinct, so the text is at most as far away as its number is.
+        let Some(&key) = keys.get(at) else { break };
+        let end = keys.len().min(at + text.saturating_sub(key) as usize);
+        at += keys[at..end].partition_point(|&key| key < text);
+        found.extend((keys.get(at) == Some(&text)).then_some(at as u32));
+    }
+    found
+}
 
 /// All texts of a field, or some pages, which include the salted ones. The others read as empty. Cheap to clone.
 #[derive(Clone)]
@@ -51,17 +90,7 @@ impl KnownTexts {
 
     /// Returns the positions of the known texts among keys, which ascend.
     pub(super) fn find_in(&self, keys: &[u32]) -> Vec<u32> {
-        let Some(known) = &self.positions else { return (0..keys.len() as u32).collect() };
-        let mut found = Vec::new();
-        let mut at = 0;
-        for &text in known.iter() {
-            // Keys are distinct, so the text is at most as far away as its number is.
-            let Some(&key) = keys.get(at) else { break };
-            let end = keys.len().min(at + text.saturating_sub(key) as usize);
-            at += keys[at..end].partition_point(|&key| key < text);
-            found.extend((keys.get(at) == Some(&text)).then_some(at as u32));
-        }
-        found
+        self.positions.as_ref().map_or_else(|| (0..keys.len() as u32).collect(), |known| search(keys, known))
     }
 
     fn with_positions(positions: SharedList, texts: PackedTexts, summary: &SummaryPlace) -> Self {
@@ -101,8 +130,8 @@ impl SiteScan<'_, '_> {
 
     /// Returns the texts that the rows have in a field, and the position of the first one that passes.
     pub(super) fn texts_of_rows(&mut self, field: usize) -> Result<(KnownTexts, u32), SegmentError> {
-        let passing = self.passes(field)?.and_then(|passes| passes.iter().position(|&passes| passes));
-        let passing = passing.unwrap_or_default() as u32;
+        let passing = self.passes(field)?.and_then(|passes| passes.members.first().copied());
+        let passing = passing.unwrap_or_default();
         if self.uses_summary(field) {
             return Ok((self.texts(field)?, passing));
         }
@@ -114,24 +143,19 @@ impl SiteScan<'_, '_> {
         field == URL && self.section_plan.names != PageNames::All
     }
 
-    /// Returns for each text of a field whether it passes; `None` if all do.
-    pub(super) fn test_texts(&mut self, filter: &TextFilter<'_>) -> Result<Option<Vec<bool>>, SegmentError> {
+    /// Returns the texts of a field that pass; `None` if all do.
+    pub(super) fn test_texts(&mut self, filter: &TextFilter<'_>) -> Result<Option<TextSet>, SegmentError> {
         let mut passes = self.apply_filters(filter)?;
         if let Some(shards) = filter.shards {
             self.remove_other_shards(shards, &mut passes)?;
         }
-        Ok(passes)
+        Ok(passes.map(TextSet::new))
     }
 
     /// Returns the positions of the keys that the request includes.
     pub(super) fn select_keys(&mut self, field: usize, keys: &[u32]) -> Result<Vec<u32>, SegmentError> {
         let Some(passes) = self.passes(field)? else { return Ok((0..keys.len() as u32).collect()) };
-        if field == URL && self.section_plan.names == PageNames::Listed && self.plan.url_field().is_some() {
-            let mut listed = self.texts(URL)?.find_in(keys);
-            listed.retain(|&at| passes[keys[at as usize] as usize]);
-            return Ok(listed);
-        }
-        Ok(Bitmap::from_values(keys, |key| passes[key as usize]).positions())
+        Ok(passes.find_in(keys))
     }
 
     /// Returns the positions of the included keys that the summary names, and leaves the other pages out of the ranking.
@@ -142,7 +166,7 @@ impl SiteScan<'_, '_> {
                 Some(self.state.unnamed_total.unwrap_or(0).saturating_add(totals.max_except(&named)));
         }
         if let Some(passes) = self.passes(URL)? {
-            named.retain(|&at| passes[keys[at as usize] as usize]);
+            named.retain(|&at| passes.contains(keys[at as usize]));
         }
         Ok(named)
     }
