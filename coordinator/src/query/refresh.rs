@@ -55,6 +55,7 @@ impl RefreshCache {
     /// Drops the partials, so that the next answer is computed in any case.
     pub(crate) fn clear(&mut self) {
         self.running = None;
+        self.has_spread_urls = false;
         for partials in [&mut self.answer, &mut self.probe].into_iter().chain(&mut self.lookups) {
             partials.clear();
         }
