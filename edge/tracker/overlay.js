@@ -34,8 +34,10 @@
   host.id = ID;
   const root = host.attachShadow({ mode: "open" });
   const layer = add(root, "div", "");
-  const box = "position:absolute;right:8px;bottom:8px;max-width:min(640px,100% - 16px);max-height:45%;overflow:auto;padding:10px 34px 10px 12px;";
-  const bar = add(root, "aside", `${FONT}${box}color:#e8ecf0;background:#161b21;border-radius:10px;box-shadow:0 2px 14px #0006;pointer-events:auto`);
+  // The bar is the lower edge of the window, and the page grows by its height, so that all of the page can be seen.
+  const room = add(document.documentElement, "div", "all:initial;display:block;height:40px");
+  const box = "position:absolute;inset:auto 0 0;max-height:45%;overflow:auto;padding:10px 34px 10px 12px;";
+  const bar = add(root, "aside", `${FONT}${box}color:#e8ecf0;background:#161b21;pointer-events:auto`);
   bar.ariaLabel = "Tidemark";
   const details = add(bar, "details", "");
   const heading = add(details, "summary", "font-weight:600;cursor:pointer");
@@ -225,6 +227,7 @@
 
   function end() {
     host.remove();
+    room.remove();
     clearInterval(asking);
     listening.abort();
   }

@@ -13,6 +13,7 @@ const [at = "http://127.0.0.1:8100", to = join(dirname(fileURLToPath(import.meta
 /** Views, each with the element to wait for. */
 const VIEWS = {
   now: { path: "/?site=demo.example", ready: "[data-testid=mark]" },
+  traffic: { path: "/?site=demo.example&view=traffic", ready: "[data-testid=mark]" },
   goals: { path: "/?site=demo.example&view=goals&range=7d", ready: "[data-testid=mark]" },
   links: { path: "/?view=links&site=demo.example", ready: "[data-testid=link]" },
 };

@@ -11,30 +11,31 @@ import { lazy } from "./parts/lazy";
 import { ConnectionBanner } from "./frame/connection-banner";
 import { Header } from "./frame/header";
 import { FilterChips } from "./frame/filter-chips";
-import { Ranges } from "./frame/ranges";
-import { VIEW_TRAITS, applicableFilters } from "./frame/views";
+import { Ranges, Versus } from "./frame/ranges";
+import { SHORTCUTS, VIEW_TRAITS, applicableFilters } from "./frame/views";
 import { Help } from "./frame/help";
 import { readableUrl } from "./text/names";
 import { Refusal } from "./parts/problems";
 import { shownText } from "./text/shown-text";
-import { VIEWS, type Address, isSite, toggleFilter, viewKey } from "./state/address";
+import { type Address, isSite, toggleFilter } from "./state/address";
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteZone, useSites, useTheme } from "./state/hooks";
 import type { Schema } from "./state/schema";
 import { useSharedLink } from "./state/shared-link";
+import { listedSites, useBusiestSite } from "./state/sites";
+import { Icon } from "./parts/icon";
 import { siteZone } from "./state/zone";
 
+const FilterForm = lazy(async () => (await import("./frame/filter-form")).FilterForm);
 const FirstEvent = lazy(async () => (await import("./views/setup/first-event")).FirstEvent);
 const TrafficView = lazy(async () => (await import("./views/traffic")).TrafficView);
 const UrlView = lazy(async () => (await import("./views/url")).UrlView);
 const ChooseUrl = lazy(async () => (await import("./views/url")).ChooseUrl);
 const GoalsView = lazy(async () => (await import("./views/goals")).GoalsView);
-const PlacesView = lazy(async () => (await import("./views/places")).PlacesView);
 const BoardView = lazy(async () => (await import("./views/sites/board")).BoardView);
 const SitesView = lazy(async () => (await import("./views/sites")).SitesView);
 const CompareView = lazy(async () => (await import("./views/compare")).CompareView);
 const LinksView = lazy(async () => (await import("./views/links")).LinksView);
 const CheckView = lazy(async () => (await import("./views/check")).CheckView);
-const DaysView = lazy(async () => (await import("./views/days")).DaysView);
 const AuthorsView = lazy(async () => (await import("./views/authors")).AuthorsView);
 const DeadLinksView = lazy(async () => (await import("./views/dead-links")).DeadLinksView);
 const EventsView = lazy(async () => (await import("./views/events")).EventsView);
@@ -55,7 +56,9 @@ export function App() {
   const schema = useSchema();
   const [streamed, setConnection] = useState<Connection>(CONNECTING);
   const [isHelping, setHelping] = useState(false);
-  const site = address.site || sites?.[0] || "";
+  const [isFiltering, setFiltering] = useState(false);
+  const busiest = useBusiestSite(address.site ? [] : listedSites(sites ?? []), schema);
+  const site = address.site || busiest;
   const zone = useSiteZone(address.view === "sites" ? "*" : site, schema);
   const hasAll = useAllSites();
   const refusal = asksQueries(address, site) ? (zone?.refusal ?? refusalOfSites) : undefined;
@@ -63,8 +66,7 @@ export function App() {
   const isMissing = isSite(site) && sites?.includes(site) === false && zone !== undefined && zone.refusal === undefined;
   const isEmpty = !link && sites !== undefined && isComplete && (sites.length === 0 || isMissing);
   useKeys(navigate, toggleTheme, setHelping);
-  // The first site of the list changes when another site sends its first event, so a link without a site would change
-  // its meaning.
+  // The busiest site changes, so a link without a site would change its meaning.
   useEffect(() => {
     if (address.site === "" && site !== "") navigate({ site }, "replace");
   }, [address.site, site]);
@@ -77,6 +79,7 @@ export function App() {
   // State for views without a stream.
   const polled: Connection = { state: isUnreachable ? "lost" : sites ? "connected" : "connecting" };
   const connection = refusal !== undefined ? REFUSED : hasStream(address, site, isEmpty) ? streamed : polled;
+  const { hasRange } = VIEW_TRAITS[address.view];
   const isBoard = address.view === "board";
   const where = applicableFilters(address);
   const toggle = (dimension: string, value: string) =>
@@ -106,7 +109,10 @@ export function App() {
         <ConnectionBanner connection={connection} />
         {!isBoard && !isEmpty && (
           <div class="toolbar">
-            {VIEW_TRAITS[address.view].hasRange && <Ranges range={address.range} navigate={navigate} />}
+            {hasRange && <Ranges range={address.range} navigate={navigate} />}
+{address.view === "traffic" && <Versus key={siteZone()} address={address} navigate={navigate} />}
+{hasRange && <button type="button" class="quiet-button with-icon" aria-expanded={isFiltering} onClick={() => setFiltering(!isFiltering)}><Icon name="filter" /> Filter</button>}
+{hasRange && isFiltering && schema && <FilterForm address={{ ...address, site }} schema={schema} navigate={navigate} onClose={() => setFiltering(false)} />}
             <FilterChips where={where} onToggle={toggle} onClear={() => navigate({ where: {} })} />
           </div>
         )}
@@ -171,11 +177,9 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
   if (address.view === "now") return <NowView {...options} />;
   if (address.view === "traffic") return <TrafficView {...options} />;
   if (address.view === "goals") return <GoalsView {...options} />;
-  if (address.view === "places") return <PlacesView {...options} />;
   if (address.view === "links") return <LinksView {...options} />;
   if (address.view === "dead") return <DeadLinksView {...options} />;
   if (address.view === "authors") return <AuthorsView {...options} />;
-  if (address.view === "days") return <DaysView {...options} />;
   if (address.view === "compare") return <CompareView site={address.site} />;
   if (address.view === "events") return <EventsView {...options} />;
   if (address.url === "") return <ChooseUrl {...options} />;
@@ -196,8 +200,8 @@ function useKeys(navigate: Navigate, onTheme: () => void, onHelp: (isOpen: boole
         if (key === "Escape") target.blur();
         return;
       }
-      const view = VIEWS.find((view) => viewKey(view) === key);
-      if (view) navigate({ view });
+      const shortcut = SHORTCUTS.find(([name]) => name === key);
+      if (shortcut) navigate(shortcut[1]);
       else if (key === "t") onTheme();
       else if (key === "?") onHelp(true);
       else if (key === "/") {

@@ -1,7 +1,7 @@
 // Filters: set by a click, stored in the address, and removed by Back.
 
 import { expect, test } from "@playwright/test";
-import { Dashboard } from "../support/dashboard";
+import { Dashboard, choose } from "../support/dashboard";
 import { TestCluster } from "../support/cluster";
 
 let cluster: TestCluster;
@@ -65,4 +65,21 @@ test("a URL has a page of its own, and Back returns", async ({ page }) => {
   await page.goBack();
   await expect(dashboard.viewsOf("/a")).toHaveText("6");
   await dashboard.expectMarked();
+});
+
+test("a filter can say is not and contains", async ({ page }) => {
+  const dashboard = await Dashboard.open(page, cluster);
+  for (const [dimension, operator, value, views] of [["Country", "is not", "Germany", "5"], ["Page", "contains", "a", "2"]] as const) {
+    await page.getByRole("button", { name: "Filter", exact: true }).click();
+    await choose(page.getByTestId("filter-dimension"), new RegExp(`^${dimension}$`));
+    await expect(page.locator("datalist option")).toHaveCount(2);
+    await choose(page.getByTestId("filter-operator"), operator);
+    await page.getByLabel("Value").fill(value);
+    await page.getByRole("button", { name: "Apply" }).click();
+    await expect(dashboard.total()).toHaveText(views);
+  }
+  await page.reload();
+  await expect(page.getByTestId("chip")).toContainText(["Country is not Germany", "Page contains a"]);
+  await dashboard.chip("DE").click();
+  await expect(dashboard.total()).toHaveText("6");
 });

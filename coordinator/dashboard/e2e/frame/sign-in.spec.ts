@@ -15,7 +15,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Page, expect, test } from "@playwright/test";
 import { Process, SITE, freeAddress, until } from "../support/cluster";
-import { useAssets } from "../support/dashboard";
+import { useAssets, offeredSites } from "../support/dashboard";
 import { CLIENT_SECRET, TestProvider } from "../support/provider";
 
 const program = process.env["TIDEMARK_PROGRAM"] ?? "";
@@ -307,7 +307,7 @@ test("a company account leads back to the link, and its groups decide about site
   for (const tab of [page, second]) await expect(views(tab)).toHaveText("1");
   expect(page.url()).toBe(home + LINK);
   await second.close();
-  await expect(page.getByTestId("site").getByRole("option")).toHaveText([SITE, SHOP]);
+  await expect(offeredSites(page)).toHaveText([SITE, SHOP]);
   await page.goto(`${home}?site=${SITE}&view=events`);
   await expect(page.getByTestId("error")).toContainText("no access");
   await page.goto(`${home}?site=${SHOP}&view=events`);
@@ -372,7 +372,7 @@ test("the headers of a proxy sign people in, and those of other peers do not", a
   home = `http://127.0.0.1:${await startProxy(headers)}/stats/`;
   await open(page, home + LINK);
   await expect(views(page)).toHaveText("1");
-  await expect(page.getByTestId("site").getByRole("option")).toHaveText([SITE]);
+  await expect(offeredSites(page)).toHaveText([SITE]);
   await page.getByTestId("account").click();
   await expect(page.getByText("Signed in as ann@example.com")).toBeVisible();
   await expect(page.getByRole("button", { name: "Sign out" })).toHaveCount(0);

@@ -1,7 +1,7 @@
 // Sites without events, invalid sites, and refusals of the coordinator.
 
 import { expect, test } from "@playwright/test";
-import { Dashboard, useAssets } from "../support/dashboard";
+import { Dashboard, offeredSites, useAssets } from "../support/dashboard";
 import { SITE, TestCluster } from "../support/cluster";
 
 let cluster: TestCluster;
@@ -21,10 +21,12 @@ test("a site without events shows how to send the first one, and goes live", asy
   await dashboard.expectMarked();
 });
 
-test("an address without a site gets the name of the site that it shows", async ({ page }) => {
+test("an address without a site gets the busiest one, and the sites of load tests are hidden", async ({ page }) => {
+  await cluster.send([...Array(3).fill({ site: "zoo.example", url: "/" }), ...Array(9).fill({ site: "site-0.r1.example", url: "/" })]);
   await useAssets(page);
   await page.goto(cluster.url("/?range=today"));
-  await expect(page).toHaveURL(cluster.url(`/?site=${SITE}&view=traffic&range=today`));
+  await expect(page).toHaveURL(cluster.url("/?site=zoo.example&view=traffic&range=today"));
+  await expect(offeredSites(page).filter({ hasText: /zoo|site-0/ })).toHaveText(["zoo.example"]);
 });
 
 test("a mistyped site leads to the similar one", async ({ page }) => {

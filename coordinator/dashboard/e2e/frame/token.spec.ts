@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Page, expect, test } from "@playwright/test";
-import { useAssets } from "../support/dashboard";
+import { useAssets, choose, offeredSites } from "../support/dashboard";
 import { Process, SITE, freeAddress, until } from "../support/cluster";
 
 const program = process.env["TIDEMARK_PROGRAM"] ?? "";
@@ -88,7 +88,7 @@ test("what a token does not allow is explained, and not offered", async ({ page 
   await signIn(page, make(SITE, "query"));
   const error = page.getByTestId("error");
   await expect(page.getByTestId("story")).toHaveCount(1);
-  await expect(page.getByTestId("site").getByRole("option")).toHaveText([SITE]);
+  await expect(offeredSites(page)).toHaveText([SITE]);
   for (const [query, text] of [
     ["?view=sites", "no access to all sites"],
     ["?site=*", "no access to all sites"],
@@ -117,6 +117,6 @@ test("a token for all sites shows them together", async ({ page }) => {
   await useAssets(page);
   await page.goto(home);
   await signIn(page, make("*", "query"));
-  await page.getByTestId("site").selectOption({ label: "All sites" });
+  await choose(page.getByTestId("site"), "All sites");
   await expect(page.getByTestId("story")).toHaveCount(2);
 });

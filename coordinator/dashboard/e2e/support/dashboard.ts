@@ -57,6 +57,10 @@ export async function choose(menu: Locator, name: string | RegExp): Promise<void
   await menu.locator("..").getByRole("button", { name }).click();
 }
 
+export function offeredSites(page: Page): Locator {
+  return page.locator(".site button");
+}
+
 /** Saves a table through its menu. */
 export async function saveCsv(page: Page, table: string): Promise<Download> {
   const saving = page.waitForEvent("download");

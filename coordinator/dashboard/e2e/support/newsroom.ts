@@ -53,11 +53,11 @@ function events(now: number): Event[] {
       url: "/thanks",
       visitor,
       time: now - 40 * MINUTE,
-      dimensions: { channel: "internal", visit_story, visit_source, visit_entry },
+      dimensions: { channel: "internal", device: "mobile", visit_story, visit_source, visit_entry },
     };
     return [
       thanks,
-      { ...thanks, kind: "subscribe", dimensions: { ...thanks.dimensions, currency }, values: { revenue_cents: 990 } },
+      { ...thanks, kind: "subscribe", dimensions: { ...thanks.dimensions, currency, plan: visit_story ? "year" : "month" }, values: { revenue_cents: 990 } },
     ];
   };
   const older = (url: string, views: number, published: number) =>
@@ -73,7 +73,7 @@ function events(now: number): Event[] {
       visitor: "bridge",
       time: now,
       dimensions: { ...bridge, ...from("Facebook", "/bridge") },
-      values: { engaged_ms: 94_000, load_ms: 800 },
+      values: { engaged_ms: 94_000, load_ms: 800, depth_start: 1, depth_gain: 70 },
     }),
     ...repeat(20, {
       url: "/budget",
@@ -86,7 +86,7 @@ function events(now: number): Event[] {
       url: "/derby",
       visitor: "derby",
       time: now,
-      dimensions: { ...derby, ...from("Newsletter", "/derby"), ...loyal },
+      dimensions: { ...derby, ...from("Newsletter", "/derby"), ...loyal, previous_url: "/bridge" },
     }),
     // This view proves that the older stories were counted from their start. As a story, it would be their peer only at some hours.
     { url: "/first", visitor: "/first 0", time: now - 8 * HOUR },

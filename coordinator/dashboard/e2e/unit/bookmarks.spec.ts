@@ -28,7 +28,7 @@ const TABS = {
   },
 };
 const TABS_OF_BOTS = { bots: "browser", kinds: "request status", places: "country subdivision region city language" };
-const VIEWS = "now url flow sites board events compare days links authors check dead traffic goals places";
+const VIEWS = "now url flow sites board events compare links authors check dead traffic goals";
 const RANGES = "30m 1h 6h 24h today yesterday week 7d month 30d 1y 2y 2026-03-01..2026-03-07";
 
 let cluster: TestCluster;
@@ -97,7 +97,10 @@ test("each parameter keeps its meaning", () => {
     ["all=1&search=storm", { view: "traffic", all: true, search: "storm" }],
     ["view=url&url=/a%3Fb%3D1", { url: "/a?b=1" }],
     ["view=links&of=/sport", { linksOf: "/sport" }],
-    ["view=days&day=2026-03-10&versus=2026-03-03", { day: "2026-03-10", versus: "2026-03-03" }],
+    ["view=days&day=2026-03-10&versus=2026-03-03", { view: "traffic", range: "2026-03-10..2026-03-10", versus: "2026-03-03" }],
+["view=days&day=2026-03-03&versus=2026-03-10", { range: "2026-03-10..2026-03-10", versus: "2026-03-03" }],
+["view=days&range=1y", { view: "traffic", range: "today", versus: "week" }],
+["view=places&measure=visitors", { view: "traffic", measure: "visitors", panels: { places: "map" } }],
     ["view=goals&panel.goal=7&panel.desk=section", { panels: { goal: "7", desk: "section" } }],
   ];
   for (const view of VIEWS.split(" ")) bookmarks.push([`view=${view}`, { view }]);

@@ -94,8 +94,7 @@ test("Sources are those of visits in every view, and of single views if events h
   await sources.getByTestId("entry").first().click();
   await expect(page).toHaveURL(/where\.visit_source=Google/);
   await page.goto(cluster.url(`/?site=${visit.site}&view=days`));
-  await expect(sources).toContainText("Views without a visit1");
-  await expect(sources).not.toContainText("Direct");
+  await expect(sources).toContainText("Views without a visit: 1.");
 });
 
 test("a payment provider is not the source of a direct visit", async ({ page }) => {
@@ -132,6 +131,7 @@ test("entry and exit pages are there with their rates, also on a phone", async (
     await expect(page.getByTestId("total-bounce_rate")).toHaveText("75%");
     await expect(page.getByTestId("total-visit_duration_ms")).toHaveText("20 s");
     const row = (url: string) => page.locator(`[data-testid=visit-page][data-url="${url}"]`);
+    await page.getByRole("button", { name: "Entry pages" }).click();
     await expect(row("/home")).toContainText("475%");
     await expect(row("/story")).toHaveCount(0);
     await page.getByRole("button", { name: "Exit pages" }).click();
@@ -197,19 +197,19 @@ test("a saved series has a row for each step, also for those without views", asy
 
 test("a table with more rows says so, and its file has all of them", async ({ page }) => {
   const dashboard = await Dashboard.open(page, cluster);
-  await page.getByTestId("site").selectOption("many.example");
-  await expect(dashboard.rows()).toHaveCount(18);
+  await choose(page.getByTestId("site"), "many.example");
+  await expect(dashboard.rows()).toHaveCount(10);
   const saving = saveCsv(page, "Pages");
   const file = readFileSync(await (await saving).path(), "utf8");
   expect(file.trim().split("\r\n")).toHaveLength(1 + MANY);
   expect(file).toContain('Page,Views,Visitors,Time per view (minutes),Slow loads (seconds)\r\n"/story,0",1,1,,\r\n');
-  await page.getByRole("button", { name: /These are the first 18/ }).click();
+  await page.getByRole("button", { name: /These are the first 10/ }).click();
   await expect(dashboard.rows()).toHaveCount(MANY);
 });
 
 test("any other number can be shown", async ({ page }) => {
   await Dashboard.open(page, cluster);
-  await choose(page.getByTestId("measures"), "All requests");
+  await choose(page.getByTestId("chart").getByTestId("more"), "All requests");
   await expect(page.getByTestId("total-requests")).toHaveText("9");
   await expect(page.getByTestId("chart")).toContainText("All requests");
 });
@@ -248,7 +248,7 @@ test("dates are chosen in a dialog, and kept in the address", async ({ page }) =
   await expect(dashboard.total()).not.toHaveText("0");
 });
 
-test("pages are listed by their readers of this moment, and by growth", async ({ page }) => {
+test("pages have their readers of this moment, and are listed by growth", async ({ page }) => {
   const site = "rising.example";
   const read = (url: string, count: number, minutesAgo: number): Event[] =>
     Array.from({ length: count }, (_, n) => ({
@@ -261,8 +261,7 @@ test("pages are listed by their readers of this moment, and by growth", async ({
   const dashboard = await Dashboard.openSite(page, cluster, site);
   const urls = () => dashboard.rows().evaluateAll((rows) => rows.map((row) => row.getAttribute("data-url")));
   await expect.poll(urls).toEqual(["/fading", "/growing"]);
-  await page.getByRole("button", { name: "Right now" }).click();
-  await expect.poll(urls).toEqual(["/growing", "/fading"]);
+  await expect(page.getByTestId("active-of")).toHaveText(["2", "10"]);
   await expect(dashboard.viewsOf("/fading")).toHaveText("14");
   await page.getByRole("button", { name: "Rising" }).click();
   await expect.poll(urls).toEqual(["/growing"]);
@@ -293,14 +292,40 @@ test("pages are listed by the time that a reader spends on them", async ({ page 
   await expect.poll(urls).toEqual(["/essay", "/headline"]);
   await expect(dashboard.rows().first()).toContainText("1 min 35 s");
   // Without load times, there is no column for them.
-  await expect(page.getByTestId("table-url")).not.toContainText("Slow loads");
+  await expect(page.getByTestId("table-url")).not.toContainText("Load time");
   // A phone has space for the number that the pages are ordered by.
   await page.setViewportSize({ width: 390, height: 844 });
   const column = (name: string) => dashboard.rows().first().getByTestId(name);
   await expect(column("engaged_ms")).toBeVisible();
   await expect(column("active-of")).toBeHidden();
   await page.goto(cluster.url(`/?view=traffic&site=${site}&measure=visitors&panel.pages=now`));
-  await expect(column("active-of")).toBeVisible();
+  await expect(column("visitors")).toBeVisible();
+});
+
+test("a reader counts on the latest page, so the list of Now adds up to its total", async ({ page }) => {
+  const site = "moving.example";
+  const story = { published_at: new Date().toISOString(), previous_url: "/" };
+  await cluster.send([
+    ...["a", "b", "c"].map((visitor) => ({ site, url: "/", visitor, time: Date.now() - 40_000 })),
+    { site, url: "/left", visitor: "a", time: Date.now() - 20_000, dimensions: story },
+    ...["a", "b"].map((visitor) => ({ site, url: "/read", visitor, dimensions: story })),
+  ]);
+  await useAssets(page);
+  await page.goto(cluster.url(`/?site=${site}`));
+  await expect(page.getByTestId("active")).toHaveText("3");
+  await expect(page.getByTestId("story")).toHaveText([/^2\/read.*Homepage/]);
+  await expect(page.getByTestId("elsewhere")).toHaveText("1 on other pages");
+});
+
+test("outbound links and downloads have a list each", async ({ page }) => {
+  const site = "leaving.example";
+  const click = (kind: string, link_url: string) => ({ site, url: "/", kind, dimensions: { link_url } });
+  await cluster.send([click("outbound_link", "https://a.example/"), click("download", "/a.pdf"), click("download", "/a.pdf")]);
+  await Dashboard.openSite(page, cluster, site);
+  for (const [name, row] of Object.entries({ "Outbound links": "https://a.example/1", Downloads: "/a.pdf2" })) {
+    await page.getByRole("button", { name }).click();
+    await expect(page.getByRole("region", { name }).locator(".entry")).toHaveText([row]);
+  }
 });
 
 test("a campaign is two clicks away", async ({ page }) => {
@@ -371,16 +396,17 @@ test("two days stand side by side", async ({ page }) => {
       visitor: `${n}`,
       time: Date.now() - (24 * daysAgo + 2) * 3_600_000,
     }));
-  await cluster.send([...read(4, 1), ...read(3, 0)]);
+  await cluster.send([...read(4, 1).map((view) => ({ ...view, url: "/riddle" })), ...read(3, 0)]);
   await useAssets(page);
-  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
-  await page.getByRole("link", { name: "Compare" }).click();
-  await page.getByLabel("Beside").fill(localDate(1));
-  await expect(page).toHaveURL(new RegExp(`view=days&versus=${localDate(1)}`));
-  const cells = page.getByRole("region", { name: "Top pages" }).locator("tbody td");
-  await expect(cells).toHaveText(["3", "4", "▼ down 25%"]);
-  await page.getByLabel("Beside").fill(localDate(0));
-  await expect(page.getByTestId("days-view")).toContainText("Choose two different days");
+  await page.goto(cluster.url(`/?range=today&site=${site}`));
+  await choose(page.getByTestId("versus"), "another date");
+  await expect(page).toHaveURL(new RegExp(`versus=${localDate(1)}`));
+  await expect(page.getByLabel("Figures")).toContainText("Views3▼ down 25% from 4");
+  await expect(page.getByTestId("url-link")).toHaveText(["/quiz", "/riddle"]);
+  await expect(page.getByTestId("views")).toHaveText(["3", "4"]);
+  await expect(page.getByTestId("entry")).toHaveText(["Direct or unknown3▼ down 25%"]);
+  await page.getByLabel("First day of the other period").fill(localDate(0));
+  await expect(page.getByText("Choose an earlier day")).toBeVisible();
 });
 
 test("a link to this moment has fixed times", async ({ page, context }) => {
@@ -425,7 +451,7 @@ test("all sites are side by side, and lead to their numbers", async ({ page }) =
   await cluster.send([{ site: "quiet.example", url: "/", visitor: "a" }]);
   await Dashboard.open(page, cluster, "", "sites");
   const card = page.locator('[data-site="quiet.example"]');
-  await expect(card).toContainText("1 visitor right now");
+  await expect(card).toContainText("1 reading now");
   await expect(card.locator(".site-total > span").first()).toHaveText("1 view");
   await card.click();
   await expect(page.getByTestId("total-views")).toHaveText("1");
@@ -457,7 +483,7 @@ test("a schema without views shows its own numbers, and titles of pages", async 
         dimensions: n === 0 ? {} : { title: `=Item, "${n}"` },
       })),
     );
-    await expect(dashboard.rows()).toHaveCount(18);
+    await expect(dashboard.rows()).toHaveCount(10);
     const saving = saveCsv(page, "Pages");
     const lines = readFileSync(await (await saving).path(), "utf8")
       .trim()

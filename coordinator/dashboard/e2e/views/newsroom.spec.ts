@@ -4,8 +4,9 @@ import { readFileSync } from "node:fs";
 import { type Page, expect, test } from "@playwright/test";
 import { expectAccessible } from "../support/axe-scan";
 import { SITE, type TestCluster } from "../support/cluster";
-import { saveCsv, useAssets } from "../support/dashboard";
+import { choose, saveCsv, useAssets } from "../support/dashboard";
 import { startNewsroom } from "../support/newsroom";
+import { localDate } from "../support/noon";
 
 let cluster: TestCluster;
 test.beforeAll(async () => {
@@ -46,6 +47,7 @@ test("a list sorts, is one tab stop, and has arrow keys", async ({ page }) => {
   for (const key of ["End", "Enter"]) await page.keyboard.press(key);
   await expect(page.getByTestId("usual")).toContainText(/Better than usual60 views.*9 to 36/);
   await expect(page.getByTestId("url-view")).toContainText("/bridge");
+  await page.getByRole("button", { name: "Load times" }).click();
   await expect(page.getByTestId("load-p50")).toHaveText("800 ms");
 });
 
@@ -61,11 +63,19 @@ test("a day after an exceptional one is good in the figures, the chart and on th
 });
 
 test("today stands beside a day of two weeks ago, hour by hour", async ({ page }) => {
-  await open(page, "view=days");
-  const today = await page.getByLabel("Day", { exact: true }).inputValue();
-  await page.getByLabel("Beside").fill(new Date(Date.parse(today) - 14 * 86_400_000).toISOString().slice(0, 10));
-  await expect(page.getByRole("region", { name: "Totals" })).toContainText("Views315110");
-  await expect(page.getByRole("region", { name: "Views per hour" }).getByRole("img")).toBeVisible();
+  await open(page, `view=days&versus=${localDate(14)}`);
+  await expect(page.getByLabel("Figures")).toContainText("Views315▲ up 186% from 110");
+  await expect(page.getByTestId("chart").getByRole("img")).toHaveAccessibleName(/A second line shows \d/);
+});
+
+test("cards offer a dimension that only the events have", async ({ page }) => {
+  await open(page, "view=goals&range=today");
+  await expect(rows(page, "device"), "no country is known").toHaveText([/^Phone7/]);
+  await choose(page.getByTestId("goal-device").getByTestId("more"), "Plan");
+  await expect(rows(page, "more.plan")).toHaveText(["year6€49.50 + ¥990", "month1€9.90"]);
+  await open(page, "range=today");
+  await choose(page.getByTestId("table-section").getByTestId("more"), "Plan");
+  await expect(page.getByTestId("table-more.plan").getByTestId("entry")).toHaveText(["year6", "month1"]);
 });
 
 test("the filter of readers follows to other views, and says if a site does not name them", async ({ page }) => {
@@ -88,9 +98,9 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await expect(page.locator(".figure-value")).toHaveText(["7", "6", "1.9%", "€59.40 + ¥990"]);
   await expect(page.getByTestId("mark").first()).toHaveText("▼ 71% below usual");
   await expect(rows(page, "author")).toHaveText([
-    "Ann Lee656.3%€49.50 + ¥990",
-    "Bo Chen4315%€39.60",
-    "No story11–€9.90",
+    "Ann Lee6806.3%€49.50 + ¥990",
+    "Bo Chen42015.0%€39.60",
+    "No story1––€9.90",
   ]);
   await expect(rows(page, "visit_story").last()).toContainText("€9.90");
   expect(
@@ -108,8 +118,8 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await page.getByRole("button", { name: "First page" }).click();
   await expect(rows(page, "visit_entry")).toHaveText([/^\/5/, /^Bridge closes.*ago2/]);
   await expect(rows(page, "tag"), "no rate: not all readers of a tag began there").toHaveText([
-    "No tag54€49.50",
-    "traffic22€9.90 + ¥990",
+    "No tag5€49.50",
+    "traffic2€9.90 + ¥990",
   ]);
 });
 
@@ -157,11 +167,11 @@ test("a visitor whom two stories of an author have won counts once for the autho
   ]);
   await openPurchases(page, site);
   const cells = rows(page, "author").getByRole("cell");
-  await expect(cells).toHaveText(["2", "1", "25%"]);
+  await expect(cells).toHaveText(["2", "4", "25.0%"]);
   await cluster.send([purchase(site, "/a", "w")]);
-  await expect(cells).toHaveText(["3", "2", "50%"]);
+  await expect(cells).toHaveText(["3", "4", "50.0%"]);
   await rows(page, "author").getByRole("button").click();
-  await expect(page.locator(".figure-value")).toHaveText(["3", "2", "50%"]);
+  await expect(page.locator(".figure-value")).toHaveText(["3", "2", "50.0%"]);
 });
 
 test("a story of an earlier visit gets the credit, with its headline and author", async ({ page }) => {
@@ -182,7 +192,7 @@ test("a story of an earlier visit gets the credit, with its headline and author"
   await openPurchases(page, site);
   await page.setViewportSize({ width: 320, height: 700 });
   await page.getByRole("button", { name: "Last story in 30 days" }).click();
-  await expect(rows(page, "recent_story")).toHaveText([/^Storm.*1150%$/, /^No story, or not known1/]);
+  await expect(rows(page, "recent_story")).toHaveText([/^Storm.*1250\.0%$/, /^No story, or not known1/]);
   await expect(rows(page, "author").first()).toHaveText(/^Ann1/);
   expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(320);
 });
@@ -196,7 +206,7 @@ test("the 21st author with several stories has visitors and a rate, too", async 
   await cluster.send(events.flat());
   await openPurchases(page, site);
   await page.getByTestId("goal-author").getByRole("button", { name: "Show all" }).click();
-  await expect(rows(page, "author").filter({ hasText: /21100%$/ })).toHaveCount(21);
+  await expect(rows(page, "author").filter({ hasText: /21100\.0%$/ })).toHaveCount(21);
 });
 
 test("the stories of a goal are all saved, sorted and shown, however few conversions they have", async ({ page }) => {
@@ -228,7 +238,7 @@ test("a goal reaches back, and does not call an unknown visit one without a stor
 
 test("filters of a goal mean the story and the visit that won it", async ({ page }) => {
   await open(page, "view=goals&where.author=Bo+Chen");
-  await expect(page.locator(".figure-value")).toHaveText(["4", "3", "15%", "€39.60"]);
+  await expect(page.locator(".figure-value")).toHaveText(["4", "3", "15.0%", "€39.60"]);
   await open(page, "view=goals&where.source=Facebook&where.channel=link");
   await expect(page.getByTestId("total-conversions")).toHaveText("2");
   await expect(page.getByTestId("goals-view")).toContainText("Goals ignore the filter by channel");
@@ -306,8 +316,7 @@ test("the new views fit a small phone, and are accessible in the dark", async ({
 });
 
 test("a chosen range ends at its time, also on a page that was opened before", async ({ page }) => {
-  await open(page, "view=days");
-  const today = await page.getByLabel("Day", { exact: true }).inputValue();
+  const today = localDate();
   await page.clock.install({ time: Date.now() - 5 * 3_600_000 });
   await open(page, `range=${today}T06:00..${today}T10:00`);
   await expect(page.getByTestId("active")).toBeVisible();

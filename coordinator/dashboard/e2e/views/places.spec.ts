@@ -1,4 +1,4 @@
-// Places view, names of places, and the icons of values.
+// The map, names of places, and the icons of values.
 
 import { type Page, expect, test } from "@playwright/test";
 import { expectAccessible } from "../support/axe-scan";
@@ -38,6 +38,7 @@ test("a click on the map shows the subdivisions and cities of a country, live", 
   await open(page, "view=places");
   await expect(names(page, "subdivision")).toHaveText(["California, United States", "São Paulo, Brazil", "Unknown"]);
   await expect(page.locator("[data-country][style*=accent]")).toHaveCount(3);
+  await expect(page.locator(".world")).toBeInViewport();
   await expectAccessible(page);
   const brazil = page.locator("[data-country=BR]");
   await brazil.click();
@@ -45,14 +46,14 @@ test("a click on the map shows the subdivisions and cities of a country, live", 
   await expect(page.getByTestId("pointed")).toHaveText("Brazil 4 views");
   await cluster.send(views(1, { country: "BR", subdivision: "BR-PE", city: "Recife" }));
   await expect(names(page, "city")).toHaveText(["Santos", "Recife"]);
-  await page.getByRole("region", { name: "Map" }).getByRole("button", { name: "Visitors" }).click();
+  await page.getByTestId("chart").getByRole("button", { name: "Visitors" }).click();
   await expect(page.getByTestId("pointed")).toHaveText("Brazil 2 visitors");
   await entry(page, "Santos").click();
   await brazil.click();
   await expect(names(page, "country")).toHaveCount(3);
 });
 
-test("the map loads only with its view, follows filters and range, and has no empty cards beside it", async ({
+test("the map loads only with its tab, follows filters and range, and has no empty cards beside it", async ({
   page,
 }) => {
   const requested: string[] = [];
@@ -62,12 +63,10 @@ test("the map loads only with its view, follows filters and range, and has no em
   await expect(names(page, "country")).toHaveText(["Singapore"]);
   expect(requested.join()).not.toMatch(/assets\/(world|subdivisions|places)-/);
 
-  const address = new URL(page.url());
-  address.searchParams.set("view", "places");
-  await page.goto(address.href);
+  await page.getByRole("button", { name: "Map" }).click();
   const shaded = page.locator("[data-country][style*=accent]");
   await expect(shaded).toHaveAttribute("data-country", "SG");
-  await expect(page.locator(".places > .panel")).toHaveCount(2);
+  await expect(page.getByTestId(/table-(subdivision|city)/)).toHaveCount(0);
   expect(requested.join()).toMatch(/assets\/world-/);
   expect(requested.filter((url) => !url.startsWith(cluster.url("/")))).toEqual([]);
 

@@ -24,7 +24,7 @@ const VIEWS = {
   "view=goals&range=1y&where.author=Ann+Lee": ["[data-testid=goal-author]"],
   "view=authors&range=1y": ["[data-testid=author-row]"],
   "view=links": ["[data-testid=rising]"],
-  "view=days": [".verdict"],
+  "view=days": ["[data-testid=earlier-pages]"],
   "view=board": [".verdict"],
 };
 const MANUAL = new URL("../../../../docs/views.md", import.meta.url);
@@ -152,7 +152,7 @@ test("the manual has the request behind each main view", async ({ page }) => {
 
 test("one command gives each number of Now", async ({ page }) => {
   await open(page, "view=now");
-  const [{ active }] = query("--since 5m --measure active");
+  const [{ reading: active }] = query("--since 5m --measure reading");
   await expect(page.getByTestId("active")).toHaveText(`${active}`);
   const groups = ["reader=subscriber", "loyalty=loyal", "device=mobile"].map(
     (group) => query(`--since 5m --measure active --where ${group}`)[0],
@@ -169,8 +169,12 @@ test("one command gives each number of Now", async ({ page }) => {
     new RegExp(`^${day["views"]} views .*: ${usualRange(day)}\\.$`),
   );
 
+  const [{ conversions }] = query("--since today --where goal=Subscriptions");
+  const [best] = query("--since today --where goal=Subscriptions --by visit_story,visit_story.title");
+  await expect(page.getByTestId("goal-today").locator("b, small")).toHaveText([`${conversions}`, `${best["conversions"]} won by ${best["visit_story.title"]}`]);
+
   const stories = query(
-    "--since 30m --by url,url.title,url.author,url.section --measure views,active,engaged_ms/views --versus usual:age",
+    "--since 30m --by url,url.title,url.author,url.section --measure views,reading,engaged_ms/views --versus usual:age",
   );
   await expect(page.getByTestId("story")).toHaveCount(stories.length);
   for (const [at, story] of stories.entries()) {
@@ -180,7 +184,7 @@ test("one command gives each number of Now", async ({ page }) => {
       `${story["url.title"]}${story["url.author"]} · ${story["url.section"]}`,
     );
     await expect(row.getByRole("cell")).toHaveText([
-      `${story["active"]}`,
+      `${story["reading"]}`,
       `${visit_source}`,
       duration(Number(story["engaged_ms/views"]) || null),
       `${VERDICTS[`${story["verdict.views"]}`]}`,
@@ -194,21 +198,22 @@ test("one command gives each number of Now", async ({ page }) => {
 test("one command gives each number of Goals", async ({ page }) => {
   await open(page, "view=goals&range=today");
   const goal = "--since today --where goal=Subscriptions";
-  const measures = "--measure conversions,converting_visitors,conversion_rate";
-  function cells({ conversions, converting_visitors, conversion_rate }: Entry, amounts: Entry[]): string[] {
-    const rate = conversion_rate === null ? "–" : `${Number((100 * Number(conversion_rate)).toPrecision(2))}%`;
+  const measures = "--measure conversions,converting_visitors,reached_visitors,conversion_rate";
+  function cells({ conversions, conversion_rate, ...row }: Entry, amounts: Entry[], visitors = "reached_visitors"): string[] {
+    // The direct visits have a rate below 1 %, so their column has two decimals.
+    const rate = conversion_rate === null ? "–" : `${(100 * Number(conversion_rate)).toFixed("visit_source" in row ? 2 : 1)}%`;
     const money = new Map(amounts.map(({ currency, revenue }) => [`${currency}`, Number(revenue)]));
-    return [`${conversions}`, `${converting_visitors}`, rate, formatMoney(money)];
+    return [`${conversions}`, `${row[visitors] ?? "–"}`, rate, formatMoney(money)];
   }
   const [total] = query(`${goal} ${measures} --versus usual`);
   await expect(page.locator(".figure-value")).toHaveText(
-    cells(total, query(`${goal} --measure revenue --by currency`)),
+    cells(total, query(`${goal} --measure revenue --by currency`), "converting_visitors"),
   );
   await expect(page.getByTestId("mark").first()).toHaveAttribute(
     "title",
     `${total["conversions"]}. Usual: ${usualRange(total, "conversions")}`,
   );
-  for (const field of ["visit_story", "visit_story.author", "visit_source", "country"]) {
+  for (const field of ["visit_story", "visit_story.author", "visit_source", "device"]) {
     const rows = query(`${goal} ${measures} --by ${field}`);
     const amounts = query(`${goal} --measure revenue --by ${field},currency`);
     await expect(page.getByTestId(`goal-${field.split(".").at(-1)}`).locator("td"), field).toHaveText(
@@ -224,9 +229,10 @@ test("one command gives each number of Goals", async ({ page }) => {
 
 test("one command gives each number of a story", async ({ page }) => {
   await open(page, "view=url&url=/bridge");
+  const won = "--since 24h --where goal=Subscriptions --where visit_story=/bridge";
   const story = "--since 24h --where url=/bridge";
   const [row] = query(
-    `${story} --by url,url.title,url.author,url.section --measure views,visitors,engaged_ms/views,active,load_ms.p50,load_ms.p95,load_ms.p99`,
+    `${story} --by url,url.title,url.author,url.section --measure views,visitors,engaged_ms/views,read_depth,reading,load_ms.p50,load_ms.p95,load_ms.p99`,
   );
   await expect(page.locator("h1, .byline")).toHaveText(
     ["title", "author", "section"].map((fact) => `${row[`url.${fact}`]}`),
@@ -235,8 +241,14 @@ test("one command gives each number of a story", async ({ page }) => {
     `${row["views"]}`,
     `${row["visitors"]}`,
     duration(Number(row["engaged_ms/views"])),
-    `${row["active"]}`,
+    `${row["read_depth"]}%`,
+    `${query(won)[0]["conversions"]}`,
+    `${row["reading"]}`,
   ]);
+  await expect(page.getByTestId("won").getByRole("listitem")).toHaveText(query(`${won} --by visit_source`).map(({ visit_source, conversions }) => `${visit_source}${conversions}`));
+  const [onward] = query("--since 24h --where previous_url=/bridge --where published_at!= --measure visitors");
+  await expect(page.getByTestId("onward").locator("b")).toHaveText(percent(Number(onward["visitors"]) / Number(row["visitors"])));
+  await page.getByRole("button", { name: "Load times" }).click();
   await expect(page.locator(".percentiles dd")).toHaveText(
     [50, 95, 99].map((rank) => duration(Number(row[`load_ms.p${rank}`]))),
   );

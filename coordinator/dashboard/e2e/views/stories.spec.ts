@@ -108,8 +108,10 @@ for (const width of [1440, 390]) {
     await expect(usual).toContainText(/Weaker than usual3 views.*9 to 36\..*11 other stories of the site/);
 
     await open(page, `view=days&day=${new Date(YESTERDAY).toISOString().slice(0, 10)}`, "days.example");
-    await expect(usual).toContainText(/Weaker than usual12 views\. Usual: 18 to 47\..*3 earlier/);
-    await expect(usual.locator(".uplot")).toBeVisible();
+    await choose(page.getByTestId("versus"), "Against the usual");
+    await expect(page.getByTestId("mark").first()).toHaveText("▼ 60% below usual");
+    await expect(page.getByTestId("mark").first()).toHaveAttribute("title", "12. Usual: 18 to 47");
+    await expect(page.getByTestId("chart").getByRole("img")).toHaveAccessibleName(/shows the usual/);
     await expectToFit();
   });
 }
@@ -142,7 +144,7 @@ test("a card without an answer says so", async ({ page }) => {
   await open(page, "view=traffic");
   await expect(page.getByTestId("table-country").getByText("Waiting for the numbers")).toBeVisible();
   await open(page, "view=days");
-  await expect(page.getByRole("region", { name: /per hour/ }).getByText("Waiting for the numbers")).toBeVisible();
+  await expect(page.getByRole("region", { name: /over time/ }).getByText("Waiting for the numbers")).toBeVisible();
 });
 
 test("each co-author has the views of a story, and a link under its headline", async ({ page }) => {
@@ -170,8 +172,8 @@ test("times of publication and clicks on links are neither cards nor charts, and
     "Last stories",
     "Last stories of 30 days",
   ]);
-  await expect(page.locator(".measures")).toContainText("Shares");
-  await expect(page.locator(".measures")).not.toContainText(/click|continued/i);
+  await expect(page.getByTestId("chart").locator(".panel-tabs")).toContainText("Shares");
+  await expect(page.getByTestId("chart").locator(".panel-tabs")).not.toContainText(/click|continued/i);
 });
 
 test("pages with the same title are listed by their addresses", async ({ page }) => {

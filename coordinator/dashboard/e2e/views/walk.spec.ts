@@ -1,4 +1,4 @@
-// An editor's six questions, each answered within two clicks from the first screen of a small laptop.
+// An editor's eight questions, each answered within two clicks from the first screen of a small laptop.
 
 import { gzipSync } from "node:zlib";
 import { expect, test } from "@playwright/test";
@@ -32,7 +32,7 @@ test("what is read now, and is it a good day", async ({ page }) => {
     "20Where the budget goesAnn Lee, Bo Chen · Politics · 1 h agoGoogle46 sAs usual",
     "8Derby ends levelCy Diaz · Sport · 1 h agoNewsletter–▼ Weaker",
   ]);
-  await expect(page.getByRole("region", { name: "Right now" })).toContainText("889% subscribers9% loyal");
+  await expect(page.getByRole("region", { name: "Reading now" })).toContainText("889% subscribers9% loyal");
   await expect(page.getByTestId("minutes").locator('[data-views="88"]')).toHaveCount(1);
   await expect(page.getByTestId("minutes").locator('[data-views="0"]')).toHaveCount(29);
   await expect(page.getByTestId("usual")).toContainText(/Better than usual315 views until .*Usual by then: 67 to 144/);
@@ -78,7 +78,21 @@ test("which story won the most subscribers this week, and where do they come fro
 
 test("how did one author do", async ({ page }) => {
   await page.getByRole("link", { name: "Authors" }).click();
+  await expect(page.getByRole("columnheader").last()).toHaveText("Subscriptions");
+  await expect(page.getByRole("row", { name: "Ann Lee" }).getByRole("cell").last()).toHaveText("6");
   await page.getByRole("link", { name: "Ann Lee" }).click();
+  await expect(page.getByTestId("total-conversions")).toHaveText("6");
+  await expect(page.getByTestId("url-row").last()).toContainText("Ann Lee, Bo Chen · Politics · 1 h ago");
+  for (const part of ["total-views", "chart", "url-row"]) await expect(page.getByTestId(part).last()).toBeInViewport({ ratio: 1 });
   await expect(page.getByTestId("total-views")).toHaveText("80");
   await expect(page.getByTestId("url-row").getByRole("link")).toHaveText(["Bridge closes", "Where the budget goes"]);
+});
+
+test("how far is this story read, and whom did it win", async ({ page }) => {
+  await page.getByRole("link", { name: "Bridge closes" }).click();
+  await expect(page.getByLabel("Figures")).toContainText("Read depth70%Subscriptions2");
+  await expect(page.getByLabel("Figures")).toBeInViewport({ ratio: 1 });
+  await expect(page.getByTestId("depth")).toContainText("70% of the text");
+  await expect(page.getByTestId("onward")).toHaveText("13% went on to another story");
+  await expect(page.getByTestId("won").getByRole("listitem")).toHaveText(["Facebook2"]);
 });

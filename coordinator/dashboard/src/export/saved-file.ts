@@ -5,7 +5,7 @@
 import type { Scope } from "../queries";
 import { datesOf } from "../state/ranges";
 import type { Entry } from "../answers/answer";
-import { valueName } from "../text/names";
+import { filterWords } from "../text/names";
 
 /** Longest name without its end. Names of files have at most 255 bytes, and a letter has up to three. */
 const MAX_LETTERS = 80;
@@ -21,8 +21,8 @@ export function fileName(
   type: string,
   now: number,
 ): string {
-  const filters = Object.entries(where).flatMap(([dimension, values]) =>
-    values.map((value) => valueName(dimension, value)),
+  const filters = Object.entries(where).flatMap(([condition, values]) =>
+    values.map((value) => filterWords(condition, value)).map(({ verb, name }) => `${verb} ${name}`),
   );
   const words = [
     site === "*" ? "all-sites" : site,

@@ -5,7 +5,7 @@
 import { own } from "../data/own";
 import type { Scope } from "../queries";
 import { TITLE } from "../queries/pages";
-import { mainMeasure } from "../state/schema";
+import { isAdHoc, mainMeasure } from "../state/schema";
 import { zoneTitle } from "../state/zone";
 import { type Entry, number, text } from "../answers/answer";
 import { measureTitle } from "../text/measures";
@@ -22,10 +22,12 @@ type SheetScope = Pick<Scope, "schema" | "range" | "audience">;
 type Column = [heading: string, cell: (row: Entry) => string | number | null];
 
 const VERSUS = "versus.";
+/** Formulas of spreadsheets refer to headings, so files keep these when a screen changes its words. */
+export const RELEASED_TITLES = { engaged_ms: "Time spent", time_per_view_ms: "Time per view" };
 
 /** Returns the rows with headings as their keys. */
 export function sheetOf(rows: Entry[], scope: SheetScope, { columns: kept, headings }: SheetOptions = {}): Entry[] {
-  const names = Object.keys(rows[0] ?? {}).filter((name) => name !== TITLE && (kept?.includes(name) ?? true));
+  const names = Object.keys(rows[0] ?? {}).filter((name) => !name.startsWith("url.") && (kept?.includes(name) ?? true));
   const columns = names.map((name): Column => {
     const [heading, cell] = columnOf(name, names, scope);
     return [own(headings, name) ?? heading, cell];
@@ -41,7 +43,7 @@ function columnOf(name: string, names: string[], scope: SheetScope): Column {
     if (range.granularity === "1d") return ["Day", (row) => text(row, name).slice(0, 10)];
     return [`Time (${zoneTitle()})`, (row) => text(row, name).slice(0, 16).replace("T", " ")];
   }
-  if (name === "url" || name === "site" || schema.dimensions.includes(name)) {
+  if (name === "url" || name === "site" || isAdHoc(name) || schema.dimensions.includes(name)) {
     return [
       audience === "bots" && name === "browser" ? "Bot" : dimensionTitle(name),
       (row) => valueName(name, text(row, name)),
@@ -60,7 +62,7 @@ function columnOf(name: string, names: string[], scope: SheetScope): Column {
       ? "Requests"
       : isOfPages && measure === "load_ms.p95"
         ? "Slow loads"
-        : measureTitle(measure);
+        : (own(RELEASED_TITLES, measure) ?? measureTitle(measure));
   const { suffix, factor, digits } = unitOf(measure);
   const cell = (row: Entry) => {
     if (typeof row[name] === "string") return row[name];

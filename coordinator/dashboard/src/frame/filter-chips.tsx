@@ -1,7 +1,7 @@
 // List of the active filters. A click on a chip removes its filter.
 
 import type { Filters } from "../state/address";
-import { dimensionTitle, valueName } from "../text/names";
+import { filterWords } from "../text/names";
 import { usePlaceNames } from "../text/places";
 
 interface Props {
@@ -11,12 +11,12 @@ interface Props {
 }
 
 export function FilterChips({ where, onToggle, onClear }: Props) {
-  const chips = Object.entries(where).flatMap(([dimension, values]) => values.map((value) => ({ dimension, value })));
-  usePlaceNames("subdivision" in where);
+  const chips = Object.entries(where).flatMap(([dimension, values]) => values.map((value) => ({ dimension, value, ...filterWords(dimension, value) })));
+  usePlaceNames(chips.some(({ dimension }) => dimension.startsWith("subdivision")));
   if (chips.length === 0) return null;
   return (
     <ul class="chips" aria-label="Filters">
-      {chips.map(({ dimension, value }) => (
+      {chips.map(({ dimension, value, title, verb, name }) => (
         <li key={`${dimension} ${value}`}>
           <button
             type="button"
@@ -28,8 +28,8 @@ export function FilterChips({ where, onToggle, onClear }: Props) {
             onClick={() => onToggle(dimension, value)}
           >
             <span class="chip-text">
-              <span class="muted">{dimensionTitle(dimension)} </span>
-              <bdi>{valueName(dimension, value)}</bdi>
+              <span class="muted">{title} {verb && `${verb} `}</span>
+              <bdi>{name}</bdi>
             </span>
             <span class="chip-cross" aria-hidden="true">
               ×

@@ -4,24 +4,27 @@ import type { Connection } from "../live";
 import { Icon } from "../parts/icon";
 import { linkTo } from "../parts/link";
 import { Menu } from "../parts/menu";
-import { type Address, type ViewName, viewKey } from "../state/address";
+import { Select } from "../parts/select";
+import { listedSites } from "../state/sites";
+import type { Address, ViewName } from "../state/address";
 import { NARROW, type Navigate, type Theme, useMedia } from "../state/hooks";
 import { readerFilters } from "../state/readers";
 import type { Schema } from "../state/schema";
 import { useSharedLink } from "../state/shared-link";
+import { duration } from "../text/format";
 import { pageOf } from "../text/names";
 import { Account } from "./account";
 import { ReaderMenu } from "./readers";
 import { Share } from "./share";
-import { VIEW_TRAITS } from "./views";
+import { SHORTCUTS, VIEW_TRAITS } from "./views";
 
 /** A page has no tab: it is reached from a table or the search. */
-const TABS: ViewName[] = ["now", "traffic", "goals", "authors", "links", "places", "days", "sites"];
+const FOR_EDITORS: ViewName[] = ["now", "traffic", "goals", "authors", "links", "sites", "dead"];
 /** Numbers of tabs that fit. The others are in the menu. */
-const WIDE_TABS = 7;
+const WIDE_TABS = 5;
 const PHONE_TABS = 4;
 /** Views for the upkeep of a site and of the cluster. */
-const TOOLS: ViewName[] = ["dead", "check", "events", "flow", "compare"];
+const FOR_OPERATORS: ViewName[] = ["check", "events", "flow", "compare"];
 const STATES = { connecting: "Connecting", connected: "Live", lost: "Offline", refused: "No answer" } as const;
 
 interface Props {
@@ -42,12 +45,13 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
   const { view } = address;
   const isFlow = view === "flow";
   const link = useSharedLink();
-  const hasSites = view === "sites" || (hasAll && (sites?.length ?? 0) > 1);
-  const offered = [...TABS, ...TOOLS].filter((name) =>
+  const hasSites = view === "sites" || (hasAll && listedSites(sites ?? []).length > 1);
+  const offered = FOR_EDITORS.filter((name) =>
     link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites,
   );
   const tabs = offered.slice(0, useMedia(NARROW) ? PHONE_TABS : WIDE_TABS);
   const others = offered.slice(tabs.length);
+  const viewLink = (name: ViewName) => <ViewLink key={name} view={name} address={address} navigate={navigate} />;
   return (
     <header class="bar">
       <div class="bar-inner">
@@ -62,15 +66,14 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
           <Sites site={site} sites={sites} hasAll={hasAll} navigate={navigate} />
         )}
         <nav class="tabs" aria-label="Views">
-          {tabs.map((name) => (
-            <ViewLink key={name} view={name} address={address} navigate={navigate} />
-          ))}
-          {others.length > 0 && (
-            <Menu id="tools" summary="More" isCurrent={others.includes(view)}>
-              {others.map((name) => (
-                <ViewLink key={name} view={name} address={address} navigate={navigate} />
-              ))}
-              {!link && <OwnVisits home={pageOf(site, "/")} />}
+          {tabs.map(viewLink)}
+          {!link && (
+            <Menu id="tools" summary="More" isCurrent={[...others, ...FOR_OPERATORS].includes(view)}>
+              <span class="menu-heading">For editors</span>
+              {others.map(viewLink)}
+              <OwnVisits home={pageOf(site, "/")} />
+              <span class="menu-heading menu-group">For operators</span>
+              {FOR_OPERATORS.map(viewLink)}
             </Menu>
           )}
         </nav>
@@ -79,9 +82,9 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
         )}
         <div class="bar-end">
           <span class="state" data-state={connection.state} data-testid="connection">
-            {STATES[connection.state]}
+            {connection.state === "connected" && connection.delayMs ? `Up to ${duration(connection.delayMs)} late` : STATES[connection.state]}
           </span>
-          {!link && <Share address={{ ...address, site }} hasTimes={VIEW_TRAITS[view].hasRange ?? view === "days"} />}
+          {!link && <Share address={{ ...address, site }} hasTimes={VIEW_TRAITS[view].hasRange ?? false} />}
           {!isFlow && (
             <button
               type="button"
@@ -126,7 +129,7 @@ function ViewLink({ view, address, navigate }: { view: ViewName } & Pick<Props, 
     <a
       {...linkTo(address, { view, linksOf: "" }, navigate)}
       aria-current={view === address.view ? "page" : undefined}
-      aria-keyshortcuts={viewKey(view)}
+      aria-keyshortcuts={SHORTCUTS.find(([, target]) => target.view === view)?.[0]}
     >
       {VIEW_TRAITS[view].title}
     </a>
@@ -138,7 +141,7 @@ function OwnVisits({ home }: { home: string | undefined }) {
   if (home === undefined) return null;
   return (
     <>
-      <a class="menu-group" href={`${home}#tidemark-ignore`} target="_blank" rel="noreferrer">
+      <a href={`${home}#tidemark-ignore`} target="_blank" rel="noreferrer">
         Leave my visits out
       </a>
       <a href={`${home}#tidemark-count`} target="_blank" rel="noreferrer">
@@ -155,36 +158,15 @@ function openBoard(navigate: Navigate): void {
 }
 
 function Sites({ site, sites, hasAll, navigate }: Pick<Props, "site" | "sites" | "hasAll" | "navigate">) {
-  const names = sites ?? [];
+  const names = listedSites(sites ?? []);
   const listed = site === "" || site === "*" || names.includes(site) ? names : [site, ...names];
   if (listed.length === 0) return null;
+  const options = hasAll || site === "*" ? [...listed, "*"] : listed;
   return (
-    <label class="site">
-      <span class="hidden">Site</span>
-      <select
-        data-testid="site"
-        value={site}
-        onChange={(event) =>
-          navigate(({ where }) => ({
-            site: event.currentTarget.value,
-            where: readerFilters(where),
-            all: false,
-            search: "",
-          }))
-        }
-      >
-        {listed.map((name) => (
-          <option key={name} value={name} selected={name === site}>
-            {name}
-          </option>
-        ))}
-        {(hasAll || site === "*") && (
-          <option value="*" selected={site === "*"}>
-            All sites
-          </option>
-        )}
-      </select>
-    </label>
+    <div class="site control">
+      <Select id="site" label="Site" options={options.map((name) => [name, name === "*" ? "All sites" : name])} value={site}
+        onChoose={(site) => navigate(({ where }) => ({ site, where: readerFilters(where), all: false, search: "" }))} />
+    </div>
   );
 }
 

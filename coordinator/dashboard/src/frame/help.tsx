@@ -2,21 +2,10 @@
 
 import { useEffect, useRef } from "preact/hooks";
 import notices from "../gen/notices.txt?url";
+import { SHORTCUTS } from "./views";
 
 const KEYS = [
-  ["1", "Now: what is read at this moment"],
-  ["r", "Traffic: pages and sources of any time range"],
-  ["g", "Goals: what wins subscribers"],
-  ["p", "Places: where readers are"],
-  ["2", "Page: the numbers of one page"],
-  ["3", "System: servers, and events on their way"],
-  ["4", "Sites: all sites side by side"],
-  ["5", "Board: a full screen for the wall"],
-  ["6", "Events: single events as they arrive"],
-  ["7", "Other product: its numbers beside these"],
-  ["8", "Compare: two days side by side"],
-  ["9", "Homepage: the links that readers follow"],
-  ["0", "Authors: authors and sections in one table"],
+  ...SHORTCUTS.map(([key, , help]) => [key, help]),
   ["/", "Find a page, or paste its link"],
   ["↑ ↓ ← →", "Move within a list"],
   ["t", "Dark or light colours"],

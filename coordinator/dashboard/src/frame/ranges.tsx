@@ -1,9 +1,12 @@
-// Choice of the time range.
+// Choice of the time range, and of the period that it is compared with.
 
 import { useState } from "preact/hooks";
-import { More } from "../parts/more";
+import { Select } from "../parts/select";
 import { NARROW, type Navigate, useMedia, useToday } from "../state/hooks";
-import { COMMON_RANGES, RANGE_NAMES, rangeOf } from "../state/ranges";
+import { COMMON_RANGES, PERIODS, RANGE_NAMES, rangeOf, withVersus } from "../state/ranges";
+import { canHaveUsual } from "../queries/usual";
+import type { Address } from "../state/address";
+import { dateAfter, dateOf } from "../state/zone";
 import { capital } from "../text/format";
 import { DatesDialog } from "./dates";
 
@@ -25,7 +28,7 @@ export function Ranges({ range, navigate }: { range: string; navigate: Navigate 
             {rangeOf(name, today).label}
           </button>
         ))}
-        <More
+        <Select placeholder="Other"
           id="more-ranges"
           label="Other time ranges"
           options={[...options, [CHOOSE_DATES, "Choose dates …"]]}
@@ -40,5 +43,29 @@ export function Ranges({ range, navigate }: { range: string; navigate: Navigate 
         onRange={(range) => navigate({ range })}
       />
     </>
+  );
+}
+
+export function Versus({ address: { range: name, versus }, navigate }: { address: Address; navigate: Navigate }) {
+  const today = useToday();
+  const range = rangeOf(name, today);
+  const latest = dateAfter(dateOf(range.start ?? today.now - range.seconds), -1);
+  const isDate = versus.includes("-");
+  const periods = Object.entries(PERIODS).map(([name, { versusLabel }]) => [name, `Beside ${versusLabel}`] as const);
+  return (
+    <div class="control">
+      <Select
+        id="versus"
+        label="Comparison"
+        options={[["", `Against ${canHaveUsual(range) ? "the usual" : range.versusLabel}`], ...periods, [isDate ? versus : latest, "Beside another date"]]}
+        value={versus}
+        onChoose={(versus) => navigate({ versus })}
+      />
+      {isDate && (
+        <input class="field" type="date" aria-label="First day of the other period" required min="2000-01-01" defaultValue={versus}
+          onChange={({ currentTarget: { validity, value } }) => validity.valid && navigate({ versus: value }, "replace")} />
+      )}
+      {isDate && !withVersus(range, versus, today).beside && <span role="status">Choose an earlier day.</span>}
+    </div>
   );
 }

@@ -8,7 +8,7 @@ import { READER_DIMENSIONS, READER_GROUPS, isChosen, onlyFilters, toggleGroup } 
 import { type Schema, hasBots } from "../state/schema";
 
 /** Views that can show the requests of bots. */
-const WITH_BOTS: ViewName[] = ["traffic", "url", "authors", "days", "sites", "places"];
+const WITH_BOTS: ViewName[] = ["traffic", "url", "authors", "sites"];
 
 interface Props {
   address: Address;
@@ -26,7 +26,7 @@ export function ReaderMenu({ address: { view, where, audience }, schema, navigat
   const everyone = onlyFilters(where, (dimension) => !READER_DIMENSIONS.includes(dimension));
   const lists = READER_GROUPS.map((groups) => groups.filter(({ dimension }) => schema.dimensions.includes(dimension)));
   return (
-    <div class="reader-menu">
+    <div class="reader-menu control">
       <Menu
         id="readers"
         isCurrent={names.length > 0}

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { type Address, formatAddress, isSite } from "../state/address";
-import { comparedDates, fixedRange, todayOf } from "../state/ranges";
+import { fixedRange, todayOf } from "../state/ranges";
 import { lazy } from "../parts/lazy";
 import { Menu } from "../parts/menu";
 
@@ -12,10 +12,7 @@ const COPIED_MS = 2_000;
 
 /** Returns the address with dates in place of times that move with the clock. */
 function atThisMoment(address: Address): Address {
-  const today = todayOf(Date.now() / 1_000);
-  if (address.view !== "days") return { ...address, range: fixedRange(address.range, today) };
-  const { later, earlier } = comparedDates(address, today);
-  return { ...address, day: later, versus: earlier };
+  return { ...address, range: fixedRange(address.range, todayOf(Date.now() / 1_000)) };
 }
 
 export function Share({ address, hasTimes }: { address: Address; hasTimes: boolean }) {

@@ -18,8 +18,6 @@ export const VIEW_TRAITS: Record<ViewName, ViewTraits> = {
   goals: { title: "Goals", hasRange: true },
   links: { title: "Homepage" },
   authors: { title: "Authors", hasRange: true, isShared: true },
-  places: { title: "Places", hasRange: true, isShared: true },
-  days: { title: "Compare", isShared: true },
   sites: { title: "Sites", hasRange: true },
   board: { title: "Board", isShared: true },
   dead: { title: "Dead links", hasRange: true },
@@ -28,6 +26,23 @@ export const VIEW_TRAITS: Record<ViewName, ViewTraits> = {
   flow: { title: "System", ignoresFilters: true },
   compare: { title: "Other product", ignoresFilters: true },
 };
+
+/** Keys that open a view, in the order of the help. */
+export const SHORTCUTS: [key: string, target: Partial<Address>, help: string][] = [
+  ["1", { view: "now" }, "Now: what is read at this moment"],
+  ["r", { view: "traffic" }, "Traffic: pages and sources of any time range"],
+  ["8", { view: "traffic", range: "today", versus: "week" }, "Traffic: today beside a week before"],
+  ["p", { view: "traffic", measure: "", panels: { places: "map" } }, "Traffic: the map"],
+  ["g", { view: "goals" }, "Goals: what wins subscribers"],
+  ["0", { view: "authors" }, "Authors: authors and sections in one table"],
+  ["9", { view: "links" }, "Homepage: the links that readers follow"],
+  ["2", { view: "url" }, "Page: the numbers of one page"],
+  ["4", { view: "sites" }, "Sites: all sites side by side"],
+  ["5", { view: "board" }, "Board: a full screen for the wall"],
+  ["3", { view: "flow" }, "System: servers, and events on their way"],
+  ["6", { view: "events" }, "Events: single events as they arrive"],
+  ["7", { view: "compare" }, "Other product: its numbers beside these"],
+];
 
 /** Returns the filters that apply to the view. */
 export function applicableFilters({ view, where }: Address): Filters {

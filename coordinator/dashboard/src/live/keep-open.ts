@@ -14,6 +14,8 @@ const LONGEST_PAUSE_MS = 5_000;
 
 /** State of the connection to the coordinator. */
 export interface Connection {
+  /** Time by which a busy cluster delays updates. */
+  delayMs?: number;
   /** With "refused", the coordinator is reachable, and another attempt would not change its answer. */
   state: "connecting" | "connected" | "lost" | "refused";
   /** Time of the next attempt. */

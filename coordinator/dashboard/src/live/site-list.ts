@@ -1,4 +1,4 @@
-// Requests for the lists that the cluster keeps with a site: notes and goals.
+// Requests for the lists that the cluster keeps with a site: notes, goals, and the dimensions beyond the schema.
 
 import { authorization } from "./token";
 
@@ -6,7 +6,7 @@ const TIMEOUT_MS = 20_000;
 
 /** Reads or changes a list, and returns all its items. The message of an error says what to do. */
 export async function requestList<Item>(
-  list: "notes" | "goals",
+  list: "notes" | "goals" | "dimensions",
   method: string,
   parameters: Record<string, string>,
   body?: object,

@@ -47,7 +47,7 @@ function technicalFacts({ region, insteadOf, freshnessMs, late, ignored }: Facts
   if (Number(late) > 0) lines.push(`${counted(Number(late), "events")} counted after a late arrival.`);
   if (ignored.length > 0)
     lines.push(
-      `Your pages send ${ignored.join(", ")}. To see it here, add it to the setting add_dimensions or add_measures.`,
+      `Your pages send ${ignored.join(", ")}. To keep it beyond the raw events, add it to the setting add_dimensions or add_measures.`,
     );
   return lines;
 }
@@ -107,4 +107,16 @@ export function AnswerFacts({ facts, answers }: FactsProps) {
 export function errorOf(facts: Facts | undefined, measure: string): string | undefined {
   const error = own(facts?.errors, measure) ?? own(facts?.errors, measure.split(".")[0] ?? "");
   return error !== undefined && error > 0 ? `An estimate, typically within ${share(error)}` : undefined;
+}
+
+/** Sign before a number, if it is an estimate. */
+export function Estimated({ answer, measure }: { answer: Answer | undefined; measure: string }) {
+  const error = errorOf(answer?.facts, measure);
+  if (error === undefined) return null;
+  return (
+    <small class="muted" title={error}>
+      <span aria-hidden="true">≈ </span>
+      <span class="hidden">about </span>
+    </small>
+  );
 }

@@ -5,23 +5,28 @@
 import type { ComponentChildren } from "preact";
 import { type Entry, entries, figure, number } from "../answers/answer";
 import { ifComparable, ifComplete } from "../answers/completeness";
-import type { Answer } from "../live";
+import { CONVERSIONS, goalName } from "../queries/goals";
+import type { Answer, Answers } from "../live";
 import { lacksUsual, readStanding, usualProblem } from "../queries/usual";
-import { isAdditive } from "../state/schema";
+import { isAdditive, readingMeasure } from "../state/schema";
 import { NONE, exact } from "../text/format";
-import { countName, isPerCount, measureFormat, perCount, titleFor } from "../text/measures";
+import { READING_HINT, READING_NOW, READING_TIME, isPerCount, measureFormat, perCount, titleFor } from "../text/measures";
 import { type Scope, countOf, figuresOf, hasActive, shownMeasure } from "../queries";
 import { UsualMark } from "./usual/mark";
-import { errorOf } from "./facts";
-import { memo } from "./memo";
+import { Estimated } from "./facts";
 import { Trend } from "./trend";
 
-interface Props extends Record<"active" | "totals" | "ended" | "usual", Answer | undefined> {
+interface Props {
+  answers: Answers;
   scope: Scope;
+  /** Measures that the view shows elsewhere. */
+  without?: string[];
 }
 
-export const Figures = memo((props: Props) => {
-  const { active, totals, scope } = props;
+export function Figures({ answers, scope, without = [] }: Props) {
+  const { active, totals, ended, usual, goal, goalVersus } = answers;
+  const reading = readingMeasure(scope.schema);
+  const goalTitle = goalName(goal);
   const count = countOf(scope);
   return (
     <dl class="panel figures" aria-label="Figures">
@@ -29,35 +34,34 @@ export const Figures = memo((props: Props) => {
       {(totals ? figuresOf(scope) : [count]).map((measure) => {
         const value = read(entries(totals)[0], measure, count);
         // Without visits or reading times, their numbers would always be empty.
-        if (measure !== scope.measure && !isCount(measure) && value === null) return null;
-        const title = isPerCount(measure) ? `Time per ${countName(count)}` : titleFor(measure, scope.audience);
+        if (measure !== scope.measure && ((!isCount(measure) && value === null) || without.includes(measure))) return null;
+        const title = isPerCount(measure) ? READING_TIME : titleFor(measure, scope.audience);
         return (
           <Figure
             key={measure}
             id={`total-${measure}`}
             title={title}
             value={totals ? measureFormat(measure)(value ?? (isCount(measure) ? 0 : null)) : NONE}
-            error={errorOf(totals?.facts, measure)}
+            estimate={{ answer: totals, measure }}
           >
-            {ifComplete(totals) && <Comparison {...props} measure={measure} count={count} />}
+            {ifComplete(totals) && <Comparison ended={ended} usual={usual} scope={scope} measure={measure} count={count} />}
           </Figure>
         );
       })}
-      {totals && hasActive(scope) && (
-        <Figure
-          id="active"
-          title="Reading now"
-          value={active ? exact(figure(active, "active") ?? 0) : NONE}
-          error={errorOf(active?.facts, "active")}
-        >
-          last five minutes
+      {totals && goalTitle && (
+        <Figure id="total-conversions" title={goalTitle} hint="Conversions of the site’s first goal" value={exact(figure(ifComplete(goal), CONVERSIONS))}>
+          {scope.range.beside ? <Comparison ended={goalVersus} usual={undefined} scope={scope} measure={CONVERSIONS} count={CONVERSIONS} /> : <UsualMark standing={readStanding(entries(goalVersus)[0], CONVERSIONS)} />}
         </Figure>
+      )}
+      {totals && hasActive(scope) && (
+        <Figure id="active" title={READING_NOW} hint={READING_HINT} value={active ? exact(figure(active, reading) ?? 0) : NONE} estimate={{ answer: active, measure: reading }} />
       )}
     </dl>
   );
-});
+}
 
-interface ComparisonProps extends Pick<Props, "ended" | "usual" | "scope"> {
+interface ComparisonProps extends Record<"ended" | "usual", Answer | undefined> {
+  scope: Scope;
   measure: string;
   /** Measure of the first figure. Only that one says why a comparison is missing. */
   count: string;
@@ -84,14 +88,13 @@ export function Comparison({ ended, usual, scope, measure, count }: ComparisonPr
       </span>
     ) : null;
   const [row] = entries(ended);
+  const then = read(row, measure, count, "versus.");
+  const { versusLabel, beside } = scope.range;
   return (
-    <Trend
-      now={read(row, measure, count)}
-      then={read(row, measure, count, "versus.")}
-      versusLabel={scope.range.versusLabel}
-      measure={measure}
-      isLong
-    />
+    <>
+      <Trend now={read(row, measure, count)} then={then} versusLabel={versusLabel} measure={measure} isLong={!beside} />
+      {beside && then !== null && ` from ${measureFormat(measure)(then)}`}
+    </>
   );
 }
 
@@ -108,30 +111,20 @@ interface FigureProps {
   title: string;
   hint?: string;
   value: string;
-  /** Description of the error of an estimate. */
-  error?: string | undefined;
+  /** Source of a number that may be an estimate. */
+  estimate?: { answer: Answer | undefined; measure: string };
   children?: ComponentChildren;
 }
 
-export function Figure({ id, title, hint, value, error, children }: FigureProps) {
+export function Figure({ id, title, hint, value, estimate, children }: FigureProps) {
   return (
     <div class="figure">
       <dt title={hint}>{title}</dt>
-      <dd class="figure-value" data-testid={id} title={error}>
-        {error && <Estimated />}
+      <dd class="figure-value" data-testid={id}>
+        {estimate && <Estimated {...estimate} />}
         {value}
       </dd>
       <dd class="figure-more">{children}</dd>
     </div>
-  );
-}
-
-/** Sign before an estimate. */
-export function Estimated() {
-  return (
-    <small>
-      <span aria-hidden="true">≈ </span>
-      <span class="hidden">about </span>
-    </small>
   );
 }

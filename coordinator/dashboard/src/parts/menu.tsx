@@ -12,11 +12,12 @@ interface Props {
   label?: string;
   /** True if the list contains the current view. */
   isCurrent?: boolean;
+  onOpen?: (() => void) | undefined;
   children: ComponentChildren;
 }
 
 /** Closes on Escape, on a click outside, and on a click on one of its links or of its buttons with `data-closes`. */
-export function Menu({ id, summary, label, isCurrent = false, children }: Props) {
+export function Menu({ id, summary, label, isCurrent = false, onOpen, children }: Props) {
   const menu = useRef<HTMLDetailsElement>(null);
   useEffect(() => {
     const element = menu.current;
@@ -36,7 +37,7 @@ export function Menu({ id, summary, label, isCurrent = false, children }: Props)
     };
   }, []);
   return (
-    <details class="menu" ref={menu} onToggle={({ currentTarget }) => keepOnScreen(currentTarget)}>
+    <details class="menu" ref={menu} onToggle={({ currentTarget }) => { keepOnScreen(currentTarget); if (currentTarget.open) onOpen?.(); }}>
       <summary
         class={label === undefined ? "menu-text" : "icon-button"}
         data-testid={id}

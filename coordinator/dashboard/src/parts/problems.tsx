@@ -19,8 +19,8 @@ export interface ViewProps {
 
 /** Reports the state of the connection to the frame of the page. */
 export function useConnectionReport(connection: Connection, onConnection: ViewProps["onConnection"]): void {
-  const { state, retryAtMs, refusal } = connection;
-  useEffect(() => onConnection(connection), [state, retryAtMs, refusal]);
+  const { state, retryAtMs, refusal, delayMs } = connection;
+  useEffect(() => onConnection(connection), [state, retryAtMs, refusal, delayMs]);
 }
 
 /** Message of the server about a question that it does not answer. */

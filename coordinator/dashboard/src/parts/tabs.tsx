@@ -1,6 +1,6 @@
 // Heading of a card that is also the choice of its content.
 
-import { More } from "./more";
+import { Select } from "./select";
 
 interface Props<Name extends string> {
   options: readonly (readonly [name: Name, title: string, hint?: string])[];
@@ -8,9 +8,11 @@ interface Props<Name extends string> {
   /** Number of options with a button. The others are in a menu. */
   buttons?: number;
   onChoose: (name: Name) => void;
+  /** Set if opening the menu can find further options. */
+  onOpen?: (() => void) | undefined;
 }
 
-export function Tabs<Name extends string>({ options, value, buttons = options.length, onChoose }: Props<Name>) {
+export function Tabs<Name extends string>({ options, value, buttons = options.length, onChoose, onOpen }: Props<Name>) {
   const heading = options.find(([name]) => name === value)?.[1];
   if (options.length === 1) return <h2>{heading}</h2>;
   const others = options.slice(buttons).map(([name, title]) => [name, title] as const);
@@ -30,8 +32,8 @@ export function Tabs<Name extends string>({ options, value, buttons = options.le
           {title}
         </button>
       ))}
-      {others.length > 0 && (
-        <More label="Other tables" options={others} value={value} onChoose={(name) => onChoose(name as Name)} />
+      {(others.length > 0 || onOpen) && (
+        <Select onOpen={onOpen} label="Other tables" options={others} value={value} onChoose={(name) => onChoose(name as Name)} />
       )}
     </div>
   );

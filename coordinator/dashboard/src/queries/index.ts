@@ -3,9 +3,9 @@
 // Does not own: the presentation of the answers.
 
 import type { Filter, Queries, Query } from "../live";
-import type { Address, Filters } from "../state/address";
+import { type Address, type Filters, parseCondition } from "../state/address";
 import type { Range } from "../state/ranges";
-import { type Schema, mainMeasure, measuresOf } from "../state/schema";
+import { type Schema, isAdHoc, mainMeasure, measuresOf, readingMeasure } from "../state/schema";
 import { isPerCount } from "../text/measures";
 import { pageColumns } from "./pages";
 import { type PanelChoice, canDivide, isOfLink, substitutes } from "./panels";
@@ -13,8 +13,10 @@ import { withReturns } from "./returns";
 import { canHaveUsual, versusUsual } from "./usual";
 
 /** Number of rows of the table of URLs, and of the other tables. */
-export const TOP_URLS = 18;
+export const TOP_URLS = 10;
 export const TOP_VALUES = 7;
+/** Measure for events of all kinds. */
+export const EVENTS = "count()";
 /** Number of rows of a table that is opened completely. */
 export const MORE_VALUES = 500;
 /** Maximum number of rows of a query. */
@@ -33,10 +35,11 @@ export interface Scope extends Pick<Address, "site" | "where" | "audience" | "pa
 }
 
 export function filtersOf(where: Filters, audience: Address["audience"] = "people"): Filter[] {
-  const filters: Filter[] = Object.entries(where).map(([dimension, values]) => ({
-    dimension,
-    in: spellings(dimension, values),
-  }));
+  const filters = Object.entries(where).flatMap(([condition, values]): Filter[] => {
+    const { dimension, operator } = parseCondition(condition);
+    if (operator === "*") return values.map((contains) => ({ dimension, contains }));
+    return [{ dimension, [operator === "!" ? "notIn" : "in"]: spellings(dimension, values) }];
+  });
   return audience === "bots"
     ? [...filters.filter(({ dimension }) => dimension !== "device"), { dimension: "device", in: ["bot"] }]
     : filters;
@@ -72,7 +75,7 @@ export function measureOf(
 
 /** Returns true if the measure has a number for what these filters select. */
 function hasNumber(measure: string, where: Filters): boolean {
-  return Object.keys(where).every((dimension) => canDivide(measure, dimension));
+  return filtersOf(where).every(({ dimension }) => canDivide(measure, dimension));
 }
 
 /** Returns the settings for tables of URLs, which do not have all measures. */
@@ -81,11 +84,12 @@ export function scopeOfUrls(scope: Scope): Scope {
 }
 
 /** Returns the measures of the figures: the count, and those of people and their visits. */
-export function figuresOf(scope: Pick<Scope, "schema" | "audience" | "measure" | "where">): string[] {
+export function figuresOf(scope: Pick<Scope, "schema" | "audience" | "measure" | "where" | "isPage">): string[] {
   const ofVisits = ["bounce_rate", scope.where["url"] ? "exit_rate" : "visit_duration_ms"].filter((name) =>
     hasNumber(name, scope.where),
   );
-  return unique(countOf(scope), ...ofPeople(scope, "visitors", "engaged_ms", ...ofVisits), scope.measure);
+  const ofPage = scope.isPage ? ["read_depth"] : [];
+  return unique(countOf(scope), ...ofPeople(scope, "visitors", "engaged_ms", ...ofPage, ...ofVisits), scope.measure);
 }
 
 /** Returns those of the measures that the schema has. Bots have none of them. */
@@ -120,12 +124,11 @@ export function overviewQueries(scope: Scope): Queries {
   const whole = countQuery(scope);
   const steps = { ...whole, granularity, measures: [measure] };
   const figures = figuresOf(scope);
-  const load = loadOf(scope);
   const queries: Queries = {
-    totals: { ...whole, measures: unique(...figures, ...load) },
-    series: { ...steps, measures: unique(measure, ...load), ...(range.comparesSteps && { versus }) },
+    totals: { ...whole, measures: figures },
+    series: { ...steps, ...(range.comparesSteps && { versus }) },
   };
-  if (hasActive(scope)) queries["active"] = { ...whole, ...LAST_MINUTES, measures: ["active"] };
+  if (hasActive(scope)) queries["active"] = readingQuery(scope);
   if (compared) {
     queries["ended"] = { ...whole, ...compared, measures: figures, versus };
     if (granularity === "1d") queries["earlier"] = { ...steps, ...compared, versus };
@@ -142,12 +145,18 @@ export function hasActive({ schema, audience, range }: Pick<Scope, "schema" | "a
   return range.end === undefined && audience === "people" && schema.measures.has("active");
 }
 
+export function readingQuery(scope: Scope): Query {
+  return { ...countQuery(scope), ...LAST_MINUTES, measures: [readingMeasure(scope.schema)] };
+}
+
 /** Returns the queries of panels: for their dimensions, for pages of the site itself, and for their substitutes. */
 export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string): Queries {
   const queries: Queries = {};
+  const { beside, compared, from, to, versus } = scope.range;
+  const comparison = beside && compared?.from === from && compared.to === to && { versus };
   for (const panel of panels) {
     // The coordinator merges the spellings of a country only if the answer shows an unusual one.
-    const limit = opened === panel.name || panel.dimension === "country" ? MORE_VALUES : TOP_VALUES + 1;
+    const limit = opened === panel.name || panel.dimension === "country" ? MORE_VALUES : panel.rows + 1;
     if (
       panel.dimension === "visit_source" &&
       ["views", "visit_views"].every((name) => scope.schema.measures.has(name))
@@ -158,7 +167,7 @@ export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string
     let fallbackFor: string | undefined;
     for (const dimension of [panel.dimension, ...substitutes(panel, scope)]) {
       const name = `panel.${panel.name}.${dimension}`;
-      queries[name] = { ...valuesQuery(scope, dimension, limit), fallbackFor };
+      queries[name] = { ...valuesQuery(scope, dimension, limit), ...comparison, fallbackFor };
       if (isApart(scope, dimension)) {
         const whole = { ...countQuery(scope), measures: [scope.measure], fallbackFor };
         queries[`internal.${panel.name}`] ??= withFilters(whole, { dimension: "channel", in: ["internal"] });
@@ -167,8 +176,17 @@ export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string
         queries[`returns.${panel.name}`] = withReturns(queries[name], scope.schema);
       fallbackFor = name;
     }
+    // A plan comes with a purchase, and not with views.
+    if (isAdHoc(panel.dimension))
+      queries[`events.${panel.name}`] = { ...valuesQuery(scopeOfEvents(scope, panel.dimension), panel.dimension, limit), fallbackFor };
   }
   return queries;
+}
+
+/** Returns the settings for a list of the events that have a dimension. */
+export function scopeOfEvents(scope: Scope, dimension: string): Scope {
+  const condition = `${dimension}!`;
+  return { ...scope, measure: EVENTS, where: { ...scope.where, [condition]: ["", ...(scope.where[condition] ?? [])] } };
 }
 
 /** Returns the query for the values of a dimension. */
@@ -198,6 +216,11 @@ export function allColumns(scope: Scope): string[] {
 /** Returns the query for the pages with the largest numbers, and their headlines. */
 export function pagesQuery(scope: Scope, measures: string[], limit: number, orderBy = scope.measure): Query {
   return { ...countQuery(scope), groupBy: pageColumns(scope, ["title"]), measures, orderBy, limit };
+}
+
+/** Lifts the limit of a query to that of any answer. That takes a filter for a part of the values, as in an export. */
+export function withAllRows(query: Query): Query {
+  return withFilters({ ...query, limit: 100_000 }, { dimension: "site", part: "0/1" });
 }
 
 export function withFilters(query: Query, ...filters: Filter[]): Query {

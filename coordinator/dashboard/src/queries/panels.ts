@@ -5,7 +5,7 @@
 // Does not own: the queries (index.ts).
 
 import { READER_DIMENSIONS } from "../state/readers";
-import { type Schema, isConversion } from "../state/schema";
+import { type Schema, isAdHoc, isConversion } from "../state/schema";
 import type { Scope } from "./index";
 
 export interface PanelChoice {
@@ -14,7 +14,14 @@ export interface PanelChoice {
   dimensions: string[];
   /** Chosen dimension. */
   dimension: string;
+  /** Length of its list until it is opened. */
+  rows: number;
 }
+
+/** Tab of the places that shows the countries beside a map. */
+export const MAP = "map";
+/** The first panel stands beside the pages or the chart, and fills their height. */
+const ROWS = { besidePages: 14, besideChart: 7, other: 5 };
 
 const SOURCES = ["visit_source", "channel", "visit_campaign", "referrer", "referrer_url", "source", "campaign"];
 /** Sources of whole visits, each with the dimension that stands in for it if events have no visits. */
@@ -51,13 +58,10 @@ export function panelsOf(
 ): PanelChoice[] {
   const known = schema.dimensions.filter((name) => canDivide(measure, name));
   const has = (names: string[]) => names.filter((name) => known.includes(name));
-  const configured = known.filter(
-    (name) => ![SOURCES, PLACES, DEVICES, READERS, REQUESTS, BYLINE, UNLISTED, OF_GOALS, "title"].flat().includes(name),
-  );
   // A page has its section and its author under its headline.
   const content = [
     ...(isPage ? [] : has(BYLINE)),
-    ...configured,
+    ...has(configuredDimensions(schema)),
     ...has(isPage ? ["title", "tag"] : ["title"]),
     ...(PER_VISIT.includes(measure) ? [] : has(OF_GOALS)),
   ];
@@ -77,16 +81,25 @@ export function panelsOf(
           ["devices", has([...DEVICES, ...REQUESTS])],
           ["others", has(READERS)],
         ];
+  if (panels["places"] === MAP) groups.push(["subdivision", has(["subdivision"])], ["city", has(["city"])]);
   // A bookmark keeps its list, also if a later release has moved the tab to another panel.
-  return groups.flatMap(([name, dimensions]) =>
-    choosePanel(name, [...new Set([...dimensions, ...has([panels[name] ?? ""])])], panels),
-  );
+  return groups.flatMap(([name, dimensions], at) => {
+    const rows = at > 0 ? ROWS.other : isPage ? ROWS.besideChart : ROWS.besidePages;
+    return choosePanel(name, [...new Set([...dimensions, ...has([panels[name] ?? ""])])], panels, rows);
+  });
+}
+
+/** Returns the dimensions that settings have added to the defaults. */
+export function configuredDimensions({ dimensions }: Schema): string[] {
+  const defaults = [SOURCES, PLACES, DEVICES, READERS, REQUESTS, BYLINE, UNLISTED, OF_GOALS, "title"].flat();
+  return dimensions.filter((name) => !defaults.includes(name));
 }
 
 /** Returns the panel with the dimension that the address names, or none if it has no dimensions. */
-export function choosePanel(name: string, dimensions: string[], panels: Scope["panels"]): PanelChoice[] {
+export function choosePanel(name: string, offered: string[], panels: Scope["panels"], rows = ROWS.other): PanelChoice[] {
+  const dimensions = [...offered, ...[panels[name] ?? ""].filter(isAdHoc)];
   const dimension = dimensions.find((dimension) => dimension === panels[name]) ?? dimensions[0];
-  return dimension === undefined ? [] : [{ name, dimensions, dimension }];
+  return dimension === undefined ? [] : [{ name, dimensions, dimension, rows }];
 }
 
 /**
@@ -108,7 +121,7 @@ export function substitutes(panel: PanelChoice, scope: Scope): string[] {
 
 /** Returns true if the address names the dimension of a panel, so that its card stays without any values. */
 export function isWanted({ name, dimension }: PanelChoice, { panels, where }: Scope): boolean {
-  return panels[name] === dimension || Object.hasOwn(where, dimension);
+  return panels[name] === dimension || panels[name] === MAP || Object.hasOwn(where, dimension);
 }
 
 /** Returns true if each value of the dimension has a number of the measure. */

@@ -3,7 +3,7 @@
 import { useMemo } from "preact/hooks";
 import type { Address, Filters } from "../state/address";
 import { useNow, useToday } from "../state/hooks";
-import { rangeOf } from "../state/ranges";
+import { rangeOf, withVersus } from "../state/ranges";
 import type { Schema } from "../state/schema";
 import { type Scope, measureOf } from "./index";
 
@@ -11,8 +11,10 @@ import { type Scope, measureOf } from "./index";
 export function useScope(address: Address, schema: Schema, filters: Filters = address.where): Scope {
   const { site, range, audience, panels, measure } = address;
   const isPage = address.view === "url";
-  const today = useToday(`${site} ${range}`);
-  const current = rangeOf(range, { ...today, now: useNow() });
+  const versus = address.view === "traffic" ? address.versus : "";
+  const today = useToday(`${site} ${range} ${versus}`);
+  const moment = { ...today, now: useNow() };
+  const current = withVersus(rangeOf(range, moment), versus, moment);
   return useMemo(
     () => ({
       site,
@@ -25,6 +27,6 @@ export function useScope(address: Address, schema: Schema, filters: Filters = ad
       range: current,
     }),
     // A chosen range can end while the page is open.
-    [site, range, audience, panels, measure, filters, schema, isPage, today, current.end],
+    [site, range, audience, panels, measure, filters, schema, isPage, today, current.end, versus, current.beside?.name],
   );
 }

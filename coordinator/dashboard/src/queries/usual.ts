@@ -28,7 +28,7 @@ export function versusUsual(query: Query, versus = "usual", everyMs = BESIDE_MS)
 }
 
 export function canHaveUsual(range: Range): boolean {
-  return range.seconds <= LONGEST_SECONDS;
+  return !range.beside && range.seconds <= LONGEST_SECONDS;
 }
 
 /** Returns true once it is known that the totals have no usual. They are compared with one earlier period then. */

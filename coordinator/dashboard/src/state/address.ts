@@ -4,7 +4,7 @@
 // Does not own: the queries that follow from it (queries/index.ts).
 
 import { own } from "../data/own";
-import { isRange } from "./ranges";
+import { PERIODS, isRange } from "./ranges";
 
 export const VIEWS = [
   "now",
@@ -14,25 +14,19 @@ export const VIEWS = [
   "board",
   "events",
   "compare",
-  "days",
   "links",
   "authors",
   "check",
   "dead",
   "traffic",
   "goals",
-  "places",
 ] as const;
 export type ViewName = (typeof VIEWS)[number];
 
-const LETTERS: Partial<Record<ViewName, string>> = { traffic: "r", goals: "g", places: "p" };
-
-/** Returns the key that opens a view. The first ten have a digit. */
-export function viewKey(view: ViewName): string | undefined {
-  return "1234567890"[VIEWS.indexOf(view)] ?? LETTERS[view];
-}
-
-/** Selected values by dimension. An event matches if it has one of the values in each dimension. */
+/**
+ * Values by condition: a dimension, with `!` after it for "is not", or `*` for "contains". An event must meet all
+ * conditions. A plain dimension selects any of its values.
+ */
 export type Filters = Readonly<Record<string, readonly string[]>>;
 
 /** Readers of the pages that are counted. */
@@ -40,7 +34,7 @@ export type Audience = "people" | "bots";
 
 export interface Address {
   view: ViewName;
-  /** Empty for the first existing site. */
+  /** Empty for the busiest site. */
   site: string;
   /** URL of the URL view. */
   url: string;
@@ -57,8 +51,7 @@ export interface Address {
   /** True to list all URLs that contain `search`. */
   all: boolean;
   search: string;
-  /** Dates of the Days view. Empty for the defaults. */
-  day: string;
+  /** Comparison of the Traffic view: the name of an earlier period, or its first day. Empty for the usual. */
   versus: string;
   /** Milliseconds between updates; 0 for the default. */
   every: number;
@@ -72,6 +65,7 @@ const NOT_OF_NOW = /^(range|measure|audience|all|panel\.(?!now\.).*)$/;
 
 export function parseAddress(query: string): Address {
   const parameters = new URLSearchParams(query);
+  followMovedViews(parameters);
   const where = new Map<string, string[]>();
   const panels: Record<string, string> = {};
   for (const [name, value] of parameters) {
@@ -81,6 +75,7 @@ export function parseAddress(query: string): Address {
     where.set(field, [...(where.get(field) ?? []), value]);
   }
   const range = parameters.get("range") ?? "";
+  const versus = parameters.get("versus") ?? "";
   const view = VIEWS.find((view) => view === parameters.get("view")) ?? "now";
   return {
     // Bookmarks and mails name a range or a table without a view.
@@ -95,10 +90,24 @@ export function parseAddress(query: string): Address {
     panels,
     all: parameters.has("all"),
     search: parameters.get("search") ?? "",
-    day: validDate(parameters.get("day")),
-    versus: validDate(parameters.get("versus")),
+    versus: Object.hasOwn(PERIODS, versus) ? versus : validDate(versus),
     every: Math.max(0, Number.parseInt(parameters.get("every") ?? "0", 10) || 0),
   };
+}
+
+/** Rewrites the bookmarks of views that are parts of Traffic now. */
+function followMovedViews(parameters: URLSearchParams): void {
+  const view = parameters.get("view");
+  if (view !== "places" && view !== "days") return;
+  parameters.set("view", "traffic");
+  if (view === "days" || parameters.get("measure") !== "visitors") parameters.delete("measure");
+  if (view === "places") parameters.set(`${PANEL}places`, "map");
+  else {
+    const dates = [validDate(parameters.get("versus")), validDate(parameters.get("day"))];
+    const [earlier, later] = dates.every(Boolean) ? dates.sort() : dates;
+    parameters.set("range", later ? `${later}..${later}` : "today");
+    parameters.set("versus", earlier || "week");
+  }
 }
 
 function validDate(text: string | null): string {
@@ -113,11 +122,8 @@ export function formatAddress(address: Address): string {
   put("view", address.view, "now");
   if (address.view === "url") put("url", address.url);
   if (address.view === "links") put("of", address.linksOf);
-  if (address.view === "days") {
-    put("day", address.day);
-    put("versus", address.versus);
-  }
   put("range", address.range, DEFAULT_RANGE);
+  if (address.view === "traffic") put("versus", address.versus);
   put("measure", address.measure);
   put("audience", address.audience, "people");
   for (const [dimension, values] of Object.entries(address.where)) {
@@ -139,6 +145,20 @@ export function formatAddress(address: Address): string {
 /** Returns true if the text is valid as the name of a site. */
 export function isSite(text: string): boolean {
   return text !== "" && !/[\s\p{Cc}/*?#@]/u.test(text);
+}
+
+export const OPERATORS = { "": "is", "!": "is not", "*": "contains" };
+
+export function parseCondition(condition: string) {
+  const dimension = condition.replace(/[!*]$/, "");
+  return { dimension, operator: condition.slice(dimension.length) as keyof typeof OPERATORS };
+}
+
+/** Returns the change of an address that chooses the content of a card, or with an empty value its default. */
+export function withPanel(name: string, value: string) {
+  return ({ panels: { [name]: _, ...panels } }: Pick<Address, "panels">) => ({
+    panels: value === "" ? panels : { ...panels, [name]: value },
+  });
 }
 
 /** Adds a value to the filters, or removes it. */

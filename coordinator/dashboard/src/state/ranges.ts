@@ -3,6 +3,7 @@
 // Owns: the bounds of ranges, and the choice of queries that the cluster can answer for them.
 // Does not own: the site's clocks (zone.ts), the other parts of queries (queries/index.ts), the usual (queries/usual).
 
+import { own } from "../data/own";
 import { dateAfter, dateOf, inputOf, momentOf, siteFormat, startOfDay, stepStart, weekOf } from "./zone";
 
 export type Granularity = "5m" | "1h" | "1d";
@@ -44,6 +45,8 @@ export interface Range {
   compared: { from: string; to: string } | undefined;
   /** True if each step can be compared, and not only the whole range. */
   comparesSteps: boolean;
+  /** Earlier period, if the user has chosen it in place of the usual. */
+  beside?: Range;
 }
 
 const MINUTE = 60;
@@ -58,7 +61,8 @@ const FIRST_STEP = 6 * MINUTE;
 
 export const STEP_SECONDS: Record<Granularity, number> = { "5m": 5 * MINUTE, "1h": HOUR, "1d": DAY };
 
-const PERIODS = {
+export const PERIODS = {
+  day: { days: 1, versus: "1d", versusLabel: "a day before" },
   week: { days: 7, versus: "week", versusLabel: "a week before" },
   month: { days: 28, versus: "month", versusLabel: "four weeks before" },
   year: { days: 364, versus: "year", versusLabel: "a year before" },
@@ -288,14 +292,25 @@ export function fixedRange(name: string, today: Today): string {
   return `${inputOf(from)}..${inputOf(stepStart(today.now, step) + step)}`;
 }
 
-/** Returns the two dates of a comparison in order. The defaults are today, and the same weekday a week before. */
-export function comparedDates(
-  { day, versus }: { day: string; versus: string },
-  today: Today,
-): { later: string; earlier: string } {
-  const first = day || today.date;
-  const second = versus || dateAfter(first, -PERIODS.week.days);
-  return first < second ? { later: second, earlier: first } : { later: first, earlier: second };
+/** Returns the range beside a chosen period. Without one that begins on an earlier day, the range stays as it is. */
+export function withVersus(range: Range, versus: string, today: Today): Range {
+  const start = range.start ?? stepStart(today.now - range.seconds, STEP_SECONDS["5m"]);
+  const period = own(PERIODS, versus);
+  const days = period?.days ?? (Date.parse(dateOf(start)) - Date.parse(versus)) / (DAY * 1_000);
+  if (!(days > 0)) return range;
+  const end = start + range.seconds;
+  const isDays = [start, end].every((time) => stepStart(time, DAY) === time);
+  const moments = isDays ? [dateOf(start), dateOf(end - 1)] : [inputOf(start), inputOf(end)];
+  const beside = rangeOf(moments.map((text) => dateAfter(text.slice(0, 10), -days) + text.slice(10)).join(".."), today);
+  const hasHours = start - days * DAY >= oldestFine(today);
+  return {
+    ...range,
+    beside,
+    versus: `${days}d`,
+    versusLabel: period?.versusLabel ?? beside.label,
+    compared: hasHours ? { from: range.from, to: range.to } : comparedDays(start, range.end, today),
+    comparesSteps: hasHours && range.granularity !== "1d",
+  };
 }
 
 /** Returns the range as the end of a sentence: "today", "in the last hour". */

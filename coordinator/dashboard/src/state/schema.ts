@@ -53,6 +53,21 @@ export function mainMeasure(schema: Schema): string {
   return count ?? measuresOf(schema)[0] ?? "";
 }
 
+/** Returns the measure behind "Reading now". A schema may give the name `reading` another meaning. */
+export function readingMeasure({ measures }: Schema): string {
+  return measures.get("reading") === "active" ? "reading" : "active";
+}
+
+/** Returns true for a dimension that events have and the schema lacks. */
+export function isAdHoc(dimension: string): boolean {
+  return dimension.startsWith("more.");
+}
+
+/** Returns true if queries can select kinds of events. A schema may give `kind` another meaning. */
+export function hasKinds({ dimensions, measures }: Schema): boolean {
+  return !dimensions.includes("kind") && !measures.has("kind");
+}
+
 /** Returns true if numbers of steps can be added, so that a pace can follow from them. */
 export function isAdditive(measure: string): boolean {
   return !isOfDistribution(measure) && !RATIO.test(measure);

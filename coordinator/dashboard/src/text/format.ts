@@ -99,6 +99,11 @@ export function share(ratio: number): string {
   return SHARE.format(ratio);
 }
 
+/** Formats a ratio in a column, whose numbers all have the same decimals. */
+export function fixedShare(ratio: number | null | undefined, decimals = 1): string {
+  return typeof ratio === "number" ? `${(100 * ratio).toFixed(decimals)}%` : NONE;
+}
+
 const TIME = { hour: "2-digit", minute: "2-digit" } as const;
 const DAY = { weekday: "short", day: "numeric", month: "short" } as const;
 

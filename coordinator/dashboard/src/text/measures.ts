@@ -3,13 +3,17 @@
 import { own } from "../data/own";
 import type { Audience } from "../state/address";
 import { isOfDistribution } from "../state/schema";
-import { NONE, bytes, capital, duration, exact, fine, share, short } from "./format";
+import { bytes, capital, duration, exact, fine, fixedShare, short } from "./format";
+
+export const READING_NOW = "Reading now";
+export const READING_HINT = "Visitors of the last five minutes, each on their latest page";
+export const READING_TIME = "Reading time";
 
 const TITLES: Record<string, string> = {
   views: "Views",
   visitors: "Visitors",
   requests: "All requests",
-  engaged_ms: "Time spent",
+  engaged_ms: "Total reading time",
   load_ms: "Load time",
   shares: "Shares",
   bytes: "Data sent",
@@ -19,6 +23,7 @@ const TITLES: Record<string, string> = {
   visit_duration_ms: "Time per visit",
   revenue_cents: "Revenue cents, any currency",
   read_depth: "Read depth",
+  "count()": "Events",
   link_clicks: "Clicks on links",
 };
 
@@ -49,8 +54,8 @@ export function distributionTitle(measure: string): string {
 export function measureFormat(measure: string): (value: number | null | undefined) => string {
   if (isTime(measure)) return duration;
   if (/(^|_)bytes$/.test(measure.split(".")[0] ?? "")) return bytes;
-  if (/_rate$/.test(measure)) return (rate) => (typeof rate === "number" ? share(rate) : NONE);
-  if (measure === "read_depth") return (percent) => (typeof percent === "number" ? share(percent / 100) : NONE);
+  if (/_rate$/.test(measure)) return (rate) => fixedShare(rate, 0);
+  if (measure === "read_depth") return (percent) => fixedShare(percent && Math.min(1, percent / 100), 0);
   return isOfDistribution(measure) || measure.includes("_per_") ? fine : exact;
 }
 
@@ -74,12 +79,7 @@ export function isPerCount(measure: string): boolean {
   return measure === "engaged_ms";
 }
 
-/** Returns the name of a single event of the count. */
-export function countName(count: string): string {
-  return count === "views" ? "view" : measureTitle(count).toLowerCase();
-}
-
-/** Divides the time spent by the count. Returns all other numbers unchanged. */
+/** Divides the total reading time by the count. Returns all other numbers unchanged. */
 export function perCount(measure: string, value: number | null, count: number | null): number | null {
   if (!isPerCount(measure)) return value;
   return !value || !count ? null : value / count;

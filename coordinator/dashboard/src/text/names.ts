@@ -1,6 +1,7 @@
 // Names of dimensions and their values.
 
 import { own } from "../data/own";
+import { OPERATORS, parseCondition } from "../state/address";
 import { dateAndTime } from "./format";
 import { inWords } from "./measures";
 import { placeName } from "./places";
@@ -20,6 +21,7 @@ const TITLES: Record<string, [one: string, many: string]> = {
   published_at: ["Published", "Times of publication"],
   previous_url: ["Previous page", "Previous pages"],
   link_place: ["Place of the link", "Places of links"],
+  link_url: ["Link", "Links"],
   country: ["Country", "Countries"],
   subdivision: ["State or province", "States"],
   region: ["Region", "Regions"],
@@ -29,7 +31,7 @@ const TITLES: Record<string, [one: string, many: string]> = {
   browser: ["Browser", "Browsers"],
   os: ["System", "Systems"],
   visitor_type: ["New or returning", "New or returning"],
-  reader: ["Reader", "Readers"],
+  reader: ["Reader", "Subscribers"],
   loyalty: ["Reader", "Loyal readers"],
   visit_entry: ["First page of the visit", "First pages"],
   visit_story: ["Last story of the visit", "Last stories"],
@@ -78,8 +80,14 @@ const EMPTY: Record<string, string> = {
 
 /** Returns the title of a dimension. */
 export function dimensionTitle(dimension: string, many = false): string {
-  const [one, all] = own(TITLES, dimension) ?? [inWords(dimension), inWords(dimension)];
-  return many ? all : one;
+  return own(TITLES, dimension)?.[many ? 1 : 0] ?? inWords(dimension.replace(/^more\./, ""));
+}
+
+/** Returns a filter in words: "Country", "is not" and "Germany". A plain one needs no verb. */
+export function filterWords(condition: string, value: string) {
+  const { dimension, operator } = parseCondition(condition);
+  const name = operator === "*" ? value : valueName(dimension, value);
+  return { title: dimensionTitle(dimension), verb: operator && OPERATORS[operator], name };
 }
 
 /** Returns the readable form of a value. */
@@ -87,7 +95,7 @@ export function valueName(dimension: string, value: string): string {
   if (dimension === "url") return readableUrl(value) || "(none)";
   if (value === "") return own(EMPTY, dimension) ?? "Unknown";
   if (value === OTHER) return "All others";
-  if (["referrer_url", "previous_url", "visit_entry", "visit_story", "recent_story"].includes(dimension))
+  if (["referrer_url", "link_url", "previous_url", "visit_entry", "visit_story", "recent_story"].includes(dimension))
     return readableUrl(value);
   if (dimension === "published_at") {
     const published = publicationOf(value);

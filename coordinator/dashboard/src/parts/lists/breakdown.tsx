@@ -1,17 +1,21 @@
 // Panel with the largest values of a dimension, and a choice of related dimensions. A click on a value filters by it.
 
+import type { ComponentChildren } from "preact";
+import { ifComparable } from "../../answers/completeness";
+import { useAdHocDimensions } from "../../state/sites";
+import { Trend } from "../trend";
 import { own } from "../../data/own";
 import type { Answer } from "../../live";
-import { type PanelChoice, STAND_INS } from "../../queries/panels";
-import { type Scope, TOP_VALUES, valuesQuery } from "../../queries";
+import { MAP, type PanelChoice, STAND_INS } from "../../queries/panels";
+import { type Scope, countOf, valuesQuery } from "../../queries";
 import type { Navigate } from "../../state/hooks";
-import { toggleFilter } from "../../state/address";
+import { toggleFilter, withPanel } from "../../state/address";
 import { during } from "../../state/ranges";
 import { isAdditive, isConversion } from "../../state/schema";
 import { type Entry, entries, figure, number, text } from "../../answers/answer";
 import { Export, SaveAll, moreRows } from "../../export/export";
-import { Gap } from "../facts";
-import { exact, share } from "../../text/format";
+import { Estimated, Gap } from "../facts";
+import { exact, fixedShare } from "../../text/format";
 import { measureFormat, measureTitle } from "../../text/measures";
 import { memo } from "../memo";
 import { useArrowKeys } from "./arrow-keys";
@@ -23,10 +27,8 @@ import { usePlaceNames } from "../../text/places";
 import { SortButton } from "./sort";
 import { OTHER, dimensionTitle, valueName } from "../../text/names";
 
-/** Number of dimensions with a button. With more of them, there is a list. */
-const MAX_TABS = 4;
-/** Number of letters of all buttons that fit into one line of a card. */
-const TAB_LETTERS = 24;
+/** Letters of the buttons that fit into one line of the card of sources, and of any other card. */
+const TAB_LETTERS = { sources: 24, other: 15 };
 /** Dimensions whose missing value means a direct visit. That of others is a remainder, and comes last. */
 const HAS_DIRECT = ["source", "visit_source", "referrer", "referrer_url"];
 
@@ -45,12 +47,19 @@ interface Props {
   isOpened: boolean;
   onOpened: (name: string) => void;
   navigate: Navigate;
+  /** Heading of a list whose rows are no filters. It has no tabs. */
+  heading?: string;
+  /** Text in place of an empty list. */
+  empty?: string;
+  /** Map beside the list. */
+  children?: ComponentChildren;
 }
 
 export const Breakdown = memo((props: Props) => {
-  const { panel, scope, dimension, answer, total, isOpened, onOpened, navigate } = props;
+  const { panel, scope, dimension, answer, total, isOpened, onOpened, navigate, heading, children } = props;
   const { name } = panel;
   const { measure } = scope;
+  const length = children ? 2 * panel.rows : panel.rows;
   const chosen = own(scope.where, dimension) ?? [];
   // Events of other kinds have values without views.
   const rows = entries(answer).filter((row) => number(row[measure]) !== 0);
@@ -70,7 +79,7 @@ export const Breakdown = memo((props: Props) => {
     size: (row: Entry) => (isRemainder(row) ? null : number(row[measure])),
   };
   const { sorted: shown, head } = useOrder(
-    isEmpty && missing ? [] : isOpened ? rows : rows.slice(0, TOP_VALUES),
+    isEmpty && missing ? [] : isOpened ? rows : rows.slice(0, length),
     sortKeys,
     "size",
   );
@@ -81,23 +90,32 @@ export const Breakdown = memo((props: Props) => {
   const all = moreRows(answer, () => valuesQuery(scope, dimension));
   const most = Math.max(...shown.map((row) => sortKeys.size(row) ?? 0), 0) || 1;
   const tab = STAND_INS.get(panel.dimension) === dimension ? panel.dimension : dimension;
-  const title = titleOf(tab, scope);
-  const row = (value: number | null) => <Numbers value={value} total={total} measure={measure} />;
+  const title = heading ?? titleOf(tab, scope);
+  const isCompared = ifComparable(answer)?.columns.includes(`versus.${measure}`);
+  // A visitor can have several values, so shares of visitors would not add up.
+  const hasShare = total !== null && measure !== "visitors" && isAdditive(measure);
+  const row = (value: number | null, then: number | null = null) => (
+    <>
+      <Estimated answer={answer} measure={measure} />
+      <span data-testid="count">{measureFormat(measure)(value)}</span>
+      {(isCompared || hasShare) && (
+        <span class="entry-share">
+          {isCompared ? <Trend now={value} then={then} versusLabel={scope.range.versusLabel} measure={measure} /> : fixedShare(total && Math.min(1, (value ?? 0) / total))}
+        </span>
+      )}
+    </>
+  );
   return (
-    <section class="panel" aria-label={title} data-testid={`table-${dimension}`} data-panel={name}>
+    <section class={children ? "panel with-map" : "panel"} aria-label={title} data-testid={`table-${dimension}`} data-panel={name}>
       <div class="panel-head">
-        <Choice
-          panel={panel}
-          dimension={tab}
-          scope={scope}
-          onChoose={(dimension) => navigate(({ panels }) => ({ panels: { ...panels, [name]: dimension } }))}
-        />
+        {heading ? <h2>{heading}</h2> : <Choice panel={panel} value={children ? MAP : tab} scope={scope} navigate={navigate} />}
         {!isEmpty && <Export name={title} scope={scope} rows={() => rows} all={all} />}
       </div>
+      {children}
       <Gap answer={answer} />
       {answer && answer.facts?.complete !== false && isEmpty && (rows.length > 0 ? missing : !internal) && (
         <p class="nothing">
-          {(rows.length > 0 ? missing : undefined) ?? `Nothing was counted ${during(scope.range)}.`}
+          {(rows.length > 0 ? missing : props.empty) ?? `Nothing was counted ${during(scope.range)}.`}
         </p>
       )}
       <ul class={isOpened ? "entries opened" : "entries"} {...keys}>
@@ -119,13 +137,13 @@ export const Breakdown = memo((props: Props) => {
               <span class="entry-name">
                 <bdi>{label}</bdi>
               </span>
-              {row(count)}
+              {row(count, number(entry[`versus.${measure}`]))}
             </>
           );
           return (
             <li key={value} class={isRemainder(entry) ? "muted" : undefined}>
-              {value === OTHER ? (
-                <div class="entry" title="Values beyond the limit of the cluster">
+              {value === OTHER || heading ? (
+                <div class="entry" title={value === OTHER ? "Values beyond the limit of the cluster" : label}>
                   {content}
                 </div>
               ) : (
@@ -167,7 +185,7 @@ export const Breakdown = memo((props: Props) => {
       )}
       {!isEmpty && (
         <div class="panel-foot">
-          {(rows.length > TOP_VALUES || isOpened) && (
+          {(rows.length > length || isOpened) && (
             <button
               type="button"
               class="small-button"
@@ -194,44 +212,29 @@ export const Breakdown = memo((props: Props) => {
   );
 });
 
-function Numbers({ value, total, measure }: { value: number | null; total: number | null; measure: string }) {
-  // A visitor can have several values, so shares of visitors would not add up.
-  const hasShare = measure !== "visitors" && isAdditive(measure);
-  return (
-    <>
-      <span data-testid="count">{measureFormat(measure)(value)}</span>
-      {hasShare && <span class="entry-share">{total ? share(Math.min(1, (value ?? 0) / total)) : ""}</span>}
-    </>
-  );
-}
-
 function titleOf(dimension: string, { audience }: Pick<Scope, "audience">): string {
   return audience === "bots" && dimension === "browser" ? "Bots" : dimensionTitle(dimension, true);
 }
 
-interface ChoiceProps {
-  panel: PanelChoice;
-  dimension: string;
-  scope: Scope;
-  onChoose: (dimension: string) => void;
+/** Returns true if the panel can show a map. A rate would give a country with one reader the darkest shade. */
+export function hasMap({ dimensions }: PanelChoice, scope: Scope): boolean {
+  return dimensions[0] === "country" && [countOf(scope), "visitors"].includes(scope.measure);
 }
 
 /** Title of the panel, which is also the choice of its dimension. */
-function Choice({ panel: { dimensions }, dimension, scope, onChoose }: ChoiceProps) {
-  const fits = (at: number) =>
-    dimensions
-      .slice(0, at + 1)
-      .map((name) => titleOf(name, scope))
-      .join("").length <= TAB_LETTERS;
-  const tabs = dimensions
-    .slice(0, dimensions.length > MAX_TABS ? MAX_TABS - 1 : MAX_TABS)
-    .filter((_, at) => at === 0 || fits(at));
+function Choice({ panel, value, scope, navigate }: Pick<Props, "panel" | "scope" | "navigate"> & { value: string }) {
+  const [adHoc, loadAdHoc] = useAdHocDimensions(scope.site);
+  const names = [...new Set([...panel.dimensions, ...adHoc])];
+  if (hasMap(panel, scope)) names.splice(1, 0, MAP);
+  const titles = names.map((name) => titleOf(name, scope));
+  const room = TAB_LETTERS[panel.name === "sources" ? "sources" : "other"];
   return (
     <Tabs
-      options={dimensions.map((name) => [name, titleOf(name, scope)])}
-      buttons={tabs.length}
-      value={dimension}
-      onChoose={onChoose}
+      options={names.map((name) => [name, titleOf(name, scope)])}
+      buttons={titles.filter((_, at) => at === 0 || titles.slice(0, at + 1).join("").length <= room).length}
+      value={value}
+      onChoose={(name) => navigate(withPanel(panel.name, name))}
+      onOpen={loadAdHoc}
     />
   );
 }

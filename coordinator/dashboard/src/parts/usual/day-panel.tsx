@@ -1,4 +1,4 @@
-// Panel that says in a sentence and a chart if a day has more views than the same weekdays before it.
+// Panel that says in a sentence and a chart if today has more views than the same weekdays before it.
 //
 // Owns: its queries, and the words.
 
@@ -11,7 +11,7 @@ import { PANEL_MS, readStanding, usualProblem, versusUsual } from "../../queries
 import type { Elapsed } from "../charts/chart";
 import { counted } from "../../text/format";
 import { measureTitle } from "../../text/measures";
-import { useNow, useToday } from "../../state/hooks";
+import { useNow } from "../../state/hooks";
 import { STEP_SECONDS } from "../../state/ranges";
 import { dateAfter, inputOf, siteFormat, startOfDay } from "../../state/zone";
 import { memo } from "../memo";
@@ -20,25 +20,21 @@ import { type Plot, UsualPanel, thereAre } from "./panel";
 
 const STEP = STEP_SECONDS["5m"];
 
-export function dayQueries(scope: Scope, date: string, hasEnded = false): Queries {
-  const day = { ...countQuery(scope), from: date, to: dateAfter(date, 1) };
-  return {
-    day: versusUsual({ ...day, granularity: "5m" }, "usual:sum", PANEL_MS),
-    // Days that are stored without their hours still have totals.
-    ...(hasEnded && { wholeDay: versusUsual(day) }),
-  };
+/** The chart reaches this far beyond the present. The evening's numbers would flatten those of the night. */
+const AHEAD_SECONDS = 3 * STEP_SECONDS["1h"];
+
+export function dayQueries(scope: Scope, date: string): Queries {
+  const day = { ...countQuery(scope), from: date, to: dateAfter(date, 1), granularity: "5m" };
+  return { day: versusUsual(day, "usual:sum", PANEL_MS) };
 }
 
 interface Props extends Pick<Plot, "size"> {
-  /** Answers to the queries of these names. */
   day: Answer | undefined;
-  wholeDay?: Answer | undefined;
   scope: Scope;
   date: string;
 }
 
-export const DayPanel = memo(({ day, wholeDay, scope, date, size }: Props) => {
-  const today = useToday().date;
+export const DayPanel = memo(({ day, scope, date, size }: Props) => {
   const start = startOfDay(date);
   const length = startOfDay(dateAfter(date, 1)) - start;
   const elapsed = useNow() - start;
@@ -46,41 +42,31 @@ export const DayPanel = memo(({ day, wholeDay, scope, date, size }: Props) => {
     const tick = (position: number) => (position >= length ? "24:00" : inputOf(start + position).slice(11));
     return { tick, point: (position) => `until ${tick(position)}` };
   }, [start]);
-  const format = (options: Intl.DateTimeFormatOptions) => siteFormat(options).format(start * 1_000);
-  const weekday = format({ weekday: "long" });
-  const name =
-    date === today ? "Today" : date === dateAfter(today, -1) ? "Yesterday" : format({ day: "numeric", month: "long" });
-  const title = `${name} against the usual ${weekday}`;
+  const weekday = siteFormat({ weekday: "long" }).format(start * 1_000);
+  const title = `Today against the usual ${weekday}`;
   const count = countOf(scope);
-  const rows = entries(ifComplete(day));
-  const latest = entries(wholeDay)[0] ?? rows.findLast((row) => row[count] !== null);
-  const problem = usualProblem(wholeDay ?? day);
+  const until = start + elapsed + Math.min(AHEAD_SECONDS, Math.max(elapsed, 6 * STEP));
+  const rows = entries(ifComplete(day)).filter((row) => row[count] !== null || seconds(row["time"]) < until);
+  const latest = rows.findLast((row) => row[count] !== null);
+  const problem = usualProblem(day);
   if (!day || !latest || problem !== undefined) return <UsualPanel title={title} problem={problem} />;
-  const isRunning = date === today;
   const standing = readStanding(latest, count);
-  const ending = readStanding(rows.at(-1), count);
   const samples = number(latest[`samples.${count}`]) ?? 0;
-  const views = scope.audience === "bots" ? "requests" : measureTitle(count).toLowerCase();
+  const views = measureTitle(count).toLowerCase();
   const positions = rows.map((row) => seconds(row["time"]) + STEP - start);
-  const plot = rows.length > 0 ? { name, rows, positions, count, axis, size } : undefined;
+  const plot = { name: "Today", rows, positions, count, axis, size };
   return (
     <UsualPanel title={title} verdict={standing?.verdict} plot={plot}>
       <p class="standing" data-testid="standing">
         <b>{counted(number(latest[count]) ?? 0, views)}</b>
-        {isRunning && ` ${axis.point(elapsed)}`}.{" "}
+        {" "}{axis.point(elapsed)}.{" "}
         {standing && (
           <span class="usual-span">
-            Usual{isRunning && " by then"}: {spanOf(standing)}.
+            Usual by then: {spanOf(standing)}.
           </span>
         )}
       </p>
-      {standing ? (
-        <p class="muted usual-method">
-          Usual is what {samples} earlier {weekday}s and chance explain.
-          {isRunning && ending && ` A usual ${weekday} ends with ${spanOf(ending)} ${views}.`}
-          {!ending && " Days that are stored without their hours are not in the chart."}
-        </p>
-      ) : (
+      {!standing && (
         <p class="muted">
           {latest[`reason.${count}`] === "too_few_weeks"
             ? `There is no usual yet. It takes 3 earlier ${weekday}s that were counted in full, and ${thereAre(samples)}.`

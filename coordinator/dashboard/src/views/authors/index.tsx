@@ -11,9 +11,9 @@ import { useScope } from "../../queries/scope";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { MISSING } from "../../text/missing";
 import { Export } from "../../export/export";
-import { AnswerFacts, Gap, Pending, errorOf } from "../../parts/facts";
+import { AnswerFacts, Estimated, Gap, Pending } from "../../parts/facts";
 import { counted, exact } from "../../text/format";
-import { countName, measureFormat, measureTitle } from "../../text/measures";
+import { READING_TIME, measureFormat, measureTitle } from "../../text/measures";
 import { OTHER, dimensionTitle, valueName } from "../../text/names";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { linkTo } from "../../parts/link";
@@ -23,7 +23,11 @@ import { type Direction, SortHead } from "../../parts/lists/sort";
 import { Trend } from "../../parts/trend";
 import type { Address } from "../../state/address";
 import { NARROW, useMedia } from "../../state/hooks";
-import { More } from "../../parts/more";
+import { Select } from "../../parts/select";
+import { BarCell } from "../../parts/lists/story-name";
+import { RELEASED_TITLES } from "../../export/spreadsheet";
+import { own } from "../../data/own";
+import { goalName } from "../../queries/goals";
 import { during } from "../../state/ranges";
 import { desksOf } from "../../state/schema";
 import { authorQueries, authorRows, lacksStories } from "./queries";
@@ -51,7 +55,7 @@ interface Column {
   unit?: string;
 }
 
-function columnsOf(scope: Scope, isDated: boolean): Column[] {
+function columnsOf(scope: Scope, isDated: boolean, goal = ""): Column[] {
   const count = countOf(scope);
   return [
     isDated
@@ -62,8 +66,8 @@ function columnsOf(scope: Scope, isDated: boolean): Column[] {
       : []),
     { name: count, title: scope.audience === "bots" ? "Requests" : measureTitle(count) },
     { name: "visitors", title: "Visitors" },
-    { name: "engaged_ms", title: "Time spent", hint: "Reading time of all visitors together", unit: "minutes" },
-    { name: "time_per_view_ms", title: `Time per ${countName(count)}`, unit: "minutes" },
+    { name: "engaged_ms", title: measureTitle("engaged_ms"), unit: "minutes" },
+    { name: "time_per_view_ms", title: READING_TIME, unit: "minutes" },
     { name: "exit_rate", title: "Exit rate", hint: "Share of the views after which the visit ended", unit: "%" },
     {
       name: "change_rate",
@@ -71,6 +75,7 @@ function columnsOf(scope: Scope, isDated: boolean): Column[] {
       hint: `${measureTitle(count)} compared with ${scope.range.versusLabel}`,
       unit: "%",
     },
+    { name: "conversions", title: goal, hint: "Conversions after one of these stories" },
   ];
 }
 
@@ -113,15 +118,15 @@ interface TableProps extends Pick<ViewProps, "address" | "navigate"> {
 }
 
 function Table({ answers, scope, dimension, address, navigate }: TableProps) {
-  const { totals, pages, ended } = answers;
+  const { totals, pages, ended, goal } = answers;
   const { range } = scope;
   const count = countOf(scope);
   const keys = useArrowKeys();
   const isNarrow = useMedia(NARROW);
   const [isOpened, setOpened] = useState(false);
-  const unsorted = useMemo(() => authorRows(answers, dimension, count), [totals, pages, ended]);
+  const unsorted = useMemo(() => authorRows(answers, dimension, count), [totals, pages, ended, goal]);
   // A column of dashes says nothing.
-  const columns = columnsOf(scope, !lacksStories(pages)).filter(
+  const columns = columnsOf(scope, !lacksStories(pages), goalName(goal)).filter(
     ({ name }) => LATE.includes(name) || unsorted.some((row) => number(row[name]) !== null),
   );
   const order = orderOf(address.panels[ORDER] ?? "", [dimension, ...columns.map(({ name }) => name)], count);
@@ -150,7 +155,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
     );
   };
   const headings = Object.fromEntries(
-    columns.map(({ name, title, unit }) => [name, title + (unit ? ` (${unit})` : "")]),
+    columns.map(({ name, title, unit }) => [name, (own({ ...RELEASED_TITLES, conversions: "Conversions" }, name) ?? title) + (unit ? ` (${unit})` : "")]),
   );
   const exported = [dimension, ...columns.map(({ name }) => name)];
   const barColumn = order.column === dimension || order.column === "change_rate" ? count : order.column;
@@ -178,7 +183,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
           onChoose={(name) => choose(PANEL, name)}
         />
         {isNarrow && rows.length > 0 && (
-          <More
+          <Select placeholder="Numbers"
             id="columns"
             label="Other numbers"
             options={columns.filter((column) => !visible.includes(column)).map(({ name, title }) => [name, title])}
@@ -225,8 +230,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
                     <td
                       key={name}
                       class={name === order.column ? "number" : undefined}
-                      title={errorOf(totals?.facts, name)}
-                    >
+><Estimated answer={totals} measure={name} />
                       {cell(row, name)}
                     </td>
                   ))}
@@ -280,9 +284,8 @@ function Name({
   const change: Partial<Address> = { view: "traffic", where: { ...address.where, [dimension]: [value] } };
   const name = <bdi>{valueName(dimension, value)}</bdi>;
   return (
-    <span class="name-cell">
-      <span class="name-bar" style={{ width: `${100 * share}%` }} />
+<BarCell share={share}>
       {value === OTHER ? <span class="plain">{name}</span> : <a {...linkTo(address, change, navigate)}>{name}</a>}
-    </span>
+</BarCell>
   );
 }

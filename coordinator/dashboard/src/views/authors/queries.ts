@@ -3,10 +3,9 @@
 import { type Entry, entries, number, sum, trend } from "../../answers/answer";
 import { ifComparable, ifComplete } from "../../answers/completeness";
 import type { Answer, Answers, Queries } from "../../live";
-import { ALL_URLS, type Scope, countOf, countQuery, withFilters } from "../../queries";
+import { type Scope, countOf, countQuery, withAllRows, withFilters } from "../../queries";
+import { CONVERSIONS, siteGoalQuery } from "../../queries/goals";
 import { perCount } from "../../text/measures";
-
-const MAX_ROWS = 2_000;
 
 export function authorQueries(scope: Scope, dimension: string): Queries {
   const { range, audience, schema } = scope;
@@ -15,7 +14,8 @@ export function authorQueries(scope: Scope, dimension: string): Queries {
     (name) => audience === "people" && schema.measures.has(name),
   );
   const ofStories = schema.dimensions.includes("published_at") ? ["url.stories", "url.new_stories"] : [];
-  const whole = { ...countQuery(scope), groupBy: [dimension], limit: MAX_ROWS };
+  const whole = withAllRows({ ...countQuery(scope), groupBy: [dimension] });
+  const goal = siteGoalQuery(scope);
   return {
     totals: { ...whole, measures: [count, ...ofPeople] },
     pages: {
@@ -24,7 +24,8 @@ export function authorQueries(scope: Scope, dimension: string): Queries {
       isLate: true,
       isOptional: true,
     },
-    ...(range.compared && { ended: { ...whole, ...range.compared, versus: range.versus, limit: ALL_URLS } }),
+    ...(range.compared && { ended: { ...whole, ...range.compared, versus: range.versus } }),
+    ...(goal && { goal: withAllRows({ ...goal, groupBy: [`visit_story.${dimension}`] }) }),
   };
 }
 
@@ -34,10 +35,11 @@ export function lacksStories(pages: Answer | undefined): boolean {
 }
 
 /** Returns a row for each value with views. */
-export function authorRows({ totals, pages, ended }: Answers, dimension: string, count: string): Entry[] {
+export function authorRows({ totals, pages, ended, goal }: Answers, dimension: string, count: string): Entry[] {
   const [counted, compared] = [ifComplete(pages), ifComparable(ended)].map(
     (answer) => new Map(entries(answer).map((row) => [row[dimension], row])),
   );
+  const won = new Map(entries(goal).map((row) => [row[`visit_story.${dimension}`], row[CONVERSIONS]]));
   const isDated = !lacksStories(pages);
   return entries(totals)
     .filter((row) => row[dimension] && row[count])
@@ -51,6 +53,7 @@ export function authorRows({ totals, pages, ended }: Answers, dimension: string,
         new_stories: isDated ? number(stories?.["url.new_stories"]) : null,
         engaged_ms: row["engaged_ms"] || null,
         time_per_view_ms: perCount("engaged_ms", number(row["engaged_ms"]), number(row[count])),
+        conversions: ifComplete(goal) ? (won.get(row[dimension]) ?? 0) : null,
         change_rate: trend(now, then),
         compared: now,
         versus: then,

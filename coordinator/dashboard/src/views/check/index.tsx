@@ -179,7 +179,7 @@ function Pages({ pages }: { pages: PageRow[] }) {
         <table class="check-pages">
           <thead>
             <tr>
-              {["Page", "Headline", "Author", "Section", "Published", "Engaged", "Load time"].map((title) => (
+              {["Page", "Headline", "Author", "Section", "Published", "Total reading time", "Load time"].map((title) => (
                 <th key={title} scope="col">
                   {title}
                 </th>

@@ -7,6 +7,7 @@ import { useMemo, useState } from "preact/hooks";
 import type { StoredEvent } from "../../gen/tidemark/v1/stored_events_pb";
 import { useLive } from "../../live";
 import { readerNotice, readerQueries } from "../../queries/readers";
+import { filtersOf } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { dimensionTitle, readableList, readableUrl } from "../../text/names";
 import { exact } from "../../text/format";
@@ -35,7 +36,7 @@ export function EventsView({ address, schema, onConnection }: ViewProps) {
   const [typed, setTyped] = useState(NO_FIELDS);
   const [opened, setOpened] = useState("");
   const request = useMemo((): EventsRequest => {
-    const filters = Object.entries(where).map(([dimension, values]) => ({ dimension, in: [...values] }));
+    const filters = filtersOf(where).map(({ rowsOf: _, ...filter }) => filter);
     if (fields.url !== "") filters.push({ dimension: "url", in: [fields.url] });
     if (fields.kind !== "") filters.push({ dimension: "kind", in: [fields.kind] });
     return { site, filters, visitor: fields.visitor, limit: FIRST_EVENTS };

@@ -4,59 +4,53 @@ import { hasValues } from "../../answers/answer";
 import { completenessOf, ifComplete } from "../../answers/completeness";
 import { type Answers, askOnce } from "../../live";
 import type { ViewProps } from "../../parts/problems";
-import { StoryName } from "../../parts/lists/story-name";
+import { BarCell, StoryName } from "../../parts/lists/story-name";
 import { Tabs } from "../../parts/tabs";
 import { ValueIcon } from "../../parts/lists/value-icon";
-import { toggleFilter } from "../../state/address";
-import { type Navigate, useNow } from "../../state/hooks";
-import { type Schema, desksOf } from "../../state/schema";
+import { toggleFilter, withPanel } from "../../state/address";
+import type { Navigate } from "../../state/hooks";
+import { desksOf } from "../../state/schema";
 import { dimensionTitle, valueName } from "../../text/names";
 import type { Scope } from "../../queries";
-import { CONVERSIONS, type Credit, type Goal, type Question, goalQueries } from "./goal";
+import { CONVERSIONS, type Credit } from "../../queries/goals";
+import { choosePanel, configuredDimensions } from "../../queries/panels";
+import { useAdHocDimensions } from "../../state/sites";
+import { type Goal, type Question, STAND_IN, goalQueries } from "./goal";
 import { NO_RECENT_STORY, NO_VISIT, countStories, goalRows, listedRows, storyRows } from "./rows";
 import { GoalTable } from "./table";
 
-/** Dimensions of each card, by its name in the address. */
-const CHOICES = {
-  credit: [
-    ["visit_story", "Last story read", "The last story of the visit before the conversion"],
-    ["visit_entry", "First page", "The page on which the visit began"],
-    ["recent_story", "Last story in 30 days", "The last story before the conversion, also from an earlier visit"],
-  ],
-  origin: [
-    ["visit_source", "Sources"],
-    ["visit_campaign", "Campaigns"],
-  ],
-  who: [
-    ["country", "Countries"],
-    ["device", "Devices"],
-    ["reader", "Readers"],
-    ["visitor_type", "New or returning"],
-  ],
-} as const;
+const CREDITS = [
+  ["visit_story", "Last story read", "The last story of the visit before the conversion"],
+  ["visit_entry", "First page", "The page on which the visit began"],
+  ["recent_story", "Last story in 30 days", "The last story before the conversion, also from an earlier visit"],
+] as const;
+/** Dimensions of each card of visits, by its name in the address. */
+const CHOICES = { origin: ["visit_source", "visit_campaign"], who: ["country", "device", "reader", "visitor_type"] };
 const DESK = "desk";
 const SAVE_MS = 60_000;
 
 type CardName = keyof typeof CHOICES;
 
-function options(name: CardName, schema: Schema) {
-  return CHOICES[name].filter(([dimension]) => schema.dimensions.includes(dimension));
+function credits({ schema }: Scope) {
+  return CREDITS.filter(([dimension]) => schema.dimensions.includes(dimension));
 }
 
-function chosen(name: CardName, { schema, panels }: Scope): string | undefined {
-  const dimensions = options(name, schema).map(([dimension]) => dimension);
-  return dimensions.find((dimension) => dimension === panels[name]) ?? dimensions[0];
+function chosen(name: CardName, { schema, panels }: Scope) {
+  const defaults = CHOICES[name].filter((dimension) => schema.dimensions.includes(dimension));
+  return choosePanel(name, [...defaults, ...configuredDimensions(schema)], panels)[0];
 }
 
 /** Returns the dimensions that the address chooses. */
 export function chosenDimensions(scope: Scope): Pick<Question, "credit" | "cards" | "desks"> {
   const origin = chosen("origin", scope);
   const who = chosen("who", scope);
+  const standIn = scope.panels["who"] === undefined && who?.dimensions[1];
+  const offered = credits(scope).map(([dimension]) => dimension);
   const desks = desksOf(scope.schema);
   return {
     desks: [...new Set([...desks.filter((desk) => desk === scope.panels[DESK]), ...desks])],
-    credit: chosen("credit", scope) as Credit | undefined,
-    cards: { ...(origin && { origin }), ...(who && { who }) },
+    credit: offered.find((credit) => credit === scope.panels["credit"]) ?? offered[0],
+    cards: { ...(origin && { origin: origin.dimension }), ...(who && { who: who.dimension }), ...(standIn && { [STAND_IN]: standIn }) },
   };
 }
 
@@ -67,7 +61,7 @@ interface Props extends Pick<ViewProps, "address" | "navigate"> {
 }
 
 function chooser(name: string, navigate: Navigate) {
-  return (dimension: string) => navigate(({ panels }) => ({ panels: { ...panels, [name]: dimension } }));
+  return (dimension: string) => navigate(withPanel(name, dimension));
 }
 
 async function loadAllStories(question: Question, credit: Credit) {
@@ -86,7 +80,6 @@ export function StoriesCard({
   onAll,
 }: Props & { onAll: (needsAll: boolean) => void }) {
   const { credit, scope } = question;
-  const now = useNow();
   if (!credit) return null;
   const rows = storyRows(answers, credit);
   const isCut = answers["stories"]?.facts?.truncated;
@@ -96,14 +89,14 @@ export function StoriesCard({
       goal={goal}
       dimension={credit}
       title={credit === "visit_entry" ? "Page" : "Story"}
-      tabs={<Tabs options={options("credit", scope.schema)} value={credit} onChoose={chooser("credit", navigate)} />}
+      tabs={<Tabs options={credits(scope)} value={credit} onChoose={chooser("credit", navigate)} />}
       answer={answers["stories"]}
       rows={rows}
       all={isCut ? { count: countStories(answers, credit), load: () => loadAllStories(question, credit) } : undefined}
       onAll={isCut || question.hasAllStories ? onAll : undefined}
       hasHeadlines
-      name={({ value: url, byline }) => (
-        <StoryName page={{ site: "", url, ...byline }} now={now} address={address} navigate={navigate} />
+      name={({ value: url, byline }, share) => (
+        <BarCell share={share}><StoryName page={{ site: "", url, ...byline }} address={address} navigate={navigate} /></BarCell>
       )}
     >
       {answers["stories.revenue"]?.facts?.truncated && rows.some(({ revenue }) => revenue.size > 0) && (
@@ -153,8 +146,14 @@ export function DesksCard({ question, goal, answers, navigate }: Props) {
 }
 
 export function VisitsCard({ card, question, goal, answers, navigate }: Props & { card: CardName }) {
-  const dimension = question.cards[card];
+  const { scope, cards } = question;
+  const [adHoc, loadAdHoc] = useAdHocDimensions(scope.site);
+  const name = card === "who" && hasValues(answers[STAND_IN], cards[STAND_IN] ?? "", CONVERSIONS) ? STAND_IN : card;
+  const dimension = cards[name];
   if (dimension === undefined) return null;
+  const isEmpty = ifComplete(answers[name]) && !hasValues(answers[name], dimension, CONVERSIONS);
+  if (card === "who" && isEmpty && scope.panels[card] === undefined) return null;
+  const dimensions = new Set([...(chosen(card, scope)?.dimensions ?? []), ...adHoc]);
   return (
     <GoalTable
       scope={question.scope}
@@ -163,14 +162,14 @@ export function VisitsCard({ card, question, goal, answers, navigate }: Props & 
       title={dimensionTitle(dimension)}
       tabs={
         <Tabs
-          options={options(card, question.scope.schema)}
+          options={[...dimensions].map((name) => [name, dimensionTitle(name, true)])} onOpen={loadAdHoc}
           buttons={2}
           value={dimension}
           onChoose={chooser(card, navigate)}
         />
       }
-      answer={answers[card]}
-      rows={goalRows(answers, card, dimension)}
+      answer={answers[name]}
+      rows={goalRows(answers, name, dimension)}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
     />
   );

@@ -6,42 +6,18 @@ import { BYLINE, pageColumns } from "../../queries/pages";
 import { canHaveUsual, versusUsual } from "../../queries/usual";
 import type { Range } from "../../state/ranges";
 import type { Queries, Query } from "../../live";
-import type { Schema } from "../../state/schema";
-import { ALL_URLS, type Scope, filtersOf, withFilters } from "../../queries";
+import { CONVERSIONS, CONVERTING, type Credit, RATE, REACHED, REVENUE, conversionsQuery } from "../../queries/goals";
+import { configuredDimensions } from "../../queries/panels";
+import { type Schema, isAdHoc } from "../../state/schema";
+import { ALL_URLS, type Scope, withAllRows, withFilters } from "../../queries";
 
 export type Target = { kind: string } | { url: string };
 export type Goal = Target & { id: string; name: string };
 
-/** Dimension with the page that a conversion is credited to. */
-export type Credit = "visit_story" | "visit_entry" | "recent_story";
-
-/** With the prefix, these names also hold in a schema that has its own `conversions`. */
-export const CONVERSIONS = "goal.conversions";
-export const CONVERTING = "goal.converting_visitors";
-export const RATE = "goal.conversion_rate";
-export const REVENUE = "goal.revenue";
-
+/** Card that replaces the countries if none is known. */
+export const STAND_IN = "devices";
 /** Stories until the user opens, sorts or saves their list. Each needs its headline and its visitors. */
 const FIRST_STORIES = 100;
-/** Most rows of any answer. It takes a filter for a part of the values, as in an export. */
-const ALL_ROWS = 100_000;
-/** Filters that select the credited pages, and not the page of the conversion. */
-const OF_STORY = ["url", "title", "author", "section", "tag"];
-/** Filters that describe the link to one page. At a conversion, that link is from the checkout. */
-const OF_LINK = [
-  "channel",
-  "referrer",
-  "referrer_url",
-  "previous_url",
-  "published_at",
-  "link_place",
-  "request",
-  "status",
-];
-const OF_VISIT = new Map([
-  ["source", "visit_source"],
-  ["campaign", "visit_campaign"],
-]);
 
 export interface Question {
   scope: Scope;
@@ -56,30 +32,23 @@ export interface Question {
   hasAllStories: boolean;
 }
 
-/** Returns the field that a filter of the dashboard means for conversions, or undefined if it means none. */
-export function goalField(dimension: string, credit: Credit | undefined): string | undefined {
-  if (OF_STORY.includes(dimension)) return credit && (dimension === "url" ? credit : `${credit}.${dimension}`);
-  return OF_LINK.includes(dimension) ? undefined : (OF_VISIT.get(dimension) ?? dimension);
-}
-
 export function goalQueries({ scope, id, credit, cards, desks, hasAllStories }: Question): Queries {
-  const { site, range, where, schema } = scope;
-  const filters = filtersOf(id === undefined ? { "goal.position": ["1"] } : { "goal.id": [id] });
-  for (const filter of filtersOf(where)) {
-    const dimension = goalField(filter.dimension, credit);
-    if (dimension !== undefined) filters.push({ ...filter, dimension });
-  }
-  const counts = { site, from: range.from, to: range.to, filters, measures: [CONVERSIONS, CONVERTING] };
-  const totals = schema.measures.has("visitors") ? { ...counts, measures: [...counts.measures, RATE] } : counts;
+  const { range, schema } = scope;
+  const counts = { ...conversionsQuery(scope, credit, id), measures: [CONVERSIONS, CONVERTING] };
+  const totals = schema.measures.has("visitors") ? { ...counts, measures: [...counts.measures, REACHED, RATE] } : counts;
   const series = { ...counts, measures: [CONVERSIONS], granularity: range.granularity };
   const tables: Queries = { totals };
-  for (const [name, dimension] of Object.entries(cards))
-    tables[name] = { ...totals, groupBy: [dimension], limit: ALL_URLS };
+  for (const [name, dimension] of Object.entries(cards)) {
+    // Only buyers have a plan, so its rate would be 100 %.
+    const isOwn = isAdHoc(dimension) || configuredDimensions(schema).includes(dimension);
+    const fallbackFor = name === STAND_IN ? "who" : undefined;
+    tables[name] = { ...(isOwn ? counts : totals), groupBy: [dimension], limit: ALL_URLS, fallbackFor };
+  }
   if (credit) {
     const groupBy = pageColumns(scope, [...BYLINE, "tag"], credit);
     const stories = withFilters({ ...totals, groupBy }, { dimension: credit, notIn: [""] });
     tables["stories"] = hasAllStories
-      ? withFilters({ ...stories, limit: ALL_ROWS }, { dimension: "site", part: "0/1" })
+      ? withAllRows(stories)
       : { ...stories, limit: FIRST_STORIES };
     const uncredited = withFilters(counts, { dimension: credit, in: [""] });
     if (credit === "visit_entry") tables["noVisit"] = uncredited;

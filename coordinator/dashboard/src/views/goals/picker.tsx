@@ -4,7 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { entries, groupRows, number, sum, text } from "../../answers/answer";
 import { completenessOf } from "../../answers/completeness";
 import { type Answer, type Answers, type Queries, useLive } from "../../live";
-import { type Schema, mainMeasure } from "../../state/schema";
+import { type Schema, hasKinds, mainMeasure } from "../../state/schema";
 import { counted } from "../../text/format";
 import { inWords } from "../../text/measures";
 import { linkOf, readableUrl, typedUrl } from "../../text/names";
@@ -153,8 +153,7 @@ function offerQueries(site: string, schema: Schema, search: string): Queries {
     groupBy: ["kind"],
     filters: [{ dimension: "kind", notIn: AUTOMATIC }],
   };
-  // A schema may give `kind` another meaning.
-  return schema.dimensions.includes("kind") || schema.measures.has("kind") ? pages : { ...pages, kinds };
+  return hasKinds(schema) ? { ...pages, kinds } : pages;
 }
 
 function kindOffers(answer: Answer | undefined): Offer[] {

@@ -8,7 +8,7 @@ import { ifComplete } from "../../answers/completeness";
 import { everyStep, seriesOf } from "../../answers/series";
 import { Export } from "../../export/export";
 import type { Answers } from "../../live";
-import { AnswerFacts, Gap, errorOf } from "../../parts/facts";
+import { AnswerFacts, Gap } from "../../parts/facts";
 import { Comparison, Figure } from "../../parts/figures";
 import { Problems, type ViewProps } from "../../parts/problems";
 import { TimeChart } from "../../parts/charts/time-chart";
@@ -22,17 +22,8 @@ import { dimensionTitle } from "../../text/names";
 import { useScope } from "../../queries/scope";
 import { UsualMark } from "../../parts/usual/mark";
 import { DesksCard, StoriesCard, VisitsCard, chosenDimensions } from "./cards";
-import {
-  CONVERSIONS,
-  CONVERTING,
-  type Goal,
-  type Question,
-  RATE,
-  REVENUE,
-  goalField,
-  goalQueries,
-  isAddedUp,
-} from "./goal";
+import { CONVERSIONS, CONVERTING, RATE, REVENUE, ignoredFilters } from "../../queries/goals";
+import { type Goal, type Question, goalQueries, isAddedUp } from "./goal";
 import { formatAmount, formatMoney, readCurrency } from "./money";
 import { listedRows, summed } from "./rows";
 import { formatRate } from "./table";
@@ -55,7 +46,7 @@ export function GoalReport({ id, goal, ...props }: Props) {
   const screen = useScreen(props, asked, goalQueries(asked), { subject: id, everyMs });
   if (!goal) return null;
   const { answers, settings: question } = screen;
-  const unused = Object.keys(scope.where).filter((dimension) => goalField(dimension, asked.credit) === undefined);
+  const unused = ignoredFilters(scope, asked.credit);
   const cards = { question, goal, answers, address, navigate };
   return (
     <div class={screen.class}>
@@ -109,7 +100,7 @@ function GoalFigures({ scope, answers }: Numbers) {
             id="total-converting"
             title="Converting visitors"
             value={converting > 0 || conversions === 0 ? exact(converting) : NONE}
-            error={errorOf(totals.facts, CONVERTING)}
+            estimate={{ answer: totals, measure: CONVERTING }}
           >
             <UsualMark standing={readStanding(compared, CONVERTING)} />
           </Figure>

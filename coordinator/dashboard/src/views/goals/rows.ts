@@ -8,7 +8,7 @@ import { ifComplete } from "../../answers/completeness";
 import type { Answers } from "../../live";
 import { type Byline, readByline } from "../../queries/pages";
 import { OTHER } from "../../text/names";
-import { CONVERSIONS, CONVERTING, type Credit, RATE, REVENUE } from "./goal";
+import { CONVERSIONS, CONVERTING, type Credit, RATE, REACHED, REVENUE } from "../../queries/goals";
 import { type Money, addMoney, readMoney } from "./money";
 
 export interface GoalRow {
@@ -17,8 +17,9 @@ export interface GoalRow {
   remainder?: string;
   byline?: Byline;
   conversions: number;
-  /** Distinct visitors who converted, and their share of all visitors of the row. */
+  /** Distinct visitors who converted, all visitors of the row, and the ratio of the two. */
   converting: number | null;
+  reached: number | null;
   rate: number | null;
   revenue: Money;
 }
@@ -45,6 +46,7 @@ export function listedRows(answers: Answers, name: string, column = ""): GoalRow
       byline: readByline(row, column),
       conversions: Number(row[CONVERSIONS]),
       converting: number(row[CONVERTING]) || null,
+      reached: number(row[REACHED]) || null,
       rate: number(row[RATE]),
       revenue: readMoney(revenue.get(text(row, column)) ?? [], REVENUE),
     }),
@@ -88,6 +90,7 @@ export function summed(rows: GoalRow[]): GoalRow {
     value: OTHER,
     conversions: rows.reduce((total, row) => total + row.conversions, 0),
     converting: null,
+    reached: null,
     rate: null,
     revenue: addMoney(rows.flatMap((row) => [...row.revenue])),
   };

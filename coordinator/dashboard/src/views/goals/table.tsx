@@ -7,11 +7,12 @@ import { useEffect, useState } from "preact/hooks";
 import { Export } from "../../export/export";
 import type { Answer } from "../../live";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
-import { Gap } from "../../parts/facts";
+import { REACHED } from "../../queries/goals";
+import { Estimated, Gap } from "../../parts/facts";
 import { useOrder } from "../../parts/lists/order";
 import { SortHead } from "../../parts/lists/sort";
 import type { Scope } from "../../queries";
-import { NONE, exact } from "../../text/format";
+import { exact, fixedShare } from "../../text/format";
 import { valueName } from "../../text/names";
 import type { Goal } from "./goal";
 import { addMoney, formatMoney, inWholeUnits } from "./money";
@@ -20,10 +21,10 @@ import { type GoalRow, OTHERS, summed } from "./rows";
 const FIRST_ROWS = 7;
 /** Rows that a click adds. A browser needs seconds to draw ten thousand. */
 const MORE_ROWS = 2_000;
-const RATE = new Intl.NumberFormat("en", { style: "percent", maximumSignificantDigits: 2 });
 
-export function formatRate(rate: number | null): string {
-  return rate === null ? NONE : RATE.format(rate);
+/** Formats a rate with the decimals that the smallest one of its column needs. */
+export function formatRate(rate: number | null, least = rate): string {
+  return fixedShare(rate, least && least < 0.01 ? 2 : 1);
 }
 
 /** Returns the first rows, one for all further ones, and the remainders. */
@@ -80,7 +81,7 @@ export function GoalTable({
     {
       name: ({ value, byline }) => byline?.title || valueName(dimension, value),
       conversions: (row) => row.conversions,
-      converting: (row) => row.converting,
+      reached: (row) => row.reached,
       rate: (row) => row.rate,
       revenue: (row) => row.revenue.get(currencies[0] ?? ""),
     },
@@ -91,6 +92,7 @@ export function GoalTable({
   const isOpened = length > FIRST_ROWS;
   useEffect(() => onAll?.(isOpened || isChosen), [onAll, isOpened, isChosen]);
   const most = sorted.reduce((most, row) => Math.max(most, row.conversions), 1);
+  const least = sorted.reduce((least, row) => Math.min(least, row.rate || 1), 1);
   const hasVisitors = rows.some((row) => row.converting !== null);
   const hasRates = rows.some((row) => row.rate !== null);
   const savedRow = (row: GoalRow) => ({
@@ -124,10 +126,10 @@ export function GoalTable({
           <tr>
             <SortHead title={title} class="name" {...head("name")} />
             <SortHead title="Conversions" {...head("conversions")} />
-            {hasVisitors && (
-              <SortHead title="Visitors" hint="Visitors who converted" class="roomy" {...head("converting")} />
+            {hasRates && (
+              <SortHead title="Visitors" hint="All its visitors, whether or not they converted" class="roomy" {...head("reached")} />
             )}
-            {hasRates && <SortHead title="Rate" hint="Share of its visitors who converted" {...head("rate")} />}
+            {hasRates && <SortHead title="Rate" hint="Share of its visitors who converted, once or more" {...head("rate")} />}
             {currencies.length > 0 && (
               <SortHead title="Revenue" class={hasRates ? "wide-only" : ""} {...head("revenue")} />
             )}
@@ -147,8 +149,8 @@ export function GoalTable({
               <td class="number" data-testid="conversions">
                 {exact(row.conversions)}
               </td>
-              {hasVisitors && <td class="roomy">{exact(row.converting)}</td>}
-              {hasRates && <td>{formatRate(row.rate)}</td>}
+              {hasRates && <td class="roomy">{row.reached !== null && <Estimated answer={answer} measure={REACHED} />}{exact(row.reached)}</td>}
+              {hasRates && <td>{formatRate(row.rate, least)}</td>}
               {currencies.length > 0 && (
                 <td class={hasRates ? "wide-only money" : "money"}>{formatMoney(row.revenue)}</td>
               )}

@@ -5,8 +5,9 @@ import type { Answers } from "../../live";
 import { useScreen } from "../../parts/screen";
 import { useScope } from "../../queries/scope";
 import { entries, figure } from "../../answers/answer";
-import { AnswerFacts, Gap, errorOf } from "../../parts/facts";
-import { NONE, exact, share } from "../../text/format";
+import { AnswerFacts, Gap } from "../../parts/facts";
+import { Figure } from "../../parts/figures";
+import { exact, fixedShare } from "../../text/format";
 import { readableUrl } from "../../text/names";
 import { Problems, type ViewProps } from "../../parts/problems";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
@@ -101,28 +102,12 @@ function Links(props: ViewProps) {
 function Figures({ answers }: { answers: Answers }) {
   const page = answers["links.page"];
   const all = answers["links.all"];
-  const readers = figure(page, "visitors");
-  const clicking = shareOfReaders(figure(all, "visitors"), answers);
-  const estimate = errorOf(page?.facts, "visitors");
-  const figures = [
-    [
-      "Readers of this page",
-      readers || page?.facts?.complete ? `${estimate ? "≈ " : ""}${exact(readers ?? 0)}` : NONE,
-      estimate,
-    ],
-    ["Clicks", exact(figure(all, "views") ?? (all?.facts?.complete ? 0 : null))],
-    ["Readers who followed a link", clicking === null ? NONE : share(clicking)],
-  ];
+  const visitors = figure(page, "visitors") || (page?.facts?.complete ? 0 : null);
   return (
     <dl class="panel figures" data-testid="link-figures">
-      {figures.map(([name, value, hint]) => (
-        <div key={name} class="figure">
-          <dt>{name}</dt>
-          <dd class="figure-value" title={hint}>
-            {value}
-          </dd>
-        </div>
-      ))}
+      <Figure id="total-visitors" title="Visitors" value={exact(visitors)} estimate={{ answer: page, measure: "visitors" }} />
+      <Figure id="total-clicks" title="Clicks" value={exact(figure(all, "views") ?? (all?.facts?.complete ? 0 : null))} />
+      <Figure id="total-followed" title="Followed a link" value={fixedShare(shareOfReaders(figure(all, "visitors"), answers), 0)} />
     </dl>
   );
 }

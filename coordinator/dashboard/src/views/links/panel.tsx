@@ -3,15 +3,14 @@
 import type { ComponentChildren } from "preact";
 import type { Answers, Queries } from "../../live";
 import type { Scope } from "../../queries";
-import type { Page } from "../../queries/pages";
 import { UrlName } from "../traffic/url-name";
 import { entries } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { SortHead } from "../../parts/lists/sort";
 import { Gap } from "../../parts/facts";
-import { NONE, exact, share } from "../../text/format";
-import { type Address, toggleFilter } from "../../state/address";
+import { NONE, exact, fixedShare } from "../../text/format";
+import type { Address } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
 import { useOrder } from "../../parts/lists/order";
 import { CAPPED, type FollowedLink, followedLinks, isCapped, readerFilters } from "./queries";
@@ -39,10 +38,12 @@ interface Props {
   address: Address;
   scope: Scope;
   navigate: Navigate;
+  /** Content above the list, and below it. */
+  lead?: ComponentChildren;
   children?: ComponentChildren;
 }
 
-export function LinksPanel({ title, url, during, queries, answers, address, scope, navigate, children }: Props) {
+export function LinksPanel({ title, url, during, queries, answers, address, scope, navigate, lead, children }: Props) {
   const answer = answers["links.each"];
   const query = queries["links.each"];
   const links = followedLinks(url, answers).filter(({ trend }, rank) => rank < MAX_LINKS || trendSigns(trend).mark);
@@ -52,9 +53,6 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
   const most = links[0]?.clicks || 1;
   const { url: _, ...where } = scope.where;
   const isUnfiltered = Object.keys(readerFilters(where)).length < Object.keys(where).length;
-  const open = (target: Page) => navigate({ view: "url", url: target.url });
-  const filter = (target: string) =>
-    navigate(({ where }) => ({ view: "traffic", where: toggleFilter(where, "url", target) }));
   return (
     <section class="panel" aria-label={title} data-testid="links">
       <div class="panel-head">
@@ -69,6 +67,7 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
           />
         )}
       </div>
+      {lead}
       <Gap answer={answer} />
       {isCapped(url, answer) && <p class="gap">{CAPPED}</p>}
       {isUnfiltered && <p class="nothing">Filters by source or content do not apply here.</p>}
@@ -81,9 +80,9 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
             <SortHead title="Page" class="name" {...head("name")} />
             <SortHead title="Clicks" {...head("clicks")} />
             <SortHead
-              title="Of readers"
+              title="Of visitors"
               class="link-share"
-              hint="Share of this page's readers who followed the link"
+              hint="Share of this page's visitors who followed the link"
               {...head("share")}
             />
             {hasTrends && <SortHead title="Trend" {...head("trend")} />}
@@ -98,12 +97,11 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
                   title={link.title}
                   share={link.clicks / most}
                   address={address}
-                  onOpen={open}
-                  onFilter={filter}
+                  navigate={navigate}
                 />
               </th>
               <td class="number">{exact(link.clicks)}</td>
-              <td class="link-share">{link.share === null ? NONE : share(link.share)}</td>
+              <td class="link-share">{fixedShare(link.share)}</td>
               {hasTrends && <TrendCell {...link} />}
             </tr>
           ))}

@@ -17,6 +17,7 @@ const MAX_RISING = 8;
 /** A story that has stopped rising stays listed while it is among this many most viewed pages, with enough views. */
 const POPULAR = 5;
 const ENOUGH_VIEWS = 20;
+const CHECKOUT = /\/(thanks|thank-you|checkout|cart)([/.?]|$)/;
 
 export const RECENT = { from: `-${RECENT_SECONDS}s`, to: "now" };
 
@@ -39,15 +40,19 @@ export function risingQueries({ site, url, where, schema }: PageScope): Queries 
     ...filtersOf(readerFilters(where)),
     ...["url", "previous_url"].map((dimension) => ({ dimension, notIn: [url] })),
   ];
-  const groupBy = pageColumns({ site, schema }, ["title"]);
+  const groupBy = pageColumns({ site, schema }, ["title", "published_at"]);
   return { rising: { site, filters, ...GROWTH, measures: ["views"], groupBy, limit: CANDIDATES } };
 }
 
 /** Returns the pages that gain readers or have the most, of those that are not linked. */
 export function risingStories(answers: Answers, isLinked: (url: string) => boolean): RisingStory[] {
-  return entries(answers["rising"])
+  const rows = entries(answers["rising"]);
+  // No editor would link to a checkout. A site without times of publication has only the address to tell one.
+  const hasStories = rows.some((row) => row["url.published_at"]);
+  return rows
     .filter((row, rank) => isRising(row, "views") || (rank < POPULAR && (number(row["views"]) ?? 0) >= ENOUGH_VIEWS))
     .filter((row) => text(row, "url") !== "/" && isOwnPath(text(row, "url")) && !isLinked(text(row, "url")))
+    .filter((row) => (hasStories ? row["url.published_at"] : !CHECKOUT.test(text(row, "url"))))
     .slice(0, MAX_RISING)
     .map((row) => ({ url: text(row, "url"), title: readTitle(row), views: number(row["views"]) ?? 0 }));
 }

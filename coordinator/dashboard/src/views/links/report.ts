@@ -98,7 +98,7 @@ export function buildReport(
   }
 
   const notes = [
-    `Labels show clicks, and the share of this page's readers.${spots.some(({ mark }) => mark) ? ` ${TREND_LEGEND}` : ""}`,
+    `Labels show clicks, and the share of this page's visitors.${spots.some(({ mark }) => mark) ? ` ${TREND_LEGEND}` : ""}`,
   ];
   const readers = Object.entries(where).map(([dimension, values]) =>
     values.map((value) => valueName(dimension, value)).join(" or "),
@@ -146,7 +146,7 @@ function buildLabel(target: Target, { clicks, links }: Spot, isMain: boolean): L
   const readers = clicks === target.clicks && target.share ? share(target.share) : undefined;
   const short = `${arrow}${exact(clicks)}${links > 1 ? " in all" : ""}`;
   const hints = [
-    `${counted(clicks, "clicks")} ${since()}${links > 1 ? ` on ${links} links together` : ""}${readers ? `, by ${readers} of the readers` : ""}.`,
+    `${counted(clicks, "clicks")} ${since()}${links > 1 ? ` on ${links} links together` : ""}${readers ? `, by ${readers} of the visitors` : ""}.`,
   ];
   if (clicks !== target.clicks) hints.push(`All links to this page: ${exact(target.clicks)}.`);
   if (trend) hints.push(explainTrend(trend));

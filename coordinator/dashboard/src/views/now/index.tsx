@@ -13,6 +13,7 @@ import { useScope } from "../../queries/scope";
 import { DayPanel, dayQueries } from "../../parts/usual/day-panel";
 import "./now.css";
 import { panelCards, usePanels } from "../traffic/cards";
+import { GoalToday, goalQueries } from "./goal";
 import { Pulse, pulseQueries } from "./pulse";
 import { pageQueries } from "./rows";
 import { Stories } from "./stories";
@@ -49,6 +50,7 @@ export function NowView(props: ViewProps) {
     ...dayQueries(scope, date),
     ...pageQueries(scope),
     ...panels.queries,
+    ...goalQueries(scope),
   });
   const { answers, settings } = screen;
   return (
@@ -58,6 +60,7 @@ export function NowView(props: ViewProps) {
       <div class="now">
         <Pulse answers={answers} scope={settings.scope} />
         <DayPanel day={answers["day"]} scope={settings.scope} date={date} size={DAY_CHART} />
+        <GoalToday answers={answers} address={address} navigate={navigate} />
         <Stories answers={answers} scope={settings.scope} address={address} navigate={navigate} />
         {panelCards(settings, answers, navigate)}
       </div>

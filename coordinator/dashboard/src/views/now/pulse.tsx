@@ -3,12 +3,12 @@
 import { useState } from "preact/hooks";
 import { entries, figure, sum, text } from "../../answers/answer";
 import type { Answers, Queries } from "../../live";
-import { Gap, errorOf } from "../../parts/facts";
-import { Estimated } from "../../parts/figures";
+import { Estimated, Gap } from "../../parts/facts";
+import { readingMeasure } from "../../state/schema";
 import { useNow } from "../../state/hooks";
 import { NONE, clock, counted, exact, fine, percent, wordsAfter } from "../../text/format";
-import { measureTitle } from "../../text/measures";
-import { type Scope, countOf, filtersOf, hasActive } from "../../queries";
+import { READING_HINT, READING_NOW, measureTitle } from "../../text/measures";
+import { type Scope, countOf, hasActive, readingQuery } from "../../queries";
 import { type Minute, minutesQuery, perMinute, recentMinutes } from "./minutes";
 
 const GROUPS = [
@@ -20,8 +20,10 @@ const GROUPS = [
 export function pulseQueries(scope: Scope): Queries {
   const queries: Queries = { minutes: minutesQuery(scope) };
   if (!hasActive(scope)) return queries;
-  const active = { site: scope.site, filters: filtersOf(scope.where), from: "-5m", to: "now", measures: ["active"] };
-  queries["active"] = active;
+  // With the range of the stories, the total comes from their snapshot.
+  queries["active"] = { ...readingQuery(scope), from: scope.range.from };
+  // A device stays the same from page to page, so the cheaper measure will do.
+  const active = { ...readingQuery(scope), measures: ["active"] };
   for (const { dimension } of GROUPS) {
     if (scope.schema.dimensions.includes(dimension))
       queries[`active.${dimension}`] = { ...active, groupBy: [dimension] };
@@ -32,27 +34,27 @@ export function pulseQueries(scope: Scope): Queries {
 export function Pulse({ answers, scope }: { answers: Answers; scope: Scope }) {
   const { active, minutes } = answers;
   const now = useNow();
-  const readers = figure(active, "active") ?? 0;
-  const error = errorOf(active?.facts, "active");
+  const reading = readingMeasure(scope.schema);
+  const readers = figure(active, reading) ?? 0;
   const count = countOf(scope);
   const recent = minutes && recentMinutes(minutes, count, now);
   // Views of a moment ago without any reader have no visitors.
   const hasReaders =
     hasActive(scope) && (!active || readers > 0 || !recent?.slice(-4, -1).some(({ views }) => views > 0));
   return (
-    <section class="panel pulse" aria-label="Right now">
-      <h2 title="Visitors of the last five minutes">{hasReaders ? "Reading now" : "Right now"}</h2>
+    <section class="panel pulse" aria-label={READING_NOW}>
+{hasReaders ? <h2 title={READING_HINT}>{READING_NOW}</h2> : <h2>{measureTitle(count)} per minute</h2>}
       {hasReaders && (
         <div class="pulse-readers">
-          <b data-testid="active" title={error}>
-            {error && <Estimated />}
+          <b data-testid="active">
+            <Estimated answer={active} measure={reading} />
             {active ? exact(readers) : NONE}
           </b>
           <ul>
             {GROUPS.map(({ dimension, value, name }) => {
               const size = sum(
                 entries(answers[`active.${dimension}`]).filter((row) => text(row, dimension) === value),
-                "active",
+"active",
               );
               return (
                 size > 0 &&

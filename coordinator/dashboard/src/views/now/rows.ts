@@ -8,7 +8,8 @@ import { BYLINE, type Byline, type Page, byPage, keyOf, pageColumns, pageOf, rea
 import { isReturn, withReturns } from "../../queries/returns";
 import { type Standing, readStanding, versusUsual } from "../../queries/usual";
 import { perCount } from "../../text/measures";
-import { type Scope, countOf, countQuery, hasActive } from "../../queries";
+import { type Scope, countOf, countQuery, filtersOf, hasActive, withFilters } from "../../queries";
+import { readingMeasure } from "../../state/schema";
 
 /** Number of pages among which the stories are found. */
 const PAGES = 200;
@@ -16,15 +17,18 @@ const PAGES = 200;
 const ORIGINS = 1_000;
 /** Events without visits have only a source of their own. */
 export const ORIGIN = ["visit_source", "source"];
+const FROM_HOMEPAGE = { previous_url: ["/"], visit_source: [""] };
 
 export interface PageNow extends Page, Byline {
-  /** Visitors of the last five minutes. */
+  /** Visitors of the last five minutes whose latest page this is. */
   readers: number;
   /** Views of the last half hour, and the mean of their reading time. */
   views: number;
   readingMs: number | null;
   /** Empty for direct visits. */
   source: string | undefined;
+  /** True if the visits are direct, and most of them came through the homepage. */
+  isFromHomepage: boolean;
   standing: Standing | undefined;
   /** True for a story that is too old for a verdict in this list. */
   isOlder: boolean;
@@ -34,34 +38,40 @@ export function pageQueries(scope: Scope): Queries {
   const { site, schema } = scope;
   const recent = { ...countQuery(scope), groupBy: pageColumns(scope), limit: PAGES };
   const measures = [
-    ...new Set([countOf(scope), ...["active", "engaged_ms"].filter((name) => schema.measures.has(name))]),
+    ...new Set([countOf(scope), ...["engaged_ms"].filter((name) => schema.measures.has(name))]),
   ];
   const viewed = { ...recent, measures, groupBy: pageColumns(scope, BYLINE) };
   const sources = ORIGIN.filter((name) => schema.dimensions.includes(name));
   return {
     // Events may have no visitors, so the most viewed pages are candidates, too.
     viewed,
-    ...(hasActive(scope) && { read: { ...viewed, orderBy: "active" } }),
+    ...(hasActive(scope) && { read: { ...viewed, measures: [readingMeasure(schema), ...measures] } }),
     origins: withReturns({ ...recent, groupBy: [...recent.groupBy, ...sources], limit: ORIGINS }, schema),
+    ...(Object.keys(FROM_HOMEPAGE).every((name) => schema.dimensions.includes(name)) && { fromHomepage: withFilters(recent, ...filtersOf(FROM_HOMEPAGE)) }),
     ...(site !== "*" && schema.dimensions.includes("published_at") && { verdicts: versusUsual(recent, "usual:age") }),
   };
 }
 
 /** Returns the pages with readers, and after them the others of the last half hour. */
-export function pagesNow(answers: Answers, count: string): PageNow[] {
+export function pagesNow(answers: Answers, scope: Scope): PageNow[] {
+  const count = countOf(scope);
+  const fromHomepage = byPage(answers["fromHomepage"]);
   const origins = groupRows(entries(answers["origins"]), keyOf);
   const verdicts = byPage(answers["verdicts"]);
-  return [...new Map([...byPage(answers["read"]), ...byPage(answers["viewed"])])]
-    .map(([key, row]) => ({
+  return [...new Map([...byPage(answers["viewed"]), ...byPage(answers["read"])])]
+    .map(([key, row]) => {
+const [source, ofSource = 0] = rankedSources(origins.get(key) ?? [], count)[0] ?? [];
+return {
       ...pageOf(row),
       ...readByline(row),
       standing: readStanding(verdicts.get(key), count, "story.views"),
       isOlder: verdicts.get(key)?.[`reason.${count}`] === "old_story",
-      readers: number(row["active"]) ?? 0,
+      readers: number(row[readingMeasure(scope.schema)]) ?? 0,
       views: number(row[count]) ?? 0,
       readingMs: perCount("engaged_ms", number(row["engaged_ms"]), number(row[count])),
-      source: rankedSources(origins.get(key) ?? [], count)[0]?.[0],
-    }))
+source,
+isFromHomepage: source === "" && 2 * Number(fromHomepage.get(key)?.[count]) > ofSource,
+};})
     .filter(({ readers, views }) => readers + views > 0)
     .sort((a, b) => b.readers - a.readers || b.views - a.views);
 }

@@ -13,9 +13,11 @@ import { StoryName } from "../../parts/lists/story-name";
 import { Tabs } from "../../parts/tabs";
 import { ValueIcon } from "../../parts/lists/value-icon";
 import { usualProblem } from "../../queries/usual";
-import { useNow } from "../../state/hooks";
+import { figure } from "../../answers/answer";
+import { withPanel } from "../../state/address";
+import { readingMeasure } from "../../state/schema";
 import { NONE, duration, exact } from "../../text/format";
-import { measureTitle } from "../../text/measures";
+import { READING_HINT, READING_NOW, READING_TIME, measureTitle } from "../../text/measures";
 import { valueName } from "../../text/names";
 import { type Scope, countOf } from "../../queries";
 import { openSearch } from "../../frame/search";
@@ -38,10 +40,13 @@ interface Props extends Pick<ViewProps, "address" | "navigate"> {
 
 export function Stories({ answers, scope, address, navigate }: Props) {
   const count = countOf(scope);
-  const pages = pagesNow(answers, count);
+  const pages = pagesNow(answers, scope);
   const stories = pages.filter(({ published }) => published !== undefined);
   const list = stories.length === 0 || address.panels[PANEL] === "pages" ? "pages" : "stories";
-  const rows = (list === "pages" ? pages : stories).slice(0, ROWS);
+  const first = (list === "pages" ? pages : stories).slice(0, ROWS);
+  const listed = first.reduce((sum, { readers }) => sum + readers, 0);
+  const rows = first.filter(({ readers }) => readers > 0 || listed === 0);
+  const elsewhere = listed && (figure(answers["active"], readingMeasure(scope.schema)) ?? 0) - listed;
   const problem = usualProblem(answers["verdicts"]);
   return (
     <section class="panel now-stories" aria-label="Read now" data-testid="stories">
@@ -52,7 +57,7 @@ export function Stories({ answers, scope, address, navigate }: Props) {
           <Tabs
             options={LISTS}
             value={list}
-            onChoose={(name) => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: name } }))}
+            onChoose={(name) => navigate(withPanel(PANEL, name))}
           />
         )}
         <button
@@ -85,6 +90,7 @@ export function Stories({ answers, scope, address, navigate }: Props) {
           navigate={navigate}
         />
       )}
+{elsewhere > 0 && <p class="elsewhere" data-testid="elsewhere"><b>{exact(elsewhere)}</b> on other pages</p>}
       <p class="panel-foot">
         <a class="small-button" {...linkTo(address, { view: "traffic", range: "today", all: true }, navigate)}>
           All pages of today, with addresses and load times
@@ -94,7 +100,8 @@ export function Stories({ answers, scope, address, navigate }: Props) {
   );
 }
 
-function sourceName({ source }: PageNow): string | undefined {
+function sourceName({ source, isFromHomepage }: PageNow): string | undefined {
+  if (isFromHomepage) return "Homepage";
   return source === undefined ? undefined : valueName("source", source);
 }
 
@@ -120,7 +127,6 @@ function Table({
   address,
   navigate,
 }: { rows: PageNow[]; title: string; count: string } & Pick<Props, "address" | "navigate">) {
-  const now = useNow();
   const size = rows.some(({ readers }) => readers > 0) ? "readers" : "views";
   const { sorted, head } = useOrder(
     rows,
@@ -134,7 +140,7 @@ function Table({
     "size",
   );
   const most = rows[0]?.[size] || 1;
-  const hasSources = rows.some(({ source }) => source);
+  const hasSources = rows.some(({ source, isFromHomepage }) => source || isFromHomepage);
   const hasTimes = rows.some(({ readingMs }) => readingMs);
   const hasVerdicts = address.site !== "*" && rows.some(({ published }) => published !== undefined);
   return (
@@ -142,7 +148,7 @@ function Table({
       <thead>
         <tr>
           {size === "readers" ? (
-            <SortHead title="Readers" hint="In the last five minutes" {...head("size")} />
+            <SortHead title={READING_NOW} hint={READING_HINT} {...head("size")} />
           ) : (
             <SortHead title={measureTitle(count)} hint="In the last half hour" {...head("size")} />
           )}
@@ -160,7 +166,7 @@ function Table({
               {...head("source")}
             />
           )}
-          {hasTimes && <SortHead title="Reading time" hint="Per view in the last half hour" {...head("time")} />}
+          {hasTimes && <SortHead title={READING_TIME} hint="Per view in the last half hour" {...head("time")} />}
           {hasVerdicts && (
             <SortHead
               title="Against usual"
@@ -178,12 +184,12 @@ function Table({
               {exact(row[size])}
             </td>
             <th scope="row" class="name">
-              <StoryName page={row} now={now} address={address} navigate={navigate} />
+              <StoryName page={row} address={address} navigate={navigate} />
             </th>
             {hasSources && (
               <td class="source">
                 <span class="with-icon">
-                  {row.source !== undefined && <ValueIcon dimension="source" value={row.source} />}
+                  {row.isFromHomepage ? <Icon name="home" /> : row.source !== undefined && <ValueIcon dimension="source" value={row.source} />}
                   <bdi>{sourceName(row) ?? NONE}</bdi>
                 </span>
               </td>

@@ -3,13 +3,14 @@
 import { useEffect } from "preact/hooks";
 import type { Queries } from "../../live";
 import { useScreen } from "../../parts/screen";
-import { LAST_MINUTES, type Scope, countOf, countQuery, hasActive } from "../../queries";
+import { LAST_MINUTES, type Scope, countOf, countQuery, hasActive, readingQuery } from "../../queries";
+import { readingMeasure } from "../../state/schema";
 import { pageColumns, readTitle } from "../../queries/pages";
 import { useScope } from "../../queries/scope";
-import { entries, figure, number, text } from "../../answers/answer";
+import { entries, figure, number, sum, text } from "../../answers/answer";
 import { FilterChips } from "../../frame/filter-chips";
 import { clock, exact, fine, wordsAfter } from "../../text/format";
-import { measureTitle } from "../../text/measures";
+import { READING_NOW, measureTitle } from "../../text/measures";
 import { valueName } from "../../text/names";
 import { useNow, useToday } from "../../state/hooks";
 import { Problems, type ViewProps } from "../../parts/problems";
@@ -31,8 +32,8 @@ function queriesOf(scope: Scope, date: string): Queries {
   const pages = { ...now, groupBy: pageColumns(scope, ["title"]), limit: PAGES };
   const queries: Queries = { minutes: minutesQuery(scope), pages, ...dayQueries(scope, date) };
   if (hasActive(scope)) {
-    queries["active"] = { ...now, measures: ["active"] };
-    queries["activePages"] = { ...pages, measures: ["active"] };
+    queries["active"] = readingQuery(scope);
+    queries["activePages"] = { ...pages, ...readingQuery(scope) };
   }
   if (dimensions.includes("source"))
     queries["sources"] = withReturns(
@@ -53,10 +54,12 @@ export function BoardView(props: ViewProps) {
   const { active, minutes, pages, activePages, sources, day } = screen.answers;
   const count = countOf(scope);
   const title = measureTitle(count);
+  const reading = readingMeasure(schema);
   // Events may have no visitors.
-  const hasReaders = Boolean(figure(activePages, "active"));
+  const hasReaders = Boolean(figure(activePages, reading));
   const rate = fine(minutes && perMinute(recentMinutes(minutes, count, now)));
-  const visitors = active ? exact(figure(active, "active") ?? 0) : "–";
+  const visitors = active ? exact(figure(active, reading) ?? 0) : "–";
+  const elsewhere = (figure(active, reading) ?? 0) - sum(entries(activePages), reading);
   return (
     <div class="board" data-testid="board">
       <header class="board-head">
@@ -80,21 +83,22 @@ export function BoardView(props: ViewProps) {
       <section class="board-now" aria-label="Now">
         {hasActive(scope) && (
           <p class="board-big">
-            <b data-testid="active">{visitors}</b> {wordsAfter(visitors, "visitors")} right now
+            <b data-testid="active">{visitors}</b> {READING_NOW.toLowerCase()}
           </p>
         )}
         <p class="board-small">
           <b>{rate}</b> {wordsAfter(rate, title.toLowerCase())} per minute
         </p>
       </section>
-      <section class="board-pages" aria-label="Pages right now">
-        <h2>{hasReaders ? "Being read right now" : "Top pages of the last minutes"}</h2>
+      <section class="board-pages" aria-label="Pages">
+        <h2>{hasReaders ? READING_NOW : `${title} of the last minutes`}</h2>
         <Bars
           rows={entries(hasReaders ? activePages : pages).map((row) => [
             readTitle(row) ?? text(row, "site") + valueName("url", text(row, "url")),
-            number(row[hasReaders ? "active" : count]) ?? 0,
+            number(row[hasReaders ? reading : count]) ?? 0,
           ])}
         />
+{elsewhere > 0 && <p class="nothing">{exact(elsewhere)} on other pages</p>}
       </section>
       <DayPanel
         day={day}
@@ -107,7 +111,7 @@ export function BoardView(props: ViewProps) {
       />
       {sources && (
         <section class="board-sources" aria-label="Sources">
-          <h2>Where readers come from, last 30 minutes</h2>
+          <h2>{title} by source, last 30 minutes</h2>
           <Bars
             rows={rankedSources(entries(sources), count)
               .slice(0, SOURCES)

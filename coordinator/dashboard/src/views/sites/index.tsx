@@ -10,7 +10,7 @@ import { seriesBy, sparkLabel } from "../traffic/url-table";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { AnswerFacts } from "../../parts/facts";
 import { NONE, exact, wordsAfter } from "../../text/format";
-import { measureTitle } from "../../text/measures";
+import { READING_NOW, measureTitle } from "../../text/measures";
 import { Problems, type ViewProps } from "../../parts/problems";
 import { atPace } from "../../answers/series";
 import { Sparkline } from "../../parts/charts/sparkline";
@@ -20,6 +20,7 @@ import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { useOrder } from "../../parts/lists/order";
 import { SortButton } from "../../parts/lists/sort";
 import { linkTo } from "../../parts/link";
+import { listedSites } from "../../state/sites";
 import { readerFilters } from "../../state/readers";
 
 /** Maximum number of sites. */
@@ -54,7 +55,7 @@ export function SitesView(props: ViewProps) {
   const [activeOf, endedOf, totalOf] = [active, ifComparable(ended), totals].map(bySite) as [Sites, Sites, Sites];
   const names = [...new Set([...totalOf.keys(), ...(Object.keys(address.where).length === 0 ? sites : [])])];
   const { sorted, head } = useOrder(
-    names,
+    listedSites(names),
     { name: (site) => site, size: (site) => number(totalOf.get(site)?.[count]) },
     "size",
   );
@@ -93,7 +94,7 @@ export function SitesView(props: ViewProps) {
                   <h2>{site}</h2>
                   {hasActive(read) && (
                     <p class="site-now">
-                      <b>{visitors}</b> {wordsAfter(visitors, "visitors")} right now
+                      <b>{visitors}</b> {READING_NOW.toLowerCase()}
                     </p>
                   )}
                   {line ? (

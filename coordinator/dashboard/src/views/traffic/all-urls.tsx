@@ -6,11 +6,12 @@ import { type Entry, number, text } from "../../answers/answer";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { type SortKey, useOrder } from "../../parts/lists/order";
 import { SortHead } from "../../parts/lists/sort";
-import { type Page, keyOf, pageOf, readTitle } from "../../queries/pages";
+import { keyOf, pageOf, readTitle } from "../../queries/pages";
 import { perCount } from "../../text/measures";
 import { counted } from "../../text/format";
 import type { Address } from "../../state/address";
 import { type Scope, allColumns, countOf } from "../../queries";
+import type { Navigate } from "../../state/hooks";
 import { UrlName } from "./url-name";
 import { NumberCells, NumberHeads, shownColumns } from "./url-table";
 
@@ -24,11 +25,10 @@ interface Props {
   rows: Entry[];
   address: Address;
   scope: Scope;
-  onOpen: (page: Page) => void;
-  onFilter: (url: string) => void;
+  navigate: Navigate;
 }
 
-export function AllUrls({ answer, rows, address, scope, onOpen, onFilter }: Props) {
+export function AllUrls({ answer, rows, address, scope, navigate }: Props) {
   const box = useRef<HTMLDivElement>(null);
   const [sight, setSight] = useState({ from: 0, to: 40, height: ROW_HEIGHT });
   const { search } = address;
@@ -91,8 +91,7 @@ export function AllUrls({ answer, rows, address, scope, onOpen, onFilter }: Prop
                     title={readTitle(row)}
                     share={(number(row[scope.measure]) ?? 0) / most}
                     address={address}
-                    onOpen={onOpen}
-                    onFilter={onFilter}
+                    navigate={navigate}
                   />
                 </th>
                 <NumberCells row={row} answer={answer} scope={scope} columns={columns} />

@@ -6,11 +6,14 @@
 import { useMemo, useState } from "preact/hooks";
 import { figure, hasValues } from "../../answers/answer";
 import type { Answers } from "../../live";
-import { Breakdown } from "../../parts/lists/breakdown";
-import { type Scope, panelQueries } from "../../queries";
-import { isOfLink, isWanted, panelsOf, substitutes } from "../../queries/panels";
+import { lazy } from "../../parts/lazy";
+import { Breakdown, hasMap } from "../../parts/lists/breakdown";
+import { EVENTS, type Scope, panelQueries, scopeOfEvents } from "../../queries";
+import { MAP, isOfLink, isWanted, panelsOf, substitutes } from "../../queries/panels";
 import { hasOnlyReturns } from "../../queries/returns";
 import type { Navigate } from "../../state/hooks";
+
+const WorldMap = lazy(async () => (await import("./world-map")).WorldMap);
 
 /** Returns the settings of the cards, with their queries. */
 export function usePanels(scope: Scope, choose = panelsOf) {
@@ -34,6 +37,7 @@ export function panelCards(
     const answer = answers[`panel.${panel.name}.${dimension}`];
     // The card of sources always stays.
     if (at > 0 && filled === undefined && answer?.facts?.complete && !isWanted(panel, scope)) return [];
+    const events = answers[`events.${panel.name}`];
     return (
       <Breakdown
         key={panel.name}
@@ -47,7 +51,10 @@ export function panelCards(
         isOpened={opened === panel.name}
         onOpened={setOpened}
         navigate={navigate}
-      />
+        {...(hasValues(events, dimension, EVENTS) && { answer: events, scope: scopeOfEvents(scope, dimension), total: null })}
+      >
+        {scope.panels[panel.name] === MAP && hasMap(panel, scope) && <WorldMap answer={answer} scope={scope} navigate={navigate} />}
+      </Breakdown>
     );
   });
 }

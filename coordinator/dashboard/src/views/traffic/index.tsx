@@ -10,29 +10,40 @@ import { useScreen } from "../../parts/screen";
 import { isConversion } from "../../state/schema";
 import { panelCards, usePanels } from "./cards";
 import { Lines, lineAnswers } from "./lines";
-import { Load } from "./load";
-import { overviewQueries, scopeOfUrls } from "../../queries";
+import { Details, detailQueries } from "./details";
+import type { Queries } from "../../live";
+import { siteGoalQuery } from "../../queries/goals";
+import { canHaveUsual, versusUsual } from "../../queries/usual";
+import { type Scope, overviewQueries, scopeOfUrls } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { topPageQueries } from "./page-orders";
 import { searchQueries } from "./search";
-import { UrlPanel } from "./url-panel";
-import { VisitPages, visitPagesQueries } from "./visit-pages";
+import { EarlierPages, UrlPanel } from "./url-panel";
+
+function goalQueries(scope: Scope): Queries {
+  const goal = siteGoalQuery(scope);
+  const { beside, compared, versus } = scope.range;
+  if (!goal) return {};
+  if (beside && compared) return { goal, goalVersus: { ...goal, ...compared, versus } };
+  return canHaveUsual(scope.range) ? { goal, goalVersus: versusUsual(goal) } : { goal };
+}
 
 export function TrafficView(props: ViewProps) {
   const { address, schema, sites, navigate } = props;
   const { site, all, search } = address;
   const scope = useScope(address, schema);
   const panels = usePanels(scope);
-  const { opened, setOpened } = panels;
   const screen = useScreen(props, panels, {
     ...overviewQueries(scope),
     ...(all ? searchQueries(scopeOfUrls(scope), search) : topPageQueries(scopeOfUrls(scope))),
-    ...visitPagesQueries(scope, opened),
     ...panels.queries,
+...goalQueries(scope),
+...detailQueries(scope, panels.opened),
   });
   const { answers, settings } = screen;
   const read = settings.scope;
-  const [sources, beside, ...others] = panelCards(settings, answers, navigate);
+  const pages = { answers, address, scope: scopeOfUrls(read), navigate };
+  const [sources, ...others] = panelCards(settings, answers, navigate);
   return (
     <div class={screen.class} data-testid="traffic-view" data-range={read.range.name}>
       <h1 class="hidden">
@@ -48,35 +59,17 @@ export function TrafficView(props: ViewProps) {
           </span>
         </p>
       )}
-      <Figures
-        active={answers["active"]}
-        totals={answers["totals"]}
-        ended={answers["ended"]}
-        usual={answers["usual"]}
-        scope={read}
-      />
-      <div class="charts">
+      <div class="overview">
+        <Figures answers={answers} scope={read} />
         <Lines {...lineAnswers(answers, read)} scope={read} navigate={navigate} />
+      </div>
+      <div class={answers["earlierUrls"] ? "tables compared" : "tables"}>
+        <UrlPanel {...pages} sites={sites} />
+        <EarlierPages {...pages} />
         {sources}
       </div>
-      <div class="tables">
-        <UrlPanel answers={answers} address={address} scope={scopeOfUrls(read)} sites={sites} navigate={navigate} />
-        <div class="side">
-          <VisitPages
-            pages={answers["visits.pages"]}
-            address={address}
-            scope={read}
-            isOpened={opened === "visits"}
-            onOpened={setOpened}
-            navigate={navigate}
-          />
-          {beside}
-        </div>
-      </div>
-      <div class="thirds">
-        {others}
-        <Load totals={answers["totals"]} answer={answers["series"]} scope={read} />
-      </div>
+      <div class="thirds quiet">{others}</div>
+      <Details settings={settings} answers={answers} address={address} navigate={navigate} />
       <AnswerFacts facts={answers["totals"]?.facts} answers={screen.reported} />
     </div>
   );

@@ -6,7 +6,7 @@ import { Export } from "../../export/export";
 import type { Answer, Answers } from "../../live";
 import { Gap } from "../../parts/facts";
 import { memo } from "../../parts/memo";
-import { More } from "../../parts/more";
+import { Tabs } from "../../parts/tabs";
 import { NoteList } from "../../parts/charts/notes";
 import { TimeChart } from "../../parts/charts/time-chart";
 import { lacksUsual } from "../../queries/usual";
@@ -15,12 +15,12 @@ import { useNotes } from "../../state/notes";
 import { STEP_SECONDS, during, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
 import { isAdditive, offeredMeasuresOf } from "../../state/schema";
 import { useSharedLink } from "../../state/shared-link";
-import { measureTitle, titleFor } from "../../text/measures";
+import { titleFor } from "../../text/measures";
 import { type Scope, countOf } from "../../queries";
 
-/** Number of measures with a button. The others are in a menu. */
-const MEASURE_BUTTONS = 3;
-const CHART_HEIGHT = 256;
+/** A small laptop shows the first stories below it. */
+const CHART_HEIGHT = 150;
+const PAGE_CHART_HEIGHT = 230;
 
 interface Props {
   answer: Answer | undefined;
@@ -55,12 +55,9 @@ export const Lines = memo(({ answer, earlier, usual, showsEarlier = false, scope
   return (
     <section class="panel" aria-label={`${title} over time`} data-testid="chart">
       <div class="panel-head">
-        <h2>
-          <span class="wide-only">{title}, </span>
-          {range.words}
-        </h2>
-        <Neighbours scope={scope} now={nowSeconds} navigate={navigate} />
         <Measures scope={scope} navigate={navigate} />
+        <span class="muted wide-only">{range.words}</span>
+        <Neighbours scope={scope} now={nowSeconds} navigate={navigate} />
         {hasNotes && (
           <button type="button" class="small-button" aria-expanded={isAdding} onClick={() => setAdding(!isAdding)}>
             Add note
@@ -84,7 +81,7 @@ export const Lines = memo(({ answer, earlier, usual, showsEarlier = false, scope
         range={range}
         usual={usual}
         showsEarlier={showsEarlier}
-        height={CHART_HEIGHT}
+        height={scope.isPage ? PAGE_CHART_HEIGHT : CHART_HEIGHT}
         notes={shown}
         navigate={navigate}
       />
@@ -121,38 +118,9 @@ function Neighbours({ scope: { range }, now, navigate }: { scope: Scope; now: nu
   );
 }
 
-/** Choice of the measure: buttons for the common ones, and a list of all others. */
 function Measures({ scope, navigate }: { scope: Scope; navigate: Navigate }) {
   const { schema, measure, audience } = scope;
   const count = countOf(scope);
-  const all = [...new Set([...offeredMeasuresOf(schema), measure])];
-  if (audience === "bots" || all.length < 2) return null;
-  const preferred = [count, "visitors", "engaged_ms"].filter((name) => all.includes(name));
-  const buttons = [...new Set([...preferred, ...all])].slice(0, MEASURE_BUTTONS);
-  const others = all.filter((name) => !buttons.includes(name));
-  const choose = (name: string) => navigate({ measure: name === count ? "" : name });
-  return (
-    <div role="group" aria-label="Number to show" class="measures">
-      {buttons.map((name) => (
-        <button
-          key={name}
-          type="button"
-          class="small-button"
-          aria-pressed={name === measure}
-          onClick={() => choose(name)}
-        >
-          {measureTitle(name)}
-        </button>
-      ))}
-      {others.length > 0 && (
-        <More
-          id="measures"
-          label="Other numbers"
-          options={others.map((name) => [name, measureTitle(name)])}
-          value={measure}
-          onChoose={choose}
-        />
-      )}
-    </div>
-  );
+  const all = audience === "bots" ? [count] : [...new Set([count, ...offeredMeasuresOf(schema), measure])];
+  return <Tabs options={all.map((name) => [name, titleFor(name, audience)])} buttons={2} value={measure} onChoose={(name) => navigate({ measure: name === count ? "" : name })} />;
 }

@@ -1,17 +1,16 @@
-// Orders of the table of top pages: by the numbers of the range, by the visitors of this moment, by growth, or by the
-// time per view.
+// Orders of the table of top pages: by the numbers of the range, by growth, or by the reading time.
 //
 // Owns: the choice of the pages, and their order.
 // Does not own: the numbers beside them (queries/index.ts, url-table.tsx).
 
 import { type Entry, entries, number } from "../../answers/answer";
 import type { Answers, Queries } from "../../live";
-import { pageColumns } from "../../queries/pages";
+import { BYLINE, pageColumns } from "../../queries/pages";
+import { withPanel } from "../../state/address";
 import { STEP_SECONDS } from "../../state/ranges";
 import { isAdditive } from "../../state/schema";
 import { perCount } from "../../text/measures";
 import {
-  LAST_MINUTES,
   MORE_VALUES,
   type Scope,
   TOP_URLS,
@@ -20,6 +19,7 @@ import {
   countQuery,
   hasActive,
   pagesQuery,
+  readingQuery,
   shownMeasure,
   withFilters,
 } from "../../queries";
@@ -36,23 +36,22 @@ const CANDIDATES = 200;
 /** Most points of all curves together, and their interval for a list that is chosen from candidates. */
 const MAX_POINTS = 40_000;
 const CANDIDATES_MS = 10_000;
-/** Number of views from which the time per view is that of a page, and not of a few readers. */
+/** Number of views from which the reading time is that of a page, and not of a few readers. */
 const ENOUGH_VIEWS = 10;
 /** Measure of the time that readers spend on a page. */
 const TIME_SPENT = "engaged_ms";
 
-export type PageOrder = "top" | "now" | "rising" | "longest";
+export type PageOrder = "top" | "rising" | "longest";
 
 export const ORDER_TITLES: Record<PageOrder, { title: string; hint: string }> = {
   top: { title: "Top pages", hint: "Pages in the order of the number that the chart shows" },
-  now: { title: "Right now", hint: "Pages with the most visitors in the last five minutes" },
   rising: {
     title: "Rising",
     hint: "Pages that gained the most views in the last 30 minutes, compared with the 30 minutes before",
   },
   longest: {
     title: "Longest read",
-    hint: `Pages on which readers spent the most time per view, of those with at least ${ENOUGH_VIEWS} views`,
+    hint: `Pages with the longest reading time, of those with at least ${ENOUGH_VIEWS} views`,
   },
 };
 
@@ -60,7 +59,7 @@ export const ORDER_TITLES: Record<PageOrder, { title: string; hint: string }> = 
 export function ordersOf(scope: Pick<Scope, "schema" | "audience" | "range">): PageOrder[] {
   const orders: PageOrder[] = ["top"];
   if (scope.range.end === undefined)
-    orders.push(...(hasActive(scope) ? (["now", "rising"] as const) : (["rising"] as const)));
+    orders.push("rising");
   if (scope.audience === "people" && scope.schema.measures.has(TIME_SPENT)) orders.push("longest");
   return orders;
 }
@@ -70,11 +69,13 @@ export function orderOf(scope: Pick<Scope, "schema" | "audience" | "panels" | "r
 }
 
 /** Returns the change of the address that chooses an order. */
-export function withOrder(
-  { panels: { [PANEL]: _, ...panels } }: Pick<Scope, "panels">,
-  order: PageOrder,
-): Pick<Scope, "panels"> {
-  return { panels: order === "top" ? panels : { ...panels, [PANEL]: order } };
+export function withOrder(order: PageOrder) {
+  return withPanel(PANEL, order === "top" ? "" : order);
+}
+
+/** Returns the settings for the top pages of the period that the user has chosen as the comparison. */
+export function earlierScope(scope: Scope): Scope | undefined {
+  return scope.range.beside && { ...scope, range: scope.range.beside, panels: {} };
 }
 
 /** Returns the query `urls` for the pages of the chosen order, and those for the details of its rows. */
@@ -84,16 +85,19 @@ export function topPageQueries(scope: Scope): Queries {
   const count = countOf(scope);
   const urls = {
     top: pagesQuery(scope, columnsOf(scope), TOP_URLS),
-    now: { ...pagesQuery(scope, ["active"], TOP_URLS, "active"), ...LAST_MINUTES },
     rising: { ...pagesQuery(scope, [count], CANDIDATES, count), ...GROWTH },
     longest: pagesQuery(scope, columnsOf(scope), CANDIDATES, count),
   }[order];
   const pages = { ...countQuery(scope), groupBy: pageColumns(scope), limit: site === "*" ? MORE_VALUES : CANDIDATES };
   const listed = withFilters(pages, { dimension: "url", rowsOf: { query: "urls" } });
-  const queries: Queries = { urls };
-  if (hasActive(scope)) queries["urlActive"] = { ...listed, ...LAST_MINUTES, measures: ["active"] };
-  // These orders choose pages by recent events, so the numbers of the range are a query of their own.
-  if (order === "now" || order === "rising") queries["urlNumbers"] = { ...listed, measures: columnsOf(scope) };
+  const groupBy = pageColumns(scope, BYLINE);
+  const queries: Queries = { urls: { ...urls, groupBy } };
+  // This order chooses pages by recent events, so the numbers of the range are a query of their own.
+  if (order === "rising") queries["urlNumbers"] = { ...listed, measures: columnsOf(scope) };
+  const earlier = earlierScope(scope);
+  // Two lists side by side have no room for details.
+  if (earlier) return { ...queries, earlierUrls: { ...pagesQuery(earlier, columnsOf(scope), TOP_URLS), groupBy } };
+  if (hasActive(scope)) queries["urlActive"] = { ...listed, ...readingQuery(scope), filters: listed.filters ?? [] };
   const steps = { granularity: range.granularity, measures: [measure], isLate: true };
   if (urls.limit === TOP_URLS) return { ...queries, urlSteps: { ...listed, ...steps } };
   // The curves of all candidates would be too many for a year, so only the likeliest get one.
@@ -114,7 +118,6 @@ export function orderedPages(scope: Scope, { urls }: Answers): Entry[] {
     return entries(urls).filter((row) =>
       isAdditive(scope.measure) ? number(row[scope.measure]) : number(row[scope.measure]) !== null,
     );
-  if (order === "now") return entries(urls).filter((row) => number(row["active"]));
   const count = countOf(scope);
   const isListed = (row: Entry) =>
     order === "rising" ? isRising(row, count) : (number(row[count]) ?? 0) >= ENOUGH_VIEWS && sizeOf(scope, row) > 0;
@@ -135,7 +138,6 @@ export function sizeOf(scope: Scope, row: Entry): number {
   const count = countOf(scope);
   const sizes: Record<PageOrder, () => number | null> = {
     top: () => number(row[scope.measure]),
-    now: () => number(row["active"]),
     rising: () => gainOf(row, count),
     longest: () => perCount(TIME_SPENT, number(row[TIME_SPENT]), number(row[count])),
   };

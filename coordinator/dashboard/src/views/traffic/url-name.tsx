@@ -3,56 +3,39 @@
 // Texts of visitors and sites are in `bdi` elements, here and in the other tables, so that those from right to left
 // turn nothing else around.
 
-import type { Page } from "../../queries/pages";
+import { linkTo } from "../../parts/link";
+import { BarCell, StoryName } from "../../parts/lists/story-name";
+import type { ViewProps } from "../../parts/problems";
+import type { Byline, Page } from "../../queries/pages";
+import { toggleFilter } from "../../state/address";
 import { valueName } from "../../text/names";
-import { type Address, formatAddress } from "../../state/address";
 
-interface Props {
+interface Props extends Pick<ViewProps, "address" | "navigate"> {
   page: Page;
   title: string | undefined;
+  /** Set for a second line with authors and age. */
+  byline?: Byline;
   /** Length of the bar, from 0 to 1. */
   share: number;
-  address: Address;
-  onOpen: (page: Page) => void;
-  onFilter: (url: string) => void;
 }
 
-export function UrlName({ page, title, share, address, onOpen, onFilter }: Props) {
+export function UrlName({ page, title, byline, share, address, navigate }: Props) {
   const { site, url } = page;
   const name = site + valueName("url", url);
-  const open = (event: MouseEvent) => {
-    // With a modifier key, the browser opens a new tab.
-    if (event.metaKey || event.ctrlKey || event.shiftKey || event.button !== 0) return;
-    event.preventDefault();
-    onOpen(page);
-  };
-  const target = { ...address, view: "url", url, site: site || address.site } as const;
+  const filter = () => navigate(({ where }) => ({ view: "traffic", where: toggleFilter(where, "url", url), all: false }));
   return (
-    <span class="name-cell">
-      <span class="name-bar" style={{ width: `${100 * Math.min(1, share)}%` }} />
-      <a
-        href={location.pathname + formatAddress(target)}
-        data-testid="url-link"
-        title={title === undefined ? name : `${title}\n${name}`}
-        onClick={open}
-      >
-        <bdi>{title ?? name}</bdi>
-        {title !== undefined && (address.all || site !== "") && (
-          <span class="muted page-url">
-            {" "}
-            <bdi>{name}</bdi>
-          </span>
-        )}
-      </a>
-      <button
-        type="button"
-        class="small-button only"
-        aria-label={`Filter by ${name}`}
-        title="Show only this page"
-        onClick={() => onFilter(url)}
-      >
+    <BarCell share={share}>
+      {byline ? (
+        <StoryName page={{ ...page, ...byline, title: title ?? "" }} address={address} navigate={navigate} />
+      ) : (
+        <a data-testid="url-link" title={title === undefined ? name : `${title}\n${name}`} {...linkTo(address, { view: "url", url, site: site || address.site }, navigate)}>
+          <bdi>{title ?? name}</bdi>
+          {title !== undefined && (address.all || site !== "") && <span class="muted page-url"> <bdi>{name}</bdi></span>}
+        </a>
+      )}
+      <button type="button" class="small-button only" aria-label={`Filter by ${name}`} title="Show only this page" onClick={filter}>
         Filter
       </button>
-    </span>
+    </BarCell>
   );
 }

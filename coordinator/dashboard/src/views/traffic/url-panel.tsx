@@ -11,10 +11,10 @@ import { type Page, pageColumns, pageOf } from "../../queries/pages";
 import { exact } from "../../text/format";
 import { measureTitle } from "../../text/measures";
 import { linkOf } from "../../text/names";
-import { type Address, toggleFilter } from "../../state/address";
+import type { Address } from "../../state/address";
 import { NARROW, type Navigate, useMedia } from "../../state/hooks";
 import { AllUrls } from "./all-urls";
-import { ORDER_TITLES, type PageOrder, orderOf, orderedPages, ordersOf, withOrder } from "./page-orders";
+import { ORDER_TITLES, type PageOrder, earlierScope, orderOf, orderedPages, ordersOf, withOrder } from "./page-orders";
 import { type Scope, countOf } from "../../queries";
 import { MAX_HEADLINE_PAGES, allUrlsQuery, foundPages, isFound } from "./search";
 import { UrlTable } from "./url-table";
@@ -52,7 +52,6 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
       : all || order === "top"
         ? "Pages"
         : `Pages ${ORDER_TITLES[order].title.toLowerCase()}`;
-  const filter = (url: string) => navigate({ where: toggleFilter(where, "url", url), all: false, search: "" });
   /** Search whose first page is opened as soon as it is found. */
   const [entered, setEntered] = useState("");
   const first = entered !== "" && entered === search ? found[0] : undefined;
@@ -81,7 +80,7 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
           <Tabs
             options={orders.map((name) => [name, ORDER_TITLES[name].title, ORDER_TITLES[name].hint])}
             value={order}
-            onChoose={(name) => navigate((address) => withOrder(address, name))}
+            onChoose={(name) => navigate(withOrder(name))}
           />
         )}
         <Search
@@ -127,17 +126,14 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
           rows={found}
           address={address}
           scope={scope}
-          onOpen={open}
-          onFilter={filter}
+          navigate={navigate}
         />
       ) : (
-        <UrlTable
-          navigate={navigate}
+<UrlTable
           answers={answers}
           address={address}
           scope={scope}
-          onOpen={open}
-          onFilter={filter}
+          navigate={navigate}
         />
       )}
       {!all && more && (
@@ -151,9 +147,26 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   );
 }
 
+/** Card with the top pages of the chosen comparison. Each day has stories of its own, so it has a list of its own. */
+export function EarlierPages({ answers: { earlierUrls: urls }, address, scope, navigate }: Omit<Props, "sites">) {
+  const earlier = earlierScope(scope);
+  if (!earlier || !urls) return null;
+  const title = `Top pages, ${earlier.range.label}`;
+  return (
+    <section class="panel" aria-label={title} data-testid="earlier-pages">
+      <div class="panel-head">
+        <h2>{title}</h2>
+        <Export name="Earlier pages" scope={earlier} rows={() => orderedPages(earlier, { urls })} />
+      </div>
+      <Gap answer={urls} />
+      <UrlTable answers={{ urls }} address={{ ...address, range: earlier.range.name }} scope={earlier} navigate={navigate} />
+    </section>
+  );
+}
+
 /** Returns the columns of a file whose numbers cover recent minutes instead of the range. */
 function recentColumns(order: PageOrder, scope: Scope): SheetOptions {
-  if (order !== "rising") return { headings: { active: "Visitors right now" } };
+  if (order !== "rising") return {};
   const count = countOf(scope);
   const headings = {
     [count]: `${measureTitle(count)}, last 30 minutes`,

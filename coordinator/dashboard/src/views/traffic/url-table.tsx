@@ -4,17 +4,17 @@ import { useMemo } from "preact/hooks";
 import type { Answer, Answers } from "../../live";
 import { type Entry, entries, groupRows, number } from "../../answers/answer";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
-import { errorOf } from "../../parts/facts";
-import { type Page, byPage, keyOf, pageColumns, pageOf, readTitle } from "../../queries/pages";
-import { NONE, exact } from "../../text/format";
-import { countName, isPerCount, measureFormat, measureTitle, perCount } from "../../text/measures";
+import { Estimated } from "../../parts/facts";
+import { byPage, keyOf, pageColumns, pageOf, readByline, readTitle } from "../../queries/pages";
+import { exact } from "../../text/format";
+import { READING_HINT, READING_NOW, READING_TIME, isPerCount, measureFormat, measureTitle, perCount } from "../../text/measures";
 import { type Series, atPace, seriesOf } from "../../answers/series";
 import { Sparkline } from "../../parts/charts/sparkline";
 import { type Direction, SortHead } from "../../parts/lists/sort";
 import type { Navigate } from "../../state/hooks";
 import type { Address } from "../../state/address";
 import { STEP_SECONDS, during } from "../../state/ranges";
-import { isAdditive } from "../../state/schema";
+import { isAdditive, readingMeasure } from "../../state/schema";
 import {
   ORDER_TITLES,
   type PageOrder,
@@ -25,19 +25,17 @@ import {
   sizeOf,
   withOrder,
 } from "./page-orders";
-import { type Scope, columnsOf, countOf, hasActive } from "../../queries";
+import { type Scope, columnsOf, countOf } from "../../queries";
 import { UrlName } from "./url-name";
 
 interface Props {
   answers: Answers;
   address: Address;
   scope: Scope;
-  onOpen: (page: Page) => void;
-  onFilter: (url: string) => void;
   navigate: Navigate;
 }
 
-export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }: Props) {
+export function UrlTable({ answers, address, scope, navigate }: Props) {
   const { range, measure } = scope;
   const { urls, urlActive, urlSteps, urlNumbers: measured = urls } = answers;
   const keys = useArrowKeys();
@@ -47,26 +45,24 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }
   const lines = useMemo(() => seriesBy(pageColumns(scope), urlSteps, measure, range), [urlSteps, measure, range]);
   const numbers = useMemo(() => byPage(measured), [measured]);
   const columns = shownColumns(scope, columnsOf(scope), entries(measured));
-  // On a phone, the number that the pages are ordered by takes this place.
-  const nowClass = leadingMeasure(scope) === countOf(scope) ? "" : "wide-only";
   const pages = orderedPages(scope, answers);
   // The bar shows what the pages are ordered by.
   const most = Math.max(...pages.map((row) => sizeOf(scope, row)), 0) || 1;
   /** The table has only the first pages, so another order is another query. */
   function head(column: string): Head {
-    const wanted = column === "active" ? "now" : isPerCount(column) ? "longest" : "top";
+    const wanted = isPerCount(column) ? "longest" : "top";
     const isCurrent = wanted === order && (wanted !== "top" || column === measure);
     const chart = wanted === "top" && { measure: column === countOf(scope) ? "" : column };
     return {
       direction: isCurrent ? "descending" : undefined,
-      onSort: () => navigate((address) => ({ ...withOrder(address, wanted), ...chart })),
+      onSort: () => navigate((address) => ({ ...withOrder(wanted)(address), ...chart })),
     };
   }
   if (!urls) return null;
   if (pages.length === 0) return <p class="nothing">{emptyText(order, during(range))}</p>;
   return (
     <div class="table-scroll">
-      <table class="data" {...keys}>
+      <table class="data top-pages" {...keys}>
         <caption class="hidden">
           {ORDER_TITLES[order].title}, {range.words}
         </caption>
@@ -80,10 +76,8 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }
                 Gained
               </th>
             )}
-            {hasActive(scope) && (
-              <SortHead title="Now" hint="Visitors of the last five minutes" class={nowClass} {...head("active")} />
-            )}
             <NumberHeads scope={scope} columns={columns} head={head} />
+            {urlActive && <th scope="col" class="wide-only" title={READING_HINT}>{READING_NOW}</th>}
             <th scope="col" class="wide-only">
               {range.label}
             </th>
@@ -101,20 +95,15 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }
                 <th scope="row" class="name">
                   <UrlName
                     page={page}
-                    title={readTitle(found, pages)}
+                    title={readTitle(found, pages)} byline={readByline(found)}
                     share={share}
                     address={address}
-                    onOpen={onOpen}
-                    onFilter={onFilter}
+                    navigate={navigate}
                   />
                 </th>
                 {isRising && <Gain row={found} count={countOf(scope)} />}
-                {hasActive(scope) && (
-                  <td class={nowClass} data-testid="active-of">
-                    {urlActive ? exact(number(active.get(key)?.["active"]) ?? 0) : NONE}
-                  </td>
-                )}
                 <NumberCells row={row} answer={measured} scope={scope} columns={columns} />
+                {urlActive && <td class="wide-only" data-testid="active-of">{exact(number(active.get(key)?.[readingMeasure(scope.schema)]) ?? 0)}</td>}
                 <td class="wide-only">
                   {line ? (
                     <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, measure)} />
@@ -132,7 +121,6 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }
 }
 
 function emptyText(order: PageOrder, period: string): string {
-  if (order === "now") return "Nobody read a page in the last five minutes.";
   if (order === "rising") return "No page is gaining readers: the last 30 minutes were like the 30 minutes before.";
   if (order === "longest") return "No page has enough views with a known reading time. Tidemark’s tracker measures it.";
   return `Nothing was counted ${period}.`;
@@ -188,8 +176,7 @@ export function NumberHeads({ scope, columns, head }: NumberProps & { head: (col
 
 function heading(measure: string, scope: Scope): { title: string; hint?: string } {
   if (isPerCount(measure))
-    return { title: `Time per ${countName(countOf(scope))}`, hint: "Average time that a reader spent on the page" };
-  if (measure === "load_ms.p95") return { title: "Slow loads", hint: "Load time of the slowest 5 %" };
+    return { title: READING_TIME, hint: "Average time that a reader spent on the page" };
   return { title: scope.audience === "bots" ? "Requests" : measureTitle(measure) };
 }
 
@@ -203,8 +190,7 @@ export function NumberCells({ row, answer, scope, columns }: NumberProps & { row
           key={name}
           class={name === count ? "number" : name === leadingMeasure(scope) ? "" : "wide-only"}
           data-testid={name === count ? "views" : name}
-          title={errorOf(answer?.facts, name)}
-        >
+>{Boolean(row[name]) && <Estimated answer={answer} measure={name} />}
           {measureFormat(name)(perCount(name, number(row[name]), number(row[count])))}
         </td>
       ))}

@@ -6,22 +6,21 @@ import type { Answer, Queries, Query } from "../../live";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
 import { Gap } from "../../parts/facts";
-import { type Page, keyOf, pageOf, readTitle } from "../../queries/pages";
+import { keyOf, pageOf, readTitle } from "../../queries/pages";
 import { exact } from "../../text/format";
 import { measureFormat } from "../../text/measures";
 import { memo } from "../../parts/memo";
 import { SortHead } from "../../parts/lists/sort";
-import { type Address, toggleFilter } from "../../state/address";
+import type { Address } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
-import { Tabs } from "../../parts/tabs";
 import { MORE_VALUES, type Scope, TOP_VALUES, pagesQuery } from "../../queries";
 import { UrlName } from "./url-name";
 
 /** Name of the panel in the address, and of its queries. */
-const PANEL = "visits";
+export const PANEL = "visits";
 /** Name of the order in the address. */
-const ORDER = "visits.order";
+export const ORDER = "visits.order";
 /** Number of visits or views from which a rate is that of a page, and not of a few readers. */
 const ENOUGH = 10;
 
@@ -62,14 +61,15 @@ const TABLES: VisitTable[] = [
   },
 ];
 
-/**
- * Returns the chosen table, or undefined if there is none: for bots, for a single page, and without the measures of
- * visits.
- */
-function tableOf({ schema, audience, panels, where }: Scope): VisitTable | undefined {
+/** Returns the tables to choose from: none for bots, for a single page, and without the measures of visits. */
+export function visitTables({ schema, audience, where }: Scope): VisitTable[] {
   const hasBoth = TABLES.every(({ count, rate }) => schema.measures.has(count) && schema.measures.has(rate));
-  if (!hasBoth || audience === "bots" || where["url"]) return undefined;
-  return TABLES.find(({ name }) => name === panels[PANEL]) ?? TABLES[0];
+  return !hasBoth || audience === "bots" || where["url"] ? [] : TABLES;
+}
+
+function tableOf(scope: Scope): VisitTable | undefined {
+  // A bookmark may have only the order of the entry pages.
+  return visitTables(scope).find(({ name }) => name === (scope.panels[PANEL] ?? (isByRate(scope) && "entry")));
 }
 
 function isByRate({ panels }: Scope): boolean {
@@ -115,23 +115,16 @@ export const VisitPages = memo(({ pages, address, scope, isOpened, onOpened, nav
   const keys = useArrowKeys();
   if (!table) return null;
   const hasVisits = entries(pages).some((row) => number(row[table.count]));
-  if (pages?.facts?.complete && !hasVisits) return null;
   const { count, rate, title, heads, hint, baseName } = table;
   const isRanked = isByRate(scope);
   const sort = (order: Record<string, string>) =>
     navigate(({ panels: { [ORDER]: _, ...panels } }) => ({ panels: { ...panels, ...order } }), "replace");
   const sortedBy = isRanked ? rate : count;
   const most = number(rows[0]?.[sortedBy]) || 1;
-  const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
-  const filter = (url: string) => navigate(({ where }) => ({ where: toggleFilter(where, "url", url) }));
   return (
     <section class="panel" aria-label={title} data-testid="visit-pages" data-panel={PANEL}>
       <div class="panel-head">
-        <Tabs
-          options={TABLES.map(({ name, title }) => [name, title])}
-          value={table.name}
-          onChoose={(name) => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: name } }))}
-        />
+        <h2>{title}</h2>
         {rows.length > 0 && (
           <Export
             name={title}
@@ -142,6 +135,7 @@ export const VisitPages = memo(({ pages, address, scope, isOpened, onOpened, nav
         )}
       </div>
       <Gap answer={pages} />
+{pages?.facts?.complete && !hasVisits && <p class="nothing">No visits were counted in this time range.</p>}
       <div class={isOpened ? "entries opened" : "entries"} hidden={!hasVisits}>
         <table class="data" {...keys}>
           <thead>
@@ -167,8 +161,7 @@ export const VisitPages = memo(({ pages, address, scope, isOpened, onOpened, nav
                     title={readTitle(row, rows)}
                     share={(number(row[sortedBy]) ?? 0) / most}
                     address={address}
-                    onOpen={open}
-                    onFilter={filter}
+                    navigate={navigate}
                   />
                 </th>
                 <td class="number">{exact(number(row[count]))}</td>

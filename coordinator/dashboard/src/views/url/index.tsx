@@ -1,16 +1,18 @@
-// URL view: the numbers of a single URL.
+// URL view: how a page is doing, where its readers come from, how far they read, where they go, and whom it won.
 
 import { useMemo } from "preact/hooks";
-import type { Answers } from "../../live";
+import type { Queries } from "../../live";
 import { useScreen } from "../../parts/screen";
 import { BYLINE, type Byline, pageColumns, readByline } from "../../queries/pages";
 import { LinksPanel } from "../links/panel";
 import { hasLinks, linkQueries } from "../links/queries";
 import { panelCards, usePanels } from "../traffic/cards";
 import { Lines, lineAnswers } from "../traffic/lines";
-import { Load } from "../traffic/load";
+import { Details, detailQueries } from "../traffic/details";
+import { siteGoalQuery } from "../../queries/goals";
+import { Depth, Onward, VISIT_RATES, Won } from "./outcomes";
 import { StoryPanel, storyQuery } from "../../parts/usual/story-panel";
-import { TOP_VALUES, countOf, countQuery, filtersOf, overviewQueries } from "../../queries";
+import { countOf, countQuery, filtersOf, overviewQueries, withFilters } from "../../queries";
 import { pageLink } from "../links/demo";
 import { useScope } from "../../queries/scope";
 import { entries } from "../../answers/answer";
@@ -24,6 +26,8 @@ import { readerFilters } from "../../state/readers";
 import { useSharedLink } from "../../state/shared-link";
 import { during } from "../../state/ranges";
 
+const ROWS = 5;
+
 export function UrlView(props: ViewProps) {
   const { address, schema, navigate } = props;
   const { site, url, where } = address;
@@ -32,33 +36,38 @@ export function UrlView(props: ViewProps) {
   const panels = usePanels(scope);
   const showsLinks = hasLinks(schema, site) && address.audience === "people";
   const isComparable = site !== "*" && address.audience === "people" && schema.dimensions.includes("published_at");
-  const links = showsLinks
-    ? linkQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, TOP_VALUES)
+  const links: Queries = showsLinks
+    ? linkQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, ROWS)
     : {};
   // A shared link shows no minutes of a page for a city or a campaign.
   const ofStory = useSharedLink() ? { ...readerFilters(where), url: [url] } : filters;
   const ignoresFilters = Object.keys(ofStory).length < Object.keys(filters).length;
+  const targets = isComparable && links["links.each"];
+  const goal = siteGoalQuery(scope);
   const queries = {
     // Filters of readers do not change who wrote a page.
     byline: { ...countQuery(scope), filters: filtersOf({ url: [url] }), groupBy: pageColumns(scope, BYLINE) },
     ...(isComparable && { story: storyQuery({ ...scope, where: ofStory }) }),
     ...overviewQueries(scope),
     ...links,
+    ...(targets && { onward: withFilters({ ...targets, groupBy: [] }, { dimension: "published_at", notIn: [""] }, { dimension: "url", notIn: [url] }) }),
     ...panels.queries,
+    ...(goal && { goal, goalSources: { ...goal, groupBy: ["visit_source"], limit: ROWS } }),
+    ...detailQueries(scope, panels.opened),
   };
   const screen = useScreen(props, panels, queries, { subject: url });
   const { answers, settings } = screen;
   const read = settings.scope;
   // A single headline is at the top already.
-  const titles = entries(answers["panel.content.title"]).filter((row) => row["title"]);
-  const useful = settings.panels.filter(({ dimensions }) => dimensions.join() !== "title" || titles.length > 1);
+  const hasOneTitle = entries(answers["panel.content.title"]).filter((row) => row["title"]).length === 1;
+  const useful = settings.panels.filter(({ name, dimension }) => dimension !== "title" || !hasOneTitle || read.panels[name]);
   const [first, ...others] = panelCards({ ...settings, panels: useful }, answers, navigate);
   const page = pageLink(site, url);
   const byline = readByline(entries(answers["byline"])[0] ?? {});
   const { title } = byline;
   const isStory = byline.published !== undefined;
-  // A story has one yardstick: other stories at its age.
-  const { ended, usual } = isStory ? ({} as Answers) : answers;
+  // A story has one yardstick: other stories at its age. Other pages are not credited with conversions.
+  const figures = { ...answers, ...(isStory ? { ended: undefined, usual: undefined } : { goal: undefined }) };
   return (
     <div class={screen.class} data-testid="url-view" data-url={url}>
       <div class="url-head story-head">
@@ -78,7 +87,7 @@ export function UrlView(props: ViewProps) {
         )}
       </div>
       <Problems {...screen} />
-      <Figures active={answers["active"]} totals={answers["totals"]} ended={ended} usual={usual} scope={read} />
+      <Figures answers={figures} without={isStory && showsLinks ? VISIT_RATES : []} scope={read} />
       {isStory && isComparable && (
         <StoryPanel answer={answers["story"]} count={countOf(read)} ignoresFilters={ignoresFilters} />
       )}
@@ -90,10 +99,11 @@ export function UrlView(props: ViewProps) {
         />
         {first}
       </div>
-      <div class="thirds">
+      <div class="thirds outcomes">
+<Depth answers={answers} />
         {showsLinks && (
           <LinksPanel
-            title="Where readers go next"
+            title="Where readers go next" lead={isStory && <Onward answers={answers} />}
             url={url}
             during={during(read.range)}
             queries={links}
@@ -103,13 +113,14 @@ export function UrlView(props: ViewProps) {
             navigate={navigate}
           >
             <button type="button" class="small-button" onClick={() => navigate({ view: "links", linksOf: url })}>
-              Right now
+              Last 15 minutes
             </button>
           </LinksPanel>
         )}
-        {others}
-        <Load totals={answers["totals"]} answer={answers["series"]} scope={read} />
+        {isStory && <Won answers={answers} address={address} navigate={navigate} />}
       </div>
+      <div class="thirds quiet">{others}</div>
+      <Details settings={settings} answers={answers} address={address} navigate={navigate} />
       <AnswerFacts facts={answers["totals"]?.facts} answers={screen.reported} />
     </div>
   );

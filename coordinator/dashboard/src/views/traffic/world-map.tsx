@@ -1,11 +1,17 @@
 // World map, shaded by a count. It serves pointers only: the list of countries has the same numbers and filters.
 
 import { useState } from "preact/hooks";
+import { entries, text } from "../../answers/answer";
+import type { Answer } from "../../live";
+import type { Scope } from "../../queries";
+import type { Filters } from "../../state/address";
+import type { Navigate } from "../../state/hooks";
 import { DataFile, useDataFile } from "../../data/data-file";
 import { ValueIcon } from "../../parts/lists/value-icon";
 import { counted, exact } from "../../text/format";
 import { measureTitle } from "../../text/measures";
-import { placeName } from "../../text/places";
+import { countryCode, placeName } from "../../text/places";
+import "./world-map.css";
 
 interface World {
   width: number;
@@ -22,18 +28,20 @@ const DOT_RADIUS = 10;
 const LIGHTEST = 18;
 
 interface Props {
-  counts: ReadonlyMap<string, number>;
-  measure: string;
-  chosen: readonly string[];
-  onChoose: (code: string) => void;
+  answer: Answer | undefined;
+  scope: Scope;
+  navigate: Navigate;
 }
 
-export function WorldMap({ counts, measure, chosen, onChoose }: Props) {
+export function WorldMap({ answer, scope: { measure, where }, navigate }: Props) {
+  const rows = entries(answer).filter((row) => row[measure] && countryCode("country", text(row, "country")));
+  const counts = new Map(rows.map((row) => [text(row, "country"), Number(row[measure])]));
+  const chosen = where["country"] ?? [];
   const { content: world, hasFailed } = useDataFile(WORLD);
   const [pointed, setPointed] = useState<string>();
   if (!world)
     return (
-      <p class="world muted" role="status">
+      <p class="map muted" role="status">
         {hasFailed ? "The map cannot be loaded. Reload the page." : "Loading …"}
       </p>
     );
@@ -42,7 +50,7 @@ export function WorldMap({ counts, measure, chosen, onChoose }: Props) {
   const named = pointed ?? chosen[0];
   const namedCount = counts.get(named ?? "");
   return (
-    <>
+    <div class="map" ref={answer ? reveal : null}>
       {/* biome-ignore lint/a11y/useKeyWithClickEvents: keyboards use the list of countries */}
       <svg
         class="world"
@@ -53,7 +61,7 @@ export function WorldMap({ counts, measure, chosen, onChoose }: Props) {
         onPointerLeave={() => setPointed(undefined)}
         onClick={(event) => {
           const code = countryAt(event);
-          if (code !== undefined) onChoose(code);
+          if (code !== undefined) navigate(({ where }) => ({ where: toggleCountry(where, code) }));
         }}
       >
         {Object.entries(world.shapes).map(([code, path]) => (
@@ -97,8 +105,19 @@ export function WorldMap({ counts, measure, chosen, onChoose }: Props) {
           </span>
         )}
       </div>
-    </>
+    </div>
   );
+}
+
+/** A bookmark or a key opens the map far below the first screen. */
+function reveal(map: HTMLElement | null): void {
+  map?.scrollIntoView({ block: "nearest" });
+}
+
+/** Chooses one country, or the whole world again. A state or city of another country would leave nothing to show. */
+function toggleCountry(where: Filters, code: string): Filters {
+  const { country, subdivision: _subdivision, city: _city, ...others } = where;
+  return country?.includes(code) ? others : { ...others, country: [code] };
 }
 
 function countryAt({ target }: Event): string | undefined {

@@ -1,0 +1,73 @@
+// Conversions in any view: what the filters of the dashboard mean for them.
+//
+// Does not own: the tables of the Goals view (views/goals).
+
+import type { Answer, Query } from "../live";
+import { IS_SHARED_PAGE } from "../live/token";
+import { STEP_SECONDS } from "../state/ranges";
+import { type Scope, filtersOf } from "./index";
+import { PANEL_MS } from "./usual";
+
+/** Dimension with the page that a conversion is credited to. */
+export type Credit = "visit_story" | "visit_entry" | "recent_story";
+
+/** With the prefix, these names also hold in a schema that has its own `conversions`. */
+export const CONVERSIONS = "goal.conversions";
+export const CONVERTING = "goal.converting_visitors";
+export const REACHED = "goal.reached_visitors";
+export const RATE = "goal.conversion_rate";
+export const REVENUE = "goal.revenue";
+
+/** Longer ranges need the authors of thousands of stories, which would cost more than the rest of a view. */
+const LONGEST_SECONDS = 32 * STEP_SECONDS["1d"];
+/** Filters that select the credited pages, and not the page of the conversion. */
+const OF_STORY = ["url", "title", "author", "section", "tag"];
+/** Filters that describe the link to one page. At a conversion, that link is from the checkout. */
+const OF_LINK = [
+  "channel",
+  "referrer",
+  "referrer_url",
+  "previous_url",
+  "published_at",
+  "link_place",
+  "request",
+  "status",
+];
+const OF_VISIT = new Map([
+  ["source", "visit_source"],
+  ["campaign", "visit_campaign"],
+]);
+
+/** Returns the field that a filter of the dashboard means for conversions, or undefined if it means none. */
+function goalField(dimension: string, credit: Credit | undefined): string | undefined {
+  if (OF_STORY.includes(dimension)) return credit && (dimension === "url" ? credit : `${credit}.${dimension}`);
+  return OF_LINK.includes(dimension) ? undefined : (OF_VISIT.get(dimension) ?? dimension);
+}
+
+/** Returns the dimensions whose filters mean nothing for conversions. */
+export function ignoredFilters({ where }: Scope, credit: Credit | undefined): string[] {
+  return filtersOf(where).flatMap(({ dimension }) => (goalField(dimension, credit) ? [] : dimension));
+}
+
+/** Returns the query for the conversions of a goal, or without an id those of the site's first one. */
+export function conversionsQuery({ site, range, where }: Scope, credit: Credit | undefined, id?: string): Query {
+  const filters = filtersOf(id === undefined ? { "goal.position": ["1"] } : { "goal.id": [id] });
+  for (const filter of filtersOf(where)) {
+    const dimension = goalField(filter.dimension, credit);
+    if (dimension !== undefined) filters.push({ ...filter, dimension });
+  }
+  return { site, from: range.from, to: range.to, filters, measures: [CONVERSIONS] };
+}
+
+/** Returns the query for the site's goal beside other numbers, if it can follow their filters. */
+export function siteGoalQuery(scope: Scope): Query | undefined {
+  const { site, audience, schema, range, isPage } = scope;
+  if (IS_SHARED_PAGE || site === "*" || audience === "bots" || !schema.dimensions.includes("visit_story")) return undefined;
+  if ((range.seconds > LONGEST_SECONDS && !isPage) || ignoredFilters(scope, "visit_story").length > 0) return undefined;
+  return { ...conversionsQuery(scope, "visit_story"), everyMs: PANEL_MS, isOptional: true };
+}
+
+/** Returns the name of the goal that an answer counts. Undefined if the site has no goal. */
+export function goalName(answer: Answer | undefined): string | undefined {
+  return answer?.facts?.goal || undefined;
+}

@@ -1,0 +1,70 @@
+// Lists that few people need every day. Each is one click away, and costs nothing until then.
+
+import { useEffect, useRef } from "preact/hooks";
+import type { Answers, Queries } from "../../live";
+import { Breakdown } from "../../parts/lists/breakdown";
+import type { ViewProps } from "../../parts/problems";
+import { EVENTS, type Scope, TOP_VALUES, countQuery, loadOf, valuesQuery } from "../../queries";
+import { withPanel } from "../../state/address";
+import { hasKinds } from "../../state/schema";
+import type { usePanels } from "./cards";
+import { Load } from "./load";
+import { ORDER, PANEL, VisitPages, visitPagesQueries, visitTables } from "./visit-pages";
+
+const LOAD = { name: "load", title: "Load times" };
+/** Lists of clicks, by the kind of their events. */
+const CLICKS = [
+  { name: "outbound_link", title: "Outbound links" },
+  { name: "download", title: "Downloads" },
+];
+const LINKS = { name: PANEL, dimension: "link_url", dimensions: [], rows: TOP_VALUES };
+
+function readChoice(scope: Scope) {
+  const { schema, audience, panels, where } = scope;
+  const hasClicks = audience === "people" && hasKinds(schema) && schema.dimensions.includes(LINKS.dimension);
+  const offered = [...visitTables(scope), ...(hasClicks ? CLICKS : []), ...(loadOf(scope).length > 0 ? [LOAD] : [])];
+  const chosen = offered.find(({ name }) => name === panels[PANEL]);
+  const clicks = chosen && CLICKS.includes(chosen) && { ...scope, measure: EVENTS, where: { ...where, kind: [chosen.name] } };
+  return { offered, chosen, clicks };
+}
+
+export function detailQueries(scope: Scope, opened: string): Queries {
+  const { chosen, clicks } = readChoice(scope);
+  if (clicks) return { clicks: valuesQuery(clicks, LINKS.dimension) };
+  if (chosen !== LOAD) return visitPagesQueries(scope, opened);
+  const load = { ...countQuery(scope), measures: loadOf(scope) };
+  return { load, loadSteps: { ...load, granularity: scope.range.granularity } };
+}
+
+interface Props extends Pick<ViewProps, "address" | "navigate"> {
+  settings: ReturnType<typeof usePanels>;
+  answers: Answers;
+}
+
+export function Details({ settings: { scope, opened, setOpened }, answers, address, navigate }: Props) {
+  const { offered, chosen, clicks } = readChoice(scope);
+  const buttons = useRef<HTMLDivElement>(null);
+  // The list opens below the edge of the screen.
+  useEffect(() => {
+    if (chosen && buttons.current?.matches(":focus-within")) buttons.current.nextElementSibling?.scrollIntoView({ block: "nearest" });
+  }, [chosen]);
+  if (offered.length === 0) return null;
+  const list = { isOpened: opened === PANEL, onOpened: setOpened, navigate };
+  const toggle = (name: string) => navigate((address) => withPanel(PANEL, name === chosen?.name ? "" : name)(withPanel(ORDER, "")(address)));
+  return (
+    <>
+      <div class="ranges details" role="group" aria-label="Further lists" ref={buttons}>
+        {offered.map(({ name, title }) => (
+          <button key={name} type="button" aria-pressed={name === chosen?.name} onClick={() => toggle(name)}>
+            {title}
+          </button>
+        ))}
+      </div>
+      <VisitPages pages={answers["visits.pages"]} address={address} scope={scope} {...list} />
+      {chosen === LOAD && <Load totals={answers["load"]} answer={answers["loadSteps"]} scope={scope} />}
+      {chosen && clicks && (
+        <Breakdown panel={LINKS} heading={chosen.title} empty="No such clicks in this time range. The tracker counts them if it has the attribute data-links." scope={clicks} dimension={LINKS.dimension} answer={answers["clicks"]} total={null} {...list} />
+      )}
+    </>
+  );
+}

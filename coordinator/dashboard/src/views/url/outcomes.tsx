@@ -1,0 +1,79 @@
+// Cards about what became of a page's readers: how far they read, if they went on, and if they converted.
+
+import { figure } from "../../answers/answer";
+import { ifComplete } from "../../answers/completeness";
+import type { Answers } from "../../live";
+import { Gap } from "../../parts/facts";
+import { linkTo } from "../../parts/link";
+import { ValueIcon } from "../../parts/lists/value-icon";
+import type { ViewProps } from "../../parts/problems";
+import { CONVERSIONS, goalName } from "../../queries/goals";
+import { exact, fixedShare } from "../../text/format";
+import { measureFormat, measureTitle } from "../../text/measures";
+import { valueName } from "../../text/names";
+import { shareOfReaders } from "../links/queries";
+import "./outcomes.css";
+
+export const VISIT_RATES = ["bounce_rate", "exit_rate"];
+
+export function Depth({ answers: { totals } }: { answers: Answers }) {
+  const depth = figure(totals, "read_depth");
+  if (depth === null) return null;
+  return (
+    <section class="panel depth" aria-label="How far they read" data-testid="depth">
+      <div class="panel-head">
+        <h2>How far they read</h2>
+      </div>
+      <p class="outcome">
+        <b>{measureFormat("read_depth")(depth)}</b> of the text, on average
+      </p>
+      <div class="depth-text" style={{ "--depth": `${depth}%` }} />
+    </section>
+  );
+}
+
+/** Sentence above the links that the readers of a story followed. */
+export function Onward({ answers }: { answers: Answers }) {
+  const { onward, totals } = answers;
+  const share = shareOfReaders(figure(ifComplete(onward), "visitors"), answers);
+  const rates = VISIT_RATES.filter((rate) => figure(totals, rate) !== null);
+  return (
+    <p class="outcome" data-testid="onward">
+      {share !== null && <><b>{fixedShare(share, 0)}</b> went on to another story</>}
+      <small>{rates.map((rate) => `${measureTitle(rate)} ${measureFormat(rate)(figure(totals, rate))}`).join(" · ")}</small>
+    </p>
+  );
+}
+
+export function Won({ answers: { goal, goalSources }, address, navigate }: { answers: Answers } & Pick<ViewProps, "address" | "navigate">) {
+  const name = goalName(goal);
+  if (name === undefined) return null;
+  const total = figure(goal, CONVERSIONS) ?? 0;
+  return (
+    <section class="panel" aria-label="Whom it won" data-testid="won">
+      <div class="panel-head">
+        <h2>Whom it won</h2>
+      </div>
+      <Gap answer={goal} />
+      <p class="outcome">
+        <b>{exact(total)}</b> <bdi>{name}</bdi>
+        <small>This was the last story before the conversion</small>
+      </p>
+      <ul class="entries" aria-label="By source">
+        {goalSources?.rows.map(([source, conversions]) => (
+          <li key={source} class="entry">
+            <span class="entry-bar" style={{ width: `${Math.min(100, (100 * Number(conversions)) / total)}%` }} />
+            <ValueIcon dimension="visit_source" value={String(source)} />
+            <bdi class="entry-name">{valueName("visit_source", String(source))}</bdi>
+            <span>{exact(Number(conversions))}</span>
+          </li>
+        ))}
+      </ul>
+      <p class="panel-foot">
+        <a class="small-button" {...linkTo(address, { view: "goals", where: { ...address.where, url: [address.url] }, panels: {} }, navigate)}>
+          Conversion rate and revenue
+        </a>
+      </p>
+    </section>
+  );
+}
