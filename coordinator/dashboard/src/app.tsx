@@ -110,9 +110,25 @@ export function App() {
         {!isBoard && !isEmpty && (
           <div class="toolbar">
             {hasRange && <Ranges range={address.range} navigate={navigate} />}
-{address.view === "traffic" && <Versus key={siteZone()} address={address} navigate={navigate} />}
-{hasRange && <button type="button" class="quiet-button with-icon" aria-expanded={isFiltering} onClick={() => setFiltering(!isFiltering)}><Icon name="filter" /> Filter</button>}
-{hasRange && isFiltering && schema && <FilterForm address={{ ...address, site }} schema={schema} navigate={navigate} onClose={() => setFiltering(false)} />}
+            {address.view === "traffic" && <Versus key={siteZone()} address={address} navigate={navigate} />}
+            {hasRange && (
+              <button
+                type="button"
+                class="quiet-button with-icon"
+                aria-expanded={isFiltering}
+                onClick={() => setFiltering(!isFiltering)}
+              >
+                <Icon name="filter" /> Filter
+              </button>
+            )}
+            {hasRange && isFiltering && schema && (
+              <FilterForm
+                address={{ ...address, site }}
+                schema={schema}
+                navigate={navigate}
+                onClose={() => setFiltering(false)}
+              />
+            )}
             <FilterChips where={where} onToggle={toggle} onClear={() => navigate({ where: {} })} />
           </div>
         )}

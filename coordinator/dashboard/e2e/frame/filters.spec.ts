@@ -69,7 +69,10 @@ test("a URL has a page of its own, and Back returns", async ({ page }) => {
 
 test("a filter can say is not and contains", async ({ page }) => {
   const dashboard = await Dashboard.open(page, cluster);
-  for (const [dimension, operator, value, views] of [["Country", "is not", "Germany", "5"], ["Page", "contains", "a", "2"]] as const) {
+  for (const [dimension, operator, value, views] of [
+    ["Country", "is not", "Germany", "5"],
+    ["Page", "contains", "a", "2"],
+  ] as const) {
     await page.getByRole("button", { name: "Filter", exact: true }).click();
     await choose(page.getByTestId("filter-dimension"), new RegExp(`^${dimension}$`));
     await expect(page.locator("datalist option")).toHaveCount(2);

@@ -22,7 +22,10 @@ test("a site without events shows how to send the first one, and goes live", asy
 });
 
 test("an address without a site gets the busiest one, and the sites of load tests are hidden", async ({ page }) => {
-  await cluster.send([...Array(3).fill({ site: "zoo.example", url: "/" }), ...Array(9).fill({ site: "site-0.r1.example", url: "/" })]);
+  await cluster.send([
+    ...Array(3).fill({ site: "zoo.example", url: "/" }),
+    ...Array(9).fill({ site: "site-0.r1.example", url: "/" }),
+  ]);
   await useAssets(page);
   await page.goto(cluster.url("/?range=today"));
   await expect(page).toHaveURL(cluster.url("/?site=zoo.example&view=traffic&range=today"));

@@ -57,7 +57,12 @@ function events(now: number): Event[] {
     };
     return [
       thanks,
-      { ...thanks, kind: "subscribe", dimensions: { ...thanks.dimensions, currency, plan: visit_story ? "year" : "month" }, values: { revenue_cents: 990 } },
+      {
+        ...thanks,
+        kind: "subscribe",
+        dimensions: { ...thanks.dimensions, currency, plan: visit_story ? "year" : "month" },
+        values: { revenue_cents: 990 },
+      },
     ];
   };
   const older = (url: string, views: number, published: number) =>

@@ -97,10 +97,13 @@ test("each parameter keeps its meaning", () => {
     ["all=1&search=storm", { view: "traffic", all: true, search: "storm" }],
     ["view=url&url=/a%3Fb%3D1", { url: "/a?b=1" }],
     ["view=links&of=/sport", { linksOf: "/sport" }],
-    ["view=days&day=2026-03-10&versus=2026-03-03", { view: "traffic", range: "2026-03-10..2026-03-10", versus: "2026-03-03" }],
-["view=days&day=2026-03-03&versus=2026-03-10", { range: "2026-03-10..2026-03-10", versus: "2026-03-03" }],
-["view=days&range=1y", { view: "traffic", range: "today", versus: "week" }],
-["view=places&measure=visitors", { view: "traffic", measure: "visitors", panels: { places: "map" } }],
+    [
+      "view=days&day=2026-03-10&versus=2026-03-03",
+      { view: "traffic", range: "2026-03-10..2026-03-10", versus: "2026-03-03" },
+    ],
+    ["view=days&day=2026-03-03&versus=2026-03-10", { range: "2026-03-10..2026-03-10", versus: "2026-03-03" }],
+    ["view=days&range=1y", { view: "traffic", range: "today", versus: "week" }],
+    ["view=places&measure=visitors", { view: "traffic", measure: "visitors", panels: { places: "map" } }],
     ["view=goals&panel.goal=7&panel.desk=section", { panels: { goal: "7", desk: "section" } }],
   ];
   for (const view of VIEWS.split(" ")) bookmarks.push([`view=${view}`, { view }]);

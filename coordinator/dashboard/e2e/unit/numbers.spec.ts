@@ -10,7 +10,7 @@ import { formatAddress, parseAddress } from "../../src/state/address";
 import { duration } from "../../src/text/format";
 import { publicationOf } from "../../src/text/names";
 import { authorRows } from "../../src/views/authors/queries";
-import { CONVERSIONS, CONVERTING, REVENUE } from "../../src/views/goals/goal";
+import { CONVERSIONS, CONVERTING, REVENUE } from "../../src/queries/goals";
 import { formatMoney } from "../../src/views/goals/money";
 import { patternOf } from "../../src/views/goals/patterns";
 import { goalRows } from "../../src/views/goals/rows";

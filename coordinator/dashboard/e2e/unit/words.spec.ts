@@ -8,7 +8,8 @@ const ROOT = new URL("../../../../", import.meta.url);
 const FOLDERS = ["coordinator/dashboard/src/", "extensions/alerts/src/", "docs/"];
 /** Saved files keep their released headings, and two pages of the manual say so. */
 const EXEMPT = /^gen\/|spreadsheet\.ts$|^(glossary|upgrading)\.md$/;
-const FORMER = /(visitors?|readers?|read)\W* right now|[">*]Right now|[">*]Readers["<*]|[Tt]ime per view|[Tt]ime spent(?! on verif)|[Ee]ngaged time|Slow loads/;
+const FORMER =
+  /(visitors?|readers?|read)\W* right now|[">*]Right now|[">*]Readers["<*]|[Tt]ime per view|[Tt]ime spent(?! on verif)|[Ee]ngaged time|Slow loads/;
 
 function read(path: string): string {
   return readFileSync(new URL(path, ROOT), "utf8");
@@ -16,9 +17,18 @@ function read(path: string): string {
 
 test("no text has a former name of a number", () => {
   for (const folder of FOLDERS) {
-    const files = readdirSync(new URL(folder, ROOT), { recursive: true, encoding: "utf8" }).filter((file) => /\.(tsx?|rs|md)$/.test(file) && !EXEMPT.test(file));
+    const files = readdirSync(new URL(folder, ROOT), { recursive: true, encoding: "utf8" }).filter(
+      (file) => /\.(tsx?|rs|md)$/.test(file) && !EXEMPT.test(file),
+    );
     expect(files.length, folder).toBeGreaterThan(10);
-    expect(files.flatMap((file) => FORMER.exec(read(folder + file))?.slice(0, 1).map((name) => `${file}: ${name}`) ?? [])).toEqual([]);
+    expect(
+      files.flatMap(
+        (file) =>
+          FORMER.exec(read(folder + file))
+            ?.slice(0, 1)
+            .map((name) => `${file}: ${name}`) ?? [],
+      ),
+    ).toEqual([]);
   }
 });
 

@@ -320,7 +320,11 @@ test("a reader counts on the latest page, so the list of Now adds up to its tota
 test("outbound links and downloads have a list each", async ({ page }) => {
   const site = "leaving.example";
   const click = (kind: string, link_url: string) => ({ site, url: "/", kind, dimensions: { link_url } });
-  await cluster.send([click("outbound_link", "https://a.example/"), click("download", "/a.pdf"), click("download", "/a.pdf")]);
+  await cluster.send([
+    click("outbound_link", "https://a.example/"),
+    click("download", "/a.pdf"),
+    click("download", "/a.pdf"),
+  ]);
   await Dashboard.openSite(page, cluster, site);
   for (const [name, row] of Object.entries({ "Outbound links": "https://a.example/1", Downloads: "/a.pdf2" })) {
     await page.getByRole("button", { name }).click();

@@ -171,7 +171,10 @@ test("one command gives each number of Now", async ({ page }) => {
 
   const [{ conversions }] = query("--since today --where goal=Subscriptions");
   const [best] = query("--since today --where goal=Subscriptions --by visit_story,visit_story.title");
-  await expect(page.getByTestId("goal-today").locator("b, small")).toHaveText([`${conversions}`, `${best["conversions"]} won by ${best["visit_story.title"]}`]);
+  await expect(page.getByTestId("goal-today").locator("b, small")).toHaveText([
+    `${conversions}`,
+    `${best["conversions"]} won by ${best["visit_story.title"]}`,
+  ]);
 
   const stories = query(
     "--since 30m --by url,url.title,url.author,url.section --measure views,reading,engaged_ms/views --versus usual:age",
@@ -199,9 +202,14 @@ test("one command gives each number of Goals", async ({ page }) => {
   await open(page, "view=goals&range=today");
   const goal = "--since today --where goal=Subscriptions";
   const measures = "--measure conversions,converting_visitors,reached_visitors,conversion_rate";
-  function cells({ conversions, conversion_rate, ...row }: Entry, amounts: Entry[], visitors = "reached_visitors"): string[] {
+  function cells(
+    { conversions, conversion_rate, ...row }: Entry,
+    amounts: Entry[],
+    visitors = "reached_visitors",
+  ): string[] {
     // The direct visits have a rate below 1 %, so their column has two decimals.
-    const rate = conversion_rate === null ? "–" : `${(100 * Number(conversion_rate)).toFixed("visit_source" in row ? 2 : 1)}%`;
+    const rate =
+      conversion_rate === null ? "–" : `${(100 * Number(conversion_rate)).toFixed("visit_source" in row ? 2 : 1)}%`;
     const money = new Map(amounts.map(({ currency, revenue }) => [`${currency}`, Number(revenue)]));
     return [`${conversions}`, `${row[visitors] ?? "–"}`, rate, formatMoney(money)];
   }
@@ -245,9 +253,13 @@ test("one command gives each number of a story", async ({ page }) => {
     `${query(won)[0]["conversions"]}`,
     `${row["reading"]}`,
   ]);
-  await expect(page.getByTestId("won").getByRole("listitem")).toHaveText(query(`${won} --by visit_source`).map(({ visit_source, conversions }) => `${visit_source}${conversions}`));
+  await expect(page.getByTestId("won").getByRole("listitem")).toHaveText(
+    query(`${won} --by visit_source`).map(({ visit_source, conversions }) => `${visit_source}${conversions}`),
+  );
   const [onward] = query("--since 24h --where previous_url=/bridge --where published_at!= --measure visitors");
-  await expect(page.getByTestId("onward").locator("b")).toHaveText(percent(Number(onward["visitors"]) / Number(row["visitors"])));
+  await expect(page.getByTestId("onward").locator("b")).toHaveText(
+    percent(Number(onward["visitors"]) / Number(row["visitors"])),
+  );
   await page.getByRole("button", { name: "Load times" }).click();
   await expect(page.locator(".percentiles dd")).toHaveText(
     [50, 95, 99].map((rank) => duration(Number(row[`load_ms.p${rank}`]))),

@@ -83,7 +83,8 @@ test("how did one author do", async ({ page }) => {
   await page.getByRole("link", { name: "Ann Lee" }).click();
   await expect(page.getByTestId("total-conversions")).toHaveText("6");
   await expect(page.getByTestId("url-row").last()).toContainText("Ann Lee, Bo Chen · Politics · 1 h ago");
-  for (const part of ["total-views", "chart", "url-row"]) await expect(page.getByTestId(part).last()).toBeInViewport({ ratio: 1 });
+  for (const part of ["total-views", "chart", "url-row"])
+    await expect(page.getByTestId(part).last()).toBeInViewport({ ratio: 1 });
   await expect(page.getByTestId("total-views")).toHaveText("80");
   await expect(page.getByTestId("url-row").getByRole("link")).toHaveText(["Bridge closes", "Where the budget goes"]);
 });

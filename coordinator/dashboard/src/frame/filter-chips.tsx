@@ -11,7 +11,9 @@ interface Props {
 }
 
 export function FilterChips({ where, onToggle, onClear }: Props) {
-  const chips = Object.entries(where).flatMap(([dimension, values]) => values.map((value) => ({ dimension, value, ...filterWords(dimension, value) })));
+  const chips = Object.entries(where).flatMap(([dimension, values]) =>
+    values.map((value) => ({ dimension, value, ...filterWords(dimension, value) })),
+  );
   usePlaceNames(chips.some(({ dimension }) => dimension.startsWith("subdivision")));
   if (chips.length === 0) return null;
   return (
@@ -28,7 +30,9 @@ export function FilterChips({ where, onToggle, onClear }: Props) {
             onClick={() => onToggle(dimension, value)}
           >
             <span class="chip-text">
-              <span class="muted">{title} {verb && `${verb} `}</span>
+              <span class="muted">
+                {title} {verb && `${verb} `}
+              </span>
               <bdi>{name}</bdi>
             </span>
             <span class="chip-cross" aria-hidden="true">

@@ -18,42 +18,85 @@ const SUGGESTIONS = 250;
 const TIMEOUT_MS = 10_000;
 const COMMON = ["title", "author", "section", "tag", "visit_source", "visit_campaign", "country", "device"];
 
-export function FilterForm({ address, schema, navigate, onClose }: Pick<ViewProps, "address" | "schema" | "navigate"> & { onClose: () => void }) {
+export function FilterForm({
+  address,
+  schema,
+  navigate,
+  onClose,
+}: Pick<ViewProps, "address" | "schema" | "navigate"> & { onClose: () => void }) {
   const scope = useScope(address, schema);
   const [adHoc, loadAdHoc] = useAdHocDimensions(scope.site);
-  const known = [...COMMON, ...schema.dimensions].filter((name) => schema.dimensions.includes(name) && ![...UNLISTED, "loyalty"].includes(name));
+  const known = [...COMMON, ...schema.dimensions].filter(
+    (name) => schema.dimensions.includes(name) && ![...UNLISTED, "loyalty"].includes(name),
+  );
   const dimensions = [...new Set([...(scope.isPage ? [] : ["url"]), ...known, ...adHoc])];
   const [dimension, setDimension] = useState(dimensions[0] ?? "url");
   const [operator, setOperator] = useState("");
   const [suggested, setSuggested] = useState<ReadonlyMap<string, string[]>>(new Map());
   const values = suggested.get(dimension) ?? [];
   useEffect(() => {
-    const list = { ...countQuery({ ...scope, where: {} }), groupBy: [dimension], limit: SUGGESTIONS, ...(isAdHoc(dimension) && { measures: [EVENTS] }) };
+    const list = {
+      ...countQuery({ ...scope, where: {} }),
+      groupBy: [dimension],
+      limit: SUGGESTIONS,
+      ...(isAdHoc(dimension) && { measures: [EVENTS] }),
+    };
     // The form works without suggestions, too.
-    askOnce({ list }, TIMEOUT_MS).then(({ list }) => {
-      const values = entries(list).map((row) => text(row, dimension)).filter((value) => value !== OTHER);
-      setSuggested((before) => new Map([...before, [dimension, values]]));
-    }, () => undefined);
+    askOnce({ list }, TIMEOUT_MS).then(
+      ({ list }) => {
+        const values = entries(list)
+          .map((row) => text(row, dimension))
+          .filter((value) => value !== OTHER);
+        setSuggested((before) => new Map([...before, [dimension, values]]));
+      },
+      () => undefined,
+    );
   }, [dimension]);
   function submit(event: SubmitEvent) {
     event.preventDefault();
     const typed = String(new FormData(event.currentTarget as HTMLFormElement).get("value")).trim();
     // People type "Germany" for the value `DE`.
-    const named = values.find((value) => value === typed) ?? values.find((value) => valueName(dimension, value).toLowerCase() === typed.toLowerCase());
+    const named =
+      values.find((value) => value === typed) ??
+      values.find((value) => valueName(dimension, value).toLowerCase() === typed.toLowerCase());
     const value = (operator === "*" ? undefined : named) ?? (dimension === "url" ? typedUrl(typed) : typed);
     const condition = dimension + operator;
-    if (!own(address.where, condition)?.includes(value)) navigate({ where: toggleFilter(address.where, condition, value) });
+    if (!own(address.where, condition)?.includes(value))
+      navigate({ where: toggleFilter(address.where, condition, value) });
     onClose();
   }
   return (
     <form class="control filter-form" aria-label="New filter" onSubmit={submit}>
-      <Select id="filter-dimension" label="Filter by" options={dimensions.map((name) => [name, dimensionTitle(name)])} value={dimension} onChoose={setDimension} onOpen={loadAdHoc} />
-      <Select id="filter-operator" label="Condition" options={Object.entries(OPERATORS)} value={operator} onChoose={setOperator} />
-      <input class="field" name="value" aria-label="Value" required autocomplete="off" list="filter-values" placeholder={operator === "*" ? "Text, with its capitals" : "Value"} />
+      <Select
+        id="filter-dimension"
+        label="Filter by"
+        options={dimensions.map((name) => [name, dimensionTitle(name)])}
+        value={dimension}
+        onChoose={setDimension}
+        onOpen={loadAdHoc}
+      />
+      <Select
+        id="filter-operator"
+        label="Condition"
+        options={Object.entries(OPERATORS)}
+        value={operator}
+        onChoose={setOperator}
+      />
+      <input
+        class="field"
+        name="value"
+        aria-label="Value"
+        required
+        autocomplete="off"
+        list="filter-values"
+        placeholder={operator === "*" ? "Text, with its capitals" : "Value"}
+      />
       <datalist id="filter-values">
         {operator !== "*" && values.map((value) => <option key={value} value={valueName(dimension, value)} />)}
       </datalist>
-      <button type="submit" class="button">Apply</button>
+      <button type="submit" class="button">
+        Apply
+      </button>
     </form>
   );
 }

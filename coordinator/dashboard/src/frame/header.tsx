@@ -46,9 +46,7 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
   const isFlow = view === "flow";
   const link = useSharedLink();
   const hasSites = view === "sites" || (hasAll && listedSites(sites ?? []).length > 1);
-  const offered = FOR_EDITORS.filter((name) =>
-    link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites,
-  );
+  const offered = FOR_EDITORS.filter((name) => (link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites));
   const tabs = offered.slice(0, useMedia(NARROW) ? PHONE_TABS : WIDE_TABS);
   const others = offered.slice(tabs.length);
   const viewLink = (name: ViewName) => <ViewLink key={name} view={name} address={address} navigate={navigate} />;
@@ -82,7 +80,9 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
         )}
         <div class="bar-end">
           <span class="state" data-state={connection.state} data-testid="connection">
-            {connection.state === "connected" && connection.delayMs ? `Up to ${duration(connection.delayMs)} late` : STATES[connection.state]}
+            {connection.state === "connected" && connection.delayMs
+              ? `Up to ${duration(connection.delayMs)} late`
+              : STATES[connection.state]}
           </span>
           {!link && <Share address={{ ...address, site }} hasTimes={VIEW_TRAITS[view].hasRange ?? false} />}
           {!isFlow && (
@@ -164,8 +164,13 @@ function Sites({ site, sites, hasAll, navigate }: Pick<Props, "site" | "sites" |
   const options = hasAll || site === "*" ? [...listed, "*"] : listed;
   return (
     <div class="site control">
-      <Select id="site" label="Site" options={options.map((name) => [name, name === "*" ? "All sites" : name])} value={site}
-        onChoose={(site) => navigate(({ where }) => ({ site, where: readerFilters(where), all: false, search: "" }))} />
+      <Select
+        id="site"
+        label="Site"
+        options={options.map((name) => [name, name === "*" ? "All sites" : name])}
+        value={site}
+        onChoose={(site) => navigate(({ where }) => ({ site, where: readerFilters(where), all: false, search: "" }))}
+      />
     </div>
   );
 }

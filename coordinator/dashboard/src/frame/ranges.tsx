@@ -28,7 +28,8 @@ export function Ranges({ range, navigate }: { range: string; navigate: Navigate 
             {rangeOf(name, today).label}
           </button>
         ))}
-        <Select placeholder="Other"
+        <Select
+          placeholder="Other"
           id="more-ranges"
           label="Other time ranges"
           options={[...options, [CHOOSE_DATES, "Choose dates …"]]}
@@ -57,13 +58,26 @@ export function Versus({ address: { range: name, versus }, navigate }: { address
       <Select
         id="versus"
         label="Comparison"
-        options={[["", `Against ${canHaveUsual(range) ? "the usual" : range.versusLabel}`], ...periods, [isDate ? versus : latest, "Beside another date"]]}
+        options={[
+          ["", `Against ${canHaveUsual(range) ? "the usual" : range.versusLabel}`],
+          ...periods,
+          [isDate ? versus : latest, "Beside another date"],
+        ]}
         value={versus}
         onChoose={(versus) => navigate({ versus })}
       />
       {isDate && (
-        <input class="field" type="date" aria-label="First day of the other period" required min="2000-01-01" defaultValue={versus}
-          onChange={({ currentTarget: { validity, value } }) => validity.valid && navigate({ versus: value }, "replace")} />
+        <input
+          class="field"
+          type="date"
+          aria-label="First day of the other period"
+          required
+          min="2000-01-01"
+          defaultValue={versus}
+          onChange={({ currentTarget: { validity, value } }) =>
+            validity.valid && navigate({ versus: value }, "replace")
+          }
+        />
       )}
       {isDate && !withVersus(range, versus, today).beside && <span role="status">Choose an earlier day.</span>}
     </div>

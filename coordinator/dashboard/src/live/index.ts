@@ -53,6 +53,9 @@ export function useLive(queries: Queries, everyMs = 1_000) {
     isLoaded: asked.every(({ key, query }) => query.isLate || outcomes.has(key)),
     /** Message about an invalid or forbidden query, with the remedy. */
     error: error ?? asked.map(({ key }) => outcomes.get(key)?.refusal).find(Boolean),
-    connection: { ...connection, delayMs: Math.max(0, ...Object.values(answers).map((answer) => answer?.facts?.delayMs ?? 0)) },
+    connection: {
+      ...connection,
+      delayMs: Math.max(0, ...Object.values(answers).map((answer) => answer?.facts?.delayMs ?? 0)),
+    },
   };
 }

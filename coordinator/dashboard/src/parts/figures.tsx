@@ -10,7 +10,15 @@ import type { Answer, Answers } from "../live";
 import { lacksUsual, readStanding, usualProblem } from "../queries/usual";
 import { isAdditive, readingMeasure } from "../state/schema";
 import { NONE, exact } from "../text/format";
-import { READING_HINT, READING_NOW, READING_TIME, isPerCount, measureFormat, perCount, titleFor } from "../text/measures";
+import {
+  READING_HINT,
+  READING_NOW,
+  READING_TIME,
+  isPerCount,
+  measureFormat,
+  perCount,
+  titleFor,
+} from "../text/measures";
 import { type Scope, countOf, figuresOf, hasActive, shownMeasure } from "../queries";
 import { UsualMark } from "./usual/mark";
 import { Estimated } from "./facts";
@@ -34,7 +42,8 @@ export function Figures({ answers, scope, without = [] }: Props) {
       {(totals ? figuresOf(scope) : [count]).map((measure) => {
         const value = read(entries(totals)[0], measure, count);
         // Without visits or reading times, their numbers would always be empty.
-        if (measure !== scope.measure && ((!isCount(measure) && value === null) || without.includes(measure))) return null;
+        if (measure !== scope.measure && ((!isCount(measure) && value === null) || without.includes(measure)))
+          return null;
         const title = isPerCount(measure) ? READING_TIME : titleFor(measure, scope.audience);
         return (
           <Figure
@@ -44,17 +53,34 @@ export function Figures({ answers, scope, without = [] }: Props) {
             value={totals ? measureFormat(measure)(value ?? (isCount(measure) ? 0 : null)) : NONE}
             estimate={{ answer: totals, measure }}
           >
-            {ifComplete(totals) && <Comparison ended={ended} usual={usual} scope={scope} measure={measure} count={count} />}
+            {ifComplete(totals) && (
+              <Comparison ended={ended} usual={usual} scope={scope} measure={measure} count={count} />
+            )}
           </Figure>
         );
       })}
       {totals && goalTitle && (
-        <Figure id="total-conversions" title={goalTitle} hint="Conversions of the site’s first goal" value={exact(figure(ifComplete(goal), CONVERSIONS))}>
-          {scope.range.beside ? <Comparison ended={goalVersus} usual={undefined} scope={scope} measure={CONVERSIONS} count={CONVERSIONS} /> : <UsualMark standing={readStanding(entries(goalVersus)[0], CONVERSIONS)} />}
+        <Figure
+          id="total-conversions"
+          title={goalTitle}
+          hint="Conversions of the site’s first goal"
+          value={exact(figure(ifComplete(goal), CONVERSIONS))}
+        >
+          {scope.range.beside ? (
+            <Comparison ended={goalVersus} usual={undefined} scope={scope} measure={CONVERSIONS} count={CONVERSIONS} />
+          ) : (
+            <UsualMark standing={readStanding(entries(goalVersus)[0], CONVERSIONS)} />
+          )}
         </Figure>
       )}
       {totals && hasActive(scope) && (
-        <Figure id="active" title={READING_NOW} hint={READING_HINT} value={active ? exact(figure(active, reading) ?? 0) : NONE} estimate={{ answer: active, measure: reading }} />
+        <Figure
+          id="active"
+          title={READING_NOW}
+          hint={READING_HINT}
+          value={active ? exact(figure(active, reading) ?? 0) : NONE}
+          estimate={{ answer: active, measure: reading }}
+        />
       )}
     </dl>
   );

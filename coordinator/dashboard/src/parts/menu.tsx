@@ -37,7 +37,14 @@ export function Menu({ id, summary, label, isCurrent = false, onOpen, children }
     };
   }, []);
   return (
-    <details class="menu" ref={menu} onToggle={({ currentTarget }) => { keepOnScreen(currentTarget); if (currentTarget.open) onOpen?.(); }}>
+    <details
+      class="menu"
+      ref={menu}
+      onToggle={({ currentTarget }) => {
+        keepOnScreen(currentTarget);
+        if (currentTarget.open) onOpen?.();
+      }}
+    >
       <summary
         class={label === undefined ? "menu-text" : "icon-button"}
         data-testid={id}

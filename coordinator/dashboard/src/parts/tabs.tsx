@@ -33,7 +33,13 @@ export function Tabs<Name extends string>({ options, value, buttons = options.le
         </button>
       ))}
       {(others.length > 0 || onOpen) && (
-        <Select onOpen={onOpen} label="Other tables" options={others} value={value} onChoose={(name) => onChoose(name as Name)} />
+        <Select
+          onOpen={onOpen}
+          label="Other tables"
+          options={others}
+          value={value}
+          onChoose={(name) => onChoose(name as Name)}
+        />
       )}
     </div>
   );

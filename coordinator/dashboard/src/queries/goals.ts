@@ -62,7 +62,8 @@ export function conversionsQuery({ site, range, where }: Scope, credit: Credit |
 /** Returns the query for the site's goal beside other numbers, if it can follow their filters. */
 export function siteGoalQuery(scope: Scope): Query | undefined {
   const { site, audience, schema, range, isPage } = scope;
-  if (IS_SHARED_PAGE || site === "*" || audience === "bots" || !schema.dimensions.includes("visit_story")) return undefined;
+  if (IS_SHARED_PAGE || site === "*" || audience === "bots" || !schema.dimensions.includes("visit_story"))
+    return undefined;
   if ((range.seconds > LONGEST_SECONDS && !isPage) || ignoredFilters(scope, "visit_story").length > 0) return undefined;
   return { ...conversionsQuery(scope, "visit_story"), everyMs: PANEL_MS, isOptional: true };
 }

@@ -178,7 +178,10 @@ export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string
     }
     // A plan comes with a purchase, and not with views.
     if (isAdHoc(panel.dimension))
-      queries[`events.${panel.name}`] = { ...valuesQuery(scopeOfEvents(scope, panel.dimension), panel.dimension, limit), fallbackFor };
+      queries[`events.${panel.name}`] = {
+        ...valuesQuery(scopeOfEvents(scope, panel.dimension), panel.dimension, limit),
+        fallbackFor,
+      };
   }
   return queries;
 }

@@ -96,7 +96,12 @@ export function configuredDimensions({ dimensions }: Schema): string[] {
 }
 
 /** Returns the panel with the dimension that the address names, or none if it has no dimensions. */
-export function choosePanel(name: string, offered: string[], panels: Scope["panels"], rows = ROWS.other): PanelChoice[] {
+export function choosePanel(
+  name: string,
+  offered: string[],
+  panels: Scope["panels"],
+  rows = ROWS.other,
+): PanelChoice[] {
   const dimensions = [...offered, ...[panels[name] ?? ""].filter(isAdHoc)];
   const dimension = dimensions.find((dimension) => dimension === panels[name]) ?? dimensions[0];
   return dimension === undefined ? [] : [{ name, dimensions, dimension, rows }];

@@ -44,7 +44,10 @@ export function useAdHocDimensions(site: string): [string[], () => void] {
   function load() {
     if (isShared || site === "*") return;
     // After a failure the menu has the dimensions of the schema, and asks again the next time.
-    requestList<string>("dimensions", "GET", { site }).then((names) => setLoaded({ site, names }), () => undefined);
+    requestList<string>("dimensions", "GET", { site }).then(
+      (names) => setLoaded({ site, names }),
+      () => undefined,
+    );
   }
   return [loaded.site === site ? loaded.names : [], load];
 }

@@ -100,15 +100,28 @@ export const Breakdown = memo((props: Props) => {
       <span data-testid="count">{measureFormat(measure)(value)}</span>
       {(isCompared || hasShare) && (
         <span class="entry-share">
-          {isCompared ? <Trend now={value} then={then} versusLabel={scope.range.versusLabel} measure={measure} /> : fixedShare(total && Math.min(1, (value ?? 0) / total))}
+          {isCompared ? (
+            <Trend now={value} then={then} versusLabel={scope.range.versusLabel} measure={measure} />
+          ) : (
+            fixedShare(total && Math.min(1, (value ?? 0) / total))
+          )}
         </span>
       )}
     </>
   );
   return (
-    <section class={children ? "panel with-map" : "panel"} aria-label={title} data-testid={`table-${dimension}`} data-panel={name}>
+    <section
+      class={children ? "panel with-map" : "panel"}
+      aria-label={title}
+      data-testid={`table-${dimension}`}
+      data-panel={name}
+    >
       <div class="panel-head">
-        {heading ? <h2>{heading}</h2> : <Choice panel={panel} value={children ? MAP : tab} scope={scope} navigate={navigate} />}
+        {heading ? (
+          <h2>{heading}</h2>
+        ) : (
+          <Choice panel={panel} value={children ? MAP : tab} scope={scope} navigate={navigate} />
+        )}
         {!isEmpty && <Export name={title} scope={scope} rows={() => rows} all={all} />}
       </div>
       {children}

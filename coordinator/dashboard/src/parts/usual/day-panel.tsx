@@ -58,13 +58,8 @@ export const DayPanel = memo(({ day, scope, date, size }: Props) => {
   return (
     <UsualPanel title={title} verdict={standing?.verdict} plot={plot}>
       <p class="standing" data-testid="standing">
-        <b>{counted(number(latest[count]) ?? 0, views)}</b>
-        {" "}{axis.point(elapsed)}.{" "}
-        {standing && (
-          <span class="usual-span">
-            Usual by then: {spanOf(standing)}.
-          </span>
-        )}
+        <b>{counted(number(latest[count]) ?? 0, views)}</b> {axis.point(elapsed)}.{" "}
+        {standing && <span class="usual-span">Usual by then: {spanOf(standing)}.</span>}
       </p>
       {!standing && (
         <p class="muted">

@@ -155,7 +155,10 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
     );
   };
   const headings = Object.fromEntries(
-    columns.map(({ name, title, unit }) => [name, (own({ ...RELEASED_TITLES, conversions: "Conversions" }, name) ?? title) + (unit ? ` (${unit})` : "")]),
+    columns.map(({ name, title, unit }) => [
+      name,
+      (own({ ...RELEASED_TITLES, conversions: "Conversions" }, name) ?? title) + (unit ? ` (${unit})` : ""),
+    ]),
   );
   const exported = [dimension, ...columns.map(({ name }) => name)];
   const barColumn = order.column === dimension || order.column === "change_rate" ? count : order.column;
@@ -183,7 +186,8 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
           onChoose={(name) => choose(PANEL, name)}
         />
         {isNarrow && rows.length > 0 && (
-          <Select placeholder="Numbers"
+          <Select
+            placeholder="Numbers"
             id="columns"
             label="Other numbers"
             options={columns.filter((column) => !visible.includes(column)).map(({ name, title }) => [name, title])}
@@ -227,10 +231,8 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
                     />
                   </th>
                   {visible.map(({ name }) => (
-                    <td
-                      key={name}
-                      class={name === order.column ? "number" : undefined}
-><Estimated answer={totals} measure={name} />
+                    <td key={name} class={name === order.column ? "number" : undefined}>
+                      <Estimated answer={totals} measure={name} />
                       {cell(row, name)}
                     </td>
                   ))}
@@ -284,8 +286,8 @@ function Name({
   const change: Partial<Address> = { view: "traffic", where: { ...address.where, [dimension]: [value] } };
   const name = <bdi>{valueName(dimension, value)}</bdi>;
   return (
-<BarCell share={share}>
+    <BarCell share={share}>
       {value === OTHER ? <span class="plain">{name}</span> : <a {...linkTo(address, change, navigate)}>{name}</a>}
-</BarCell>
+    </BarCell>
   );
 }

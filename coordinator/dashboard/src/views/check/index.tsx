@@ -179,11 +179,13 @@ function Pages({ pages }: { pages: PageRow[] }) {
         <table class="check-pages">
           <thead>
             <tr>
-              {["Page", "Headline", "Author", "Section", "Published", "Total reading time", "Load time"].map((title) => (
-                <th key={title} scope="col">
-                  {title}
-                </th>
-              ))}
+              {["Page", "Headline", "Author", "Section", "Published", "Total reading time", "Load time"].map(
+                (title) => (
+                  <th key={title} scope="col">
+                    {title}
+                  </th>
+                ),
+              )}
             </tr>
           </thead>
           <tbody>

@@ -50,7 +50,11 @@ export function chosenDimensions(scope: Scope): Pick<Question, "credit" | "cards
   return {
     desks: [...new Set([...desks.filter((desk) => desk === scope.panels[DESK]), ...desks])],
     credit: offered.find((credit) => credit === scope.panels["credit"]) ?? offered[0],
-    cards: { ...(origin && { origin: origin.dimension }), ...(who && { who: who.dimension }), ...(standIn && { [STAND_IN]: standIn }) },
+    cards: {
+      ...(origin && { origin: origin.dimension }),
+      ...(who && { who: who.dimension }),
+      ...(standIn && { [STAND_IN]: standIn }),
+    },
   };
 }
 
@@ -96,7 +100,9 @@ export function StoriesCard({
       onAll={isCut || question.hasAllStories ? onAll : undefined}
       hasHeadlines
       name={({ value: url, byline }, share) => (
-        <BarCell share={share}><StoryName page={{ site: "", url, ...byline }} address={address} navigate={navigate} /></BarCell>
+        <BarCell share={share}>
+          <StoryName page={{ site: "", url, ...byline }} address={address} navigate={navigate} />
+        </BarCell>
       )}
     >
       {answers["stories.revenue"]?.facts?.truncated && rows.some(({ revenue }) => revenue.size > 0) && (
@@ -162,7 +168,8 @@ export function VisitsCard({ card, question, goal, answers, navigate }: Props & 
       title={dimensionTitle(dimension)}
       tabs={
         <Tabs
-          options={[...dimensions].map((name) => [name, dimensionTitle(name, true)])} onOpen={loadAdHoc}
+          options={[...dimensions].map((name) => [name, dimensionTitle(name, true)])}
+          onOpen={loadAdHoc}
           buttons={2}
           value={dimension}
           onChoose={chooser(card, navigate)}

@@ -35,7 +35,9 @@ export interface Question {
 export function goalQueries({ scope, id, credit, cards, desks, hasAllStories }: Question): Queries {
   const { range, schema } = scope;
   const counts = { ...conversionsQuery(scope, credit, id), measures: [CONVERSIONS, CONVERTING] };
-  const totals = schema.measures.has("visitors") ? { ...counts, measures: [...counts.measures, REACHED, RATE] } : counts;
+  const totals = schema.measures.has("visitors")
+    ? { ...counts, measures: [...counts.measures, REACHED, RATE] }
+    : counts;
   const series = { ...counts, measures: [CONVERSIONS], granularity: range.granularity };
   const tables: Queries = { totals };
   for (const [name, dimension] of Object.entries(cards)) {
@@ -47,9 +49,7 @@ export function goalQueries({ scope, id, credit, cards, desks, hasAllStories }: 
   if (credit) {
     const groupBy = pageColumns(scope, [...BYLINE, "tag"], credit);
     const stories = withFilters({ ...totals, groupBy }, { dimension: credit, notIn: [""] });
-    tables["stories"] = hasAllStories
-      ? withAllRows(stories)
-      : { ...stories, limit: FIRST_STORIES };
+    tables["stories"] = hasAllStories ? withAllRows(stories) : { ...stories, limit: FIRST_STORIES };
     const uncredited = withFilters(counts, { dimension: credit, in: [""] });
     if (credit === "visit_entry") tables["noVisit"] = uncredited;
     else if (credit === "visit_story" && schema.dimensions.includes("visit_entry")) {

@@ -127,9 +127,16 @@ export function GoalTable({
             <SortHead title={title} class="name" {...head("name")} />
             <SortHead title="Conversions" {...head("conversions")} />
             {hasRates && (
-              <SortHead title="Visitors" hint="All its visitors, whether or not they converted" class="roomy" {...head("reached")} />
+              <SortHead
+                title="Visitors"
+                hint="All its visitors, whether or not they converted"
+                class="roomy"
+                {...head("reached")}
+              />
             )}
-            {hasRates && <SortHead title="Rate" hint="Share of its visitors who converted, once or more" {...head("rate")} />}
+            {hasRates && (
+              <SortHead title="Rate" hint="Share of its visitors who converted, once or more" {...head("rate")} />
+            )}
             {currencies.length > 0 && (
               <SortHead title="Revenue" class={hasRates ? "wide-only" : ""} {...head("revenue")} />
             )}
@@ -149,7 +156,12 @@ export function GoalTable({
               <td class="number" data-testid="conversions">
                 {exact(row.conversions)}
               </td>
-              {hasRates && <td class="roomy">{row.reached !== null && <Estimated answer={answer} measure={REACHED} />}{exact(row.reached)}</td>}
+              {hasRates && (
+                <td class="roomy">
+                  {row.reached !== null && <Estimated answer={answer} measure={REACHED} />}
+                  {exact(row.reached)}
+                </td>
+              )}
               {hasRates && <td>{formatRate(row.rate, least)}</td>}
               {currencies.length > 0 && (
                 <td class={hasRates ? "wide-only money" : "money"}>{formatMoney(row.revenue)}</td>

@@ -105,9 +105,22 @@ function Figures({ answers }: { answers: Answers }) {
   const visitors = figure(page, "visitors") || (page?.facts?.complete ? 0 : null);
   return (
     <dl class="panel figures" data-testid="link-figures">
-      <Figure id="total-visitors" title="Visitors" value={exact(visitors)} estimate={{ answer: page, measure: "visitors" }} />
-      <Figure id="total-clicks" title="Clicks" value={exact(figure(all, "views") ?? (all?.facts?.complete ? 0 : null))} />
-      <Figure id="total-followed" title="Followed a link" value={fixedShare(shareOfReaders(figure(all, "visitors"), answers), 0)} />
+      <Figure
+        id="total-visitors"
+        title="Visitors"
+        value={exact(visitors)}
+        estimate={{ answer: page, measure: "visitors" }}
+      />
+      <Figure
+        id="total-clicks"
+        title="Clicks"
+        value={exact(figure(all, "views") ?? (all?.facts?.complete ? 0 : null))}
+      />
+      <Figure
+        id="total-followed"
+        title="Followed a link"
+        value={fixedShare(shareOfReaders(figure(all, "visitors"), answers), 0)}
+      />
     </dl>
   );
 }

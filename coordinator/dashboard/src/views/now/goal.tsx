@@ -18,22 +18,38 @@ export function goalQueries(scope: Scope): Queries {
   if (!recent) return {};
   const goal = { ...recent, from: "today" };
   const stories = { ...goal, groupBy: pageColumns(scope, ["title"], "visit_story"), limit: 1 };
-  return { goal, goalStory: withFilters(stories, { dimension: "visit_story", notIn: [""] }), goalVersus: versusUsual(goal) };
+  return {
+    goal,
+    goalStory: withFilters(stories, { dimension: "visit_story", notIn: [""] }),
+    goalVersus: versusUsual(goal),
+  };
 }
 
-export function GoalToday({ answers: { goal, goalStory, goalVersus }, address, navigate }: { answers: Answers } & Pick<ViewProps, "address" | "navigate">) {
+export function GoalToday({
+  answers: { goal, goalStory, goalVersus },
+  address,
+  navigate,
+}: { answers: Answers } & Pick<ViewProps, "address" | "navigate">) {
   const name = goalName(goal);
   if (name === undefined) return null;
   const [story] = entries(goalStory);
   return (
     <section class="panel now-goal" aria-label="Goal" data-testid="goal-today">
       <h2>
-        <a {...linkTo(address, { view: "goals", range: "today" }, navigate)}><bdi>{name}</bdi> today</a>
+        <a {...linkTo(address, { view: "goals", range: "today" }, navigate)}>
+          <bdi>{name}</bdi> today
+        </a>
       </h2>
       <Gap answer={goal} />
       <p class="outcome">
-        <b>{exact(figure(goal, CONVERSIONS))}</b> <UsualMark standing={readStanding(entries(goalVersus)[0], CONVERSIONS)} />
-        {story && <small>{exact(Number(story[CONVERSIONS]))} won by <bdi>{text(story, "visit_story.title") || readableUrl(text(story, "visit_story"))}</bdi></small>}
+        <b>{exact(figure(goal, CONVERSIONS))}</b>{" "}
+        <UsualMark standing={readStanding(entries(goalVersus)[0], CONVERSIONS)} />
+        {story && (
+          <small>
+            {exact(Number(story[CONVERSIONS]))} won by{" "}
+            <bdi>{text(story, "visit_story.title") || readableUrl(text(story, "visit_story"))}</bdi>
+          </small>
+        )}
       </p>
     </section>
   );

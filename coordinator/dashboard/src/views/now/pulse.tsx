@@ -43,7 +43,7 @@ export function Pulse({ answers, scope }: { answers: Answers; scope: Scope }) {
     hasActive(scope) && (!active || readers > 0 || !recent?.slice(-4, -1).some(({ views }) => views > 0));
   return (
     <section class="panel pulse" aria-label={READING_NOW}>
-{hasReaders ? <h2 title={READING_HINT}>{READING_NOW}</h2> : <h2>{measureTitle(count)} per minute</h2>}
+      {hasReaders ? <h2 title={READING_HINT}>{READING_NOW}</h2> : <h2>{measureTitle(count)} per minute</h2>}
       {hasReaders && (
         <div class="pulse-readers">
           <b data-testid="active">
@@ -54,7 +54,7 @@ export function Pulse({ answers, scope }: { answers: Answers; scope: Scope }) {
             {GROUPS.map(({ dimension, value, name }) => {
               const size = sum(
                 entries(answers[`active.${dimension}`]).filter((row) => text(row, dimension) === value),
-"active",
+                "active",
               );
               return (
                 size > 0 &&

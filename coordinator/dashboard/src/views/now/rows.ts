@@ -37,9 +37,7 @@ export interface PageNow extends Page, Byline {
 export function pageQueries(scope: Scope): Queries {
   const { site, schema } = scope;
   const recent = { ...countQuery(scope), groupBy: pageColumns(scope), limit: PAGES };
-  const measures = [
-    ...new Set([countOf(scope), ...["engaged_ms"].filter((name) => schema.measures.has(name))]),
-  ];
+  const measures = [...new Set([countOf(scope), ...["engaged_ms"].filter((name) => schema.measures.has(name))])];
   const viewed = { ...recent, measures, groupBy: pageColumns(scope, BYLINE) };
   const sources = ORIGIN.filter((name) => schema.dimensions.includes(name));
   return {
@@ -47,7 +45,9 @@ export function pageQueries(scope: Scope): Queries {
     viewed,
     ...(hasActive(scope) && { read: { ...viewed, measures: [readingMeasure(schema), ...measures] } }),
     origins: withReturns({ ...recent, groupBy: [...recent.groupBy, ...sources], limit: ORIGINS }, schema),
-    ...(Object.keys(FROM_HOMEPAGE).every((name) => schema.dimensions.includes(name)) && { fromHomepage: withFilters(recent, ...filtersOf(FROM_HOMEPAGE)) }),
+    ...(Object.keys(FROM_HOMEPAGE).every((name) => schema.dimensions.includes(name)) && {
+      fromHomepage: withFilters(recent, ...filtersOf(FROM_HOMEPAGE)),
+    }),
     ...(site !== "*" && schema.dimensions.includes("published_at") && { verdicts: versusUsual(recent, "usual:age") }),
   };
 }
@@ -60,18 +60,19 @@ export function pagesNow(answers: Answers, scope: Scope): PageNow[] {
   const verdicts = byPage(answers["verdicts"]);
   return [...new Map([...byPage(answers["viewed"]), ...byPage(answers["read"])])]
     .map(([key, row]) => {
-const [source, ofSource = 0] = rankedSources(origins.get(key) ?? [], count)[0] ?? [];
-return {
-      ...pageOf(row),
-      ...readByline(row),
-      standing: readStanding(verdicts.get(key), count, "story.views"),
-      isOlder: verdicts.get(key)?.[`reason.${count}`] === "old_story",
-      readers: number(row[readingMeasure(scope.schema)]) ?? 0,
-      views: number(row[count]) ?? 0,
-      readingMs: perCount("engaged_ms", number(row["engaged_ms"]), number(row[count])),
-source,
-isFromHomepage: source === "" && 2 * Number(fromHomepage.get(key)?.[count]) > ofSource,
-};})
+      const [source, ofSource = 0] = rankedSources(origins.get(key) ?? [], count)[0] ?? [];
+      return {
+        ...pageOf(row),
+        ...readByline(row),
+        standing: readStanding(verdicts.get(key), count, "story.views"),
+        isOlder: verdicts.get(key)?.[`reason.${count}`] === "old_story",
+        readers: number(row[readingMeasure(scope.schema)]) ?? 0,
+        views: number(row[count]) ?? 0,
+        readingMs: perCount("engaged_ms", number(row["engaged_ms"]), number(row[count])),
+        source,
+        isFromHomepage: source === "" && 2 * Number(fromHomepage.get(key)?.[count]) > ofSource,
+      };
+    })
     .filter(({ readers, views }) => readers + views > 0)
     .sort((a, b) => b.readers - a.readers || b.views - a.views);
 }

@@ -54,11 +54,7 @@ export function Stories({ answers, scope, address, navigate }: Props) {
         {stories.length === 0 ? (
           <h2>Pages</h2>
         ) : (
-          <Tabs
-            options={LISTS}
-            value={list}
-            onChoose={(name) => navigate(withPanel(PANEL, name))}
-          />
+          <Tabs options={LISTS} value={list} onChoose={(name) => navigate(withPanel(PANEL, name))} />
         )}
         <button
           type="button"
@@ -90,7 +86,11 @@ export function Stories({ answers, scope, address, navigate }: Props) {
           navigate={navigate}
         />
       )}
-{elsewhere > 0 && <p class="elsewhere" data-testid="elsewhere"><b>{exact(elsewhere)}</b> on other pages</p>}
+      {elsewhere > 0 && (
+        <p class="elsewhere" data-testid="elsewhere">
+          <b>{exact(elsewhere)}</b> on other pages
+        </p>
+      )}
       <p class="panel-foot">
         <a class="small-button" {...linkTo(address, { view: "traffic", range: "today", all: true }, navigate)}>
           All pages of today, with addresses and load times
@@ -189,7 +189,11 @@ function Table({
             {hasSources && (
               <td class="source">
                 <span class="with-icon">
-                  {row.isFromHomepage ? <Icon name="home" /> : row.source !== undefined && <ValueIcon dimension="source" value={row.source} />}
+                  {row.isFromHomepage ? (
+                    <Icon name="home" />
+                  ) : (
+                    row.source !== undefined && <ValueIcon dimension="source" value={row.source} />
+                  )}
                   <bdi>{sourceName(row) ?? NONE}</bdi>
                 </span>
               </td>

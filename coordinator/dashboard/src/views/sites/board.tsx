@@ -98,7 +98,7 @@ export function BoardView(props: ViewProps) {
             number(row[hasReaders ? reading : count]) ?? 0,
           ])}
         />
-{elsewhere > 0 && <p class="nothing">{exact(elsewhere)} on other pages</p>}
+        {elsewhere > 0 && <p class="nothing">{exact(elsewhere)} on other pages</p>}
       </section>
       <DayPanel
         day={day}

@@ -51,9 +51,15 @@ export function panelCards(
         isOpened={opened === panel.name}
         onOpened={setOpened}
         navigate={navigate}
-        {...(hasValues(events, dimension, EVENTS) && { answer: events, scope: scopeOfEvents(scope, dimension), total: null })}
+        {...(hasValues(events, dimension, EVENTS) && {
+          answer: events,
+          scope: scopeOfEvents(scope, dimension),
+          total: null,
+        })}
       >
-        {scope.panels[panel.name] === MAP && hasMap(panel, scope) && <WorldMap answer={answer} scope={scope} navigate={navigate} />}
+        {scope.panels[panel.name] === MAP && hasMap(panel, scope) && (
+          <WorldMap answer={answer} scope={scope} navigate={navigate} />
+        )}
       </Breakdown>
     );
   });

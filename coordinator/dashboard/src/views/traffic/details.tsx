@@ -24,7 +24,8 @@ function readChoice(scope: Scope) {
   const hasClicks = audience === "people" && hasKinds(schema) && schema.dimensions.includes(LINKS.dimension);
   const offered = [...visitTables(scope), ...(hasClicks ? CLICKS : []), ...(loadOf(scope).length > 0 ? [LOAD] : [])];
   const chosen = offered.find(({ name }) => name === panels[PANEL]);
-  const clicks = chosen && CLICKS.includes(chosen) && { ...scope, measure: EVENTS, where: { ...where, kind: [chosen.name] } };
+  const clicks = chosen &&
+    CLICKS.includes(chosen) && { ...scope, measure: EVENTS, where: { ...where, kind: [chosen.name] } };
   return { offered, chosen, clicks };
 }
 
@@ -46,11 +47,13 @@ export function Details({ settings: { scope, opened, setOpened }, answers, addre
   const buttons = useRef<HTMLDivElement>(null);
   // The list opens below the edge of the screen.
   useEffect(() => {
-    if (chosen && buttons.current?.matches(":focus-within")) buttons.current.nextElementSibling?.scrollIntoView({ block: "nearest" });
+    if (chosen && buttons.current?.matches(":focus-within"))
+      buttons.current.nextElementSibling?.scrollIntoView({ block: "nearest" });
   }, [chosen]);
   if (offered.length === 0) return null;
   const list = { isOpened: opened === PANEL, onOpened: setOpened, navigate };
-  const toggle = (name: string) => navigate((address) => withPanel(PANEL, name === chosen?.name ? "" : name)(withPanel(ORDER, "")(address)));
+  const toggle = (name: string) =>
+    navigate((address) => withPanel(PANEL, name === chosen?.name ? "" : name)(withPanel(ORDER, "")(address)));
   return (
     <>
       <div class="ranges details" role="group" aria-label="Further lists" ref={buttons}>
@@ -63,7 +66,16 @@ export function Details({ settings: { scope, opened, setOpened }, answers, addre
       <VisitPages pages={answers["visits.pages"]} address={address} scope={scope} {...list} />
       {chosen === LOAD && <Load totals={answers["load"]} answer={answers["loadSteps"]} scope={scope} />}
       {chosen && clicks && (
-        <Breakdown panel={LINKS} heading={chosen.title} empty="No such clicks in this time range. The tracker counts them if it has the attribute data-links." scope={clicks} dimension={LINKS.dimension} answer={answers["clicks"]} total={null} {...list} />
+        <Breakdown
+          panel={LINKS}
+          heading={chosen.title}
+          empty="No such clicks in this time range. The tracker counts them if it has the attribute data-links."
+          scope={clicks}
+          dimension={LINKS.dimension}
+          answer={answers["clicks"]}
+          total={null}
+          {...list}
+        />
       )}
     </>
   );

@@ -37,8 +37,8 @@ export function TrafficView(props: ViewProps) {
     ...overviewQueries(scope),
     ...(all ? searchQueries(scopeOfUrls(scope), search) : topPageQueries(scopeOfUrls(scope))),
     ...panels.queries,
-...goalQueries(scope),
-...detailQueries(scope, panels.opened),
+    ...goalQueries(scope),
+    ...detailQueries(scope, panels.opened),
   });
   const { answers, settings } = screen;
   const read = settings.scope;

@@ -122,5 +122,12 @@ function Measures({ scope, navigate }: { scope: Scope; navigate: Navigate }) {
   const { schema, measure, audience } = scope;
   const count = countOf(scope);
   const all = audience === "bots" ? [count] : [...new Set([count, ...offeredMeasuresOf(schema), measure])];
-  return <Tabs options={all.map((name) => [name, titleFor(name, audience)])} buttons={2} value={measure} onChoose={(name) => navigate({ measure: name === count ? "" : name })} />;
+  return (
+    <Tabs
+      options={all.map((name) => [name, titleFor(name, audience)])}
+      buttons={2}
+      value={measure}
+      onChoose={(name) => navigate({ measure: name === count ? "" : name })}
+    />
+  );
 }

@@ -31,7 +31,8 @@ export const Load = memo(
     const [at, setAt] = useState<number | null>(null);
     const time = at === null ? undefined : first?.times[at];
     const values = columns.map((column) => figure(totals, column));
-    if (totals?.facts?.complete && values.every((value) => value === null)) return <p class="panel muted">No load times were measured in this time range.</p>;
+    if (totals?.facts?.complete && values.every((value) => value === null))
+      return <p class="panel muted">No load times were measured in this time range.</p>;
     const inWords = columns.map((column, of) => `${distributionTitle(column)} ${duration(values[of])}`).join(", ");
     return (
       <section class="panel" aria-label="Load time" data-testid="load">

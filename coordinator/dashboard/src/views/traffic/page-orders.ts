@@ -58,8 +58,7 @@ export const ORDER_TITLES: Record<PageOrder, { title: string; hint: string }> = 
 /** Returns the orders to choose from. A range in the past has only its own numbers. */
 export function ordersOf(scope: Pick<Scope, "schema" | "audience" | "range">): PageOrder[] {
   const orders: PageOrder[] = ["top"];
-  if (scope.range.end === undefined)
-    orders.push("rising");
+  if (scope.range.end === undefined) orders.push("rising");
   if (scope.audience === "people" && scope.schema.measures.has(TIME_SPENT)) orders.push("longest");
   return orders;
 }

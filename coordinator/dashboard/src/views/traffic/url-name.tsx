@@ -22,18 +22,34 @@ interface Props extends Pick<ViewProps, "address" | "navigate"> {
 export function UrlName({ page, title, byline, share, address, navigate }: Props) {
   const { site, url } = page;
   const name = site + valueName("url", url);
-  const filter = () => navigate(({ where }) => ({ view: "traffic", where: toggleFilter(where, "url", url), all: false }));
+  const filter = () =>
+    navigate(({ where }) => ({ view: "traffic", where: toggleFilter(where, "url", url), all: false }));
   return (
     <BarCell share={share}>
       {byline ? (
         <StoryName page={{ ...page, ...byline, title: title ?? "" }} address={address} navigate={navigate} />
       ) : (
-        <a data-testid="url-link" title={title === undefined ? name : `${title}\n${name}`} {...linkTo(address, { view: "url", url, site: site || address.site }, navigate)}>
+        <a
+          data-testid="url-link"
+          title={title === undefined ? name : `${title}\n${name}`}
+          {...linkTo(address, { view: "url", url, site: site || address.site }, navigate)}
+        >
           <bdi>{title ?? name}</bdi>
-          {title !== undefined && (address.all || site !== "") && <span class="muted page-url"> <bdi>{name}</bdi></span>}
+          {title !== undefined && (address.all || site !== "") && (
+            <span class="muted page-url">
+              {" "}
+              <bdi>{name}</bdi>
+            </span>
+          )}
         </a>
       )}
-      <button type="button" class="small-button only" aria-label={`Filter by ${name}`} title="Show only this page" onClick={filter}>
+      <button
+        type="button"
+        class="small-button only"
+        aria-label={`Filter by ${name}`}
+        title="Show only this page"
+        onClick={filter}
+      >
         Filter
       </button>
     </BarCell>

@@ -33,7 +33,7 @@ interface Props {
 }
 
 export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
-  const { all, search, where } = address;
+  const { all, search } = address;
   const { urls, allUrls, byAddress, headlines } = answers;
   const found = useMemo(
     () => (all ? foundPages(answers, scope.measure, search) : []),
@@ -120,21 +120,9 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
         </p>
       )}
       {all ? (
-        <AllUrls
-          key={search}
-          answer={answer}
-          rows={found}
-          address={address}
-          scope={scope}
-          navigate={navigate}
-        />
+        <AllUrls key={search} answer={answer} rows={found} address={address} scope={scope} navigate={navigate} />
       ) : (
-<UrlTable
-          answers={answers}
-          address={address}
-          scope={scope}
-          navigate={navigate}
-        />
+        <UrlTable answers={answers} address={address} scope={scope} navigate={navigate} />
       )}
       {!all && more && (
         <p class="panel-foot">
@@ -159,7 +147,12 @@ export function EarlierPages({ answers: { earlierUrls: urls }, address, scope, n
         <Export name="Earlier pages" scope={earlier} rows={() => orderedPages(earlier, { urls })} />
       </div>
       <Gap answer={urls} />
-      <UrlTable answers={{ urls }} address={{ ...address, range: earlier.range.name }} scope={earlier} navigate={navigate} />
+      <UrlTable
+        answers={{ urls }}
+        address={{ ...address, range: earlier.range.name }}
+        scope={earlier}
+        navigate={navigate}
+      />
     </section>
   );
 }

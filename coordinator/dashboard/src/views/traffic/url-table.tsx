@@ -7,7 +7,15 @@ import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { Estimated } from "../../parts/facts";
 import { byPage, keyOf, pageColumns, pageOf, readByline, readTitle } from "../../queries/pages";
 import { exact } from "../../text/format";
-import { READING_HINT, READING_NOW, READING_TIME, isPerCount, measureFormat, measureTitle, perCount } from "../../text/measures";
+import {
+  READING_HINT,
+  READING_NOW,
+  READING_TIME,
+  isPerCount,
+  measureFormat,
+  measureTitle,
+  perCount,
+} from "../../text/measures";
 import { type Series, atPace, seriesOf } from "../../answers/series";
 import { Sparkline } from "../../parts/charts/sparkline";
 import { type Direction, SortHead } from "../../parts/lists/sort";
@@ -77,7 +85,11 @@ export function UrlTable({ answers, address, scope, navigate }: Props) {
               </th>
             )}
             <NumberHeads scope={scope} columns={columns} head={head} />
-            {urlActive && <th scope="col" class="wide-only" title={READING_HINT}>{READING_NOW}</th>}
+            {urlActive && (
+              <th scope="col" class="wide-only" title={READING_HINT}>
+                {READING_NOW}
+              </th>
+            )}
             <th scope="col" class="wide-only">
               {range.label}
             </th>
@@ -95,7 +107,8 @@ export function UrlTable({ answers, address, scope, navigate }: Props) {
                 <th scope="row" class="name">
                   <UrlName
                     page={page}
-                    title={readTitle(found, pages)} byline={readByline(found)}
+                    title={readTitle(found, pages)}
+                    byline={readByline(found)}
                     share={share}
                     address={address}
                     navigate={navigate}
@@ -103,7 +116,11 @@ export function UrlTable({ answers, address, scope, navigate }: Props) {
                 </th>
                 {isRising && <Gain row={found} count={countOf(scope)} />}
                 <NumberCells row={row} answer={measured} scope={scope} columns={columns} />
-                {urlActive && <td class="wide-only" data-testid="active-of">{exact(number(active.get(key)?.[readingMeasure(scope.schema)]) ?? 0)}</td>}
+                {urlActive && (
+                  <td class="wide-only" data-testid="active-of">
+                    {exact(number(active.get(key)?.[readingMeasure(scope.schema)]) ?? 0)}
+                  </td>
+                )}
                 <td class="wide-only">
                   {line ? (
                     <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, measure)} />
@@ -175,8 +192,7 @@ export function NumberHeads({ scope, columns, head }: NumberProps & { head: (col
 }
 
 function heading(measure: string, scope: Scope): { title: string; hint?: string } {
-  if (isPerCount(measure))
-    return { title: READING_TIME, hint: "Average time that a reader spent on the page" };
+  if (isPerCount(measure)) return { title: READING_TIME, hint: "Average time that a reader spent on the page" };
   return { title: scope.audience === "bots" ? "Requests" : measureTitle(measure) };
 }
 
@@ -190,7 +206,8 @@ export function NumberCells({ row, answer, scope, columns }: NumberProps & { row
           key={name}
           class={name === count ? "number" : name === leadingMeasure(scope) ? "" : "wide-only"}
           data-testid={name === count ? "views" : name}
->{Boolean(row[name]) && <Estimated answer={answer} measure={name} />}
+        >
+          {Boolean(row[name]) && <Estimated answer={answer} measure={name} />}
           {measureFormat(name)(perCount(name, number(row[name]), number(row[count])))}
         </td>
       ))}

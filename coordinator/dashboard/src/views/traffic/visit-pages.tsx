@@ -135,7 +135,7 @@ export const VisitPages = memo(({ pages, address, scope, isOpened, onOpened, nav
         )}
       </div>
       <Gap answer={pages} />
-{pages?.facts?.complete && !hasVisits && <p class="nothing">No visits were counted in this time range.</p>}
+      {pages?.facts?.complete && !hasVisits && <p class="nothing">No visits were counted in this time range.</p>}
       <div class={isOpened ? "entries opened" : "entries"} hidden={!hasVisits}>
         <table class="data" {...keys}>
           <thead>

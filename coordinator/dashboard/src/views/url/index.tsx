@@ -50,7 +50,13 @@ export function UrlView(props: ViewProps) {
     ...(isComparable && { story: storyQuery({ ...scope, where: ofStory }) }),
     ...overviewQueries(scope),
     ...links,
-    ...(targets && { onward: withFilters({ ...targets, groupBy: [] }, { dimension: "published_at", notIn: [""] }, { dimension: "url", notIn: [url] }) }),
+    ...(targets && {
+      onward: withFilters(
+        { ...targets, groupBy: [] },
+        { dimension: "published_at", notIn: [""] },
+        { dimension: "url", notIn: [url] },
+      ),
+    }),
     ...panels.queries,
     ...(goal && { goal, goalSources: { ...goal, groupBy: ["visit_source"], limit: ROWS } }),
     ...detailQueries(scope, panels.opened),
@@ -60,7 +66,9 @@ export function UrlView(props: ViewProps) {
   const read = settings.scope;
   // A single headline is at the top already.
   const hasOneTitle = entries(answers["panel.content.title"]).filter((row) => row["title"]).length === 1;
-  const useful = settings.panels.filter(({ name, dimension }) => dimension !== "title" || !hasOneTitle || read.panels[name]);
+  const useful = settings.panels.filter(
+    ({ name, dimension }) => dimension !== "title" || !hasOneTitle || read.panels[name],
+  );
   const [first, ...others] = panelCards({ ...settings, panels: useful }, answers, navigate);
   const page = pageLink(site, url);
   const byline = readByline(entries(answers["byline"])[0] ?? {});
@@ -100,10 +108,11 @@ export function UrlView(props: ViewProps) {
         {first}
       </div>
       <div class="thirds outcomes">
-<Depth answers={answers} />
+        <Depth answers={answers} />
         {showsLinks && (
           <LinksPanel
-            title="Where readers go next" lead={isStory && <Onward answers={answers} />}
+            title="Where readers go next"
+            lead={isStory && <Onward answers={answers} />}
             url={url}
             during={during(read.range)}
             queries={links}

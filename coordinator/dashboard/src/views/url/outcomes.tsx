@@ -39,13 +39,23 @@ export function Onward({ answers }: { answers: Answers }) {
   const rates = VISIT_RATES.filter((rate) => figure(totals, rate) !== null);
   return (
     <p class="outcome" data-testid="onward">
-      {share !== null && <><b>{fixedShare(share, 0)}</b> went on to another story</>}
-      <small>{rates.map((rate) => `${measureTitle(rate)} ${measureFormat(rate)(figure(totals, rate))}`).join(" · ")}</small>
+      {share !== null && (
+        <>
+          <b>{fixedShare(share, 0)}</b> went on to another story
+        </>
+      )}
+      <small>
+        {rates.map((rate) => `${measureTitle(rate)} ${measureFormat(rate)(figure(totals, rate))}`).join(" · ")}
+      </small>
     </p>
   );
 }
 
-export function Won({ answers: { goal, goalSources }, address, navigate }: { answers: Answers } & Pick<ViewProps, "address" | "navigate">) {
+export function Won({
+  answers: { goal, goalSources },
+  address,
+  navigate,
+}: { answers: Answers } & Pick<ViewProps, "address" | "navigate">) {
   const name = goalName(goal);
   if (name === undefined) return null;
   const total = figure(goal, CONVERSIONS) ?? 0;
@@ -70,7 +80,10 @@ export function Won({ answers: { goal, goalSources }, address, navigate }: { ans
         ))}
       </ul>
       <p class="panel-foot">
-        <a class="small-button" {...linkTo(address, { view: "goals", where: { ...address.where, url: [address.url] }, panels: {} }, navigate)}>
+        <a
+          class="small-button"
+          {...linkTo(address, { view: "goals", where: { ...address.where, url: [address.url] }, panels: {} }, navigate)}
+        >
           Conversion rate and revenue
         </a>
       </p>
