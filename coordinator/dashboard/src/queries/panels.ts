@@ -21,7 +21,7 @@ export interface PanelChoice {
 /** Tab of the places that shows the countries beside a map. */
 export const MAP = "map";
 /** The first panel stands beside the pages or the chart, and fills their height. */
-const ROWS = { besidePages: 14, besideChart: 7, other: 5 };
+const ROWS = { besidePages: 15, besideChart: 7, other: 5 };
 
 const SOURCES = ["visit_source", "channel", "visit_campaign", "referrer", "referrer_url", "source", "campaign"];
 /** Sources of whole visits, each with the dimension that stands in for it if events have no visits. */

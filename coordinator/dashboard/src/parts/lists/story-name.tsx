@@ -32,7 +32,7 @@ export function StoryName({ page: { site, url, title, authors = [], section, pub
         <bdi>{title || path}</bdi>
       </a>
       <small>
-        {(details.length === 0 && title ? [path] : details).map((detail, at) => (
+        {(details.length === 0 && title ? [url === "/" ? "Homepage" : path] : details).map((detail, at) => (
           <span key={at}>
             {at > 0 && " · "}
             <bdi>{detail}</bdi>

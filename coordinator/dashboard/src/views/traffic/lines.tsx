@@ -56,7 +56,7 @@ export const Lines = memo(({ answer, earlier, usual, showsEarlier = false, scope
     <section class="panel" aria-label={`${title} over time`} data-testid="chart">
       <div class="panel-head">
         <Measures scope={scope} navigate={navigate} />
-        <span class="muted wide-only">{range.words}</span>
+        <span class="chart-range wide-only">{range.words}</span>
         <Neighbours scope={scope} now={nowSeconds} navigate={navigate} />
         {hasNotes && (
           <button type="button" class="small-button" aria-expanded={isAdding} onClick={() => setAdding(!isAdding)}>
