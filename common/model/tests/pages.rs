@@ -310,6 +310,10 @@ proptest! {
         let [week, older] = [Days::Week, Days::Older].map(|days| site.search(&["/a", "/b"], days).remove(0));
         prop_assert_eq!(&week.with_past(&older).unwrap_or(&past).facts, &past.facts);
         prop_assert_eq!(&all.facts, &alone.facts);
+        let unread: Vec<String> = (0..256).map(|number| format!("/{number}")).collect();
+        let many: Vec<&str> = ["/a"].into_iter().chain(unread.iter().map(String::as_str)).collect();
+        let in_long_list = site.search(&many, Days::All).remove(0);
+        prop_assert_eq!(&in_long_list.facts, &alone.facts);
         prop_assert_eq!(&today.with_past(&past).unwrap_or(&all).facts, &alone.facts);
     }
 }

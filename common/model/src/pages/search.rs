@@ -6,7 +6,7 @@
 //! Each round is about the pages that still need it. Most lists need two: one finds the periods, and one reads their values.
 //! The period of a quiet page can be years. If all its views agree, the search need not know where it ends.
 
-use super::question::{FactSource, Question, Row, Topic, WEEK_DAYS};
+use super::question::{FEW_PAGES, FactSource, Question, Row, Topic, WEEK_DAYS};
 use super::rule::{Ballot, Period, Tally};
 use super::variants::Variants;
 use super::{Fact, PageFacts};
@@ -135,7 +135,9 @@ impl<'a> Search<'a> {
             rounds.push_back(Round::Readers(Granularity::Day, today));
         }
         let windows = past_windows(source, days);
-        let quiet = source.range(days).start..source.days_ago(QUIET_AGE);
+        // A long list has some quiet pages anyway, so the months are read for them.
+        let quiet_age = if urls.len() > FEW_PAGES { WEEK_DAYS } else { QUIET_AGE };
+        let quiet = source.range(days).start..source.days_ago(quiet_age);
         for window in &windows {
             if window.end == quiet.end {
                 rounds.extend([Round::Variants(Some(quiet.clone())), Round::Agreement]);

@@ -15,9 +15,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tidemark_server::explain::Step;
 use tokio::sync::OnceCell;
 
+/// A key can list thousands of URLs, so its hash must be fast.
+type Cells<K, V> = HashMap<K, Weak<OnceCell<V>>, foldhash::fast::RandomState>;
+
 /// Executions in progress, by key.
 pub(super) struct SingleFlight<K, V> {
-    cells: Mutex<HashMap<K, Weak<OnceCell<V>>>>,
+    cells: Mutex<Cells<K, V>>,
 }
 
 impl<K: Clone + Eq + Hash, V: Clone> SingleFlight<K, V> {
@@ -68,7 +71,7 @@ impl<K: Clone + Eq + Hash, T: Clone> SingleFlight<K, Result<T, ReadError>> {
 }
 
 impl<K, V> SingleFlight<K, V> {
-    fn cells(&self) -> MutexGuard<'_, HashMap<K, Weak<OnceCell<V>>>> {
+    fn cells(&self) -> MutexGuard<'_, Cells<K, V>> {
         self.cells.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

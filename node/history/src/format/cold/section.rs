@@ -356,7 +356,7 @@ impl SectionReader {
     }
 
     /// Returns the position of each event's key, for any field but the URL.
-    fn event_keys(
+    pub(super) fn event_keys(
         &mut self,
         slice: &IndexedSlice,
         place: &EventsPlace,

@@ -106,7 +106,11 @@ impl<'a> Selection<'a> {
     /// Returns the position of each event's key.
     pub(super) fn keys(&self, section: &mut SectionReader, field: usize) -> Result<Vec<u32>, SegmentError> {
         if !self.place.has_runs(field) {
-            return self.keys_at(self.positions(), section, field);
+            return if self.has_all_events() {
+                section.event_keys(self.slice, self.place, field)
+            } else {
+                self.keys_at(self.positions(), section, field)
+            };
         }
         let KeyCounts { keys, counts } = self.count_by_url(section)?;
         let mut urls = Vec::with_capacity(self.len);
@@ -254,7 +258,8 @@ impl<'a> Selection<'a> {
 
     fn visitor_numbers(&self, section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
         if self.has_most_events() {
-            return Ok(gather(&section.visitors(self.slice, self.place)?, self.positions()));
+            let numbers = section.visitors(self.slice, self.place)?;
+            return Ok(if self.has_all_events() { numbers } else { gather(&numbers, self.positions()) });
         }
         // The highest number so far is the count of first events so far.
         let codes = section.column(self.place, EventColumn::Visitor)?;
@@ -293,6 +298,10 @@ impl<'a> Selection<'a> {
         let keys = section.column(self.place, EventColumn::Key(field as u8))?.gather_narrow(events);
         keys.filter(|keys| are_below(keys, self.slice.keys[field].range.len()))
             .ok_or_else(|| section.invalid(NO_KEY))
+    }
+
+    fn has_all_events(&self) -> bool {
+        self.len == self.place.events.range.len()
     }
 
     fn has_most_events(&self) -> bool {

@@ -15,7 +15,8 @@ use crate::format::cold::plan::PageNames;
 use crate::format::cold::section::{SharedList, Texts};
 use crate::format::cold::slice::URL;
 use crate::reader::ShardSet;
-use std::collections::BTreeMap;
+use foldhash::fast::RandomState;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tidemark_model::data::hot_keys::{pages_of, unsalted_url, url_of};
 use tidemark_model::data::rows::builder::{PackedTexts, TextList};
@@ -254,19 +255,21 @@ impl SiteScan<'_, '_> {
 
     fn find_pages(&mut self, listed: &[&str], summary: &SummaryPlace) -> Result<KnownTexts, SegmentError> {
         let listed = listed.iter().copied().filter(|page| unsalted_url(page).is_none());
-        let by_hash: BTreeMap<u64, &str> = listed.map(|page| (page_hash(self.site, page), page)).collect();
+        let by_hash: HashMap<u64, &str, RandomState> =
+            listed.map(|page| (page_hash(self.site, page), page)).collect();
         // By the lowest bits of a hash. Nearly all pages end here.
         let mut may_be_listed = vec![false; 1 << u16::BITS];
         for &hash in by_hash.keys() {
             may_be_listed[usize::from(hash as u16)] = true;
         }
-        let mut found: BTreeMap<u32, &str> = BTreeMap::new();
+        let mut found: Vec<(u32, &str)> = Vec::new();
         for (at, &hash) in (0..).zip(self.section.page_hashes(summary)?.as_chunks().0) {
             let hash = u64::from_le_bytes(hash);
             if may_be_listed[usize::from(hash as u16)] {
                 found.extend(by_hash.get(&hash).map(|&page| (at, page)));
             }
         }
+        let mut found = BTreeMap::from_iter(found);
         // These come last: salt 0 has the hash of its URL.
         let (named, names) =
             if summary.has_salts { self.section.named_pages(summary)? } else { Default::default() };
