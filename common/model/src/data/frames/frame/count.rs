@@ -95,6 +95,9 @@ impl Frame {
         for ids in &mut scratch.dimensions {
             ids.clear();
         }
+        scratch.distinct.clear();
+        scratch.id_of_text.clear();
+        scratch.id_of_text.resize(block.text_count(), UNKNOWN);
         for dimension in &block.dimensions {
             if let Some(index) = self.schema.dimension_index(&dimension.name) {
                 self.resolve_dimension(index, &BlockDimension { block, dimension, events }, limit, scratch);
@@ -156,9 +159,10 @@ impl Frame {
     ) {
         let &BlockDimension { block, dimension, events } = source;
         let CountScratch { distinct, candidates, id_of_text, dimensions, .. } = scratch;
-        distinct.clear();
-        id_of_text.clear();
-        id_of_text.resize(block.text_count(), UNKNOWN);
+        // A dimension has few of the block's texts, so only the entries of the previous one are reset.
+        for text in distinct.drain(..) {
+            id_of_text[text as usize] = UNKNOWN;
+        }
         for &event in events {
             let text = dimension.ids[event as usize];
             // Marks the text as seen until it is looked up.
