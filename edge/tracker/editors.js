@@ -6,14 +6,14 @@ import { all } from "./elements.js";
 const IGNORE = "tidemark_ignore";
 
 function notify(text) {
-  const notice = Object.assign(document.createElement("output"), { textContent: "Tidemark: " + text, onclick: () => notice.remove() });
-  notice.style = "position:fixed;top:0;z-index:9999999999;padding:1em;color:#fff;background:#123";
+  const notice = Object.assign(document.createElement("output"), { textContent: "Tidemark: " + text, popover: "" });
   all("html")[0].append(notice);
+  if (notice.showPopover) notice.showPopover();
 }
 
 /** Carries out the command in the address. Returns true if this tab is for the overlay. */
 export function obeyDashboard(script) {
-  const [, command] = /^#tidemark-(ignore|count|overlay)$/.exec(location.hash) || [];
+  const [, command] = /^#tidemark-(count|overlay|ignore)$/.exec(location.hash) || [];
   // An editor may pass the address on to readers.
   if (command) history.replaceState(history.state, "", location.href.split("#")[0]);
   if (command === "overlay" || window.name === "tidemark-overlay") {

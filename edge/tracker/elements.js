@@ -1,7 +1,7 @@
 // Finds the story among the elements of a page, for themes without other markup.
 
 /** Boxes that belong to something else than the story, unless they hold its heading. */
-const BOXES = "aside,nav,body>footer,.site-footer,#footer,.widget,.wp-block-post,#sidebar,.sidebar,#comments,[class^=comment],[class*=related],[itemtype*=Comment],[itemprop=review]";
+const BOXES = "nav,[class*=related],body>footer,.wp-block-post,#footer,.site-footer,.sidebar,.widget,#sidebar,[class^=comment],#comments,aside,[itemtype*=Comment],[itemprop=review]";
 const MAX_ELEMENTS = 50;
 
 /** Main heading and `article` of the page, as `findStory` saw them last. */
@@ -27,7 +27,7 @@ function isOutside(element, boxes) {
 export function findStory() {
   const headings = (selector) => all(selector).filter((element) => element.textContent.trim() && !leadsAway(element));
   // The site's name comes before the headline.
-  heading = headings("main h1,article h1,h1.entry-title")[0] || headings("h1,h2,h3").filter((element) => document.title.includes(element.textContent.trim())).pop() || headings("h1")[0];
+  heading = headings("article h1,main h1,h1.entry-title")[0] || headings("h1,h2,h3").filter((element) => document.title.includes(element.textContent.trim())).pop() || headings("h1")[0];
   const articles = all("article").filter((element) => isOutside(element, BOXES) && !leadsAway(all("h1,h2,h3", element)[0]));
   article = (heading && heading.closest("article")) || (!articles[1] && articles[0]);
 }

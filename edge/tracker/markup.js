@@ -4,31 +4,29 @@ import { all, findStory, heading, ofStory } from "./elements.js";
 
 /** Names of `meta` elements, and properties of schema.org, that can describe a story. All others stay on the page. */
 const META_NAMES = /^parsely-p|(title|author|creator|byl(ine)?|section|tags?|keywords|date|issued|published(_time)?)$/i;
-const PROPERTIES = /^(\d?\d?|@(graph|type|id|value)|url|mainEntity.*|publisher|(given|family)?name)$/i;
-const STORY_PROPERTIES = /^(headline|author|creator|articleSection|keywords|date(Published|Created|Posted)|uploadDate)$/i;
+const PROPERTIES = /^(\d?\d?|@(graph|type|value|id)|url|mainEntity.*|publisher|(given|family)?name)$/i;
+const STORY_PROPERTIES = /^(author|creator|headline|articleSection|keywords|date(Created|Posted|Published)|uploadDate)$/i;
 /** Start of a name like `schema:headline`. */
 const PREFIX = /(^|")(schema:|https?:..schema.org.)\b/g;
 /** Plain elements, for themes without other markup. */
 const ELEMENTS = {
-  time: "time[pubdate],abbr.published,.single time.published",
-  date: "time,.published,.updated,.date,.date-header,[class*=-date],[class*=_date]",
+  time: "time[pubdate],.single time.published,abbr.published",
+  date: "time,.published,[class*=date],[class*=time]",
   author: ".author .fn,[rel~=author],[itemprop~=author],[itemprop~=author]>[itemprop~=name]",
-  byline: ".author,.byline,[class*=-author],[class*=_author]",
-  line: "[class$=meta],[class*=metadata]",
-  section: "[rel~=category],.taxonomy-category a",
+  byline: "[class*=author],.byline",
+  line: "[class*=meta],h1+*",
+  section: ".taxonomy-category a,[rel~=category]",
   // Block themes mark categories as tags.
-  tag: "[class^=tags] a,:not(.taxonomy-category)>[rel~=tag]:not([rel~=category])",
+  tag: ":not(.taxonomy-category)>[rel~=tag]:not([rel~=category]),[class^=tags] a",
 };
-/** WordPress tells the kind of a page in the classes of its body. Elsewhere, a checkout hides from search engines, or asks for a card or an address. */
-const KINDS = {
-  other: "body[class*=page-id-],body.archive,body.single-product",
-  post: "body.single",
-  form: "[content*=noindex],[autocomplete*=cc-],[autocomplete*=address],input[name*=card]",
-};
-const ATTRIBUTES = ["title", "author", "section", "tags", "published"];
+/** WordPress tells the kind of a page in the classes of its body. */
+const OTHER_PAGE = "body[class*=page-id-],body.archive,body.single-product";
+/** Elsewhere, a checkout hides from search engines, or asks for a card. */
+const FORM = "[content*=noindex],[autocomplete*=cc-]";
+const ATTRIBUTES = "title author section tags published";
 const MAX_TEXT = 1e3;
 /** A plain element with more text is a box, and not a value. */
-const MAX_PLAIN_TEXT = 150;
+const MAX_PLAIN_TEXT = 200;
 /** A closing page must be able to send an event with its markup. */
 const MAX_MARKUP = 16e3;
 
@@ -37,7 +35,7 @@ const contents = {};
 const firstPages = {};
 
 function content(element) {
-  const text = element.getAttribute("content") || element.getAttribute("datetime") || (element.matches("abbr") && element.title) || element.textContent;
+  const text = element.getAttribute("content") || element.getAttribute("datetime") || (element.matches("abbr") && element.getAttribute("title")) || element.textContent;
   return text.normalize().replace(/\s+/g, " ").slice(0, MAX_TEXT);
 }
 
@@ -86,7 +84,7 @@ function microdata() {
 
 function plainElements() {
   findStory();
-  const pairs = heading ? [[(heading.closest("main h1,article h1,h1.entry-title") ? "html:" : "loose:") + "heading", content(heading)]] : [];
+  const pairs = heading ? [[(heading.closest("article h1,main h1,h1.entry-title") ? "html:" : "loose:") + "heading", content(heading)]] : [];
   for (const name in ELEMENTS) {
     for (const element of ofStory(ELEMENTS[name])) {
       if (content(element).length < MAX_PLAIN_TEXT) pairs.push([(element.closest("article") ? "html:" : "loose:") + name, content(element)]);
@@ -108,11 +106,11 @@ export function hasOwnTitle(page) {
 }
 
 /** Removes the titles or the authors if their attribute is empty, because they may be private. */
-function withoutWithheld(markup, { title, author }) {
-  if (title !== "" && author !== "") return markup;
-  const isWithheld = (name) => (title === "" && /title|head|-page/i.test(name)) || (author === "" && /author|creator|byl|:line|-page|^name/i.test(name));
+function withoutWithheld(markup, settings) {
+  const isWithheld = (name) => (settings.title === "" && /-page|title|head/i.test(name)) || (settings.author === "" && /-page|author|creator|byl|:line|^name/i.test(name));
   markup.meta = markup.meta.filter(([name, text]) => !text || !isWithheld(name));
-  markup.linked = markup.linked.filter((script) => typeof script !== "string");
+  // Like `parsely-page`, a script that could not be parsed may have both.
+  markup.linked = markup.linked.filter((script) => script === Object(script) || !isWithheld("-page"));
   return JSON.parse(JSON.stringify(markup), function (name, value) {
     return isWithheld(name === "name" && /Page|Article|Posting/.test(this["@type"]) ? "title" : name) ? undefined : value;
   });
@@ -125,10 +123,10 @@ export function collect(page, settings) {
   // biome-ignore lint/suspicious/noAssignInExpressions: the script has a limit of 6 KB.
   const fits = (value) => JSON.stringify(value).length < room && (room -= JSON.stringify(value).length);
   const meta = [
-    ...ATTRIBUTES.filter((name) => name in settings).map((name) => ["data-" + name, settings[name]]),
+    ...ATTRIBUTES.split(" ").filter((name) => name in settings).map((name) => ["data-" + name, settings[name]]),
     ...(hasOwnTitle(page) ? [["html:title", document.title]] : []),
     ...metaElements(/^(og:site_|application-)name$/),
-    ["html:kind", Object.keys(KINDS).find((name) => all(KINDS[name])[0]) || ""],
+    ["html:kind", all(OTHER_PAGE)[0] ? "other" : all("body.single")[0] ? "post" : all(FORM)[0] ? "form" : ""],
     ...all("html").map((element) => ["html:lang", element.lang]),
     ...own("page", metaElements(/^og:(url|type)$/)),
     ...own("meta", metaElements(META_NAMES)),

@@ -1,6 +1,7 @@
 // Delivery of events: packs them into posts, and repeats a post until an edge answers.
 
 import { load, randomId, save } from "./device.js";
+import { site } from "./site.js";
 import { confirmTrail, takeTrail } from "./visit.js";
 
 const POSTS = "tidemark";
@@ -13,8 +14,11 @@ const MAX_RETRY_MS = 300e3;
 /** Callbacks of the page that wait for the text of the visit. */
 export const askers = [];
 
-/** Returns the queue of posts. If it `isStored`, the next page sends what this one could not. `retry` is called when a post is due. */
-export function outbox(api, site, isStored, hasSubdomains, retry) {
+/**
+ * Returns a function that sends events. Called without a list, it drops the waiting posts.
+ * If it `isStored`, the next page sends what this one could not. `retry` is called when a post is due.
+ */
+export function outbox(api, isStored, hasSubdomains, retry) {
   const hasVisit = isStored;
   let memory = [];
   let backoffMs = RETRY_MS;
@@ -26,7 +30,7 @@ export function outbox(api, site, isStored, hasSubdomains, retry) {
 
   function keep(posts) {
     memory = posts.slice(-MAX_POSTS);
-    if (isStored) isStored = save(POSTS, posts.length ? memory : undefined);
+    if (isStored) isStored = save(POSTS, posts[0] ? memory : undefined);
   }
 
   /** Removes a post, or marks it to be sent again. */
@@ -36,22 +40,23 @@ export function outbox(api, site, isStored, hasSubdomains, retry) {
 
   /** Returns the unanswered views as the trail of a conversion, whose post may arrive before theirs. */
   function overtaken(events) {
-    const steps = [].concat(...memory.map((post) => post.events)).filter((event) => event.kind === "view");
-    if (steps[0] && JSON.stringify(memory).length < MAX_POST_CHARACTERS && events.some((event) => !/^(view|engage|link_click)$/.test(event.kind))) return { steps };
+    const steps = [];
+    for (const post of memory) for (const event of post.events) if (event.kind === "view") steps.push(event);
+    if (steps[0] && JSON.stringify(memory).length < MAX_POST_CHARACTERS && events.find((event) => event.kind !== "view" && event.kind !== "engage" && event.kind !== "link_click")) return { steps };
   }
 
   function pack(all, isLeaving) {
     const events = all.map((event, at) => (at && event.markup && event.markup === all[at - 1].markup ? Object.assign({}, event, { markup: "same" }) : event));
     const half = events.length >> 1;
     if (half && JSON.stringify(events).length > MAX_POST_CHARACTERS) return [...pack(all.slice(0, half), isLeaving), ...pack(all.slice(half), isLeaving)];
-    const trail = hasVisit ? takeTrail(site, all, isLeaving && hasSubdomains) : overtaken(all);
-    return events.length ? [{ site, id: randomId(), sent: 0, events, trail, ask: askers[0] && true }] : [];
+    const trail = hasVisit ? takeTrail(all, isLeaving && hasSubdomains) : overtaken(all);
+    return events[0] ? [{ site, id: randomId(), sent: 0, events, trail, ask: askers[0] && true }] : [];
   }
 
   function noteReply(post, text) {
     try {
       const reply = JSON.parse(text);
-      if (reply.known) confirmTrail(site, post.trail, reply);
+      if (reply.known) confirmTrail(post.trail, reply);
       if (reply.visit) for (const ask of askers.splice(0)) setTimeout(() => ask(reply.visit));
     } catch (_) {}
   }
@@ -65,7 +70,7 @@ export function outbox(api, site, isStored, hasSubdomains, retry) {
     }, Math.max(seconds * 1e3 || 0, Math.min(backoffMs, MAX_RETRY_MS)) * (1 + Math.random()));
   }
 
-  async function deliver(post, isLeaving) {
+  const deliver = async (post, isLeaving) => {
     const body = JSON.stringify(post);
     // Older browsers abort requests of a closing page.
     if (isLeaving && !("keepalive" in Request.prototype)) return settle(post.id, navigator.sendBeacon(api, body));
@@ -84,9 +89,10 @@ export function outbox(api, site, isStored, hasSubdomains, retry) {
       settle(post.id, isLeaving && !reply.status && navigator.onLine && navigator.sendBeacon(api, body));
       retryLater(reply.headers && reply.headers.get("retry-after"));
     }
-  }
+  };
 
   function send(events, isLeaving) {
+    if (!events) return keep([]);
     const now = Date.now();
     const posts = [...unanswered(), ...pack(events, isLeaving)];
     // A post that was sent a moment ago is in progress, perhaps from another tab. The edge recognises a retry by its id.
@@ -97,5 +103,5 @@ export function outbox(api, site, isStored, hasSubdomains, retry) {
     if (due.length < posts.length) retryLater();
   }
 
-  return { send, clear: () => keep([]) };
+  return send;
 }

@@ -8,6 +8,7 @@ import { all } from "./elements.js";
 import { collect, hasOwnTitle } from "./markup.js";
 import { askers, outbox } from "./posts.js";
 import { linkKind, noteDepth, takeDepth } from "./reading.js";
+import { nameSite, site } from "./site.js";
 import { addSession, forgetVisit } from "./visit.js";
 
 const CONSENT = "tidemark_consent";
@@ -20,12 +21,13 @@ const ACTIVE_MS = 5e3;
 const ENGAGED_EVERY_MS = 15e3;
 
 function on(target, names, act) {
-  for (const name of names.split(" ")) target.addEventListener(name, act, { passive: true, capture: true });
+  // Browsers make listeners for touches on the window passive by themselves.
+  for (const name of names.split(" ")) target.addEventListener(name, act, true);
 }
 
 const isVisible = () => document.visibilityState === "visible";
 
-const asksNotToBeTracked = () => [navigator.doNotTrack, window.doNotTrack].includes("1") || navigator.globalPrivacyControl;
+const asksNotToBeTracked = () => navigator.doNotTrack === "1" || window.doNotTrack === "1" || navigator.globalPrivacyControl;
 
 /** @returns {any} */
 const timing = () => performance.getEntriesByType("navigation")[0] || {};
@@ -58,25 +60,29 @@ function watchLoad() {
  * @param {boolean} [hasSubdomains] True if the visit may need a cookie before an edge has replied.
  */
 export function run(script, honorsRequests, hasSubdomains) {
-  const before = window.tidemark;
-  if (before && before.site) return;
+  /** @type {any} */
+  const before = window.tidemark || {};
+  if (before.site) return;
   const settings = script.dataset;
-  const site = settings.site || location.hostname.replace(/^www\./, "");
+  nameSite(settings.site);
   const isOff = obeyDashboard(script) || (honorsRequests && asksNotToBeTracked());
-  window.tidemark = Object.assign(isOff ? () => {} : (kind, details) => call(kind, details), { site });
+  window.tidemark = Object.assign((kind, details) => (isOff ? undefined : call(kind, details)), { site });
   if (isOff) return;
 
   // Served as s.js, the script posts to a path beside it that filter lists do not block.
-  const api = settings.api ? settings.api + "/v1/collect" : new URL(/\/s\.js/.test(script.src) ? "e" : "v1/collect", script.src).href;
+  const api = settings.api ? settings.api + "/v1/collect" : new URL(script.src.includes("/s.js") ? "e" : "v1/collect", script.src).href;
   const hasStorage = "storage" in settings;
-  const posts = outbox(api, site, hasStorage, hasSubdomains, () => flush());
+  const send = outbox(api, hasStorage, hasSubdomains, () => flush());
   const loadTime = watchLoad();
 
   /** Dimensions of all events. */
   const common = {};
   for (const key in settings) if (/^dim./.test(key)) common[key.slice(3).toLowerCase()] = settings[key];
   // iPads identify as Macs.
-  if (/^Mac/.test(navigator.platform) && navigator.maxTouchPoints > 1) Object.assign(common, { device: "tablet", os: "iOS" });
+  if (/^Mac/.test(navigator.platform) && navigator.maxTouchPoints > 1) {
+    common.device = "tablet";
+    common.os = "iOS";
+  }
 
   /** The reader's answer, if the page has told it and the device cannot keep it. */
   let consent;
@@ -105,7 +111,7 @@ export function run(script, honorsRequests, hasSubdomains) {
 
   /** The page's `tidemark("share", details)`, `tidemark({ consent: false })`, `tidemark({ reader: "subscriber" })` or `tidemark({ visit: callback })`. */
   function call(kind, details) {
-    if (!isAnswer([kind])) return add(kind, details || {});
+    if (!isAnswer(kind)) return add(kind, details || {});
     noteReader(kind);
     if (!mayCount()) flush();
     else if (firstPage && !page.isSent && !waiting.includes(page.view)) viewAgain();
@@ -113,7 +119,7 @@ export function run(script, honorsRequests, hasSubdomains) {
     else if (page.isSent && kind.visit) add("engage", {});
   }
 
-  function isAnswer([kind]) {
+  function isAnswer(kind) {
     return kind === Object(kind);
   }
 
@@ -128,7 +134,7 @@ export function run(script, honorsRequests, hasSubdomains) {
     // The default needs nothing on the device.
     consent = save(CONSENT, agrees === "consent" in settings ? agrees : undefined) ? undefined : agrees;
     if (agrees) return;
-    forgetVisit(site);
+    forgetVisit();
     keepLanding();
     keepsLink = false;
   }
@@ -146,7 +152,7 @@ export function run(script, honorsRequests, hasSubdomains) {
       values: Object.assign({}, details.values),
       properties: details.properties,
     };
-    if (hasStorage) addSession(site, event);
+    if (hasStorage) addSession(event);
     waiting.push(event);
     if (waiting.length >= MAX_WAITING) flush();
     else flushTimer = flushTimer || setTimeout(flushWithTitle, isLoaded ? 1e3 : LOAD_WAIT_MS);
@@ -173,8 +179,7 @@ export function run(script, honorsRequests, hasSubdomains) {
     }
     const events = waiting;
     waiting = [];
-    if (mayCount()) posts.send(events, !wasVisible);
-    else posts.clear();
+    send(mayCount() && events, !wasVisible);
   }
 
   function describe() {
@@ -191,7 +196,7 @@ export function run(script, honorsRequests, hasSubdomains) {
 
   /** Returns the URL of the page: its canonical link, or its address. */
   function address() {
-    const { href = "" } = all("link[rel=canonical]")[0] || {};
+    const href = all("link[rel=canonical]").map((link) => link.href)[0] || "";
     page.canonical = href;
     // Single-page apps often keep the canonical link of their first page, and that of an error page does not name the dead link.
     const isValid = href !== page.staleCanonical && href.split("/")[2] === location.host && !isError();
@@ -233,7 +238,7 @@ export function run(script, honorsRequests, hasSubdomains) {
   function clicked(event) {
     const link = event.target.closest && event.target.closest("a");
     if (!link || event.button > 1 || isError()) return;
-    const kind = "links" in settings && linkKind(link, site);
+    const kind = "links" in settings && linkKind(link);
     // Parameters can hold tokens. A file that the page has made has only a name.
     if (kind) add(kind, { dimensions: { link_url: link.host ? link.origin + link.pathname : link.download } });
     const place = [...document.links].slice(0, 1e3).filter((other) => other.host === location.host).indexOf(link) + 1;
@@ -293,8 +298,10 @@ export function run(script, honorsRequests, hasSubdomains) {
     setTimeout(() => {
       const ms = loadTime();
       isLoaded = true;
-      if (ms > 0 && waiting.includes(firstPage.view)) firstPage.view.values.load_ms = ms;
-      else if (ms > 0) firstPage.lateLoad = ms;
+      if (ms > 0) {
+        if (waiting.includes(firstPage.view)) firstPage.view.values.load_ms = ms;
+        else firstPage.lateLoad = ms;
+      }
       flush();
     }, 300);
   }
@@ -303,8 +310,8 @@ export function run(script, honorsRequests, hasSubdomains) {
     if (window["navigation"]) return on(window["navigation"], "currententrychange", view);
     for (const name of ["pushState", "replaceState"]) {
       const original = history[name];
-      history[name] = function (...args) {
-        original.apply(this, args);
+      history[name] = (...args) => {
+        original.apply(history, args);
         view();
       };
     }
@@ -325,7 +332,7 @@ export function run(script, honorsRequests, hasSubdomains) {
   }
 
   function watchReader() {
-    on(window, "pointermove pointerdown keydown scroll touchstart", noteActivity);
+    on(window, "scroll pointermove pointerdown keydown touchstart", noteActivity);
     // Media that plays with sound counts as activity.
     on(document, "timeupdate", (event) => event.target.muted || noteActivity());
     on(document, "click auxclick", clicked);
@@ -359,12 +366,12 @@ export function run(script, honorsRequests, hasSubdomains) {
     on(window, "online", flush);
     if (document.readyState === "complete") onLoad();
     else on(window, "load", onLoad);
-    for (const early of earlyCalls) if (!isAnswer(early)) call(...early);
+    for (const early of earlyCalls) if (!isAnswer(early[0])) call(...early);
   }
 
   /** @type {any[]} Calls from before this script has loaded. An answer among them holds for the first view. */
-  const earlyCalls = (before && before.q) || [];
-  for (const [answer] of earlyCalls.filter(isAnswer)) noteReader(answer);
+  const earlyCalls = before.q || [];
+  for (const [answer] of earlyCalls) if (isAnswer(answer)) noteReader(answer);
   on(document, "visibilitychange prerenderingchange", start);
   start();
 }

@@ -3,6 +3,7 @@
 // The device keeps `known`, a text from an edge's reply, and as `steps` the views that no reply covers yet. Each post has both, so it can go to any edge.
 
 import { load, randomId, save } from "./device.js";
+import { site } from "./site.js";
 
 const VISIT = "tidemark_visit";
 const VISIT_PAUSE_MS = 30 * 60e3;
@@ -26,7 +27,7 @@ function shortened(whole, limit, encode) {
 }
 
 /** Sets the cookie by which all hosts of the site share a visit, or removes it. The days stay on the device. */
-function share(site, visit) {
+function share(visit) {
   try {
     const text = visit ? JSON.stringify(shortened(Object.assign(visit, { days: undefined }), MAX_COOKIE, encodeURIComponent)) : "";
     // biome-ignore lint/suspicious/noDocumentCookie: a page that is being left cannot wait for the Cookie Store API.
@@ -35,24 +36,23 @@ function share(site, visit) {
 }
 
 /** Changes the newest visit of all hosts. Returns true if the result is stored. */
-function changeVisit(site, change) {
+function changeVisit(change) {
   let visit = Object.assign({ version: 0, steps: [], days: [] }, load(VISIT));
   try {
-    const shared = JSON.parse(decodeURIComponent(document.cookie.split(`tidemark_${site}=`)[1].split(";")[0]));
+    const shared = JSON.parse(decodeURIComponent(document.cookie.split("tidemark_" + site + "=")[1].split(";")[0]));
     if (shared.version > visit.version) visit = Object.assign(shared, { days: visit.days });
   } catch (_) {}
   visit.version = Math.max(Date.now(), visit.version + 1);
   change(visit);
   if (!visit.id || !save(VISIT, shortened(visit, MAX_VISIT, String))) return;
-  share(site, visit.shared && visit);
+  share(visit.shared && visit);
   return true;
 }
 
 /** Adds the session to an event: the device's events since its last long pause. */
-export function addSession(site, event) {
-  let session;
-  let type;
-  const isStored = changeVisit(site, (visit) => {
+export function addSession(event) {
+  let fields;
+  const isStored = changeVisit((visit) => {
     if (!visit.id || event.time - visit.last > VISIT_PAUSE_MS) {
       // The local midnights before the latest sessions, the newest first.
       const days = [...new Set([new Date().setHours(0, 0, 0, 0), ...visit.days])].slice(0, LOYAL_DAYS);
@@ -61,17 +61,19 @@ export function addSession(site, event) {
       Object.assign(visit, { url: undefined, id: randomId(), type: visit.id ? "returning" : "new", last: event.time, days, loyalty });
     }
     // The edge tells the page's own `loyalty` from the tracker's by this field.
-    session = { id: visit.id, ms: event.time - visit.last, loyalty: event.dimensions.loyalty ? undefined : visit.loyalty };
-    type = { visitor_type: visit.type, loyalty: visit.loyalty };
+    fields = {
+      session: { id: visit.id, ms: event.time - visit.last, loyalty: event.dimensions.loyalty ? undefined : visit.loyalty },
+      dimensions: Object.assign({ visitor_type: visit.type, loyalty: visit.loyalty }, event.dimensions),
+    };
     visit.last = event.time;
   });
-  if (isStored) Object.assign(event, { session, dimensions: Object.assign(type, event.dimensions) });
+  if (isStored) Object.assign(event, fields);
 }
 
 /** Returns what came before the events of a post, and keeps its views as steps. */
-export function takeTrail(site, events, mayChangeHost) {
+export function takeTrail(events, mayChangeHost) {
   let trail;
-  changeVisit(site, (visit) => {
+  changeVisit((visit) => {
     trail = { known: visit.known, steps: [...visit.steps], version: visit.version };
     for (const event of events) {
       if (event.kind === "view" && event.session) visit.steps.push(Object.assign({}, event, { values: undefined, properties: undefined, version: visit.version }));
@@ -83,14 +85,14 @@ export function takeTrail(site, events, mayChangeHost) {
 }
 
 /** Replaces the steps that a reply covers by its text. */
-export function confirmTrail(site, { version }, { known, shared }) {
-  changeVisit(site, (visit) => {
+export function confirmTrail({ version }, { known, shared }) {
+  changeVisit((visit) => {
     const steps = visit.steps.filter((step) => step.version > version);
     if (steps.length < visit.steps.length) Object.assign(visit, { known, shared, steps });
   });
 }
 
-export function forgetVisit(site) {
+export function forgetVisit() {
   save(VISIT);
-  share(site);
+  share();
 }
