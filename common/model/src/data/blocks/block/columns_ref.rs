@@ -80,8 +80,8 @@ impl<'a> ColumnsRef<'a> {
                 PROPERTIES => self.properties = take_bytes(input)?,
                 PROPERTY_LENGTHS => self.property_lengths = take_bytes(input)?,
                 BASE_TIME_MS => self.base_time_ms = take_varint(input)? as i64,
-                DIMENSIONS => self.dimensions.push(NamedColumn::decode(take_bytes(input)?)?),
-                VALUES => self.values.push(NamedColumn::decode(take_bytes(input)?)?),
+                DIMENSIONS => NamedColumn::decode_into(take_bytes(input)?, &mut self.dimensions)?,
+                VALUES => NamedColumn::decode_into(take_bytes(input)?, &mut self.values)?,
                 REJECTED => self.rejected.push(v1::Rejected::decode(take_bytes(input)?).ok()?),
                 IS_REDUCED => self.is_reduced = take_varint(input)? != 0,
                 IS_TIMED_BY_RECEIVER => self.is_timed_by_receiver = take_varint(input)? != 0,
@@ -102,8 +102,10 @@ impl<'a> NamedColumn<'a> {
     }
 
     /// Decodes a column. That of a small block is a name and data, each with a length of one byte.
+    ///
+    /// Each branch pushes its own result. A shared one would pass through the stack, which stalls the CPU.
     #[inline]
-    fn decode(input: &'a [u8]) -> Option<Self> {
+    fn decode_into(input: &'a [u8], columns: &mut NamedColumns<'a>) -> Option<()> {
         if let &[name_key, name_bytes @ ..0x80, ref rest @ ..] = input
             && let Some((name, &[data_key, data_bytes @ ..0x80, ref data @ ..])) =
                 rest.split_at_checked(name_bytes.into())
@@ -111,13 +113,14 @@ impl<'a> NamedColumn<'a> {
             && data.len() == usize::from(data_bytes)
             && name.is_ascii()
         {
-            return Some(Self { name, data });
+            columns.push(Self { name, data });
+            return Some(());
         }
-        Self::decode_fields(input)
+        Self::decode_fields(input, columns)
     }
 
     #[inline(never)]
-    fn decode_fields(mut input: &'a [u8]) -> Option<Self> {
+    fn decode_fields(mut input: &'a [u8], columns: &mut NamedColumns<'a>) -> Option<()> {
         let mut column = Self::default();
         while !input.is_empty() {
             match take_varint(&mut input)? {
@@ -128,7 +131,8 @@ impl<'a> NamedColumn<'a> {
                 other => skip(other, 2, &mut input)?,
             }
         }
-        Some(column)
+        columns.push(column);
+        Some(())
     }
 }
 
