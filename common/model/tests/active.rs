@@ -201,7 +201,7 @@ fn the_last_report_of_a_page_does_not_take_its_reader_back() {
 fn a_reader_counts_for_each_author_of_the_latest_page() {
     let story = |url: &str, authors: &str, ms| TestEvent {
         url: url.into(),
-        dimensions: BTreeMap::from([("author".into(), authors.into())]),
+        dimensions: BTreeMap::from([("author", authors.into())]),
         ..visit(1, ms)
     };
     let mut cluster = Cluster::new(3, 16, 100);
