@@ -551,13 +551,27 @@ test("with data-consent, nothing is sent or stored before the reader agrees", as
     for (const path of ["/asks/a", "/asks/b", "/asks/c"]) world.ownPages.set(path, world.page(path).replace("data-site", "data-consent data-storage data-site"));
     await page.goto(`${world.origin}/asks/a`);
     await page.goto(`${world.origin}/asks/b`);
-    assert.equal(await page.evaluate(() => localStorage.length), 0);
+    assert.equal(await page.evaluate(() => localStorage.length + sessionStorage.length), 0);
     await page.evaluate(() => tidemark({ consent: true }));
     await page.goto(`${world.origin}/asks/c`);
     await counted("/asks/c", 1);
     await counted("/asks/b", 1);
     assert.deepEqual(await world.rows("/asks/a", ["views"]), []);
   });
+});
+
+test('with data-consent="link", the tab keeps the source until the reader answers', async () => {
+  for (const consent of [false, true]) {
+    await visiting(async (page) => {
+      for (const path of ["/later/a", "/later/b"]) world.ownPages.set(path, world.page(path).replace("data-site", 'data-consent="link" data-storage data-site'));
+      await page.goto(`${world.origin}/later/a`, { referer: "https://www.bing.com/" });
+      await page.goto(`${world.origin}/later/b`, { referer: page.url() });
+      await page.evaluate((consent) => tidemark({ consent }), consent);
+      assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+      if (consent) await counted("/later", 1);
+    });
+  }
+  assert.deepEqual(await world.rows("/later", ["views"], ["url", "visit_source"]), [["/later/b", "Bing", 1]]);
 });
 
 test("an empty attribute keeps the title on the device", async () => {

@@ -81,6 +81,7 @@ export class Cluster {
   #folder = mkdtempSync(join(tmpdir(), "tidemark-readers-"));
   #environment = { LD_PRELOAD: join(this.#folder, "clock.so"), READERS_CLOCK: join(this.#folder, "clock") };
   #node;
+  #nodeAddress;
   /** `first` and `second` have one key for visitors, and `keyless` has none. */
   edges = {};
 
@@ -91,16 +92,21 @@ export class Cluster {
     // The clock may skip weeks while a block is on its way.
     const node = "node --single --listen 127.0.0.1:0 --http 127.0.0.1:0 --shards 1 --add-dimensions sale,seed --accept-late 40d".split(" ");
     this.#node = await start([...node, "--data", join(this.#folder, "node")], "coordinator is listening", this.#environment);
-    const [, address] = this.#node.logged().match(/the node serves.*address=(\S+)/);
+    this.#nodeAddress = this.#node.logged().match(/the node serves.*address=(\S+)/)[1];
     const origins = sites.flatMap((site) => [`${site}=http://${site}`, `${site}=http://checkout.${site}`]);
-    const flags = `--to http://${address} --sites ${origins} --trusted-proxies 1 --address-rate 0 --sync interval --batch-age 1ms`.split(" ");
+    const flags = `--sites ${origins} --trusted-proxies 1 --address-rate 0 --sync interval --batch-age 1ms`.split(" ");
     for (const name of ["first", "second", "keyless"]) {
       const key = name === "keyless" ? [] : ["--visitor-key", "a made-up key that two edges share"];
-      this.edges[name] = new Edge([...flags, ...key, "--spool", join(this.#folder, name)], this.#environment);
-      await this.edges[name].start();
+      await this.startEdge(name, [...flags, ...key]);
     }
     this.edges.first.twin = this.edges.second;
     this.edges.second.twin = this.edges.first;
+  }
+
+  async startEdge(name, flags) {
+    this.edges[name] = new Edge([...flags, "--to", `http://${this.#nodeAddress}`, "--spool", join(this.#folder, name)], this.#environment);
+    await this.edges[name].start();
+    return this.edges[name];
   }
 
   async end() {

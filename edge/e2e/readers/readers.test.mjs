@@ -9,6 +9,7 @@ import { chromium } from "playwright-core";
 import { ChromiumProfile } from "./chromium.mjs";
 import { Cluster } from "./cluster.mjs";
 import { expectedSales, expectedTotals } from "./model.mjs";
+import { sitePages } from "./pages.mjs";
 import { Reader } from "./reader.mjs";
 import { SmallBrowser } from "./small-browser.mjs";
 import { DAY, EVENINGS, MINUTE, START, Walk } from "./walk.mjs";
@@ -117,6 +118,18 @@ for (const { site, walks, end = Infinity } of [...COUNTED, CHECKED[0]].filter(({
     }
   });
 }
+
+test("a reader who leaves before any reply gets a cookie only if the edge has subdomains", async () => {
+  const lone = await cluster.startEdge("lone", ["--sites", "lone.example"]);
+  const cookies = [lone, cluster.edges.first].map(({ script }) => {
+    const browser = new SmallBrowser({ post: () => new Promise(() => {}) }, script, { site: "lone.example", storage: "" });
+    browser.setTime(START);
+    browser.load(sitePages(0).thanks, new URL("http://lone.example/"), "", "navigate");
+    browser.run(`dispatchEvent(new Event("pagehide"))`);
+    return browser.run("document.cookie").split("=")[0];
+  });
+  assert.deepEqual(cookies, ["", "tidemark_lone.example"]);
+});
 
 for (const { site, warning } of CHECKED) {
   test(`the check has ${warning ? `a ${warning}` : "no finding"} about split visits at ${site}`, () => {
