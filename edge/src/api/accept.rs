@@ -114,7 +114,7 @@ impl AppState {
         let key = || post_key(id.as_deref(), &content, &context);
         // An early return drops `counted` first, so that the attempt knows that it has failed.
         let (attempt, counted) = match self.retries.begin(site, key(), Arrival { now, times }) {
-            Ok(begun) => begun,
+            Ok((attempt, counted)) => (attempt, counted.with_events(&events)),
             Err(Earlier::Counted(Arrival { now, times })) => {
                 let first = RequestContext { now, times, is_retry: true, ..context };
                 let judged = JudgedPost::new(events, &first, &self.builder, &rules)?;

@@ -7,13 +7,13 @@ use super::{Post, PostedEvent};
 use serde_json::value::RawValue;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, Once, PoisonError};
 use tidemark_model::cluster::rates::{Rate, RateLimiter};
 use tidemark_model::data::json::shortened;
 use tidemark_model::data::order::is_order;
 use tidemark_model::data::time::EventTime;
 use tidemark_server::log_throttle::LogThrottle;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
 /// Texts that templates and scripts write for a missing id. They would make one order of all.
 const PLACEHOLDERS: [&str; 9] =
@@ -22,6 +22,7 @@ const PLACEHOLDERS: [&str; 9] =
 const MAX_SENDERS: usize = 3;
 /// Recent orders whose senders are remembered.
 const ORDER_SLOTS: u64 = 4_096;
+const ASSIGNED: &str = "post ";
 /// Ids that a site and kind can get at once. After that, they get one a second.
 const BURST_IDS: u32 = 600;
 const MAX_BUDGETS: usize = 100_000;
@@ -47,6 +48,24 @@ impl PostedEvent<'_> {
         (self.may_convert() && !is_placeholder(id)).then_some(id)
     }
 
+    /// Returns a hash of fields that a retry repeats.
+    pub(super) fn content_hash(&self, seed: u64) -> u64 {
+        let mut hash = seed;
+        for number in self.time_ms.iter().chain(self.values.values()) {
+            hash = xxh3_64_with_seed(&number.to_le_bytes(), hash);
+        }
+        let texts = [&self.kind, &self.url, &self.visitor, &self.address, &self.properties];
+        for text in texts.into_iter().chain(self.dimensions.values()) {
+            hash = xxh3_64_with_seed(text.as_bytes(), hash);
+        }
+        // An id from `assign` depends on the budget of its edge.
+        if self.id.is_empty() || self.id.starts_with(ASSIGNED) {
+            hash
+        } else {
+            xxh3_64_with_seed(self.id.as_bytes(), hash)
+        }
+    }
+
     fn is_order(&self) -> bool {
         is_order(&self.kind, self.values.keys().any(|name| name.trim() == "revenue_cents"))
     }
@@ -61,6 +80,7 @@ pub(crate) struct ConversionIds {
     budgets: RateLimiter<(u64, u8)>,
     senders: Mutex<HashMap<u64, OrderSenders>>,
     shared_id: LogThrottle,
+    ignored_id: Once,
 }
 
 #[derive(Default)]
@@ -75,6 +95,7 @@ impl Default for ConversionIds {
             budgets: RateLimiter::new(Rate::new(1, BURST_IDS), MAX_BUDGETS),
             senders: Mutex::default(),
             shared_id: LogThrottle::default(),
+            ignored_id: Once::new(),
         }
     }
 }
@@ -89,6 +110,11 @@ impl ConversionIds {
             if event.order_id().is_none() || !event.is_order() {
                 event.id.clear();
                 has_removed = true;
+                self.ignored_id.call_once(|| {
+                    let remedy = "if it is an order, give it a real id and revenue_cents";
+                    let kind = shortened(&event.kind);
+                    tracing::info!(?kind, remedy, "an event's id is ignored");
+                });
             } else if self.has_too_many_senders(&post.site, event, address) && self.shared_id.due().is_some()
             {
                 let remedy = "an id names one order; send that of a product or a plan as a dimension";
@@ -125,7 +151,8 @@ impl ConversionIds {
             // One byte for the kind bounds the budgets of a site.
             let budget = (xxh3_64(post.site.as_bytes()), xxh3_64(event.kind.as_bytes()) as u8);
             if self.budgets.take(&budget, 1.0, now).is_ok() {
-                event.id = format!("{:x} {at} {}", xxh3_128(post_id.as_bytes()), event.time_ms.unwrap_or(0));
+                event.id =
+                    format!("{ASSIGNED}{:x} {at} {}", xxh3_128(post_id.as_bytes()), event.content_hash(0));
             }
         }
     }

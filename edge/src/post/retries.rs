@@ -8,6 +8,7 @@
 //!
 //! Ids outlast a clean restart. After a crash and at other edges they are known through the nodes (`intake::other_edges`).
 
+use super::{PostedEvent, UnreadableEvent};
 use crate::visits::restart::{restore_tables, save_tables};
 use bytes::Bytes;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -49,6 +50,13 @@ pub(crate) struct OutcomeSender {
 }
 
 impl OutcomeSender {
+    /// Makes the id for other edges depend on the events. Servers with an edge each may count their posts with the same numbers.
+    pub(crate) fn with_events(mut self, events: &[Result<PostedEvent<'_>, UnreadableEvent>]) -> Self {
+        self.post_id =
+            self.post_id.map(|id| events.iter().flatten().fold(id, |hash, event| event.content_hash(hash)));
+        self
+    }
+
     /// Returns the short form of the id, by which other edges know the post.
     pub(crate) fn post_id(&self) -> Option<u64> {
         self.post_id

@@ -246,6 +246,13 @@ async fn a_view_that_is_repeated_at_another_edge_is_one_conversion_of_its_page()
     add_goal(&rig, "url", "/thanks").await;
     assert_eq!(ask(&rig, "filter=goal=/thanks").await, json!([[1]]));
     assert_eq!(ask(&rig, "measures=views,visits").await, json!([[1, 1]]));
+    for (edge, visitor) in [(&rig, "ann"), (&other, "bo")] {
+        let events = ["view", "signup"].map(|kind| json!({"kind": kind, "url": "/", "visitor": visitor}));
+        send(edge, "/v1/collect", json!({"site": SITE, "id": "2", "events": events})).await;
+        until_metric(&other, "tidemark_edge_posts_of_other_edges_total", 2).await;
+    }
+    tokio::join!(until_delivered(&rig, 3), until_delivered(&other, 3));
+    assert_eq!(ask(&rig, "filter=url=/&measures=count()").await, json!([[4]]), "other posts with one id");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

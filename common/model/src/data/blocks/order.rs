@@ -16,14 +16,19 @@ use prost::Message as _;
 use tidemark_proto::v1;
 
 /// Words of kinds that name an order.
-const ORDER_WORDS: &str = "purchase purchased order ordered buy bought sale payment paid transaction conversion refund refunded \
+const ORDER_WORDS: &str = "purchase purchases purchased order orders ordered membership upgrade buy bought sale payment paid transaction conversion refund refunded \
     subscribe subscribed subscription renewal trial donate donated donation booking booked reservation signup signedup register registered registration lead";
 /// Words of kinds that name a step before an order. The id and the price of such an event are those of a product.
-const STEP_WORDS: &str = "cart addtocart basket bag wishlist add added remove removed view viewed click clicked select selected sort button impression begin initiate";
+const STEP_WORDS: &str = "cart addtocart basket bag wishlist add added remove removed view viewed click clicked select selected sort button impression begin initiate detail details";
 
 /// Returns true if the id of an event names an order. Pages also send the ids of products and stories, whose events must all count.
 pub fn is_order(kind: &str, has_revenue: bool) -> bool {
     let words = spaced_words(kind).replace(" up ", "up ");
+    // Only the end of a checkout is an order.
+    let words = words
+        .replace("checkout complete", "order ")
+        .replace("checkout success", "order ")
+        .replace("checkout start", "begin ");
     let [names_order, names_step] = [ORDER_WORDS, STEP_WORDS]
         .map(|list| words.split_whitespace().any(|word| list.split(' ').any(|listed| listed == word)));
     if names_step { names_order && has_revenue } else { names_order || has_revenue }
@@ -142,14 +147,17 @@ mod tests {
     fn an_id_names_an_order_only_by_its_revenue_or_a_whole_word_of_its_kind() {
         for (kinds, expected) in [
             (
-                "purchase,Order Completed,sign_up,SignUp,refund:donate,generate_lead,product_purchase",
+                "purchase,Order Completed,sign_up,SignUp,refund:donate,generate_lead,checkout_completed,product_purchase",
                 [true, true],
             ),
             (
                 "favorite,rate,border,reorder_list,sign_in,video_rental,interview,Kauf,one_click_purchase,subscribe_click",
                 [false, true],
             ),
-            ("add_to_cart,AddToCart,view_item,Product Added,begin_checkout", [false, false]),
+            (
+                "add_to_cart,AddToCart,view_item,Product Added,product_detail,begin_checkout,Checkout Started",
+                [false, false],
+            ),
         ] {
             for kind in kinds.split(',') {
                 assert_eq!([is_order(kind, false), is_order(kind, true)], expected, "{kind}");
