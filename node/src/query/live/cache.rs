@@ -22,7 +22,10 @@ use tokio::time::{Instant, sleep};
 
 /// Kept queries. The dashboard of one site has about twenty.
 const MAX_QUERIES: usize = 16_384;
-/// Time after which an unused entry gives way to any other.
+/// Entries that go at once beyond that limit, because finding them visits all.
+const EVICTED_AT_ONCE: usize = 64;
+/// Time after which an unused entry gives way to one of its site, and to any other. Entries in use would evict each other in a circle.
+const IN_USE: Duration = Duration::from_secs(3);
 const IDLE: Duration = Duration::from_secs(90);
 /// Time after which it is dropped. The queries of a site without events are repeated once for each bucket.
 const UNUSED: Duration = Duration::from_secs(330);
@@ -134,7 +137,7 @@ impl LockedEntry {
         let memory = state.memory.get_or_insert_with(|| cache.budget.empty(&entry.owner.shares));
         while let Err(over) = memory.resize(bytes as u64) {
             // A large entry is freed here, after the lock is released.
-            if over != OverBudget::Busy || cache.evict_beside(entry).is_none() {
+            if over != OverBudget::Busy || cache.evict_beside(entry).is_empty() {
                 // Otherwise each update would evict the site's other entries again.
                 entry.pause(if over == OverBudget::Busy { NO_ROOM } else { TOO_LARGE });
                 return false;
@@ -198,18 +201,17 @@ impl LiveCache {
         entries.insert(key, Arc::clone(&entry));
         if entries.len() > MAX_QUERIES {
             let site = site_with_most(&entries);
-            evict_oldest(&mut entries, |other| other.owner.name == site);
+            evict_oldest(&mut entries, EVICTED_AT_ONCE, |other| other.owner.name == site);
         }
         entry
     }
 
-    /// Removes the oldest other entry that may hold memory, and is idle or of the same site.
-    fn evict_beside(&self, current: &CacheEntry) -> Option<Arc<CacheEntry>> {
+    /// Removes the oldest other entry that may hold memory, and is no longer used.
+    fn evict_beside(&self, current: &CacheEntry) -> Vec<Arc<CacheEntry>> {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        evict_oldest(&mut entries, |other| {
-            (other.owner.name == current.owner.name || other.unused_for() >= IDLE)
-                && !std::ptr::eq(other, current)
-                && !other.is_paused()
+        evict_oldest(&mut entries, 1, |other| {
+            let patience = if other.owner.name == current.owner.name { IN_USE } else { IDLE };
+            other.unused_for() >= patience && !std::ptr::eq(other, current) && !other.is_paused()
         })
     }
 }
@@ -222,16 +224,19 @@ fn site_with_most(entries: &HashMap<CacheKey, Arc<CacheEntry>>) -> String {
     counts.into_iter().max_by_key(|&(_, count)| count).unwrap_or_default().0.to_owned()
 }
 
-/// Removes the least recently used one of some entries.
+/// Removes the least recently used of some entries.
 fn evict_oldest(
     entries: &mut HashMap<CacheKey, Arc<CacheEntry>>,
+    count: usize,
     is_candidate: impl Fn(&CacheEntry) -> bool,
-) -> Option<Arc<CacheEntry>> {
-    let others = entries.iter().filter(|(_, entry)| is_candidate(entry));
-    let (oldest, _) = others
-        .min_by_key(|(key, entry)| (*entry.used.lock().unwrap_or_else(PoisonError::into_inner), key.query))?;
-    let oldest = oldest.clone();
-    entries.remove(&oldest)
+) -> Vec<Arc<CacheEntry>> {
+    let candidates = entries.iter().filter(|(_, entry)| is_candidate(entry));
+    let mut by_use: Vec<(Instant, &CacheKey)> = candidates
+        .map(|(key, entry)| (*entry.used.lock().unwrap_or_else(PoisonError::into_inner), key))
+        .collect();
+    by_use.sort_unstable();
+    let oldest: Vec<CacheKey> = by_use.into_iter().take(count).map(|(_, key)| key.clone()).collect();
+    oldest.iter().filter_map(|key| entries.remove(key)).collect()
 }
 
 /// Drops unused entries until the cache is empty.
@@ -261,7 +266,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_query_past_the_limit_evicts_the_oldest_entry_of_the_site_with_the_most() {
+    async fn one_query_past_the_limit_evicts_the_oldest_entries_of_the_site_with_the_most() {
         let cache = LiveCache::new(EventTime::EPOCH, Budget::new(0));
         for query in 0..=MAX_QUERIES {
             cache.entry(
@@ -271,7 +276,10 @@ mod tests {
             );
             tokio::time::advance(Duration::from_millis(1)).await;
         }
-        assert_eq!([0, 1, 2].map(|query| has(&cache, query)), [true, false, true]);
+        assert_eq!(
+            [0, 1, EVICTED_AT_ONCE, EVICTED_AT_ONCE + 1].map(|query| has(&cache, query)),
+            [true, false, false, true]
+        );
     }
 
     /// Reserves kilobytes for a query. Returns `None` if it is paused.
@@ -306,7 +314,10 @@ mod tests {
             [(0, "modest", 1), (1, "greedy", 3), (2, "greedy", 3), (3, "greedy", 7)]
         {
             assert_eq!(store(&cache, query, site, kilobytes).await, Some(query < 3));
+            tokio::time::advance(IN_USE).await;
         }
+        assert_eq!(store(&cache, 2, "greedy", 3).await, Some(true));
+        assert_eq!(store(&cache, 4, "greedy", 3).await, Some(false), "an entry in use stays");
         tokio::time::advance(NO_ROOM).await;
         assert_eq!(store(&cache, 3, "greedy", 7).await, None);
         assert_eq!([0, 1, 2].map(|query| has(&cache, query)), [true, false, true]);

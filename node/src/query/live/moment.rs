@@ -149,9 +149,8 @@ impl Sources<'_> {
         if Arc::ptr_eq(then, &now.history) {
             return;
         }
-        let is_damaged = |history: &History| !history.damaged().is_empty();
         let has_lost_a_day = then.all_days().any(|day| now.history.day(day.start()).is_none());
-        if has_lost_a_day || is_damaged(then) || is_damaged(&now.history) {
+        if has_lost_a_day || then.damaged() != now.history.damaged() {
             unknown.push(ALL_TIME);
             return;
         }
@@ -227,11 +226,12 @@ impl Moment {
         let has_records = |day: &Arc<DayHistory>| {
             let mut commits =
                 day.open_buckets().filter(is_within).flat_map(|start| day.bucket(start).commits);
-            day.replacement().is_some() || commits.any(|commit| may_have_site(site, commit.message()))
+            day.replacement().is_some()
+                || !self.history.damage_of(day.start()).is_empty()
+                || commits.any(|commit| may_have_site(site, commit.message()))
         };
         self.uncommitted.iter().any(is_within)
             || self.history.all_days().filter(|day| overlap(&span_of_day(day.start()), span)).any(has_records)
-            || !self.history.damaged().is_empty()
     }
 
     fn position(&self, id: ShardId, start: BucketStart) -> Option<&FramePosition> {
