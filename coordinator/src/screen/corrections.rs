@@ -42,8 +42,17 @@ pub(super) async fn in_rows(
     if facts.is_empty() {
         return Ok(Found::default());
     }
+    find_and_name(asker, by_page, rows, || Corrections::find(page_rows(rows), facts)).await
+}
+
+async fn find_and_name(
+    asker: &Asker,
+    by_page: &v1::Query,
+    rows: &Merged,
+    find: impl FnOnce() -> Corrections + Send,
+) -> Result<Found, AnswerError> {
     let scratch = asker.job().lease(regrouped_bytes(rows))?;
-    let mut corrections = run_in_place(scratch.bytes(), || Corrections::find(page_rows(rows), facts));
+    let mut corrections = run_in_place(scratch.bytes(), find);
     drop(scratch);
     let mut gaps = Vec::new();
     let query = names_query(by_page);
@@ -57,7 +66,7 @@ pub(super) async fn in_rows(
     Ok(Found { corrections, gaps })
 }
 
-/// Returns the corrected pages of a query whose rows have no other use.
+/// Returns the pages of a query whose visitors count by a fact. Its rows have no other use.
 pub(super) async fn in_query(
     asker: &Asker,
     query: &v1::Query,
@@ -66,7 +75,8 @@ pub(super) async fn in_query(
     let range = asker.parse(query)?.range();
     let load = Box::pin(async {
         let rows = asker.packed_uncached(query, Vec::new()).await?;
-        let mut found = in_rows(asker, query, &rows.value, &[fact]).await?;
+        let find = || Corrections::for_visitors(page_rows(&rows.value), fact);
+        let mut found = find_and_name(asker, query, &rows.value, find).await?;
         found.add_gap(&rows.value.facts);
         Ok::<_, AnswerError>(found.loaded())
     });

@@ -195,11 +195,12 @@ async fn every_form_of_a_day_has_the_same_stories_and_conversions() {
     case.run(&mut cluster, check).await;
 }
 
-/// Returns a day on which a story of Bo Chen began with the name of Ann Lee and an old date. One sender gives her other story to Eve.
+/// Returns a day on which a story of Bo Chen began with the name of Ann Lee and an old date. One sender gives her other story to Eve,
+/// and an app names no authors.
 fn corrections(day: EventTime) -> Vec<Value> {
     let old = "2020-01-01T00:00:00Z";
     let new = day.to_string();
-    // Enough pages for a summary, in which they have no names.
+    // Enough pages for a summary, in which they have no names, and too many to look up all.
     let mut events: Vec<Value> =
         (0..PLAIN_VIEWS).map(|at| view(&format!("/{}", at % 1_100), "", day, &json!({}))).collect();
     for (url, hour, readers, facts) in [
@@ -207,6 +208,7 @@ fn corrections(day: EventTime) -> Vec<Value> {
         ("/corrected", 2, 30..40, json!({"author": "Bo Chen", "published_at": new})),
         ("/forged", 0, 50..53, json!({"author": "Ann Lee", "published_at": old})),
         ("/forged", 2, 99..100, json!({"author": "Eve", "published_at": new})),
+        ("/joint", 3, 60..62, json!({})),
         ("/joint", 0, 39..42, json!({"author": ["Bo Chen", "Ann Lee"], "published_at": old})),
     ] {
         events.extend(
@@ -233,12 +235,12 @@ async fn a_corrected_story_and_its_visitors_count_for_the_present_author() {
     // The first hour ends before the correction.
     let first_hour = format!("groupBy=visit_story.author&to={}", day.plus(60 * MINUTE));
     let rates = [
-        ("groupBy=visit_story.author", json!([["Bo Chen", 3, 42], ["Ann Lee", 1, 7]])),
+        ("groupBy=visit_story.author", json!([["Bo Chen", 3, 44], ["Ann Lee", 1, 9]])),
         (first_hour.as_str(), json!([["Bo Chen", 3, 33], ["Ann Lee", 1, 6]])),
-        ("filter=visit_story.author=Bo Chen", json!([[3, 42]])),
+        ("filter=visit_story.author=Bo Chen", json!([[3, 44]])),
         (
             "filter=visit_story.author=Bo Chen&groupBy=visit_story",
-            json!([["/corrected", 2, 40], ["/joint", 1, 3]]),
+            json!([["/corrected", 2, 40], ["/joint", 1, 5]]),
         ),
     ];
     let check = async |cluster: &Cluster, _: Form| {

@@ -5,7 +5,7 @@ use crate::calendar::{BUCKET, DAY, MINUTE, floor};
 use crate::measures::{self, Number};
 use crate::question::{Question, Ranges};
 use crate::settings::FEW_VALUES;
-use crate::stories::{BYLINE, GOAL, question_for_reach};
+use crate::stories::{GOAL, question_for_reach};
 use crate::traffic::Event;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -96,13 +96,6 @@ impl Model {
     ) -> Option<Rows> {
         let values = ValuesByBucket::collect(&self.events, question);
         let field = |counted: &Counted, name: &str| match name.split_once('.') {
-            Some((_, fact)) if name == BYLINE => {
-                if self.is_corrected(&counted.event.url, ranges.current.start)? {
-                    self.fact(&counted.event.url, fact, expired_before)
-                } else {
-                    Some(counted.event.dimensions.get(fact).cloned().unwrap_or_default())
-                }
-            }
             Some((page, fact)) => self.fact(&values.field(counted, page, limit)?, fact, expired_before),
             None => values.field(counted, name, limit),
         };

@@ -19,23 +19,11 @@ const PAPER: &str = "paper.example";
 const STEADY: &str = "steady.example";
 /// Name of the goal, and the kind of its events.
 pub(crate) const GOAL: (&str, &str) = ("Subscriptions", "subscribe");
-/// Field of the model for the author whose rate a visitor counts for.
-pub(crate) const BYLINE: &str = "byline.author";
 const AUTHORS: [&str; 3] = ["Ann", "Bo", "Ann\u{1f}Cem"];
 /// Readers with which an hour decides the facts of a page.
 const DECIDING_READERS: usize = 10;
 
 impl Model {
-    /// Returns true if the views of a page have named different authors since the day of a time; `None` if that depends on the time zone.
-    pub(crate) fn is_corrected(&self, url: &str, time: i64) -> Option<bool> {
-        let [surely, perhaps] = [time, time - DAY - HOUR].map(|since| {
-            let events = self.events.iter().map(|counted| &counted.event);
-            let views = events.filter(|event| event.site == PAPER && event.url == url && event.time >= since);
-            views.filter_map(|event| event.dimensions.get("author")).collect::<BTreeSet<_>>().len() > 1
-        });
-        (surely == perhaps).then_some(surely)
-    }
-
     /// Returns the value with most readers in the last hour in which the page had ten; `None` if that hour may have expired.
     pub(crate) fn fact(&self, url: &str, fact: &str, expired_before: i64) -> Option<String> {
         let mut hours: BTreeMap<i64, BTreeMap<&str, BTreeSet<&str>>> = BTreeMap::new();
@@ -56,12 +44,11 @@ impl Model {
 pub(crate) fn question_for_reach(goal: &Question) -> Question {
     let mut reach = Question { measures: vec!["visitors"], ..goal.clone() };
     reach.filters.retain(|filter| filter.field != "goal");
-    let author = if goal.group_by.contains(&"visit_story.title") { "url.author" } else { BYLINE };
     for field in reach.group_by.iter_mut().chain(reach.filters.iter_mut().map(|filter| &mut filter.field)) {
         *field = match *field {
             "visit_story" => "url",
             "visit_story.title" => "url.title",
-            "visit_story.author" => author,
+            "visit_story.author" => "url.author",
             other => other,
         };
     }

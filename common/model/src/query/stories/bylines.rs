@@ -41,7 +41,6 @@ impl<'a> Bylines<'a> {
         let [first, last] = [from, parsed.as_of.max(from)].map(BucketStart::containing);
         let mut filters = self.query.filters.clone();
         filters.retain(|filter| filter.dimension == URL);
-        filters.push(none_of(fact.name(), vec![String::new()]));
         with_all_rows(v1::Query {
             site: self.query.site.clone(),
             from: parsed.calendar.step_start(Granularity::Day, first).time().to_string(),
@@ -72,13 +71,10 @@ impl<'a> Bylines<'a> {
             return vec![by_facts];
         }
         by_facts.filters.push(one_of(URL, &corrected));
-        by_views.filters.push(none_of(URL, Vec::from_iter(corrected)));
+        let not_in = Vec::from_iter(corrected);
+        by_views.filters.push(v1::Filter { dimension: URL.to_owned(), not_in, ..v1::Filter::default() });
         vec![by_facts, by_views]
     }
-}
-
-fn none_of(dimension: &str, not_in: Vec<String>) -> v1::Filter {
-    v1::Filter { dimension: dimension.to_owned(), not_in, ..v1::Filter::default() }
 }
 
 #[cfg(test)]
