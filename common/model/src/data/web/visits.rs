@@ -353,7 +353,8 @@ impl VisitTracker {
         }
         let number = self.groups.back().map_or(0, |group| group.number + 1);
         self.forget_ended(now_ms.saturating_sub(self.keep_ended_ms));
-        while self.bytes + group_bytes > self.max_bytes && !self.groups.is_empty() {
+        // A full group is a little over its share, so room for a whole one would cost two.
+        while self.bytes + group_bytes / 2 > self.max_bytes && !self.groups.is_empty() {
             self.forget_groups(1);
         }
         self.groups.push_back(VisitGroup { number, from_ms: now_ms, bytes: 0 });
