@@ -377,6 +377,12 @@ fn visitors_who_start_again_within_their_visits_are_a_problem() {
 }
 
 #[test]
+fn readers_who_go_on_after_a_pause_are_not_split() {
+    let views = two_views_each(9, 9, 0).into_iter().zip([2_000, 1].into_iter().cycle());
+    assert_eq!(findings(views.map(|(view, seconds)| view.ago(seconds)).collect()), NONE);
+}
+
+#[test]
 fn many_visits_that_start_with_a_link_of_the_site_are_a_notice() {
     assert_eq!(findings(two_views_each(25, 5, 100)), ["split-visits"]);
     assert_eq!(findings(two_views_each(26, 5, 100)), NONE);

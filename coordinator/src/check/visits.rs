@@ -32,9 +32,10 @@ pub(super) fn split_visits(events: &[CountedEvent]) -> Option<Finding> {
         // After an error page or a consent banner, a visit starts with such a link, but has its source.
         let lacks_source = view.dimension(VISIT_SOURCE).is_empty();
         let is_repeated = last_view.is_some_and(|last| last.url() == view.url());
-        if follows_link && view.starts_visit && lacks_source && !is_repeated {
+        let has_paused = last_view.is_some_and(|last| view.time.since(last.time) > PAUSE);
+        if follows_link && view.starts_visit && lacks_source && !is_repeated && !has_paused {
             suspected += 1;
-            proven += usize::from(last_view.is_some_and(|last| view.time.since(last.time) <= PAUSE));
+            proven += usize::from(last_view.is_some());
         }
     }
     // A visit of one page cannot split, and a long one splits only once for each edge.
