@@ -80,6 +80,7 @@ async fn a_link_shows_only_the_traffic_of_its_author() {
     let (link, _) = share(&cluster, json!({ "author": "Ann" })).await;
     for (parameters, rows) in [
         ("measures=views,visitors,active", json!([[2, 2, 2]])),
+        ("measures=reading", json!([[2]])),
         ("groupBy=url&filter=author=Ben", json!([["/both", 1]])),
         ("groupBy=url&filter=author!=Ann", json!([])),
         ("groupBy=author", json!([["Ann", 2], ["Ben", 1]])),

@@ -177,6 +177,7 @@ async fn a_url_has_its_cities_and_campaigns_only_by_the_hour() {
         ("groupBy=url,city&from=2026-03-10T10:00:00Z&to=2026-03-10T11:00:00Z", 200),
         ("groupBy=city&filter=url=/story&from=2026-03-10T10:05:00Z&to=2026-03-10T10:10:00Z", 400),
         ("groupBy=url,city&measures=active&from=-2h", 400),
+        ("groupBy=url,city&measures=reading&from=-2h", 400),
         ("groupBy=url,city,campaign&granularity=1h", 200),
         ("groupBy=city,campaign&granularity=1m", 200),
     ] {
