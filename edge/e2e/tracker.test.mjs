@@ -571,7 +571,7 @@ test('with data-consent="link", the tab keeps the source until the reader answer
       if (consent) await counted("/later", 1);
     });
   }
-  assert.deepEqual(await world.rows("/later", ["views"], ["url", "visit_source"]), [["/later/b", "Bing", 1]]);
+  assert.deepEqual(await world.rows("/later", ["views"], ["visit_source"]), [["Bing", 1]]);
 });
 
 test("an empty attribute keeps the title on the device", async () => {

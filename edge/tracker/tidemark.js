@@ -289,7 +289,8 @@ export function run(script, honorsRequests, hasSubdomains) {
   }
 
   function viewAgain() {
-    engaged = 0;
+    // Time before the consent would be an event without a visit.
+    engaged = activeUntil = 0;
     view(0, true);
   }
 
