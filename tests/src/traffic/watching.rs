@@ -92,7 +92,7 @@ impl Subscriber {
             loop {
                 let fresh = told(client.query(question.clone()).await.unwrap());
                 let has = self.has.get(&(at as u32)).cloned().map(told);
-                if has.as_ref() == Some(&fresh) && fresh.facts.as_ref().unwrap().complete {
+                if has.as_ref() == Some(&fresh) && has_all_events(&fresh) {
                     break;
                 }
                 assert!(Instant::now() < deadline, "{when}: question {at}\nhas   {has:?}\nfresh {fresh:?}");
@@ -103,6 +103,11 @@ impl Subscriber {
             }
         }
     }
+}
+
+/// After a restart, a node rightly says for some minutes that it lacks active visitors.
+fn has_all_events(answer: &v1::Answer) -> bool {
+    answer.facts.as_ref().unwrap().missing.iter().all(|gap| gap.reason.starts_with("active:"))
 }
 
 /// Returns an answer without its freshness and data sources.
@@ -143,7 +148,7 @@ pub fn lines(random: &mut Random, count: u64, late: bool, now: EventTime) -> Str
         let device = ["desktop", "mobile", ""][random.below(3) as usize];
         let load_ms = random.below(3_000);
         lines.push_str(&format!(
-            r#"{{"site":"{site}","url":"/{url}","time":{time},"visitor":"v{visitor}","dimensions":{{"country":"c{country}","device":"{device}"}},"values":{{"load_ms":{load_ms},"bytes":7}}}}"#
+            r#"{{"site":"{site}","url":"/{url}","time":{time},"visitor":"v{visitor}","dimensions":{{"country":"C{country}","device":"{device}"}},"values":{{"load_ms":{load_ms},"bytes":7}}}}"#
         ));
         lines.push('\n');
     }
