@@ -13,13 +13,11 @@ use crate::post;
 use crate::post::post_result::{PostResult, name_ignored};
 use crate::visits::VisitReply;
 use axum::extract::{Request, State};
-use axum::http::header::ORIGIN;
-use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::http::header::{CONTENT_TYPE, ORIGIN};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use serde::Serialize;
 use std::sync::Arc;
-use tidemark_model::data::post::RejectedElement;
 use tidemark_model::data::post::recent::idempotency_key;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::listener::Shortcut;
@@ -111,24 +109,24 @@ fn take<'a>(
     Ok(taken)
 }
 
-#[derive(Serialize)]
-struct Acknowledgement {
-    accepted: usize,
-    rejected: Vec<RejectedElement>,
-    #[serde(flatten)]
-    visit: VisitReply,
+/// Returns the JSON of a reply. With `data-storage` each post gets one, mostly of texts that need no escapes.
+fn acknowledgement(result: &PostResult) -> String {
+    const USUAL_BYTES: usize = 640;
+    let mut json = String::with_capacity(USUAL_BYTES);
+    let rejected = serde_json::to_string(&result.rejected).unwrap_or_default();
+    json.extend([r#"{"accepted":"#, &result.accepted.to_string(), r#","rejected":"#, &rejected]);
+    result.visit.append_fields(&mut json);
+    json.push('}');
+    json
 }
 
 fn confirm(result: PostResult) -> Response {
     let reply = if result.rejected.is_empty() && result.visit == VisitReply::default() {
         StatusCode::NO_CONTENT.into_response()
     } else {
-        axum::Json(Acknowledgement {
-            accepted: result.accepted,
-            rejected: result.rejected,
-            visit: result.visit,
-        })
-        .into_response()
+        let mut reply = Response::new(acknowledgement(&result).into());
+        reply.headers_mut().insert(CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+        reply
     };
     name_ignored(&result.ignored, reply)
 }

@@ -32,8 +32,10 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures::FutureExt as _;
 use serde_json::json;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tidemark_model::cluster::rates::RateLimiter;
@@ -263,6 +265,11 @@ impl AppState {
                 .resize(bytes as u64)
                 .map_err(|_| refusal::unavailable("too many bodies are incomplete: post again in a moment"))
         });
+        let mut receive = pin!(receive);
+        // Most bodies arrive with their head, and need no timer.
+        if let Some(received) = receive.as_mut().now_or_never() {
+            return received.map_err(refusal::of_body);
+        }
         timeout(BODY_TIMEOUT, receive).await.map_err(|_| refusal::slow())?.map_err(refusal::of_body)
     }
 

@@ -19,6 +19,10 @@ use tidemark_model::data::visits::{
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
+fn secure_authority(url: &str) -> Option<&str> {
+    Some(url.strip_prefix("https://")?.split_once('/')?.0)
+}
+
 impl EventBuilder {
     /// Returns the way to the visit of an event, which is built from `posted`.
     pub(super) fn visit(
@@ -74,6 +78,13 @@ impl EventBuilder {
     }
 
     fn link_place(&self, referrer: &str, url: &str, site: &str) -> LinkPlace {
+        // Both usual cases need no parser.
+        if referrer.is_empty() {
+            return LinkPlace::Outside;
+        }
+        if secure_authority(url).is_some_and(|own| secure_authority(referrer) == Some(own)) {
+            return LinkPlace::SameHost;
+        }
         let host = referrer_host(referrer.as_bytes());
         if *host == *NO_HOST.as_bytes() {
             LinkPlace::Outside

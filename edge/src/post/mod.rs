@@ -193,7 +193,7 @@ fn from_json<'a>(body: &str) -> Result<Post<'a>, PostError> {
         sent_ms: clock.sent_ms(),
         id: id.map(Cow::Owned),
         events,
-        trail: trail::parse(fields.get("trail").copied(), clock),
+        trail: trail::parse(trail::object(fields.get("trail").copied()), clock),
         asks_for_visit: fields.get("ask").is_some_and(|ask| ask.get() == "true"),
     })
 }

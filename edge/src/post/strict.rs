@@ -5,7 +5,7 @@
 //!
 //! Invariant: a post that both readers accept has the same content for both.
 
-use super::trail::{self, PostedSession};
+use super::trail::{self, JsonTrail, PostedSession};
 use super::{Dimensions, Post, PostedEvent, PostedVisit, http_status};
 use crate::config::EdgeConfig;
 use serde::de::value::MapAccessDeserializer;
@@ -38,7 +38,7 @@ pub(super) fn parse(body: &[u8]) -> Option<Post<'_>> {
         sent_ms: clock.sent_ms(),
         id,
         events,
-        trail: trail::parse(post.trail, clock),
+        trail: trail::parse(post.trail.map(|Object(trail)| trail), clock),
         asks_for_visit: post.ask,
     })
 }
@@ -54,7 +54,7 @@ struct StrictPost<'a> {
     #[serde(borrow, deserialize_with = "events")]
     events: Vec<StrictEvent<'a>>,
     #[serde(borrow)]
-    trail: Option<&'a RawValue>,
+    trail: Option<Object<JsonTrail<'a>>>,
     ask: bool,
 }
 
@@ -196,7 +196,7 @@ mod tests {
     use crate::api::json::readable;
     use crate::post::from_json;
 
-    const POST: &str = r#"{"site":"a.example","id":"x1","sent":1700000000000,"events":[
+    const POST: &str = r#"{"site":"a.example","id":"x1","sent":1700000000000,"trail":{"known":"k","steps":[]},"events":[
         {"kind":"view","url":"/\u00e9","referrer":"","time":1699999999000,"visitor":"v","userAgent":"u","address":"1.2.3.4",
          "status":200,"markup":{"meta":[["title","A"]]},
          "dimensions":{"title":"\"Maß\"","a":"1"},"values":{"load_ms":12},"properties":{"p": [1.0]},"visit":{"id":"x","views":2,"ms":5}}]}"#;

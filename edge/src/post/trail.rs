@@ -21,7 +21,7 @@ pub(crate) struct PostedTrail<'a> {
 }
 
 #[derive(Deserialize)]
-struct JsonTrail<'a> {
+pub(super) struct JsonTrail<'a> {
     #[serde(default)]
     known: String,
     #[serde(borrow)]
@@ -50,8 +50,8 @@ pub(super) fn object<'a, T: Deserialize<'a>>(json: Option<&'a RawValue>) -> Opti
     serde_json::from_str(json.map(RawValue::get).filter(|json| json.starts_with('{'))?).ok()
 }
 
-pub(super) fn parse(json: Option<&RawValue>, clock: SenderClock) -> Option<PostedTrail<'static>> {
-    let trail = object::<JsonTrail<'_>>(json).filter(|trail| trail.steps.len() <= MAX_STEPS)?;
+pub(super) fn parse(json: Option<JsonTrail<'_>>, clock: SenderClock) -> Option<PostedTrail<'static>> {
+    let trail = json.filter(|trail| trail.steps.len() <= MAX_STEPS)?;
     let steps = trail.steps.iter().filter_map(|step| posted(step.get(), clock).ok()).collect();
     Some(PostedTrail { known: trail.known, steps })
 }

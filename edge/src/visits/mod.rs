@@ -14,7 +14,6 @@ use crate::post::post_result::PostResult;
 use crate::post::trail::PostedTrail;
 use crate::story::StoryReader;
 use seen_pages::SeenPages;
-use serde::Serialize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use texts::VisitTexts;
@@ -73,17 +72,29 @@ pub(crate) struct Trail {
 }
 
 /// Fields of a reply for the tracker.
-#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct VisitReply {
     /// State of the device after the post.
-    #[serde(skip_serializing_if = "Option::is_none")]
     known: Option<String>,
     /// True if other hosts need that state.
-    #[serde(skip_serializing_if = "Option::is_none")]
     shared: Option<bool>,
     /// Text for the page's server.
-    #[serde(skip_serializing_if = "Option::is_none")]
     visit: Option<String>,
+}
+
+impl VisitReply {
+    /// Continues a JSON object. The texts are in Base64, so they need no escapes.
+    pub(crate) fn append_fields(&self, json: &mut String) {
+        if let Some(known) = self.known.as_deref() {
+            json.extend([r#","known":""#, known, "\""]);
+        }
+        if let Some(shared) = self.shared {
+            json.extend([r#","shared":"#, if shared { "true" } else { "false" }]);
+        }
+        if let Some(visit) = self.visit.as_deref() {
+            json.extend([r#","visit":""#, visit, "\""]);
+        }
+    }
 }
 
 /// Recent visits of all sites.

@@ -164,7 +164,10 @@ impl<K: Hash + Eq> RateLimiter<K> {
     {
         let Some(rate) = self.rate else { return Ok(()) };
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
-        let bucket = table.of(who, rate, self.most, now);
+        let bucket = match table.known.get_mut(who) {
+            Some(bucket) => bucket,
+            None => table.of(who, rate, self.most, now),
+        };
         bucket.fill(rate, now);
         act(bucket, rate)
     }

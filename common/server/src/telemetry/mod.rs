@@ -86,7 +86,12 @@ impl Telemetry {
 
     /// Counts the requests of a route that bypass the router. Responses with the `usual` status cost least.
     pub fn route(&self, server: ServerKind, route: &'static str, usual: StatusCode) -> RouteTelemetry {
-        RouteTelemetry { server: self.instrumented(server), route, usual, usual_series: OnceLock::new() }
+        RouteTelemetry {
+            server: self.instrumented(server),
+            route,
+            usual,
+            usual_series: [OnceLock::new(), OnceLock::new()],
+        }
     }
 
     /// Counts an accepted connection as open until the value is dropped.

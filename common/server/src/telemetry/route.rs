@@ -15,9 +15,9 @@ use tokio::time::Instant;
 pub struct RouteTelemetry {
     pub(super) server: InstrumentedServer,
     pub(super) route: &'static str,
-    /// Status of nearly all responses. Its series are looked up once.
+    /// Status of nearly all responses beside 200. The series of both are looked up once.
     pub(super) usual: StatusCode,
-    pub(super) usual_series: OnceLock<(Histogram, Counter)>,
+    pub(super) usual_series: [OnceLock<(Histogram, Counter)>; 2],
 }
 
 impl RouteTelemetry {
@@ -37,9 +37,9 @@ impl RouteTelemetry {
             }
         };
         let status = response.status().as_u16();
-        if status == self.usual {
+        if let Some(at) = [self.usual, StatusCode::OK].iter().position(|&usual| status == usual) {
             let (seconds, count) =
-                self.usual_series.get_or_init(|| requests.series(*kind, self.route, status));
+                self.usual_series[at].get_or_init(|| requests.series(*kind, self.route, status));
             seconds.observe(began.elapsed());
             count.inc();
         } else {
@@ -59,11 +59,12 @@ mod tests {
     async fn each_response_counts_under_its_status() {
         let telemetry = Telemetry::default();
         let route = telemetry.route(ServerKind::edge, "/e", StatusCode::NO_CONTENT);
-        for status in [StatusCode::FORBIDDEN, StatusCode::NO_CONTENT, StatusCode::NO_CONTENT] {
+        for status in [StatusCode::FORBIDDEN, StatusCode::OK, StatusCode::NO_CONTENT, StatusCode::NO_CONTENT]
+        {
             route.observe(Box::default(), |_| async move { status.into_response() }).await;
         }
         let counts =
-            [204, 403].map(|status| telemetry.requests.series(ServerKind::edge, "/e", status).1.get());
-        assert_eq!(counts, [2, 1]);
+            [204, 200, 403].map(|status| telemetry.requests.series(ServerKind::edge, "/e", status).1.get());
+        assert_eq!(counts, [2, 1, 1]);
     }
 }

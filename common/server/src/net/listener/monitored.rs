@@ -14,6 +14,8 @@ use tokio::time::{Sleep, sleep};
 
 /// Length of the HTTP/2 preface. No HTTP/1 request is shorter.
 const FIRST_BYTES: usize = 24;
+/// Size up to which the head and the body of a response are copied into one buffer.
+const MAX_JOINED_BYTES: usize = 1024;
 
 /// Fails if the peer does not send its first bytes within a timeout, and reports stalled writes to an [`Activity`].
 #[derive(Debug)]
@@ -86,6 +88,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MonitoredStream<S> {
         // `send` takes a shorter way through the kernel than `writev`.
         if let [only] = bytes {
             return self.poll_write(context, only);
+        }
+        if let [head, body] = bytes
+            && head.len() + body.len() <= MAX_JOINED_BYTES
+        {
+            return self.poll_write(context, &[&head[..], &body[..]].concat());
         }
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, bytes);
         self.activity.note_write(written.is_pending());
