@@ -72,6 +72,7 @@ const PAGES = [
       <div id="sidebar">${link("tag", "wind")}</div><aside>${link("tag", "rain")}</aside>`,
     { section: "Local", tag: "ferry+harbour" },
   ],
+  ["tags in a box of their own", post(`<aside class="tags">${link("tag", "ferry")}</aside>`), { tag: "ferry" }],
   ["joined sections", linked({ "@type": "Article", articleSection: "Local, Ferry, Harbour, Tickets" }), { section: "Local" }],
   ["a section with a comma", linked({ "@type": "Article", articleSection: "Food, Drink & Travel" }), { section: "Food, Drink & Travel" }],
   ["a heading outside of main", "<title>Ferry line opens | Harbour Gazette Online</title><h1>Ferry line opens</h1>", TITLED],

@@ -1,7 +1,7 @@
 // Finds the story among the elements of a page, for themes without other markup.
 
 /** Boxes that belong to something else than the story, unless they hold its heading. */
-const BOXES = "nav,[class*=related],body>footer,.wp-block-post,#footer,.site-footer,.sidebar,.widget,#sidebar,[class^=comment],#comments,aside,[itemtype*=Comment],[itemprop=review]";
+const BOXES = "nav,[class*=related],body>footer,.wp-block-post,#footer,.site-footer,.sidebar,.widget,#sidebar,[class^=comment],#comments,aside:not(.tags),[itemtype*=Comment],[itemprop=review]";
 const MAX_ELEMENTS = 50;
 
 /** Main heading and `article` of the page, as `findStory` saw them last. */

@@ -4,17 +4,18 @@
 
 use super::is_among;
 
-/// Names of such pages in English, German, French, Spanish, Italian, Portuguese and Dutch.
+/// Names of such pages, and of the terms that a buyer reads on the way, in English, German, French, Spanish, Italian, Portuguese and Dutch.
 const STEPS: &str = "\
     abo abonnement account address adresse afrekenen anmelden bag basket bedankt bestellen bestelling bestellung betalen bezahlen billing \
     booking buy caisse carrello carrinho carrito cart cassa checkout checkouts commande compra confirm confirmation confirmed dank danke \
     delivery donate donation gracias grazie invoice join kasse konto login membership merci obrigado order orders ordine pagamento pago \
     paiement panier pay payment pedido plans pricing purchase receipt register shipping signin signup spenden subscribe subscribing \
-    subscription success thank thanks thankyou warenkorb winkelwagen zahlung";
+    subscription success thank thanks thankyou warenkorb winkelwagen zahlung \
+    agb conditions contact datenschutz impressum kontakt privacy returns terms";
 /// Words that can stand beside these names.
 const FILLERS: &str = "\
-    and aspx complete completed deine details finalizar for für htm html ihre is mein method my now page php placed por pour received review \
-    secure shopping step su successful summary tu vielen votre you your";
+    and aspx complete completed deine details finalizar for für htm html ihre is mein method my now of page php placed policy por pour received review \
+    secure service shopping step su successful summary tu vielen us use votre you your";
 
 /// Returns true if a subdomain or a folder of an address has such a name.
 pub(super) fn is_in_address(url: &str) -> bool {

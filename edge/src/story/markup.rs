@@ -278,9 +278,11 @@ impl<'a> OwnMarkup<'a> {
             let mut bylines =
                 self.plain("byline", true).into_iter().map(|text| read(vec![text], byline::visible_authors));
             lists.extend(bylines.find(|people| !people.is_empty()));
-            lists.extend(
-                self.plain("line", true).iter().take(MAX_LINES).map(|line| byline::authors_in_line(line)),
-            );
+            for name in ["line", "date"] {
+                lists.extend(
+                    self.plain(name, true).iter().take(MAX_LINES).map(|line| byline::authors_in_line(line)),
+                );
+            }
         }
         lists.retain(|list| !list.is_empty());
         let is_site = |list: &[String]| {
@@ -364,19 +366,20 @@ impl<'a> OwnMarkup<'a> {
             return None;
         }
         let mut times = self.times_in("date", MAX_TIMES);
-        if times.is_empty() && (is_post || self.is_article() || self.has_links_of_one_post("loose:section")) {
-            times = self.times_in("line", MAX_LINES);
+        let is_in_article = !times.is_empty() && !self.markup.texts("html:date").is_empty();
+        if !is_in_article && (is_post || self.is_article() || self.has_links_of_one_post("loose:section")) {
+            // A date outside of the article may be that of today, in the site's header.
+            let in_lines = self.times_in("line", MAX_LINES);
+            if in_lines.first().is_some_and(|&line| !times.iter().any(|&time| is_near(line, time))) {
+                times = in_lines;
+            }
         }
         if let Some(permalink) = self.dates.permalink {
             let agreeing = times.iter().copied().find(|&time| permalink.agrees_with(time));
             return agreeing.or_else(|| permalink.day()).or(times.first().copied());
         }
         // Some themes show the update of a post first.
-        if is_post
-            && times.len() == 2
-            && !self.markup.texts("html:date").is_empty()
-            && !is_near(times[0], times[1])
-        {
+        if is_post && is_in_article && times.len() == 2 && !is_near(times[0], times[1]) {
             times.sort_by_key(|time| time.time());
         }
         // An update follows the publication, but a list begins with its latest story.
@@ -388,6 +391,7 @@ impl<'a> OwnMarkup<'a> {
         self.plain(name, self.is_article())
             .iter()
             .take(limit)
+            .filter(|text| name != "line" || !is_sentence(text))
             .filter_map(|text| self.dates.find(text))
             .collect()
     }
@@ -431,8 +435,18 @@ impl<'a> OwnMarkup<'a> {
             headline.rsplit_once(" | ").filter(|(_, name)| !self.is_home && site_names.resembles(name));
         self.repeated_heading(headline, site_names)
             .or(signed.map(|(start, _)| start))
+            .or(heading.map(String::as_str).filter(|heading| self.has_unknown_ending(headline, heading)))
             .unwrap_or(headline)
             .to_owned()
+    }
+
+    /// Returns true if a post has only the title for its tab, with an ending that its heading lacks. That is mostly the blog's name.
+    fn has_unknown_ending(&self, title: &str, heading: &str) -> bool {
+        let ending = [" | ", " » ", " – ", " - "].into_iter().find_map(|mark| title.rsplit_once(mark));
+        self.is_post()
+            && self.articles.is_empty()
+            && self.markup.has("html:title", title)
+            && ending.is_some_and(|(_, ending)| !folded(heading).contains(&folded(ending)))
     }
 
     /// Returns the part of a title that the page shows as its heading.
@@ -462,6 +476,12 @@ fn first_whole<'a>(titles: &[&'a String]) -> Option<&'a String> {
         start.is_some_and(|start| title.starts_with(start)) && !title.starts_with(first.as_str())
     };
     Some(titles.iter().copied().find(continued).unwrap_or(first))
+}
+
+/// Returns true for the summary below a headline, whose dates are those of its subject.
+fn is_sentence(line: &str) -> bool {
+    const OPENINGS: [&str; 4] = ["Posted", "Published", "This entry", "Dieser "];
+    line.ends_with(['.', '!', '?']) && !OPENINGS.into_iter().any(|opening| line.starts_with(opening))
 }
 
 fn has_full_name(names: &[String]) -> bool {

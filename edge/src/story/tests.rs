@@ -175,6 +175,7 @@ fn a_checkout_is_no_story_unless_its_theme_calls_it_a_post() {
         ("/de/step-2-zahlung.php?a=1", "Done", "", false),
         ("https://pay.harbour.example/a", "Done", "", false),
         ("/a", "Thank you for your order! - Harbour News", "", false),
+        ("/terms-of-service", "Legal", "", false),
         ("/a", "Maksu", "form", false),
         ("/nurses-want-more-pay", "Nurses want more pay", "", true),
         ("/thank-you", "Thank you", "post", true),
@@ -228,6 +229,20 @@ fn the_line_below_a_headline_has_the_day_and_the_author() {
         let markup = json!({"meta": [["html:kind", "post"], ["loose:line", line]]});
         assert_eq!(story(&markup), format!("|{author}|||2024-03-12T00:00:00Z"));
     }
+}
+
+#[test]
+fn neither_the_header_nor_a_summary_dates_a_post() {
+    for (date, line) in [("5 August 2024", "12 March 2024"), ("12 March 2024", "It sank on 1 May 1999.")] {
+        let markup = json!({"meta": [["html:kind", "post"], ["loose:date", date], ["loose:line", line]]});
+        assert_eq!(story(&markup), "||||2024-03-12T00:00:00Z");
+    }
+}
+
+#[test]
+fn the_heading_of_a_post_replaces_a_title_with_an_unknown_ending() {
+    let meta = [["html:kind", "post"], ["html:title", "Cheap ferries – Sea Blog"], ["html:heading", "Ferry"]];
+    assert_eq!(story(&json!({"meta": meta})), "Ferry");
 }
 
 #[test]
