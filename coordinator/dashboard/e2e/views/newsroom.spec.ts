@@ -57,7 +57,7 @@ test("a day after an exceptional one is good in the figures, the chart and on th
   await expect(mark).toHaveAttribute("title", /Usual: 67 to 144/);
   await expect(mark).toHaveAttribute("data-tone", "good");
   await expect(page.getByTestId("chart").getByRole("img")).toHaveAccessibleName(/shows the usual/);
-  await expect(page.getByRole("main")).not.toContainText("week before");
+  await expect(page.getByTestId("traffic-view")).not.toContainText("week before");
   await open(page, "view=board");
   await expect(page.getByTestId("board")).toContainText(/Better than usual.*67 to 144/);
 });
@@ -72,7 +72,7 @@ test("cards offer a dimension that only the events have", async ({ page }) => {
   await open(page, "view=goals&range=today");
   await expect(rows(page, "device"), "no country is known").toHaveText([/^Phone7/]);
   await choose(page.getByTestId("goal-device").getByTestId("more"), "Plan");
-  await expect(rows(page, "more.plan")).toHaveText(["year6€49.50 + ¥990", "month1€9.90"]);
+  await expect(rows(page, "more.plan")).toHaveText(["year65€49.50 + ¥990", "month11€9.90"]);
   await open(page, "range=today");
   await choose(page.getByTestId("table-section").getByTestId("more"), "Plan");
   await expect(page.getByTestId("table-more.plan").getByTestId("entry")).toHaveText(["year6", "month1"]);
@@ -81,7 +81,7 @@ test("cards offer a dimension that only the events have", async ({ page }) => {
 test("the filter of readers follows to other views, and says if a site does not name them", async ({ page }) => {
   await open(page, "view=traffic");
   await page.getByTestId("readers").click();
-  await page.getByRole("button", { name: /^Subscribers/ }).click();
+  await page.getByRole("button", { name: /^Subscribers Have/ }).click();
   await expect(page.getByTestId("total-views")).toHaveText("8");
   await page.getByRole("link", { name: "Authors" }).click();
   await expect(page.getByTestId("author-row").getByRole("link")).toHaveText(["Cy Diaz"]);
@@ -118,8 +118,8 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await page.getByRole("button", { name: "First page" }).click();
   await expect(rows(page, "visit_entry")).toHaveText([/^\/5/, /^Bridge closes.*ago2/]);
   await expect(rows(page, "tag"), "no rate: not all readers of a tag began there").toHaveText([
-    "No tag5€49.50",
-    "traffic2€9.90 + ¥990",
+    "No tag54€49.50",
+    "traffic22€9.90 + ¥990",
   ]);
 });
 
@@ -172,6 +172,17 @@ test("a visitor whom two stories of an author have won counts once for the autho
   await expect(cells).toHaveText(["3", "4", "50.0%"]);
   await rows(page, "author").getByRole("button").click();
   await expect(page.locator(".figure-value")).toHaveText(["3", "2", "50.0%"]);
+});
+
+test("an author without views in the range keeps the conversions", async ({ page }) => {
+  const site = "unread.example";
+  await cluster.send([
+    { site, url: "/a", time: Date.now() - 2 * 86_400_000, dimensions: { author: "Ann" } },
+    purchase(site, "/a", "v"),
+  ]);
+  await openPurchases(page, site);
+  await page.getByRole("link", { name: "Authors" }).click();
+  await expect(page.getByTestId("author-row")).toHaveText([/^Ann.*01$/]);
 });
 
 test("a story of an earlier visit gets the credit, with its headline and author", async ({ page }) => {

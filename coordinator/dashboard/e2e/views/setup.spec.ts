@@ -94,7 +94,7 @@ async function expectCounted(dashboard: Page, story: string): Promise<void> {
   await expect(dashboard.getByTestId("empty")).toHaveCount(0);
 }
 
-test("after the quick start, the shown command and line count a local page", async ({ page }) => {
+test("after the quick start, the shown command and line count a local page, and a goal", async ({ page }) => {
   const node = await startNode();
   await useAssets(page);
   await page.goto(`http://${node.http}/`);
@@ -109,6 +109,15 @@ test("after the quick start, the shown command and line count a local page", asy
   const story = await storyWithShownLine(page);
   const port = await serve((_, response) => response.setHeader("content-type", "text/html").end(story));
   await expectCounted(page, `http://127.0.0.1:${port}/ferry`);
+
+  await (await page.context().newPage()).goto(`http://127.0.0.1:${port}/thanks`);
+  await expect(page.locator('[data-url="/thanks"]')).toBeVisible();
+  await page.getByRole("link", { name: "Goals" }).click();
+  await page.getByRole("radio", { name: "/thanks" }).check();
+  await page.getByRole("button", { name: "Save goal" }).click();
+  await expect(page.getByTestId("total-conversions")).toHaveText("1");
+  await page.getByRole("link", { name: "Now", exact: true }).click();
+  await expect(page.getByTestId("goal-today")).toContainText("Thanks today1");
 });
 
 test("on one server, the edge is found behind the proxy, and a site that it lacks gets no line", async ({ page }) => {

@@ -87,6 +87,7 @@ export function FilterForm({
         name="value"
         aria-label="Value"
         required
+        pattern=".*\S.*"
         autocomplete="off"
         list="filter-values"
         placeholder={operator === "*" ? "Text, with its capitals" : "Value"}

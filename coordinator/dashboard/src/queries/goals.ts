@@ -4,7 +4,7 @@
 
 import type { Answer, Query } from "../live";
 import { IS_SHARED_PAGE } from "../live/token";
-import { STEP_SECONDS } from "../state/ranges";
+import { type Range, STEP_SECONDS } from "../state/ranges";
 import { type Scope, filtersOf } from "./index";
 import { PANEL_MS } from "./usual";
 
@@ -18,8 +18,6 @@ export const REACHED = "goal.reached_visitors";
 export const RATE = "goal.conversion_rate";
 export const REVENUE = "goal.revenue";
 
-/** Longer ranges need the authors of thousands of stories, which would cost more than the rest of a view. */
-const LONGEST_SECONDS = 32 * STEP_SECONDS["1d"];
 /** Filters that select the credited pages, and not the page of the conversion. */
 const OF_STORY = ["url", "title", "author", "section", "tag"];
 /** Filters that describe the link to one page. At a conversion, that link is from the checkout. */
@@ -59,13 +57,20 @@ export function conversionsQuery({ site, range, where }: Scope, credit: Credit |
   return { site, from: range.from, to: range.to, filters, measures: [CONVERSIONS] };
 }
 
+/** Returns true if the authors of all winning stories would cost more than the rest of a view. */
+export function isLong(range: Range): boolean {
+  return range.seconds > 32 * STEP_SECONDS["1d"];
+}
+
 /** Returns the query for the site's goal beside other numbers, if it can follow their filters. */
 export function siteGoalQuery(scope: Scope): Query | undefined {
-  const { site, audience, schema, range, isPage } = scope;
+  const { site, audience, schema, range } = scope;
   if (IS_SHARED_PAGE || site === "*" || audience === "bots" || !schema.dimensions.includes("visit_story"))
     return undefined;
-  if ((range.seconds > LONGEST_SECONDS && !isPage) || ignoredFilters(scope, "visit_story").length > 0) return undefined;
-  return { ...conversionsQuery(scope, "visit_story"), everyMs: PANEL_MS, isOptional: true };
+  const query = conversionsQuery(scope, "visit_story");
+  const isCostly = isLong(range) && query.filters?.some(({ dimension }) => dimension.startsWith("visit_story."));
+  if (isCostly || ignoredFilters(scope, "visit_story").length > 0) return undefined;
+  return { ...query, everyMs: PANEL_MS, isOptional: true };
 }
 
 /** Returns the name of the goal that an answer counts. Undefined if the site has no goal. */

@@ -1,6 +1,6 @@
 // Groups of readers that one filter offers in every view.
 
-import type { Filters } from "./address";
+import { type Filters, parseCondition } from "./address";
 
 export interface ReaderGroup {
   dimension: string;
@@ -31,7 +31,7 @@ export const READER_GROUPS: readonly (readonly ReaderGroup[])[] = [
 export const READER_DIMENSIONS = [...new Set(READER_GROUPS.flat().map(({ dimension }) => dimension))];
 
 export function onlyFilters(where: Filters, isKept: (dimension: string) => boolean): Filters {
-  return Object.fromEntries(Object.entries(where).filter(([dimension]) => isKept(dimension)));
+  return Object.fromEntries(Object.entries(where).filter(([condition]) => isKept(parseCondition(condition).dimension)));
 }
 
 export function readerFilters(where: Filters): Filters {

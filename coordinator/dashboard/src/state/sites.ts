@@ -25,7 +25,7 @@ export function useBusiestSite(sites: readonly string[], schema: Schema | undefi
     if (sites.length < 2 || !schema) return;
     // A token for some sites may not ask for all.
     const asked = sites.length > MAX_ASKED ? ["*"] : sites;
-    const day = { from: "-24h", groupBy: ["site"], measures: [mainMeasure(schema)] };
+    const day = { from: "-24h", groupBy: ["site"], limit: 10_000, measures: [mainMeasure(schema)] };
     void askOnce(Object.fromEntries(asked.map((site) => [site, { ...day, site }])), TIMEOUT_MS)
       .then((answers) => Object.values(answers).flatMap((answer) => answer?.rows ?? []))
       .catch(() => [])

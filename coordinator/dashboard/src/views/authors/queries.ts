@@ -4,7 +4,7 @@ import { type Entry, entries, number, sum, trend } from "../../answers/answer";
 import { ifComparable, ifComplete } from "../../answers/completeness";
 import type { Answer, Answers, Queries } from "../../live";
 import { type Scope, countOf, countQuery, withAllRows, withFilters } from "../../queries";
-import { CONVERSIONS, siteGoalQuery } from "../../queries/goals";
+import { CONVERSIONS, isLong, siteGoalQuery } from "../../queries/goals";
 import { perCount } from "../../text/measures";
 
 export function authorQueries(scope: Scope, dimension: string): Queries {
@@ -15,7 +15,7 @@ export function authorQueries(scope: Scope, dimension: string): Queries {
   );
   const ofStories = schema.dimensions.includes("published_at") ? ["url.stories", "url.new_stories"] : [];
   const whole = withAllRows({ ...countQuery(scope), groupBy: [dimension] });
-  const goal = siteGoalQuery(scope);
+  const goal = !isLong(range) && siteGoalQuery(scope);
   return {
     totals: { ...whole, measures: [count, ...ofPeople] },
     pages: {
@@ -34,15 +34,19 @@ export function lacksStories(pages: Answer | undefined): boolean {
   return ifComplete(pages) !== undefined && sum(entries(pages), "url.stories") === 0;
 }
 
-/** Returns a row for each value with views. */
+/** Returns a row for each value with views or conversions. */
 export function authorRows({ totals, pages, ended, goal }: Answers, dimension: string, count: string): Entry[] {
   const [counted, compared] = [ifComplete(pages), ifComparable(ended)].map(
     (answer) => new Map(entries(answer).map((row) => [row[dimension], row])),
   );
   const won = new Map(entries(goal).map((row) => [row[`visit_story.${dimension}`], row[CONVERSIONS]]));
   const isDated = !lacksStories(pages);
-  return entries(totals)
-    .filter((row) => row[dimension] && row[count])
+  const viewed = entries(totals).filter((row) => row[count]);
+  const names = new Set(viewed.map((row) => row[dimension]));
+  // A conversion follows the present byline of its story, which may have no views in the range.
+  const unviewed = [...won.keys()].filter((name) => ifComplete(totals) && !names.has(name));
+  return [...viewed, ...unviewed.map((name): Entry => ({ [dimension]: name, [count]: 0 }))]
+    .filter((row) => row[dimension])
     .map((row) => {
       const stories = counted?.get(row[dimension]);
       const now = number(compared?.get(row[dimension])?.[count]);

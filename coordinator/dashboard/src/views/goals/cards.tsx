@@ -159,6 +159,9 @@ export function VisitsCard({ card, question, goal, answers, navigate }: Props & 
   if (dimension === undefined) return null;
   const isEmpty = ifComplete(answers[name]) && !hasValues(answers[name], dimension, CONVERSIONS);
   if (card === "who" && isEmpty && scope.panels[card] === undefined) return null;
+  const rows = goalRows(answers, name, dimension);
+  // Only buyers have a plan, so its rate of 100 % says nothing.
+  const isOfBuyers = !CHOICES[card].includes(dimension) && rows.every(({ value, rate }) => !value || (rate ?? 1) === 1);
   const dimensions = new Set([...(chosen(card, scope)?.dimensions ?? []), ...adHoc]);
   return (
     <GoalTable
@@ -176,7 +179,7 @@ export function VisitsCard({ card, question, goal, answers, navigate }: Props & 
         />
       }
       answer={answers[name]}
-      rows={goalRows(answers, name, dimension)}
+      rows={isOfBuyers ? rows.map((row) => ({ ...row, rate: null })) : rows}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
     />
   );

@@ -7,8 +7,7 @@ import { canHaveUsual, versusUsual } from "../../queries/usual";
 import type { Range } from "../../state/ranges";
 import type { Queries, Query } from "../../live";
 import { CONVERSIONS, CONVERTING, type Credit, RATE, REACHED, REVENUE, conversionsQuery } from "../../queries/goals";
-import { configuredDimensions } from "../../queries/panels";
-import { type Schema, isAdHoc } from "../../state/schema";
+import type { Schema } from "../../state/schema";
 import { ALL_URLS, type Scope, withAllRows, withFilters } from "../../queries";
 
 export type Target = { kind: string } | { url: string };
@@ -17,7 +16,7 @@ export type Goal = Target & { id: string; name: string };
 /** Card that replaces the countries if none is known. */
 export const STAND_IN = "devices";
 /** Stories until the user opens, sorts or saves their list. Each needs its headline and its visitors. */
-const FIRST_STORIES = 100;
+const FIRST_STORIES = 20;
 
 export interface Question {
   scope: Scope;
@@ -41,10 +40,8 @@ export function goalQueries({ scope, id, credit, cards, desks, hasAllStories }: 
   const series = { ...counts, measures: [CONVERSIONS], granularity: range.granularity };
   const tables: Queries = { totals };
   for (const [name, dimension] of Object.entries(cards)) {
-    // Only buyers have a plan, so its rate would be 100 %.
-    const isOwn = isAdHoc(dimension) || configuredDimensions(schema).includes(dimension);
     const fallbackFor = name === STAND_IN ? "who" : undefined;
-    tables[name] = { ...(isOwn ? counts : totals), groupBy: [dimension], limit: ALL_URLS, fallbackFor };
+    tables[name] = { ...totals, groupBy: [dimension], limit: ALL_URLS, fallbackFor };
   }
   if (credit) {
     const groupBy = pageColumns(scope, [...BYLINE, "tag"], credit);

@@ -24,7 +24,7 @@ const MORE_ROWS = 2_000;
 
 /** Formats a rate with the decimals that the smallest one of its column needs. */
 export function formatRate(rate: number | null, least = rate): string {
-  return fixedShare(rate, least && least < 0.01 ? 2 : 1);
+  return fixedShare(rate, !least || least >= 0.01 ? 1 : least >= 0.001 ? 2 : 3);
 }
 
 /** Returns the first rows, one for all further ones, and the remainders. */
@@ -81,6 +81,7 @@ export function GoalTable({
     {
       name: ({ value, byline }) => byline?.title || valueName(dimension, value),
       conversions: (row) => row.conversions,
+      converting: (row) => row.converting,
       reached: (row) => row.reached,
       rate: (row) => row.rate,
       revenue: (row) => row.revenue.get(currencies[0] ?? ""),
@@ -126,6 +127,7 @@ export function GoalTable({
           <tr>
             <SortHead title={title} class="name" {...head("name")} />
             <SortHead title="Conversions" {...head("conversions")} />
+            {hasVisitors && !hasRates && <SortHead title="Converting visitors" class="roomy" {...head("converting")} />}
             {hasRates && (
               <SortHead
                 title="Visitors"
@@ -162,6 +164,7 @@ export function GoalTable({
                   {exact(row.reached)}
                 </td>
               )}
+              {hasVisitors && !hasRates && <td class="roomy">{exact(row.converting)}</td>}
               {hasRates && <td>{formatRate(row.rate, least)}</td>}
               {currencies.length > 0 && (
                 <td class={hasRates ? "wide-only money" : "money"}>{formatMoney(row.revenue)}</td>

@@ -10,6 +10,7 @@ import { entries, figure, number, text } from "../../answers/answer";
 import { pageColumns, readTitle } from "../../queries/pages";
 import { type Standing, readStanding } from "../../queries/usual";
 import type { Filters } from "../../state/address";
+import { onlyFilters } from "../../state/readers";
 import type { Schema } from "../../state/schema";
 
 /**
@@ -60,7 +61,7 @@ export function hasLinks({ dimensions, measures }: Schema, site: string): boolea
 
 /** Returns the filters that select readers, and not pages or sources. */
 export function readerFilters(where: Filters): Filters {
-  return Object.fromEntries(Object.entries(where).filter(([dimension]) => OF_READERS.includes(dimension)));
+  return onlyFilters(where, (dimension) => OF_READERS.includes(dimension));
 }
 
 /** Returns the queries for the page's readers, and for its most followed links. */

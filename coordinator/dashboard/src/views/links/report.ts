@@ -8,7 +8,8 @@ import type { Answers } from "../../live";
 import { sortRows } from "../../parts/lists/order";
 import { type Standing, readStanding } from "../../queries/usual";
 import { counted, exact, share } from "../../text/format";
-import { linkOf, readableUrl, valueName } from "../../text/names";
+import { linkOf, readableUrl, filterWords } from "../../text/names";
+import { parseCondition } from "../../state/address";
 import { shownText } from "../../text/shown-text";
 import { CAPPED, type FollowedLink, type PageScope, followedLinks, isCapped } from "./queries";
 import { risingStories, since } from "./recent";
@@ -100,8 +101,11 @@ export function buildReport(
   const notes = [
     `Labels show clicks, and the share of this page's visitors.${spots.some(({ mark }) => mark) ? ` ${TREND_LEGEND}` : ""}`,
   ];
-  const readers = Object.entries(where).map(([dimension, values]) =>
-    values.map((value) => valueName(dimension, value)).join(" or "),
+  const readers = Object.entries(where).map(([condition, values]) =>
+    values
+      .map((value) => filterWords(condition, value))
+      .map(({ title, verb, name }) => (verb ? `${title} ${verb} ${name}` : name))
+      .join(parseCondition(condition).operator ? ", " : " or "),
   );
   if (readers.length > 0) notes.push(shownText(`Only these readers: ${readers.join(", ")}.`));
   if (divided.flat().some((spot) => spot.links > 1 && spot.clicks > 0))

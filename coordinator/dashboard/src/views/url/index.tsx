@@ -2,6 +2,7 @@
 
 import { useMemo } from "preact/hooks";
 import type { Queries } from "../../live";
+import { applicableFilters } from "../../frame/views";
 import { useScreen } from "../../parts/screen";
 import { BYLINE, type Byline, pageColumns, readByline } from "../../queries/pages";
 import { LinksPanel } from "../links/panel";
@@ -31,7 +32,7 @@ const ROWS = 5;
 export function UrlView(props: ViewProps) {
   const { address, schema, navigate } = props;
   const { site, url, where } = address;
-  const filters = useMemo(() => ({ ...where, url: [url] }), [where, url]);
+  const filters = useMemo(() => ({ ...applicableFilters(address), url: [url] }), [where, url]);
   const scope = useScope(address, schema, filters);
   const panels = usePanels(scope);
   const showsLinks = hasLinks(schema, site) && address.audience === "people";

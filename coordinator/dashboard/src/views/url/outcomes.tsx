@@ -35,7 +35,8 @@ export function Depth({ answers: { totals } }: { answers: Answers }) {
 /** Sentence above the links that the readers of a story followed. */
 export function Onward({ answers }: { answers: Answers }) {
   const { onward, totals } = answers;
-  const share = shareOfReaders(figure(ifComplete(onward), "visitors"), answers);
+  const isKnown = ifComplete(onward) && figure(totals, "visitors");
+  const share = isKnown ? (shareOfReaders(figure(onward, "visitors"), answers) ?? 0) : null;
   const rates = VISIT_RATES.filter((rate) => figure(totals, rate) !== null);
   return (
     <p class="outcome" data-testid="onward">
@@ -58,7 +59,7 @@ export function Won({
 }: { answers: Answers } & Pick<ViewProps, "address" | "navigate">) {
   const name = goalName(goal);
   if (name === undefined) return null;
-  const total = figure(goal, CONVERSIONS) ?? 0;
+  const total = figure(ifComplete(goal), CONVERSIONS);
   return (
     <section class="panel" aria-label="Whom it won" data-testid="won">
       <div class="panel-head">
@@ -72,7 +73,10 @@ export function Won({
       <ul class="entries" aria-label="By source">
         {goalSources?.rows.map(([source, conversions]) => (
           <li key={source} class="entry">
-            <span class="entry-bar" style={{ width: `${Math.min(100, (100 * Number(conversions)) / total)}%` }} />
+            <span
+              class="entry-bar"
+              style={{ width: `${Math.min(100, (100 * Number(conversions)) / (total || 1))}%` }}
+            />
             <ValueIcon dimension="visit_source" value={String(source)} />
             <bdi class="entry-name">{valueName("visit_source", String(source))}</bdi>
             <span>{exact(Number(conversions))}</span>
