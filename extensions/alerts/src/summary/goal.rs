@@ -6,7 +6,7 @@
 use super::read::ask_versus;
 use super::{Compared, Usual};
 use crate::reading::pages::{self, TITLE};
-use crate::reading::rows::{Rows, has_value, one_of};
+use crate::reading::rows::{has_value, one_of};
 use crate::reading::views::ReadError;
 use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::calendar::ALL_SITES;
@@ -45,8 +45,10 @@ impl GoalSummary {
             filters: vec![one_of("goal.id", vec![goal.id.clone()])],
             ..period.clone()
         };
-        let rows = ask_versus(api, &query, USUAL).await?;
-        let usual = rows.iter().next().and_then(|row| Usual::read(row, CONVERSIONS));
+        let rows = ask_versus(api, &query, "").await?;
+        // The number stands without a verdict if earlier weeks cannot be read.
+        let weeks = ask_versus(api, &query, USUAL).await.ok();
+        let usual = weeks.as_ref().and_then(|weeks| Usual::read(weeks.iter().next()?, CONVERSIONS));
         let total = Compared { usual, ..Compared::new(&goal.name, rows.total(CONVERSIONS)) };
         if [VISIT_STORY, TITLE].iter().any(|name| api.schema().dimension_index(name).is_none()) {
             return Ok(Some(Self { total, stories: Vec::new() }));
@@ -54,10 +56,7 @@ impl GoalSummary {
         query.group_by = vec![VISIT_STORY.to_owned(), HEADLINE.to_owned()];
         query.filters.push(has_value(VISIT_STORY));
         query.limit = STORIES;
-        let rows = Rows::read(api, &query).await?;
-        if !rows.is_complete() {
-            return Err(ReadError::Incomplete);
-        }
+        let rows = ask_versus(api, &query, "").await?;
         let stories = rows.iter().map(|row| WinningStory {
             url: row.text(VISIT_STORY).to_owned(),
             headline: pages::headline(row.text(HEADLINE)),
