@@ -66,8 +66,9 @@ impl FieldAccess {
     /// Checks the groups, filters and measures of a caller without the scope `events`.
     pub(crate) fn check(&self, query: &Query, schema: &Schema) -> Result<(), HiddenField> {
         for name in query.all_dimensions().into_iter().filter_map(|name| name.strip_prefix(MORE_PREFIX)) {
-            // The fact `ignored` tells every caller the names, too.
-            if name != MORE_NAMES && schema.dimension_index(name).is_none() {
+            // The fact `ignored` tells every caller the names, too, but not which events have them.
+            let lists_names = name == MORE_NAMES && query.group_by.len() == 1 && query.filters.is_empty();
+            if !lists_names && schema.dimension_index(name).is_none() {
                 self.check_name(name)?;
             }
         }

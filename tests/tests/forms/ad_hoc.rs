@@ -119,6 +119,10 @@ impl Questions {
                     json!([["", 102], ["pro", 3], ["trial \"ü\"", 1]]),
                 ),
                 (
+                    json!({"measures": ["count()"], "groupBy": ["more.(names)"]}),
+                    json!([["", 102], ["plan", 4]]),
+                ),
+                (
                     json!({"measures": ["count()"], "groupBy": ["kind"], "filters": pro}),
                     json!([["purchase", 2], ["refund", 1]]),
                 ),

@@ -134,6 +134,7 @@ async fn a_list_limits_only_the_names_that_the_schema_lacks() {
         ("groupBy=email", true),
         ("groupBy=more.email", true),
         ("groupBy=more.contact", false),
+        ("groupBy=url,more.(names)", false),
         ("measures=sum(tax)", false),
     ] {
         let path = format!("query?site=a.example&{parameters}");
