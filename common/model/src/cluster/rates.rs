@@ -166,7 +166,7 @@ impl<K: Hash + Eq> RateLimiter<K> {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         let bucket = match table.known.get_mut(who) {
             Some(bucket) => bucket,
-            None => table.of(who, rate, self.most, now),
+            None => table.add(who.to_owned(), rate, self.most, now),
         };
         bucket.fill(rate, now);
         act(bucket, rate)
@@ -180,26 +180,15 @@ impl<K: Hash + Eq> RateLimiter<K> {
 }
 
 impl<K: Hash + Eq> TokenBuckets<K> {
-    fn of<Q>(&mut self, who: &Q, rate: Rate, most: usize, now: EventTime) -> &mut TokenBucket
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
-    {
-        if !self.known.contains_key(who) {
-            if self.known.len() >= most {
-                self.sweep(rate, now);
-            }
-            if self.known.len() >= most {
-                return self.others.get_or_insert_with(|| TokenBucket::full(rate, now));
-            }
-            // The key is copied only when it is new.
-            self.known.insert(who.to_owned(), TokenBucket::full(rate, now));
+    /// Returns the bucket for a new key.
+    fn add(&mut self, who: K, rate: Rate, most: usize, now: EventTime) -> &mut TokenBucket {
+        if self.known.len() >= most {
+            self.sweep(rate, now);
         }
-        let Self { known: buckets, others, .. } = self;
-        match buckets.get_mut(who) {
-            Some(bucket) => bucket,
-            None => others.get_or_insert_with(|| TokenBucket::full(rate, now)),
+        if self.known.len() >= most {
+            return self.others.get_or_insert_with(|| TokenBucket::full(rate, now));
         }
+        self.known.entry(who).or_insert_with(|| TokenBucket::full(rate, now))
     }
 
     fn sweep(&mut self, rate: Rate, now: EventTime) {
