@@ -153,19 +153,21 @@ fn views_by(totals: &v1::Query, field: &str, limit: u32) -> v1::Query {
     v1::Query { measures: vec![VIEWS.to_owned()], group_by: vec![field.to_owned()], limit, ..totals.clone() }
 }
 
-/// Returns true if the views of a period have visits. Their sources count then, as in the dashboard: a payment provider is none.
+/// Returns true if most views of a period have visits. Their sources count then, as in the dashboard: a payment provider is none.
 async fn has_visits(api: &CoordinatorApi, totals: &v1::Query) -> Result<bool, ReadError> {
     const VISIT_VIEWS: &str = "visit_views";
     if api.schema().dimension_index(VISIT_SOURCE).is_none() {
         return Ok(false);
     }
-    // At most one row lacks a source.
-    let mut sources = views_by(totals, VISIT_SOURCE, 2);
+    let mut sources = views_by(totals, VISIT_SOURCE, MAX_LIMIT as u32);
     if api.schema().measure(VISIT_VIEWS).is_some() {
         sources.measures.push(VISIT_VIEWS.to_owned());
     }
     let rows = ask_versus(api, &sources, "").await?;
-    Ok(rows.iter().any(|row| !row.text(VISIT_SOURCE).is_empty() || row.count(VISIT_VIEWS) > 0))
+    let views: u64 = rows.iter().map(|row| row.count(VIEWS)).sum();
+    let without_visit =
+        rows.find(VISIT_SOURCE, "").map_or(0, |row| row.count(VIEWS).saturating_sub(row.count(VISIT_VIEWS)));
+    Ok(2 * without_visit < views)
 }
 
 pub(super) async fn ask_versus(
