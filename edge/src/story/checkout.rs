@@ -3,6 +3,7 @@
 //! A theme may wrap any page in an `article`, and a plug-in may date it. As a story, a checkout would take the credit for every sale.
 
 use super::is_among;
+use tidemark_model::data::story::headline::path;
 
 /// Names of such pages, and of the terms that a buyer reads on the way, in English, German, French, Spanish, Italian, Portuguese and Dutch.
 const STEPS: &str = "\
@@ -20,8 +21,14 @@ const FILLERS: &str = "\
 /// Returns true if a subdomain or a folder of an address has such a name.
 pub(super) fn is_in_address(url: &str) -> bool {
     let address = url.split(['?', '#']).next().unwrap_or(url);
-    let subdomain = address.split_once("//").and_then(|(_, rest)| rest.split_once('.'));
-    address.split('/').any(is_name) || subdomain.is_some_and(|(label, _)| is_name(label))
+    let host = address.split_once("//").and_then(|(_, rest)| rest.split('/').next()).unwrap_or_default();
+    let subdomain = host.split_once('.').filter(|(_, domain)| domain.contains('.'));
+    let last = path(url).rsplit('/').next().unwrap_or_default();
+    // A section can be called `shipping`. Its stories have headlines in their addresses, while orders have ids.
+    if last.split('-').filter(|word| word.chars().all(char::is_alphabetic)).count() >= 3 {
+        return is_name(last);
+    }
+    path(url).split('/').any(is_name) || subdomain.is_some_and(|(label, _)| is_name(label))
 }
 
 /// Returns true for `Thank you for your order` and `step-2-payment`, but not for `Nurses want more pay`.

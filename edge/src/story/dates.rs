@@ -7,7 +7,9 @@ use tidemark_model::data::story::date::Publication;
 use tidemark_model::data::story::headline::path;
 
 /// Languages whose writers use both orders of day and month.
-const BOTH_ORDERS: &str = "en en-ca en-ph es-pr es-us fil fr-ca ja ko tl zh zh-cn zh-tw";
+const BOTH_ORDERS: &str = "en en-ca en-ph es-pr es-us fr-ca";
+/// The same for all regions of a language.
+const BOTH_ORDERS_ANYWHERE: &str = "fil ja ko tl zh";
 /// Further words of a line are not searched for a date.
 const MAX_WORDS: usize = 32;
 
@@ -61,7 +63,7 @@ impl DateReader {
             words.windows(3).filter(|words| words.iter().any(|word| word.starts_with(char::is_alphabetic)));
         let numeric = words.iter().filter(|word| word.contains('-')).cloned();
         let read = |text: String| Publication::first(std::iter::once(text));
-        let day = numeric.chain(named.map(|words| words.join(" "))).find_map(read);
+        let day = named.map(|words| words.join(" ")).chain(numeric).find_map(read);
         // The whole line may have the time of day, but also a name like `Julia` that passes for a month.
         read(words.join(" ")).filter(|&whole| day.is_none_or(|day| is_near(day, whole))).or(day)
     }
@@ -72,20 +74,27 @@ impl DateReader {
         let has_dots = !word.contains(['/', '-']);
         if year < 100 {
             year += 2000;
-            // `24-03-12` may begin with its year.
-            if !has_dots && self.permalink?.year != year {
+            // `24-03-12` may begin with its year, and `6.4.12` be a version.
+            if (!has_dots || word.len() < "12.03.24".len()) && self.permalink?.year != year {
                 return None;
             }
         }
-        let month = self.permalink.map(|link| link.month);
+        let is_linked = |day: u16, month: u16| {
+            self.permalink
+                .is_some_and(|link| (link.year, link.month, link.day.unwrap_or(day)) == (year, month, day))
+        };
+        let primary = self.language.split('-').next().unwrap_or_default();
         let is_day_first = if first > 12 || second > 12 || first == second || has_dots {
             second <= 12
-        } else if month == Some(first) || month == Some(second) {
-            month == Some(second)
-        } else if self.language.is_empty() || is_among(BOTH_ORDERS, &self.language) {
+        } else if is_linked(first, second) || is_linked(second, first) {
+            is_linked(first, second)
+        } else if primary.is_empty()
+            || is_among(BOTH_ORDERS_ANYWHERE, primary)
+            || is_among(BOTH_ORDERS, &self.language)
+        {
             return None;
         } else {
-            self.language != "en-us"
+            !self.language.starts_with("en-us")
         };
         let (day, month) = if is_day_first { (first, second) } else { (second, first) };
         Some(format!("{year}-{month:02}-{day:02}"))

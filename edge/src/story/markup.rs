@@ -481,7 +481,9 @@ fn first_whole<'a>(titles: &[&'a String]) -> Option<&'a String> {
 /// Returns true for the summary below a headline, whose dates are those of its subject.
 fn is_sentence(line: &str) -> bool {
     const OPENINGS: [&str; 4] = ["Posted", "Published", "This entry", "Dieser "];
-    line.ends_with(['.', '!', '?']) && !OPENINGS.into_iter().any(|opening| line.starts_with(opening))
+    line.ends_with(['.', '!', '?'])
+        && !line.ends_with(".m.")
+        && !OPENINGS.into_iter().any(|opening| line.starts_with(opening))
 }
 
 fn has_full_name(names: &[String]) -> bool {

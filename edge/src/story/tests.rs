@@ -178,6 +178,8 @@ fn a_checkout_is_no_story_unless_its_theme_calls_it_a_post() {
         ("/terms-of-service", "Legal", "", false),
         ("/a", "Maksu", "form", false),
         ("/nurses-want-more-pay", "Nurses want more pay", "", true),
+        ("/shipping/ferry-line-opens", "Ferry", "", true),
+        ("https://shipping.example/a", "Ferry", "", true),
         ("/thank-you", "Thank you", "post", true),
     ] {
         for (time, linked) in [(["html:date", "2024-03-12"], &json!([])), (["og:type", "article"], &yoast)] {
@@ -193,7 +195,9 @@ fn the_address_or_the_language_tells_the_order_of_day_and_month() {
     for (url, language, date, day) in [
         ("/ferry", "en-US", "3/12/2024", "2024-03-12"),
         ("/ferry", "en-GB", "12/03/2024, 10:15", "2024-03-12"),
-        ("/ferry", "", "12.3.24", "2024-03-12"),
+        ("/ferry", "", "12.03.24", "2024-03-12"),
+        ("/ferry", "ja-JP", "12/03/2024", ""),
+        ("/ferry", "de", "6.4.12", ""),
         ("/2024/03/ferry", "en-US", "12/03/24", "2024-03-12"),
         ("/ferry", "en", "12/03/2024", ""),
         ("/ferry", "fr", "24-03-12", ""),
