@@ -26,7 +26,7 @@ pub(super) fn is_in_address(url: &str) -> bool {
     let last = path(url).rsplit('/').next().unwrap_or_default();
     // A section can be called `shipping`. Its stories have headlines in their addresses, while orders have ids.
     if last.split('-').filter(|word| word.chars().all(char::is_alphabetic)).count() >= 3 {
-        return is_name(last);
+        return is_name(last) || address.contains("/checkout/") || address.contains("/cart/");
     }
     path(url).split('/').any(is_name) || subdomain.is_some_and(|(label, _)| is_name(label))
 }

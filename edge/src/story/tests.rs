@@ -176,6 +176,7 @@ fn a_checkout_is_no_story_unless_its_theme_calls_it_a_post() {
         ("https://pay.harbour.example/a", "Done", "", false),
         ("/a", "Thank you for your order! - Harbour News", "", false),
         ("/terms-of-service", "Legal", "", false),
+        ("/checkout/enter-your-card", "Card", "", false),
         ("/a", "Maksu", "form", false),
         ("/nurses-want-more-pay", "Nurses want more pay", "", true),
         ("/shipping/ferry-line-opens", "Ferry", "", true),
