@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn days_differ_from_nights_and_weekends() {
-        let rhythm = rhythm(NOON_MS + 15 * DAY_MS);
+        // All these hours are in the good week or after it, for which the rate is given.
+        let rhythm = rhythm(NOON_MS + 5 * DAY_MS);
         let at = |hours: i64| rhythm.at(NOON_MS + hours * HOUR_MS).iter().sum::<f64>();
         assert!(at(0) > 2.0 * at(-9), "{} by day, {} by night", at(0), at(-9));
         assert!(at(0) > 1.1 * at(-24), "{} on Monday, {} on Sunday", at(0), at(-24));
