@@ -313,7 +313,7 @@ test("a reader counts on the latest page, so the list of Now adds up to its tota
   await useAssets(page);
   await page.goto(cluster.url(`/?site=${site}`));
   await expect(page.getByTestId("active")).toHaveText("3");
-  await expect(page.getByTestId("story")).toHaveText([/^2\/read.*Homepage/]);
+  await expect(page.getByRole("table")).toHaveText([/^Reading now\D*2\/read\D*Homepage\D*$/, /^Views\D*1\/left/]);
   await expect(page.getByTestId("elsewhere")).toHaveText("1 on other pages");
 });
 

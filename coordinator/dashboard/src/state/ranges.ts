@@ -298,19 +298,26 @@ export function withVersus(range: Range, versus: string, today: Today): Range {
   const period = own(PERIODS, versus);
   const days = period?.days ?? (Date.parse(dateOf(start)) - Date.parse(versus)) / (DAY * 1_000);
   if (!(days > 0)) return range;
-  const end = start + range.seconds;
-  const isDays = [start, end].every((time) => stepStart(time, DAY) === time);
-  const moments = isDays ? [dateOf(start), dateOf(end - 1)] : [inputOf(start), inputOf(end)];
-  const beside = rangeOf(moments.map((text) => dateAfter(text.slice(0, 10), -days) + text.slice(10)).join(".."), today);
+  const whole = shifted(start, start + range.seconds, days, today);
+  const step = STEP_SECONDS["5m"];
+  const isRunning = range.end === undefined && start <= today.now;
+  const beside = isRunning ? shifted(start, stepStart(today.now, step) + step, days, today) : whole;
   const hasHours = start - days * DAY >= oldestFine(today);
   return {
     ...range,
     beside,
     versus: `${days}d`,
-    versusLabel: period?.versusLabel ?? beside.label,
+    versusLabel: period?.versusLabel ?? whole.label,
     compared: hasHours ? { from: range.from, to: range.to } : comparedDays(start, range.end, today),
     comparesSteps: hasHours && range.granularity !== "1d",
   };
+}
+
+/** Returns the same local times some days earlier. */
+function shifted(start: number, end: number, days: number, today: Today): Range {
+  const isDays = [start, end].every((time) => stepStart(time, DAY) === time);
+  const moments = isDays ? [dateOf(start), dateOf(end - 1)] : [inputOf(start), inputOf(end)];
+  return rangeOf(moments.map((text) => dateAfter(text.slice(0, 10), -days) + text.slice(10)).join(".."), today);
 }
 
 /** Returns the range as the end of a sentence: "today", "in the last hour". */

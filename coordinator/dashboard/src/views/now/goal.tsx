@@ -46,8 +46,8 @@ export function GoalToday({
         <UsualMark standing={readStanding(entries(goalVersus)[0], CONVERSIONS)} />
         {story && (
           <small>
-            {exact(Number(story[CONVERSIONS]))} won by{" "}
-            <bdi>{text(story, "visit_story.title") || readableUrl(text(story, "visit_story"))}</bdi>
+            {exact(Number(story[CONVERSIONS]))} won by “
+            <bdi>{text(story, "visit_story.title") || readableUrl(text(story, "visit_story"))}</bdi>”
           </small>
         )}
       </p>

@@ -47,6 +47,8 @@ export function Stories({ answers, scope, address, navigate }: Props) {
   const listed = first.reduce((sum, { readers }) => sum + readers, 0);
   const rows = first.filter(({ readers }) => readers > 0 || listed === 0);
   const elsewhere = listed && (figure(answers["active"], readingMeasure(scope.schema)) ?? 0) - listed;
+  const earlier = first.slice(rows.length, ROWS - 2);
+  const table = { title: list === "pages" ? "Page" : "Story", count, address, navigate };
   const problem = usualProblem(answers["verdicts"]);
   return (
     <section class="panel now-stories" aria-label="Read now" data-testid="stories">
@@ -77,19 +79,17 @@ export function Stories({ answers, scope, address, navigate }: Props) {
           <a {...linkTo(address, { view: "traffic", range: "30d" }, navigate)}>See the last 30 days</a>
         </p>
       )}
-      {rows.length > 0 && (
-        <Table
-          rows={rows}
-          title={list === "pages" ? "Page" : "Story"}
-          count={count}
-          address={address}
-          navigate={navigate}
-        />
-      )}
+      {rows.length > 0 && <Table rows={rows} {...table} />}
       {elsewhere > 0 && (
         <p class="elsewhere" data-testid="elsewhere">
           <b>{exact(elsewhere)}</b> on other pages
         </p>
+      )}
+      {earlier.length > 0 && (
+        <>
+          <h3>Earlier in the last half hour</h3>
+          <Table rows={earlier} {...table} />
+        </>
       )}
       <p class="panel-foot">
         <a class="small-button" {...linkTo(address, { view: "traffic", range: "today", all: true }, navigate)}>

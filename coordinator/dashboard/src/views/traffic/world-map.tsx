@@ -33,7 +33,7 @@ interface Props {
   navigate: Navigate;
 }
 
-export function WorldMap({ answer, scope: { measure, where }, navigate }: Props) {
+export function WorldMap({ answer, scope: { measure, where, isPage }, navigate }: Props) {
   const rows = entries(answer).filter((row) => row[measure] && countryCode("country", text(row, "country")));
   const counts = new Map(rows.map((row) => [text(row, "country"), Number(row[measure])]));
   const chosen = where["country"] ?? [];
@@ -50,7 +50,7 @@ export function WorldMap({ answer, scope: { measure, where }, navigate }: Props)
   const named = pointed ?? chosen[0];
   const namedCount = counts.get(named ?? "");
   return (
-    <div class="map" ref={answer ? reveal : null}>
+    <div class="map" ref={answer && !isPage ? reveal : null}>
       {/* biome-ignore lint/a11y/useKeyWithClickEvents: keyboards use the list of countries */}
       <svg
         class="world"

@@ -123,7 +123,7 @@ export function UrlView(props: ViewProps) {
             navigate={navigate}
           >
             <button type="button" class="small-button" onClick={() => navigate({ view: "links", linksOf: url })}>
-              Last 15 minutes
+              Show the last 15 minutes
             </button>
           </LinksPanel>
         )}

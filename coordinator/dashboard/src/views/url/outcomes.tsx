@@ -8,7 +8,7 @@ import { linkTo } from "../../parts/link";
 import { ValueIcon } from "../../parts/lists/value-icon";
 import type { ViewProps } from "../../parts/problems";
 import { CONVERSIONS, goalName } from "../../queries/goals";
-import { exact, fixedShare } from "../../text/format";
+import { exact, fixedShare, wordsAfter } from "../../text/format";
 import { measureFormat, measureTitle } from "../../text/measures";
 import { valueName } from "../../text/names";
 import { shareOfReaders } from "../links/queries";
@@ -67,8 +67,10 @@ export function Won({
       </div>
       <Gap answer={goal} />
       <p class="outcome">
-        <b>{exact(total)}</b> <bdi>{name}</bdi>
-        <small>This was the last story before the conversion</small>
+        <b>{exact(total)}</b> {wordsAfter(exact(total), "conversions")}
+        <small>
+          <bdi>{name}</bdi> with this as the last story
+        </small>
       </p>
       <ul class="entries" aria-label="By source">
         {goalSources?.rows.map(([source, conversions]) => (
