@@ -289,7 +289,8 @@ impl Frame {
         }));
         columns.millis.extend(events.iter().map(|&event| {
             let time_ms = block.time_ms[event as usize];
-            if timeliness.is_active(time_ms) { time_ms.rem_euclid(INTERVAL_MS) as u64 } else { 0 }
+            let has_reader = block.visitor[event as usize] != 0 && timeliness.is_active(time_ms);
+            if has_reader { time_ms.rem_euclid(INTERVAL_MS) as u64 } else { 0 }
         }));
         let mut used_values = 0;
         for (column, name) in columns.values.iter_mut().zip(self.schema.values()) {

@@ -27,7 +27,7 @@ pub(crate) struct EventColumns {
     pub(crate) kind: Column,
     /// Interval of ten seconds within the bucket, with or without [`ACTIVE_FLAG`].
     pub(crate) interval: Column,
-    /// Milliseconds within the interval, which order the events of a reader. 0 if the event was too late to make its visitor active.
+    /// Milliseconds within the interval, which order the events of a reader. 0 without a visitor, or if the event was too late to make one active.
     pub(crate) millis: Column,
     /// [Lateness](crate::data::frames::cardinality::lateness_ms) of the block. It takes no memory while all are on time.
     pub(crate) lateness: Column,
