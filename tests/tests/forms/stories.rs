@@ -236,6 +236,7 @@ async fn a_corrected_story_and_its_visitors_count_for_the_present_author() {
     let first_hour = format!("groupBy=visit_story.author&to={}", day.plus(60 * MINUTE));
     let rates = [
         ("groupBy=visit_story.author", json!([["Bo Chen", 3, 44], ["Ann Lee", 1, 9]])),
+        ("groupBy=visit_story.author&limit=1", json!([["Bo Chen", 3, 44]])),
         (first_hour.as_str(), json!([["Bo Chen", 3, 33], ["Ann Lee", 1, 6]])),
         ("filter=visit_story.author=Bo Chen", json!([[3, 44]])),
         (

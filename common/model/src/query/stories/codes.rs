@@ -40,6 +40,22 @@ impl CodeField {
         }
         (code != value).then_some(code)
     }
+
+    /// Returns all values that count in the row of a value: up to 64.
+    pub(super) fn spellings(self, value: &str) -> Vec<String> {
+        let mut spellings = vec![value.to_ascii_lowercase()];
+        if self.respell(&spellings[0]).is_none() && self.respell(&value.to_ascii_uppercase()).is_none() {
+            return vec![value.to_owned()];
+        }
+        for (at, _) in value.match_indices(|letter: char| letter.is_ascii_alphabetic()) {
+            let known = spellings.len();
+            spellings.extend_from_within(..);
+            for spelling in &mut spellings[known..] {
+                spelling[at..=at].make_ascii_uppercase();
+            }
+        }
+        spellings
+    }
 }
 
 /// Returns true if an answer has a code in an unusual spelling.

@@ -297,9 +297,38 @@ mod tests {
 
     /// Stored totals answer only for one field.
     #[test]
+    fn a_short_list_asks_only_for_its_own_visitors_in_all_spellings() {
+        let schema = Schema::default();
+        let rows = ["DE", "Peru"].map(|name| v1::Row {
+            values: vec![v1::Value { kind: Some(v1::value::Kind::Text(name.to_owned())) }],
+        });
+        let conversions = v1::Answer { rows: rows.into(), ..v1::Answer::default() };
+        for (limit, order, is_short) in
+            [(20, "conversions", true), (21, "conversions", false), (20, "conversion_rate", false)]
+        {
+            let mut table = query(&["goal=Paid"], "conversion_rate");
+            table.measures.push("conversions".to_owned());
+            let table = v1::Query {
+                group_by: vec!["country".to_owned()],
+                limit,
+                order_by: order.to_owned(),
+                ..table
+            };
+            let asked = GoalQuery::parse(&table, &schema).unwrap().unwrap();
+            let reach = Conversions::plan(asked, &goal("a", "Paid"), &schema).reach.unwrap();
+            assert_eq!(reach.all_groups().is_none(), is_short);
+            assert_eq!(
+                reach.listed_groups(&conversions)[0].filters[0].r#in,
+                ["DE", "De", "Peru", "dE", "de"]
+            );
+        }
+    }
+
+    #[test]
     fn the_visitors_of_a_table_need_only_its_field() {
         let schema = Schema::default();
-        for (groups, field) in [("visit_story.section", "section"), ("visit_source,currency", "visit_source")]
+        for (groups, field) in
+            [("visit_story.section", "url.section"), ("visit_source,currency", "visit_source")]
         {
             let mut table = query(&["goal=Paid", "visit_story!="], "conversion_rate");
             table.group_by = groups.split(',').map(str::to_owned).collect();

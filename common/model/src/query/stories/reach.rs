@@ -5,10 +5,11 @@
 //!
 //! The queries name as few fields as they can, because stored totals answer only for one.
 
+use super::codes::CodeField;
 use super::fields::{FactField, PAGE_FIELDS};
-use super::goal::{CURRENCY_FIELDS, GoalQuery};
+use super::goal::{CURRENCY_FIELDS, GoalMeasure, GoalQuery};
 use super::labels::as_label;
-use super::{URL, field_names, first_group, integer, one_of, position, text, with_all_rows};
+use super::{URL, field_names, first_group, integer, one_of, position, row_limit, text, with_all_rows};
 use crate::data::frames::cardinality::OTHER;
 use crate::data::schema::{Aggregate, LINK_URL, Schema};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
@@ -19,6 +20,8 @@ use tidemark_proto::v1;
 
 /// Values that one query lists. The other half of the limit is for the caller's filters.
 const LISTED_VALUES: usize = MAX_FILTER_VALUES / 2;
+/// Rows up to which a list reads only its own visitors. The sets of the many small groups cost the most.
+const FEW_ROWS: usize = 20;
 
 /// Visitors for the rows of a goal.
 #[derive(Debug)]
@@ -30,6 +33,7 @@ pub struct Reach {
     groups: Vec<Group>,
     /// Visitors of the range and of the earlier one, by time and groups.
     visitors: HashMap<Vec<String>, [Option<u64>; 2]>,
+    has_few_rows: bool,
     is_complete: bool,
     is_truncated: bool,
     /// Standard error of the numbers.
@@ -87,7 +91,11 @@ impl Reach {
             }
             query.filters.push(filter);
         }
+        let is_ordered_by_reach =
+            GoalMeasure::parse(&asked.measures[goal.order], schema).is_some_and(GoalMeasure::needs_reach);
+        let is_list = !groups.is_empty() && first_group(asked) == 0;
         Some(Self {
+            has_few_rows: is_list && !is_ordered_by_reach && row_limit(asked) <= FEW_ROWS,
             query,
             is_by_story: names_story(asked),
             groups,
@@ -98,9 +106,10 @@ impl Reach {
         })
     }
 
-    /// Returns the query for all groups, which can be asked beside the conversions; `None` for pages, few of which have conversions.
+    /// Returns the query for all groups, which can be asked beside the conversions; `None` for a short list, and for pages, few of which have conversions.
     pub fn all_groups(&self) -> Option<&v1::Query> {
-        self.query.group_by.iter().all(|name| !PAGE_FIELDS.contains(&name.as_str())).then_some(&self.query)
+        let has_pages = self.query.group_by.iter().any(|name| PAGE_FIELDS.contains(&name.as_str()));
+        (!has_pages && !self.has_few_rows).then_some(&self.query)
     }
 
     /// Returns the queries for only the groups of these conversions.
@@ -109,10 +118,11 @@ impl Reach {
             conversions.rows.iter().filter_map(|row| self.group_values(row)).collect();
         let keys: Vec<Vec<&str>> = keys.into_iter().collect();
         let mut queries = Vec::new();
-        for chunk in keys.chunks(LISTED_VALUES / self.groups.len().max(1)) {
+        let most = LISTED_VALUES / self.groups.len().max(1);
+        for chunk in keys.chunks(most) {
             let mut query = self.query.clone();
             for (at, name) in self.query.group_by.iter().enumerate() {
-                query.filters.push(one_of(name, chunk.iter().map(|key| key[at]).collect::<BTreeSet<_>>()));
+                query.filters.push(listing(name, chunk.iter().map(|key| key[at]).collect(), most));
             }
             queries.push(with_all_rows(query));
         }
@@ -156,6 +166,13 @@ impl Reach {
         }
         Some(values)
     }
+}
+
+/// Returns the filter for some rows, with all spellings of their codes if these are at most `most`.
+fn listing(name: &str, values: BTreeSet<&str>, most: usize) -> v1::Filter {
+    let Some(field) = CodeField::parse(name) else { return one_of(name, values) };
+    let spellings: BTreeSet<String> = values.iter().flat_map(|value| field.spellings(value)).collect();
+    if spellings.len() <= most { one_of(name, spellings) } else { one_of(name, values) }
 }
 
 /// Returns the field that selects the visitors who correspond to a field of conversions; `None` if all of them do.

@@ -16,7 +16,7 @@ import { CONVERSIONS, type Credit } from "../../queries/goals";
 import { choosePanel, configuredDimensions } from "../../queries/panels";
 import { useAdHocDimensions } from "../../state/sites";
 import { type Goal, type Question, STAND_IN, goalQueries } from "./goal";
-import { NO_RECENT_STORY, NO_VISIT, countStories, goalRows, listedRows, storyRows } from "./rows";
+import { type GoalRow, NO_RECENT_STORY, NO_VISIT, countStories, goalRows, listedRows, storyRows } from "./rows";
 import { GoalTable } from "./table";
 
 const CREDITS = [
@@ -62,6 +62,7 @@ interface Props extends Pick<ViewProps, "address" | "navigate"> {
   question: Question;
   answers: Answers;
   goal: Goal;
+  setOpened: (change: (names: string[]) => string[]) => void;
 }
 
 function chooser(name: string, navigate: Navigate) {
@@ -73,6 +74,29 @@ async function loadAllStories(question: Question, credit: Credit) {
   if (!ifComplete(answers["stories"]) || completenessOf(answers).isTemporary)
     throw new Error("the export is not complete");
   return storyRows(answers, credit);
+}
+
+/** Returns the properties of a table that gets the rates of all its rows when it is opened, sorted or saved. */
+function withRates({ question, answers, setOpened }: Props, name: string, read: (answers: Answers) => GoalRow[]) {
+  const rates = `${name}.rates`;
+  const isCut = answers[rates]?.facts?.truncated;
+  async function load() {
+    const query = goalQueries({ ...question, opened: [name] })[rates];
+    const loaded = await askOnce(query ? { [rates]: { ...query, fallbackFor: undefined } } : {}, SAVE_MS);
+    if (completenessOf(loaded).isTemporary) throw new Error("the export is not complete");
+    return read({ ...answers, ...loaded });
+  }
+  function onAll(needsAll: boolean) {
+    setOpened((names) =>
+      names.includes(name) === needsAll ? names : needsAll ? [...names, name] : names.filter((other) => other !== name),
+    );
+  }
+  return {
+    answer: answers[rates] ?? answers[name],
+    rows: read(answers),
+    all: isCut ? { count: undefined, load } : undefined,
+    onAll: isCut || question.opened.includes(name) ? onAll : undefined,
+  };
 }
 
 export function StoriesCard({
@@ -118,14 +142,15 @@ export function StoriesCard({
   );
 }
 
-export function DesksCard({ question, goal, answers, navigate }: Props) {
+export function DesksCard(props: Props) {
+  const { question, goal, answers, navigate } = props;
   const { credit, scope } = question;
   const dimension = question.desks.find((desk) => hasValues(answers[desk], `${credit}.${desk}`, CONVERSIONS));
   if (!credit || dimension === undefined) return null;
   const desks = desksOf(scope.schema).filter(
     (desk) => desk === dimension || hasValues(answers["stories"], `${credit}.${desk}`, CONVERSIONS),
   );
-  const rows = [
+  const read = (answers: Answers) => [
     ...listedRows(answers, dimension, `${credit}.${dimension}`),
     ...storyRows(answers, credit).filter(({ value }) => value === ""),
   ];
@@ -142,8 +167,7 @@ export function DesksCard({ question, goal, answers, navigate }: Props) {
           onChoose={chooser(DESK, navigate)}
         />
       }
-      answer={answers[dimension]}
-      rows={rows}
+      {...withRates(props, dimension, read)}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
     >
       {dimension !== "section" && <span>A story counts for each of its {dimension}s.</span>}
@@ -151,7 +175,8 @@ export function DesksCard({ question, goal, answers, navigate }: Props) {
   );
 }
 
-export function VisitsCard({ card, question, goal, answers, navigate }: Props & { card: CardName }) {
+export function VisitsCard(props: Props & { card: CardName }) {
+  const { card, question, goal, answers, navigate } = props;
   const { scope, cards } = question;
   const [adHoc, loadAdHoc] = useAdHocDimensions(scope.site);
   const name = card === "who" && hasValues(answers[STAND_IN], cards[STAND_IN] ?? "", CONVERSIONS) ? STAND_IN : card;
@@ -178,8 +203,9 @@ export function VisitsCard({ card, question, goal, answers, navigate }: Props & 
           onChoose={chooser(card, navigate)}
         />
       }
-      answer={answers[name]}
-      rows={isOfBuyers ? rows.map((row) => ({ ...row, rate: null })) : rows}
+      {...withRates(props, name, (answers) =>
+        goalRows(answers, name, dimension).map((row) => (isOfBuyers ? { ...row, rate: null } : row)),
+      )}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
     />
   );

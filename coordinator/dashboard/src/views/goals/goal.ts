@@ -17,6 +17,8 @@ export type Goal = Target & { id: string; name: string };
 export const STAND_IN = "devices";
 /** Stories until the user opens, sorts or saves their list. Each needs its headline and its visitors. */
 const FIRST_STORIES = 20;
+/** Rows of any other table that have a rate until then. Their visitors cost far more than all conversions. */
+const FIRST_RATES = 10;
 
 export interface Question {
   scope: Scope;
@@ -29,9 +31,11 @@ export interface Question {
   /** Author, section and tag, the chosen one first. The card shows the first that any credited page has. */
   desks: string[];
   hasAllStories: boolean;
+  /** Names of the other tables that are opened or sorted. */
+  opened: string[];
 }
 
-export function goalQueries({ scope, id, credit, cards, desks, hasAllStories }: Question): Queries {
+export function goalQueries({ scope, id, credit, cards, desks, hasAllStories, opened }: Question): Queries {
   const { range, schema } = scope;
   const counts = { ...conversionsQuery(scope, credit, id), measures: [CONVERSIONS, CONVERTING] };
   const totals = schema.measures.has("visitors")
@@ -59,7 +63,12 @@ export function goalQueries({ scope, id, credit, cards, desks, hasAllStories }: 
       tables[desk] = { ...credited, groupBy: [`${credit}.${desk}`], limit: ALL_URLS, fallbackFor: desks[at - 1] };
   }
   const queries: Queries = { ...tables, series };
-  for (const [name, query] of Object.entries(tables)) queries[`${name}.revenue`] = revenueQuery(query, schema);
+  for (const [name, query] of Object.entries(tables)) {
+    queries[`${name}.revenue`] = revenueQuery(query, schema);
+    if (name === "stories" || !query.groupBy || !query.measures?.includes(RATE)) continue;
+    queries[name] = { ...query, measures: counts.measures };
+    queries[`${name}.rates`] = opened.includes(name) ? query : { ...query, limit: FIRST_RATES };
+  }
   if (range.compared)
     queries["ended"] = {
       ...counts,

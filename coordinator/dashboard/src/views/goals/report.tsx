@@ -41,13 +41,14 @@ export function GoalReport({ id, goal, ...props }: Props) {
   const { address, schema, navigate } = props;
   const scope = useScope({ ...address, audience: "people", measure: "" }, schema);
   const [hasAllStories, setAllStories] = useState(false);
-  const asked = { scope, id, hasAllStories, ...chosenDimensions(scope) };
+  const [opened, setOpened] = useState<string[]>([]);
+  const asked = { scope, id, hasAllStories, opened, ...chosenDimensions(scope) };
   const everyMs = scope.range.granularity === "1d" ? DAYS_MS : undefined;
   const screen = useScreen(props, asked, goalQueries(asked), { subject: id, everyMs });
   if (!goal) return null;
   const { answers, settings: question } = screen;
   const unused = ignoredFilters(scope, asked.credit);
-  const cards = { question, goal, answers, address, navigate };
+  const cards = { question, goal, answers, address, navigate, setOpened };
   return (
     <div class={screen.class}>
       <Problems {...screen} />

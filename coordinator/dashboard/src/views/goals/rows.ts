@@ -33,7 +33,10 @@ export const NO_VISIT = "Visit not known";
 export function listedRows(answers: Answers, name: string, column = ""): GoalRow[] {
   // A part of the revenue would look like a low amount.
   const revenue = groupRows(entries(ifComplete(answers[`${name}.revenue`])), (row) => text(row, column));
-  const converted = entries(answers[name]).filter((row) => row[CONVERSIONS]);
+  const rated = new Map(entries(answers[`${name}.rates`]).map((row) => [row[column], row]));
+  const converted = entries(answers[name])
+    .filter((row) => row[CONVERSIONS])
+    .map((row) => ({ ...rated.get(row[column]), ...row }));
   // A row with refunds and no sale has only its revenue.
   const listed = new Set(converted.map((row) => text(row, column)));
   const refunded: Entry[] = [...revenue]
