@@ -69,13 +69,21 @@ impl Numbers {
 
     /// Returns the sum up to each number; `None` if all together exceed `most`.
     pub(super) fn running_sums(&self, most: u32) -> Option<Vec<u32>> {
-        let mut sums = self.to_narrow()?;
         // A chunk has too few numbers to overflow 64 bits.
-        let mut sum = 0;
-        for number in &mut sums {
-            sum += u64::from(*number);
-            *number = sum as u32;
-        }
+        let mut sum = 0_u64;
+        let mut add = |number: u32| {
+            sum += u64::from(number);
+            sum as u32
+        };
+        let sums: Vec<u32> = match self.planes().collect::<Vec<_>>()[..] {
+            [only] => only.iter().map(|&byte| add(byte.into())).collect(),
+            [low, high] => low
+                .iter()
+                .zip(high)
+                .map(|(&low, &high)| add(u16::from_le_bytes([low, high]).into()))
+                .collect(),
+            _ => self.to_narrow()?.into_iter().map(add).collect(),
+        };
         (sum <= u64::from(most)).then_some(sums)
     }
 

@@ -56,8 +56,9 @@ impl PackedColumn {
     pub(super) fn unpack<T>(&self, convert: impl Fn(u64) -> T) -> Option<Vec<T>> {
         let mut numbers = Vec::with_capacity(self.len);
         let mut scratch = [0; STRIPE];
+        let mut reader = Stripe::empty();
         for stripe in 0..self.before.len() {
-            self.stripe(stripe)?.unpack(&mut scratch);
+            reader.load(self.bytes_from(stripe))?.unpack(&mut scratch);
             let len = STRIPE.min(self.len - numbers.len());
             numbers.extend(scratch[..len].iter().map(|&number| convert(number)));
         }
@@ -66,13 +67,15 @@ impl PackedColumn {
 
     pub(super) fn gather<T>(&self, positions: &[u32], convert: impl Fn(u64) -> T + Copy) -> Option<Vec<T>> {
         let mut numbers = Vec::with_capacity(positions.len());
-        let mut scratch = [0; STRIPE];
+        let mut scratch = None;
+        let mut reader = Stripe::empty();
         for (stripe, positions) in by_stripe(positions) {
-            let stripe = self.stripe(stripe)?;
+            let stripe = reader.load(self.bytes_from(stripe))?;
             if positions.len() < MANY_POSITIONS || stripe.is_plain() {
                 stripe.gather(positions, convert, &mut numbers);
             } else {
-                stripe.unpack(&mut scratch);
+                let scratch = scratch.get_or_insert_with(|| Box::new([0_u64; STRIPE]));
+                stripe.unpack(scratch);
                 numbers.extend(positions.iter().map(|&at| convert(scratch[at as usize % STRIPE])));
             }
         }
@@ -86,10 +89,11 @@ impl PackedColumn {
         }
         let is_wanted = is_wanted.as_slice();
         let passes = move |key: u64| is_wanted.get(key as usize).copied().unwrap_or(false);
+        let mut reader = Stripe::empty();
         for (stripe, events) in
             events.words_mut().chunks_mut(WORD).enumerate().filter(|(_, words)| has_any(words))
         {
-            let stripe = self.stripe(stripe)?;
+            let stripe = reader.load(self.bytes_from(stripe))?;
             // The list has no frequent number, so it can stay unread if all wanted keys are frequent, or all others.
             let frequent = stripe.frequent();
             let distinct = (0..frequent.len()).filter(|&at| at == 0 || frequent[at] != frequent[0]);
@@ -107,17 +111,19 @@ impl PackedColumn {
     /// Counts some events by their keys.
     pub(in crate::format::cold) fn count(&self, events: &Bitmap, key_count: usize) -> Option<Vec<u32>> {
         let mut counts = vec![0; key_count];
+        let mut reader = Stripe::empty();
         for (stripe, events) in events.words().chunks(WORD).enumerate().filter(|(_, words)| has_any(words)) {
-            self.stripe(stripe)?.count(events, &mut counts)?;
+            reader.load(self.bytes_from(stripe))?.count(events, &mut counts)?;
         }
         Some(counts)
     }
 
     pub(super) fn count_ones(&self, positions: &[u32]) -> Option<Vec<u32>> {
         let mut counts = Vec::with_capacity(positions.len());
+        let mut reader = Stripe::empty();
         for (stripe, positions) in by_stripe(positions) {
             let before = self.before[stripe].ones;
-            let stripe = self.stripe(stripe)?;
+            let stripe = reader.load(self.bytes_from(stripe))?;
             let mut ones = [u64::MAX; WORD];
             stripe.retain(&mut ones, |number| number == 1, stripe.frequent().contains(&1).then_some(false));
             let ones = Marks::new(ones);
@@ -130,8 +136,9 @@ impl PackedColumn {
     pub(in crate::format::cold) fn sums_modulo(&self, positions: &[u32], modulus: u32) -> Option<Vec<u32>> {
         let mut remainders = Vec::with_capacity(positions.len());
         let mut sums = [0; STRIPE];
+        let mut reader = Stripe::empty();
         for (stripe, positions) in by_stripe(positions) {
-            self.stripe(stripe)?.unpack(&mut sums);
+            reader.load(self.bytes_from(stripe))?.unpack(&mut sums);
             let mut sum = self.before[stripe].sum;
             for number in &mut sums {
                 sum = sum.wrapping_add(*number);
@@ -146,16 +153,19 @@ impl PackedColumn {
     pub(super) fn changes(&self) -> Option<Bitmap> {
         let mut changes = Bitmap::full(self.len);
         let mut scratch = [0; STRIPE];
+        let mut reader = Stripe::empty();
         for (stripe, words) in (0..self.before.len()).zip(changes.words_mut().chunks_mut(WORD)) {
-            for (word, starts) in words.iter_mut().zip(self.stripe(stripe)?.run_starts(&mut scratch)) {
+            for (word, starts) in
+                words.iter_mut().zip(reader.load(self.bytes_from(stripe))?.run_starts(&mut scratch))
+            {
                 *word &= starts;
             }
         }
         Some(changes)
     }
 
-    fn stripe(&self, stripe: usize) -> Option<Stripe<'_>> {
-        Stripe::parse(&self.stripes[self.before[stripe].bytes..])
+    fn bytes_from(&self, stripe: usize) -> &[u8] {
+        &self.stripes[self.before[stripe].bytes..]
     }
 }
 

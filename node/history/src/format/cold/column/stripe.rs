@@ -24,6 +24,9 @@ pub(super) const RUNS: u8 = 5;
 /// Numbers of the list that have the same width.
 pub(super) const GROUP: usize = 64;
 
+/// Events whose codes can be read while one code is counted in a whole stripe.
+const EVENTS_PER_PASS: usize = 24;
+
 /// A bit for each event.
 pub(super) type Words = [u64; WORD];
 
@@ -46,12 +49,20 @@ pub(super) struct Marks {
 
 impl Marks {
     pub(super) fn new(words: Words) -> Self {
-        let mut before = words.map(|word| word.count_ones() as u16);
+        let mut marks = Self { words, before: [0; WORD] };
+        marks.recount();
+        marks
+    }
+
+    fn recount(&mut self) {
+        // Only the first loop can use vector instructions.
+        for (before, word) in self.before.iter_mut().zip(&self.words) {
+            *before = word.count_ones() as u16;
+        }
         let mut count = 0;
-        for before in &mut before {
+        for before in &mut self.before {
             count += std::mem::replace(before, count);
         }
-        Self { words, before }
     }
 
     /// Counts the marks up to and including an event.
@@ -76,17 +87,17 @@ struct List<'a> {
 }
 
 impl<'a> List<'a> {
-    fn parse(mut bytes: &'a [u8]) -> Option<Self> {
+    fn load(&mut self, mut bytes: &'a [u8]) -> Option<()> {
         let count = usize::from(*bytes.split_off_first()?);
         let (widths, bytes) = bytes.split_at_checked(count)?;
-        let mut groups = [Group::default(); STRIPE / GROUP];
         let mut first_bit = 0;
-        for (group, &width) in groups.get_mut(..count)?.iter_mut().zip(widths) {
+        for (group, &width) in self.groups.get_mut(..count)?.iter_mut().zip(widths) {
             let width = u32::from(width);
             *group = Group { first_bit, width, mask: u64::MAX.unbounded_shr(u64::BITS.checked_sub(width)?) };
             first_bit += width * GROUP as u32;
         }
-        Some(Self { groups, bytes })
+        self.bytes = bytes;
+        Some(())
     }
 
     /// Returns any number if the list is shorter.
@@ -99,6 +110,7 @@ impl<'a> List<'a> {
     }
 }
 
+/// Reader of one stripe at a time. It has four kilobytes, so it is filled in place.
 pub(super) struct Stripe<'a> {
     form: u8,
     frequent: [u64; MAX_FREQUENT],
@@ -111,37 +123,42 @@ pub(super) struct Stripe<'a> {
 }
 
 impl<'a> Stripe<'a> {
-    /// Parses the stripe at the start of these bytes.
-    pub(super) fn parse(mut bytes: &'a [u8]) -> Option<Self> {
+    pub(super) fn empty() -> Self {
+        Self {
+            form: 0,
+            frequent: [0; MAX_FREQUENT],
+            frequent_count: 0,
+            codes: [[0; WORD]; MAX_CODE_BITS],
+            listed: Marks { words: [0; WORD], before: [0; WORD] },
+            list: List { groups: [Group::default(); STRIPE / GROUP], bytes: &[] },
+        }
+    }
+
+    /// Moves on to the stripe at the start of these bytes.
+    pub(super) fn load(&mut self, mut bytes: &'a [u8]) -> Option<&Self> {
         let form = *bytes.split_off_first()?;
-        let frequent_count = usize::from(*bytes.split_off_first()?);
-        let mut frequent = [0; MAX_FREQUENT];
-        for number in frequent.get_mut(..frequent_count)? {
+        if std::mem::replace(&mut self.form, form) != form {
+            self.codes.fill([0; WORD]);
+        }
+        self.frequent_count = usize::from(*bytes.split_off_first()?);
+        for number in self.frequent.get_mut(..self.frequent_count)? {
             *number = decode_varint(&mut bytes).ok()?;
         }
-        let mut codes = [[0; WORD]; MAX_CODE_BITS];
-        let mut listed = [0; WORD];
-        if form == RUNS && frequent_count == 0 {
-            read_bitmap(&mut bytes, &mut listed)?;
+        if form == RUNS && self.frequent_count == 0 {
+            read_bitmap(&mut bytes, &mut self.listed.words)?;
         } else {
-            let codes = codes.get_mut(..usize::from(form))?;
-            for bitmap in &mut *codes {
+            for bitmap in self.codes.get_mut(..usize::from(form))? {
                 read_bitmap(&mut bytes, bitmap)?;
             }
-            match (1_usize << form).checked_sub(frequent_count)? {
-                0 => {}
-                1 => listed = find_code(codes, frequent_count),
+            self.listed.words = match (1_usize << form).checked_sub(self.frequent_count)? {
+                0 => [0; WORD],
+                1 => self.with_code(self.frequent_count),
                 _ => return None,
-            }
+            };
         }
-        Some(Self {
-            form,
-            frequent,
-            frequent_count,
-            codes,
-            listed: Marks::new(listed),
-            list: List::parse(bytes)?,
-        })
+        self.listed.recount();
+        self.list.load(bytes)?;
+        Some(self)
     }
 
     pub(super) fn frequent(&self) -> &[u64] {
@@ -228,9 +245,8 @@ impl<'a> Stripe<'a> {
             *counts.get_mut(usize::try_from(number).ok()?)? += events;
             Some(())
         };
-        for (code, &number) in self.frequent().iter().enumerate() {
-            let found = self.with_code(code);
-            add(number, found.iter().zip(events).map(|(found, events)| (found & events).count_ones()).sum())?;
+        for (&number, events) in self.frequent().iter().zip(self.count_codes(events)) {
+            add(number, events)?;
         }
         for (word, (&events, &listed)) in events.iter().zip(&self.listed.words).enumerate() {
             if self.form == RUNS && listed == 0 && events != 0 {
@@ -254,7 +270,33 @@ impl<'a> Stripe<'a> {
     }
 
     fn with_code(&self, code: usize) -> Words {
-        find_code(&self.codes[..usize::from(self.form)], code)
+        let mut found = [u64::MAX; WORD];
+        for (bit, bitmap) in self.codes[..usize::from(self.form)].iter().enumerate() {
+            let inversion = if code >> bit & 1 == 1 { 0 } else { u64::MAX };
+            for (found, word) in found.iter_mut().zip(bitmap) {
+                *found &= word ^ inversion;
+            }
+        }
+        found
+    }
+
+    /// Counts some events by the codes of frequent numbers.
+    fn count_codes(&self, events: &[u64]) -> [u32; MAX_FREQUENT] {
+        let mut counts = [0; MAX_FREQUENT];
+        let selected: u32 = events.iter().map(|word| word.count_ones()).sum();
+        if (selected as usize) < self.frequent_count * EVENTS_PER_PASS {
+            for (word, &events) in events.iter().enumerate() {
+                for bit in set_bits(events) {
+                    counts[self.code(word * WORD + bit)] += 1;
+                }
+            }
+            return counts;
+        }
+        for (code, count) in counts[..self.frequent_count].iter_mut().enumerate() {
+            let found = self.with_code(code);
+            *count = found.iter().zip(events).map(|(found, events)| (found & events).count_ones()).sum();
+        }
+        counts
     }
 
     #[inline(always)]
@@ -308,21 +350,18 @@ pub(super) fn set_bits(mut word: u64) -> impl Iterator<Item = usize> {
     })
 }
 
-fn find_code(bitmaps: &[Words], code: usize) -> Words {
-    let mut found = [u64::MAX; WORD];
-    for (bit, bitmap) in bitmaps.iter().enumerate() {
-        let inversion = if code >> bit & 1 == 1 { 0 } else { u64::MAX };
-        for (found, word) in found.iter_mut().zip(bitmap) {
-            *found &= word ^ inversion;
-        }
-    }
-    found
-}
-
 fn read_bitmap(bytes: &mut &[u8], words: &mut Words) -> Option<()> {
     let present = u64::from_le_bytes(*bytes.split_off(..8)?.first_chunk()?);
     let stored = bytes.split_off(..8 * present.count_ones() as usize)?;
-    for (at, &word) in set_bits(present).zip(stored.as_chunks::<8>().0) {
+    let stored = stored.as_chunks::<8>().0;
+    if present == u64::MAX {
+        for (word, &stored) in words.iter_mut().zip(stored) {
+            *word = u64::from_le_bytes(stored);
+        }
+        return Some(());
+    }
+    words.fill(0);
+    for (at, &word) in set_bits(present).zip(stored) {
         words[at] = u64::from_le_bytes(word);
     }
     Some(())

@@ -82,6 +82,15 @@ fn each_form_reads_like_plain_numbers() {
 }
 
 #[test]
+fn a_stripe_keeps_nothing_of_the_one_before() {
+    let numbers = columns(STRIPE).concat();
+    let all: Vec<usize> = (0..numbers.len()).collect();
+    let column = packed(&numbers);
+    assert_reads(&column, &numbers, &Bitmap::from_values(&all, |at| at % 101 == 7));
+    assert_eq!(column.unpack(|number| number), Some(numbers));
+}
+
+#[test]
 fn the_writer_uses_each_form() {
     let form = |numbers: &Vec<u64>| {
         let chunk = pack(numbers);
