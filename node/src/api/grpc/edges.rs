@@ -42,7 +42,7 @@ impl EdgeService {
         Some(self.node.peers.edges_client(keeper).ok()?.max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
-    /// Waits for hashes. Meanwhile it moves the request past those of its own edge.
+    /// Waits for hashes, unless the log is new to the edge. Meanwhile it moves the request past those of its own edge.
     async fn next_hashes(&self, request: &mut v1::PollRequest) -> Result<v1::PollReply, Status> {
         if let Some(mut keeper) = self.keeper(request.is_forwarded) {
             let forwarded = v1::PollRequest { is_forwarded: true, ..request.clone() };
@@ -51,10 +51,9 @@ impl EdgeService {
         let mut log = self.log.subscribe();
         loop {
             let reply = log.borrow_and_update().read(request);
-            if !reply.sites.is_empty() {
+            if !reply.sites.is_empty() || reply.log != request.log {
                 return Ok(reply);
             }
-            request.log = reply.log;
             request.position = reply.position;
             _ = log.changed().await;
         }
@@ -82,6 +81,9 @@ impl v1::edges_server::Edges for EdgeService {
         let caller = Caller::of(request.extensions());
         let mut request = request.into_inner();
         request.sites.retain(|site| caller.may(Scope::Ingest, site).is_ok());
+        if request.sites.is_empty() {
+            return Err(Status::permission_denied("the token permits none of these sites"));
+        }
         let mut routing = self.node.router.routing.clone();
         routing.mark_unchanged();
         // The keeper answers before the node that has forwarded the call gives up.
