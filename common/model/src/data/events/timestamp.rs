@@ -64,7 +64,10 @@ fn parse_rfc_3339(text: &[u8]) -> Option<i64> {
 pub(crate) fn parse_plain_utc(text: &[u8]) -> Option<i64> {
     const SHAPE: &[u8; 20] = b"0000-00-00T00:00:00Z";
     let text: &[u8; 20] = text.try_into().ok()?;
-    if text.map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }) != *SHAPE {
+    // Without an early end, the compiler tests many bytes at once.
+    let misfits =
+        text.iter().zip(SHAPE).map(|(&byte, &shape)| byte.wrapping_sub(shape) > 9 * u8::from(shape == b'0'));
+    if misfits.map(u8::from).sum::<u8>() > 0 {
         return None;
     }
     let [century, year, month, day, hour, minute, second] =

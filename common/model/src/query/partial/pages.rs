@@ -27,7 +27,6 @@ use tidemark_proto::v1;
 pub(crate) const PAGE_BYTES: usize = 20;
 const SET_BYTES: usize = 128;
 const MINUTE_MS: i64 = 60_000;
-const UNPUBLISHED: i32 = i32::MIN;
 
 /// Returns the hash by which a page is counted. The site must be a name, and not another spelling.
 pub fn counted_hash(site: &str, page: &str) -> u64 {
@@ -45,17 +44,25 @@ pub struct PageList {
 }
 
 impl PageList {
+    /// The [`minute`](Self::minute) of a page without a time of publication.
+    pub const UNPUBLISHED: i32 = i32::MIN;
+
     /// Starts a list with room for some pages. Groups that it does not name are empty.
     pub fn new(start: BucketStart, groups: Vec<(Field, String)>, pages: usize) -> Self {
         Self { start, groups, hashes: Vec::with_capacity(pages), published: Vec::with_capacity(pages) }
     }
 
+    /// Returns a time of publication as a list keeps it.
+    #[inline]
+    pub fn minute(published: Option<EventTime>) -> i32 {
+        published.map_or(Self::UNPUBLISHED, |time| time.as_unix_ms().div_euclid(MINUTE_MS) as i32)
+    }
+
     /// Adds a page by its [`page_hash`] or [`counted_hash`]. It may be listed already.
     #[inline]
-    pub fn push(&mut self, hash: u64, published: Option<EventTime>) {
+    pub fn push(&mut self, hash: u64, minute: i32) {
         self.hashes.push(hash);
-        self.published
-            .push(published.map_or(UNPUBLISHED, |time| time.as_unix_ms().div_euclid(MINUTE_MS) as i32));
+        self.published.push(minute);
     }
 
     /// Estimates the size in memory.
@@ -75,34 +82,50 @@ impl PageList {
         let range = query.range();
         let entries = self.hashes.iter().zip(&self.published).map(|(&hash, &minute)| {
             let time =
-                (minute != UNPUBLISHED).then(|| EventTime::from_unix_ms(i64::from(minute) * MINUTE_MS));
+                (minute != Self::UNPUBLISHED).then(|| EventTime::from_unix_ms(i64::from(minute) * MINUTE_MS));
             CountedPage::new(hash, PageCount::narrowest(time, &range))
         });
         entries.collect()
     }
 }
 
-/// Distinct pages.
+/// Set of pages.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PageSet(HashTable<CountedPage>);
+pub(crate) struct PageSet {
+    distinct: HashTable<CountedPage>,
+    /// The first pages, which may repeat. Most sets get no others before they are merged into a larger one.
+    first: Vec<CountedPage>,
+}
 
 impl PageSet {
+    /// Returns an upper bound on the number of pages.
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.distinct.len() + self.first.len()
     }
 
-    pub(crate) fn count(&self, count: PageCount) -> u64 {
+    pub(crate) fn count(&mut self, count: PageCount) -> u64 {
+        self.extend(std::iter::empty());
         self.pages().filter(|page| page.is_in(count)).count() as u64
     }
 
     pub(crate) fn pages(&self) -> impl Iterator<Item = CountedPage> {
-        self.0.iter().copied()
+        self.distinct.iter().chain(&self.first).copied()
     }
 
     pub(crate) fn extend(&mut self, pages: impl Iterator<Item = CountedPage>) {
-        self.0.reserve(pages.size_hint().0.saturating_sub(self.len()), slot_hash);
+        if self.len() == 0 {
+            self.first = pages.collect();
+            return;
+        }
+        let first = std::mem::take(&mut self.first);
+        self.distinct.reserve(first.len(), slot_hash);
+        self.insert(first.into_iter());
+        self.insert(pages);
+    }
+
+    fn insert(&mut self, pages: impl Iterator<Item = CountedPage>) {
         for new in pages {
-            match self.0.entry(slot_hash(&new), |known| known.hash() == new.hash(), slot_hash) {
+            match self.distinct.entry(slot_hash(&new), |known| known.hash() == new.hash(), slot_hash) {
                 Entry::Occupied(known) => known.into_mut().0 |= new.0,
                 Entry::Vacant(vacant) => {
                     vacant.insert(new);
@@ -200,8 +223,8 @@ impl Partial {
         let set = self.pages.sets.entry(row).or_default();
         let before = set.len();
         set.extend(entries);
-        let added = set.len() - before;
-        self.pages.len += added;
+        let added = set.len().saturating_sub(before);
+        self.pages.len = self.pages.len - before + set.len();
         if self.pages.len > MAX_PARTIAL_ROWS {
             self.over_limit = true;
             return Err(Stopped);
@@ -226,7 +249,7 @@ mod tests {
         let query = query();
         let mut list = PageList::new(BucketStart::containing(query.from), Vec::new(), 0);
         for page in pages {
-            list.push(page << 2, published);
+            list.push(page << 2, PageList::minute(published));
         }
         let mut partial = Partial::new(&query);
         partial.add_page_lists(&[list], &query);
@@ -241,7 +264,10 @@ mod tests {
         all.merge_all(&[packed(0..9, None), packed(1..4, Some(just_before)), packed(4..5, Some(query.to))]);
         let mut wire = all.to_wire();
         let received = Partial::from_wire(wire.clone(), &query).unwrap();
-        assert_eq!(PageCount::ALL.map(|count| received.packed_pages(0).unwrap().count(count)), [9, 5, 2]);
+        assert_eq!(
+            PageCount::ALL.map(|count| received.packed_pages(0).unwrap().clone().count(count)),
+            [9, 5, 2]
+        );
         wire.page_sets[0].row = 1;
         assert!(Partial::from_wire(wire, &query).is_none());
     }

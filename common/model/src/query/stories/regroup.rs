@@ -418,12 +418,12 @@ impl<'a> Merger<'a> {
         let set = &mut self.pages[target as usize];
         let before = set.len();
         set.extend(pages);
-        self.new_bytes += (set.len() - before) * PAGE_BYTES;
+        self.new_bytes += set.len().saturating_sub(before) * PAGE_BYTES;
     }
 
     fn finish(mut self) -> Partial {
         for (column, count) in self.counts {
-            let numbers = self.pages.iter().map(|pages| pages.count(count));
+            let numbers = self.pages.iter_mut().map(|pages| pages.count(count));
             self.merged.measures[column] = MeasureColumn::Integers(numbers.collect());
         }
         self.merged.fit_measures();

@@ -7,6 +7,7 @@ mod packing;
 
 use super::texts::KnownTexts;
 use crate::format::cold::bitmap::Bitmap;
+use crate::format::cold::numbers::gather;
 use crate::format::cold::plan::ColdPlan;
 use foldhash::fast::RandomState;
 use std::cmp::Reverse;
@@ -117,7 +118,10 @@ impl<'a> SiteRows<'a> {
             for &at in &new {
                 keys[rows[at as usize] as usize] = texts[at as usize];
             }
-            others.extend((0..rows.len()).filter(|&at| keys[rows[at] as usize] != texts[at]));
+            let first = gather(keys, &rows);
+            if first != *texts {
+                others.extend((0..rows.len()).filter(|&at| first[at] != texts[at]));
+            }
         }
         let mut key = Vec::new();
         for at in others {

@@ -14,7 +14,6 @@ use crate::format::cold::slice::URL;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::builder::TextList;
-use tidemark_model::data::time::EventTime;
 use tidemark_model::pages::{Fact, publication_time};
 use tidemark_model::query::Field;
 use tidemark_model::query::partial::{PageList, counted_hash};
@@ -54,8 +53,11 @@ impl SiteScan<'_, '_> {
         let others: Vec<usize> = (1..fields.len()).filter(|&at| Some(at) != published_at).collect();
 
         let rows = &mut self.state.rows;
-        let times = published_at.map(|at| (at, parse_times(&texts[at], &rows.keys[at])));
-        let (groups, group_by_row) = rows.group_pages(&others);
+        // Plain lookups overlap their cache misses, which those between the writes to many lists do not.
+        let hashes = gather(&hashes, &rows.keys[0]);
+        let times = published_at.map(|at| parse_times(&texts[at], &rows.keys[at])).unwrap_or_default();
+        let has_views = rows.have_views();
+        let (groups, group_by_row) = rows.group_pages(&others, &has_views);
         let lists = &mut output.rows.page_lists;
         let first_list = lists.len();
         for group in &groups {
@@ -69,11 +71,11 @@ impl SiteScan<'_, '_> {
         }
         for (row, (&group, &page)) in group_by_row.iter().zip(&rows.keys[0]).enumerate() {
             // The empty URL is not a page.
-            if page == 0 || !rows.has_views(row) {
+            if page == 0 || !has_views[row] {
                 continue;
             }
-            let published = times.as_ref().and_then(|(at, times)| times[rows.keys[*at][row] as usize]);
-            lists[first_list + group as usize].push(hashes[page as usize], published);
+            let published = times.get(row).copied().unwrap_or(PageList::UNPUBLISHED);
+            lists[first_list + group as usize].push(hashes[row], published);
         }
         rows.merge_groups(&groups, &group_by_row);
         Ok(())
@@ -96,16 +98,16 @@ impl SiteScan<'_, '_> {
     }
 }
 
-/// Returns the time of each text that a row has. The texts are read in their own order, which is several times as fast as that of the rows.
-fn parse_times(texts: &impl TextList, rows: &[u32]) -> Vec<Option<EventTime>> {
-    let mut is_used = vec![false; texts.text_count()];
+/// Returns the [minute](PageList::minute) of each row's text. The texts are read in their own order, which is several times as fast as that of the rows.
+fn parse_times(texts: &impl TextList, rows: &[u32]) -> Vec<i32> {
+    let mut minutes = vec![PageList::UNPUBLISHED; texts.text_count()];
     for &text in rows {
-        is_used[text as usize] = true;
+        minutes[text as usize] = 0;
     }
-    (0..)
-        .zip(is_used)
-        .map(|(at, is_used)| if is_used { publication_time(texts.text(at)) } else { None })
-        .collect()
+    for (at, minute) in (0..).zip(&mut minutes).filter(|(_, minute)| **minute == 0) {
+        *minute = PageList::minute(publication_time(texts.text(at)));
+    }
+    gather(&minutes, rows)
 }
 
 impl SiteRows<'_> {
@@ -126,12 +128,15 @@ impl SiteRows<'_> {
     }
 
     /// Files and errors have rows too. The first measure stands for views.
-    fn has_views(&self, row: usize) -> bool {
-        self.measures[0].number(row) > 0
+    fn have_views(&self) -> Vec<bool> {
+        match &self.measures[0] {
+            MeasureColumn::Integers(views) => views.iter().map(|&views| views > 0).collect(),
+            column => (0..self.starts.len()).map(|row| column.number(row) > 0).collect(),
+        }
     }
 
     /// Groups the rows by their spans and the keys at these positions. Also returns the group of each row.
-    fn group_pages(&self, keys: &[usize]) -> (Vec<PageGroup>, Vec<u32>) {
+    fn group_pages(&self, keys: &[usize], has_views: &[bool]) -> (Vec<PageGroup>, Vec<u32>) {
         let mut spans = Vec::with_capacity(self.starts.len());
         for run in self.starts.chunk_by(|a, b| a == b) {
             spans.resize(spans.len() + run.len(), self.plan.span_of(run[0]).unwrap_or(0) as u32);
@@ -151,7 +156,7 @@ impl SiteRows<'_> {
             if group as usize == groups.len() {
                 groups.push(PageGroup { row, counted_rows: 0 });
             }
-            if self.has_views(row) {
+            if has_views[row] {
                 let group = &mut groups[group as usize];
                 group.row = row;
                 group.counted_rows += 1;
