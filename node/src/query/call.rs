@@ -135,6 +135,9 @@ impl QueryExecutor {
                 Some(half) => timeout_at(half, locking).await.ok().flatten(),
                 None => locking.await,
             };
+            if let Some(entry) = &mut entries[at] {
+                self.live_cache.start_from_equal(entry, &queries[at].query, &queries[at].shards);
+            }
         }
         entries
     }

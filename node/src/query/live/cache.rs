@@ -180,6 +180,28 @@ impl LiveCache {
         (!locked.entry.is_paused()).then_some(locked)
     }
 
+    /// Gives a new entry the rows of an equal query, as those of a tab that was just closed.
+    pub(in crate::query) fn start_from_equal(
+        &self,
+        new: &mut LockedEntry,
+        query: &Query,
+        shards: &[ShardReader],
+    ) {
+        if new.state.kept.is_some() || new.repetition.follower == 0 {
+            return;
+        }
+        let shards: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
+        let equal: Vec<Arc<CacheEntry>> = {
+            let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+            let equal = entries
+                .iter()
+                .filter(|(other, entry)| entry.shape == new.entry.shape && other.shards == shards);
+            equal.map(|(_, entry)| Arc::clone(entry)).collect()
+        };
+        new.state.kept =
+            equal.iter().find_map(|entry| entry.state.try_lock().ok()?.kept.as_ref()?.copy_for(query));
+    }
+
     /// Returns the entry of a query. Creates it if there is none, or one of another shape.
     fn entry(self: &Arc<Self>, key: CacheKey, shape: u128, owner: &JobOwner) -> Arc<CacheEntry> {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);

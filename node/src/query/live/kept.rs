@@ -25,6 +25,8 @@ use tidemark_server::work::budget::Reservation;
 
 /// Approximate size of the positions in one shard.
 const SHARD_BYTES: usize = 512;
+/// Sizes of the rows that another caller gets a copy of. Smaller ones are cheap to read, and larger ones would delay the connections.
+const COPIED_BYTES: std::ops::Range<usize> = (128 << 10)..(8 << 20);
 
 pub(super) struct KeptQuery {
     query: Query,
@@ -89,6 +91,27 @@ impl KeptQuery {
             reads_pieces: false,
             version: 0,
         }
+    }
+
+    /// Returns a copy for another caller of the same query, if its rows are large and have the same range.
+    pub(super) fn copy_for(&self, query: &Query) -> Option<Self> {
+        let is_useful =
+            self.is_complete() && COPIED_BYTES.contains(&self.row_bytes()) && !self.has_moved(query);
+        let total = self.total.as_ref().filter(|_| is_useful)?;
+        Some(Self {
+            query: self.query.clone(),
+            moment: Arc::clone(&self.moment),
+            days: self.days.clone(),
+            total: Some(Total {
+                partial: KeptPartial::new(total.partial.rows().clone()),
+                values: total.values.clone(),
+                unread: Vec::new(),
+                has_stale_active: false,
+            }),
+            pieces: Vec::new(),
+            reads_pieces: self.reads_pieces,
+            version: 0,
+        })
     }
 
     pub(super) fn shards(&self) -> u32 {

@@ -36,6 +36,8 @@ struct Follower {
     /// The last reply to each query, and the sum of all.
     known: Vec<(v1::PartialReply, Option<Partial>)>,
     batches: u64,
+    /// Name of the first query.
+    name: u64,
 }
 
 impl Follower {
@@ -47,8 +49,14 @@ impl Follower {
         })
         .await;
         let client = ClusterClient::connect(cluster.url(0)).await.unwrap();
-        let follower =
-            Self { cluster, client, known: vec![Default::default(); queries.len()], queries, batches: 0 };
+        let follower = Self {
+            cluster,
+            client,
+            known: vec![Default::default(); queries.len()],
+            queries,
+            batches: 0,
+            name: 1,
+        };
         follower.until_committed(0).await;
         follower
     }
@@ -93,9 +101,10 @@ impl Follower {
             as_of_ms,
             ..Default::default()
         };
-        let requests = (1..).zip(queries.iter().zip(&self.known)).map(|(follower, (query, (last, _)))| {
-            v1::PartialRequest { live: true, follower, known_version: last.version, ..once(query) }
-        });
+        let requests =
+            (self.name..).zip(queries.iter().zip(&self.known)).map(|(follower, (query, (last, _)))| {
+                v1::PartialRequest { live: true, follower, known_version: last.version, ..once(query) }
+            });
         let call = v1::PartialsRequest { requests: requests.collect(), patience_ms: 0 };
         let outcomes = self.client.query_partials(call).await.unwrap().into_inner().outcomes;
         for ((query, (last, sum)), outcome) in queries.iter().zip(&mut self.known).zip(outcomes) {
@@ -181,4 +190,21 @@ async fn only_distinct_values_count_towards_the_limit() {
         }
         assert_eq!(follower.known[0].0.distinct_values.iter().any(|values| values.at_most > 64), is_over);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_caller_goes_on_from_the_rows_of_an_equal_large_query() {
+    let mut follower = Follower::new(vec![query("-1h", "all", "url", "views")], 100).await;
+    let pages = (0..2_000).map(|page| event(&format!("/{page:0100}"))).collect();
+    follower.batches += 1;
+    assert_eq!(follower.cluster.rows(0, vec![batch(1, pages)]).await[0].accepted, 2_000);
+    for name in [1, 2, 1] {
+        follower.name = name;
+        follower.known = vec![Default::default()];
+        for _ in 0..2 {
+            follower.send(0, 5).await;
+            follower.check(NOW_MS).await;
+        }
+    }
+    assert_eq!(follower.full_reads(), 1);
 }
