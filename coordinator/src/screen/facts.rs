@@ -13,9 +13,9 @@ pub(crate) use cache::FactsCache;
 use super::asker::reuse_time;
 use super::{Asker, add_gaps};
 use crate::query::AnswerError;
-use cache::{Entry, SiteKey, Stamps};
+use cache::{Entry, FEW_PAGES, SiteKey, Stamps};
 use searcher::Searcher;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::pages::{Days, Fact, FactSource, Finding, PageFacts, is_name};
@@ -29,7 +29,7 @@ const PAGES_AT_ONCE: usize = 19_000;
 /// Facts of some pages of a site.
 #[derive(Default)]
 pub(super) struct Pages {
-    pub(super) by_url: BTreeMap<String, Arc<PageFacts>>,
+    pub(super) by_url: HashMap<String, Arc<PageFacts>>,
     /// Facts of the incomplete answers that the lookup rests on.
     pub(super) gaps: Vec<v1::Facts>,
     /// Set if only totals are left of some page. That changes no number unless facts group or filter.
@@ -136,7 +136,10 @@ impl<'a> Lookup<'a> {
     }
 
     async fn add_pages(&self, mut urls: Vec<&str>, pages: &mut Pages) -> Result<(), AnswerError> {
-        self.move_cached(&mut urls, Stamps::default(), pages);
+        // Without stamps a live answer is repeated, which costs more than they do if its pages are many.
+        if urls.len() <= FEW_PAGES {
+            self.move_cached(&mut urls, Stamps::default(), pages);
+        }
         if urls.is_empty() {
             return Ok(());
         }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 /// The cache takes up to this fraction of the readers' memory budget.
 const BUDGET_DIVISOR: u64 = 16;
 /// Searches for up to this many pages have a queue of their own, so that a top list does not wait for the stories of a year.
-const FEW_PAGES: usize = 500;
+pub(super) const FEW_PAGES: usize = 500;
 
 /// Some facts, and the views that they come from: those of a site, within the scope of a shared link.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,7 +14,7 @@ use crate::pages::{Fact, PageFacts, is_name};
 use crate::query::condition::{format_value, read_list};
 use crate::query::{Field, Predicate, QueryError, limits};
 use smallvec::smallvec;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use tidemark_proto::v1;
 
@@ -71,7 +71,7 @@ pub fn fact_fields(schema: &Schema) -> Vec<String> {
 
 /// Facts that were looked up, by site and URL.
 #[derive(Debug, Default)]
-pub struct KnownPages(pub BTreeMap<String, BTreeMap<String, Arc<PageFacts>>>);
+pub struct KnownPages(pub BTreeMap<String, HashMap<String, Arc<PageFacts>>>);
 
 impl KnownPages {
     pub(super) fn get(&self, site: &str, url: &str) -> &PageFacts {
@@ -85,7 +85,7 @@ pub struct WantedPages {
     /// The facts.
     pub facts: BTreeSet<Fact>,
     /// URLs by site.
-    pub urls: BTreeMap<String, BTreeSet<String>>,
+    pub urls: BTreeMap<String, HashSet<String>>,
 }
 
 impl WantedPages {
