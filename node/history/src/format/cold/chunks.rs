@@ -9,6 +9,7 @@ use super::footer::{Chunk, EventColumn, FieldPart, IndexedSlice, SectionIndex, S
 use super::plan::{ColdPlan, PageNames, SectionPlan, Source};
 use super::request::Purpose;
 use super::slice::{KIND, URL};
+use super::stories;
 use std::collections::BTreeSet;
 use tidemark_model::data::schema::Aggregate;
 
@@ -96,6 +97,12 @@ impl ColdPlan {
             Some(Source::KeyTotals(field)) => {
                 chunks.extend(self.fields.iter().flat_map(|named| text_chunks(named.field)));
                 chunks.extend(measures.map(|measure| Chunk::Field(field as u8, FieldPart::Totals(measure))));
+            }
+            Some(Source::Events) if section_plan.reads_stories => {
+                chunks.extend(
+                    self.fields.iter().map(|named| Chunk::Field(named.field as u8, FieldPart::Texts)),
+                );
+                chunks.extend((0..stories::COLUMNS as u8).map(Chunk::Stories));
             }
             Some(Source::Events) => {
                 let Some(place) = self.events(slice, section_plan) else { return };

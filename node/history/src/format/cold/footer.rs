@@ -95,6 +95,8 @@ pub(super) struct SummaryMessage {
     pub(super) has_salts: bool,
     #[prost(uint32, repeated, tag = "5")]
     pub(super) summed_keys: Vec<u32>,
+    #[prost(uint32, tag = "6")]
+    pub(super) stories: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -201,6 +203,8 @@ pub(super) enum Chunk {
     SiteTotals(u8),
     /// By field.
     Field(u8, FieldPart),
+    /// By column, which `stories` describes.
+    Stories(u8),
     /// Column and block.
     Events(EventColumn, u32),
     /// Column of the copies of rare events, of all slices. `rare` describes its numbers.
@@ -260,6 +264,7 @@ impl Chunk {
             Self::Field(field, FieldPart::Names) => (10, field, 2),
             Self::Field(field, FieldPart::SummedKeys) => (10, field, 3),
             Self::Field(field, FieldPart::Sums(measure)) => (11, field, measure.into()),
+            Self::Stories(column) => (12, column, 0),
             Self::Rare(column) => return Self::Events(column, u32::MAX).number(),
         };
         u64::from(part) << 12 | u64::from(position) << 4 | kind
@@ -336,6 +341,8 @@ pub(super) struct SummaryPlace {
     pub(super) has_salts: bool,
     /// By field. Empty if only one slice has totals.
     pub(super) summed_keys: Vec<Entries>,
+    /// Empty if it was written without stories.
+    pub(super) stories: Entries,
 }
 
 /// Validated index of a section.
@@ -381,6 +388,7 @@ impl Lists {
             names_per_measure: summary.names_per_measure as usize,
             has_salts: summary.has_salts,
             summed_keys: self.by_field(FieldPart::SummedKeys, &summary.summed_keys),
+            stories: self.append(Chunk::Stories(0), summary.stories as usize),
         })
     }
 
@@ -449,6 +457,7 @@ impl SectionIndex {
         let Some(summary) = &self.summary else { return true };
         let hashes = self.place(Chunk::Field(URL as u8, FieldPart::Hashes));
         hashes.is_some_and(|(bytes, _)| bytes.end - bytes.start == (summary.pages * size_of::<u64>()) as u64)
+            && summary.stories.range.len() <= self.slices.iter().map(|slice| slice.head.events).sum::<usize>()
             && summary
                 .summed_keys
                 .iter()

@@ -129,7 +129,7 @@ fn sample_days() -> impl Iterator<Item = DayStart> {
 /// Returns small tables with summaries: of one day, of two days with a salted page, and with a third day that has no totals.
 pub fn sample_summaries() -> Option<Vec<Bytes>> {
     let measures = vec!["views=count(view)".parse().ok()?, "visitors=unique(visitor)".parse().ok()?];
-    let schema = Arc::new(Schema::new(vec!["tag".to_owned()], measures).ok()?);
+    let schema = Arc::new(Schema::new(vec!["author".to_owned()], measures).ok()?);
     let mut files = Vec::new();
     for days in 1..=3 {
         let mut writer = ColdWriter::new(
@@ -184,13 +184,19 @@ fn summary_requests(schema: &Schema) -> Vec<ColdRequest> {
     }
     vec![
         ColdRequest {
-            group_by: vec![Field::Dimension("tag".to_owned())],
+            group_by: vec![Field::Dimension("author".to_owned())],
             first_pages: None,
             ..ranking.clone()
         },
         ColdRequest { shards: Some(shards), ..ranking.clone() },
         ColdRequest { pages: pages.clone(), spans: days, ..ranking.clone() },
         ColdRequest { packs_pages: true, ..by_url.clone() },
+        ColdRequest {
+            packs_pages: true,
+            group_by: vec![Field::Url, Field::Dimension("author".to_owned())],
+            measures: ranking.measures.clone(),
+            ..by_url.clone()
+        },
         ColdRequest { pages, ..by_url.clone() },
         ranking,
         by_url,
@@ -251,6 +257,7 @@ mod tests {
         for beyond in [0, 1] {
             for claim in [
                 SummaryMessage { pages: summary.pages + beyond, ..summary.clone() },
+                SummaryMessage { stories: 8 + beyond, ..summary.clone() },
                 SummaryMessage { names: summary.pages + beyond, ..summary.clone() },
                 SummaryMessage { summed_keys: vec![keys + beyond, 1, 1], ..summary.clone() },
             ] {

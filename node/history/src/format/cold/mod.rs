@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! file:     a section for each site, then the footer
-//! section:  facts, totals of the site | for the URL and each dimension: texts, summary, keys, totals | columns of events, in blocks | copies of rare events
+//! section:  facts, totals of the site | for the URL and each dimension: texts, summary, keys, totals | stories | columns of events, in blocks | copies of rare events
 //! ```
 //!
 //! A section has *slices*: the events of a site in one local day, sorted by URL, kind and bucket. The *keys* of a slice are the texts that it uses.
@@ -14,7 +14,7 @@
 //!
 //! Invariants:
 //! * A checksum protects every byte that is read, and no input causes a panic.
-//! * Totals, summaries and copies are a function of the events.
+//! * Totals, summaries, stories and copies are a function of the events.
 
 mod batch;
 mod bitmap;
@@ -33,6 +33,7 @@ mod scan;
 mod section;
 mod single_events;
 mod slice;
+mod stories;
 mod summary;
 mod totals;
 mod write;

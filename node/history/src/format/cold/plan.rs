@@ -10,6 +10,7 @@
 use super::footer::{ColdFooter, EventsPlace, IndexedSlice, SectionIndex};
 use super::request::{ColdRequest, Purpose};
 use super::slice::{DIMENSIONS, KIND, URL, Visitors};
+use super::stories::{BYLINE, VIEW};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::{Aggregate, DimensionSource, Measure, is_ad_hoc};
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::pages::Fact;
 use tidemark_model::query::{Field, Predicate};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +60,8 @@ pub(super) struct SectionPlan {
     pub(super) span: Option<usize>,
     /// Field whose sums stand for the totals of all slices.
     pub(super) sums: Option<usize>,
+    /// The stories of the summary stand for the events of all slices.
+    pub(super) reads_stories: bool,
     /// All visitors of a URL are known to be in one shard.
     pub(super) is_unsalted: bool,
     /// No two keys of the current slice are in one row, although they are lists. Only a scan knows that.
@@ -75,6 +79,10 @@ pub(super) struct NamedField {
 }
 
 impl NamedField {
+    pub(super) fn is_publication(&self) -> bool {
+        self.name.name() == Fact::PublishedAt.name()
+    }
+
     /// Returns true if a row can have several keys that are forms of one value.
     pub(super) fn joins_forms(&self) -> bool {
         !self.is_grouped && (self.predicates.iter().any(Predicate::joins_forms) || self.lists_spellings())
@@ -167,6 +175,7 @@ impl ColdPlan {
                 names: PageNames::All,
                 span: None,
                 sums: None,
+                reads_stories: false,
                 is_unsalted: false,
                 has_disjoint_keys: false,
             };
@@ -197,9 +206,31 @@ impl ColdPlan {
             names,
             span,
             sums: whole.filter(|_| !summary.summed_keys.is_empty()),
+            reads_stories: names == PageNames::Salted
+                && span.is_some()
+                && !summary.stories.range.is_empty()
+                && self.story_byline().is_some(),
             is_unsalted: !summary.has_salts,
             has_disjoint_keys: false,
         }
+    }
+
+    /// Returns the column among stories, and the field, if the request only counts views by page, by author or section, and perhaps by publication.
+    pub(super) fn story_byline(&self) -> Option<(usize, &NamedField)> {
+        let is_views = |measure: &Measure| {
+            measure.aggregate == Aggregate::Count && measure.event_kind.as_deref() == Some(VIEW)
+        };
+        let is_free = |named: &NamedField| {
+            (named.field == URL || named.is_publication()) && named.predicates.is_empty()
+        };
+        let mut others = self.fields.iter().filter(|named| !is_free(named));
+        let byline = others.next()?;
+        let column = BYLINE.iter().position(|fact| fact.name() == byline.name.name())?;
+        let fits = others.next().is_none()
+            && self.request.purpose == Purpose::Answer
+            && self.fields.iter().all(|named| named.is_grouped)
+            && self.definitions().all(is_views);
+        fits.then_some((column, byline))
     }
 
     /// Returns true if pages become lists. Later filters and cutoffs apply only to rows, so the table must have all that the request names.

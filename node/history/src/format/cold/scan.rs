@@ -8,6 +8,7 @@ mod events;
 mod filters;
 mod rows;
 mod selection;
+mod stories;
 mod texts;
 mod totals;
 
@@ -244,6 +245,7 @@ impl SiteScan<'_, '_> {
             (Source::SiteTotals, Some(place)) => self.add_site_totals(slice, place)?,
             (Source::KeyTotals(_), _) if self.section_plan.sums.is_some() => {}
             (Source::KeyTotals(field), Some(place)) => self.add_key_totals(slice, place, field)?,
+            (Source::Events, _) if self.section_plan.reads_stories => {}
             (Source::Events, _) => facts.rows_scanned += self.add_events(slice)? as u64,
             _ => facts.note_gap_with(Cause::WholeDaysOnly, format!(
                 "{} keeps only totals of {}: ask for whole days, by URL or by one dimension, and for percentiles of the whole site only, all by their names in the schema",
@@ -268,7 +270,9 @@ impl SiteScan<'_, '_> {
         {
             self.note_salted_urls(&mut output.rows.salted_urls)?;
         }
-        if plan.packs_pages() && !self.state.rows.is_empty() {
+        if self.section_plan.reads_stories {
+            self.add_stories(output)?;
+        } else if plan.packs_pages() && !self.state.rows.is_empty() {
             self.pack_pages(output)?;
         }
         plan.allowed(output.frames_memory.add(self.state.rows.bytes_in_frames()))?;

@@ -51,7 +51,7 @@ pub(super) type SharedList = Arc<Vec<u32>>;
 
 /// Reader of a site's section. It keeps the last block of each column, so slices are best read in order.
 pub(crate) struct SectionReader {
-    footer: ColdFooter,
+    pub(super) footer: ColdFooter,
     pub(super) index: Arc<SectionIndex>,
     parts: FetchedRanges,
     decoder: Decoder,
@@ -171,12 +171,7 @@ impl SectionReader {
         let schema = Arc::clone(self.footer.schema());
         let mut keys = Vec::new();
         for field in 0..field_count(&schema) {
-            let has_choice = slice.keys[field].range.len() > 1;
-            keys.push(match field {
-                _ if !has_choice => Vec::new(),
-                URL => self.event_urls(place)?,
-                _ => self.event_keys(slice, place, field)?,
-            });
+            keys.push(self.key_column(slice, place, field)?);
         }
         let mut values = Vec::new();
         for value in 0..schema.values().len() {
@@ -191,6 +186,20 @@ impl SectionReader {
             list: self.list(place)?.to_wide(),
             values,
         })
+    }
+
+    /// Returns a column of [`Events::keys`].
+    pub(super) fn key_column(
+        &mut self,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+        field: usize,
+    ) -> Result<Vec<u32>, SegmentError> {
+        match field {
+            _ if slice.keys[field].range.len() <= 1 => Ok(Vec::new()),
+            URL => self.event_urls(place),
+            _ => self.event_keys(slice, place, field),
+        }
     }
 
     fn totals(&mut self, slice: &IndexedSlice) -> Result<Option<Totals>, SegmentError> {

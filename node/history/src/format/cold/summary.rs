@@ -68,6 +68,7 @@ impl<'a> Summary<'a> {
                 names_per_measure: names_per_measure as u32,
                 has_salts,
                 summed_keys: Vec::new(),
+                stories: 0,
             },
             hashes: hash_pages(site, pages.iter().copied()),
             names: named.iter().map(|&at| pages[at as usize]).collect(),
@@ -144,6 +145,9 @@ impl SectionReader {
             || summary.has_salts != (salted > 0)
         {
             return Ok(Some("other names of pages"));
+        }
+        if !summary.stories.range.is_empty() && !self.are_stories_consistent(&summary.stories)? {
+            return Ok(Some("other stories"));
         }
         for (field, entries) in summary.summed_keys.iter().enumerate().filter(|&(field, _)| field != KIND) {
             let keys = self.positions(field, FieldPart::SummedKeys, entries)?;

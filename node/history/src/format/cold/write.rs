@@ -12,6 +12,7 @@ use super::footer::{
 use super::rare::RareEvents;
 use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED, TEXTS_PER_PART, Texts};
 use super::slice::{Events, KIND, Slice, URL, field_count};
+use super::stories::{StoryCounter, VIEW, encode_column};
 use super::summary::{NAMES_PER_SLICE, Summary};
 use super::totals::{TOTALS_FROM_EVENTS, Totals};
 use crate::day::DayStart;
@@ -150,6 +151,8 @@ struct SectionWriter {
     /// By measure.
     site_totals: Vec<MeasureColumn>,
     site_total_rows: u32,
+    /// Not set after a slice without events.
+    stories: Option<StoryCounter>,
     /// Numbers of the chunks that still grow.
     open: BTreeMap<Chunk, Vec<u64>>,
     encoded: BTreeMap<Chunk, Vec<u8>>,
@@ -172,6 +175,7 @@ impl SectionWriter {
                 .map(|measure| MeasureColumn::new(&measure.aggregate))
                 .collect(),
             site_total_rows: 0,
+            stories: Some(StoryCounter::new(schema)),
             open: BTreeMap::new(),
             encoded: BTreeMap::new(),
             block: 0,
@@ -181,6 +185,7 @@ impl SectionWriter {
 
     fn memory_bytes(&self) -> usize {
         self.texts.iter().map(Dictionary::heap_bytes).sum::<usize>()
+            + self.stories.as_ref().map_or(0, StoryCounter::memory_bytes)
             + self.open.values().map(|numbers| size_of_val(numbers.as_slice())).sum::<usize>()
             + self.encoded.values().map(Vec::len).sum::<usize>()
     }
@@ -192,9 +197,18 @@ impl SectionWriter {
     fn push(&mut self, slice: &Slice, encoder: &mut Encoder) -> Result<(), WriteError> {
         self.site.events += slice.head.events as u64;
         self.site.has_hashes |= slice.head.has_hashes();
+        let mut ids: Vec<Vec<u32>> = Vec::new();
         for (field, keys) in slice.keys.iter().enumerate() {
-            let ids: Vec<u64> = keys.iter().map(|key| self.texts[field].intern(key).into()).collect();
-            self.chunk(Chunk::Field(field as u8, FieldPart::Keys)).extend(ids);
+            ids.push(keys.iter().map(|key| self.texts[field].intern(key)).collect());
+            self.chunk(Chunk::Field(field as u8, FieldPart::Keys))
+                .extend(ids[field].iter().map(|&id| u64::from(id)));
+        }
+        match (&mut self.stories, &slice.events) {
+            (Some(stories), Some(events)) => {
+                let view = slice.keys[KIND].iter().position(|kind| kind == VIEW);
+                stories.add(slice.head.events, view, &events.keys, &ids);
+            }
+            (stories, _) => *stories = None,
         }
         let fact_rows = self.push_facts(slice);
         if let Some(totals) = &slice.totals {
@@ -334,11 +348,11 @@ impl SectionWriter {
         Ok(())
     }
 
-    /// Sorts the texts of a field, and turns its keys into distances between their positions. Returns the ids in that order.
+    /// Sorts the texts of a field, and turns its keys into distances between their positions. Returns the position of each id.
     fn close_texts(&mut self, field: usize, encoder: &mut Encoder) -> Result<Vec<u32>, WriteError> {
         let dictionary = &self.texts[field];
         let ids = dictionary.sorted_ids();
-        let mut positions = vec![0; ids.len()];
+        let mut positions = vec![0_u32; ids.len()];
         for (position, &id) in (0..).zip(&ids) {
             positions[id as usize] = position;
         }
@@ -352,20 +366,23 @@ impl SectionWriter {
         for slice in &self.slices {
             let mut previous = 0;
             for key in keys.by_ref().take(slice.key_count(field)) {
-                let position: u64 = positions[*key as usize];
+                let position = u64::from(positions[*key as usize]);
                 *key = position - std::mem::replace(&mut previous, position);
             }
         }
-        Ok(ids)
+        Ok(positions)
     }
 
     fn add_summary(
         &mut self,
-        page_ids: &[u32],
+        positions: &[Vec<u32>],
         names_per_slice: usize,
         encoder: &mut Encoder,
     ) -> Result<Option<SummaryMessage>, WriteError> {
-        let pages: Vec<&str> = page_ids.iter().map(|&id| self.texts[URL].get(id)).collect();
+        let mut pages = vec![""; positions[URL].len()];
+        for (id, &position) in (0..).zip(&positions[URL]) {
+            pages[position as usize] = self.texts[URL].get(id);
+        }
         let Some(summary) = Summary::new(&self.site.name, &pages, &self.slices, &self.open, names_per_slice)
         else {
             return Ok(None);
@@ -373,7 +390,16 @@ impl SectionWriter {
         self.encoded.insert(Chunk::Field(URL as u8, FieldPart::Hashes), summary.hashes);
         self.encoded.insert(Chunk::Field(URL as u8, FieldPart::Names), encoder.texts(&summary.names)?);
         self.open.extend(summary.numbers);
-        Ok(Some(summary.message))
+        let texts = &self.texts;
+        let stories = self.stories.take().and_then(|counter| {
+            counter.finish(|field, id| positions[field][id as usize], |field, id| texts[field].get(id))
+        });
+        let stories = stories.unwrap_or_default();
+        for (column, numbers) in stories.iter().enumerate() {
+            self.encoded
+                .insert(Chunk::Stories(column as u8), encoder.numbers(&encode_column(column, numbers))?);
+        }
+        Ok(Some(SummaryMessage { stories: stories[0].len() as u32, ..summary.message }))
     }
 
     /// Appends the section to a file. Returns its entry for the footer.
@@ -384,11 +410,11 @@ impl SectionWriter {
         encoder: &mut Encoder,
         file: &mut Vec<u8>,
     ) -> Result<SiteMessage, WriteError> {
-        let page_ids = self.close_texts(URL, encoder)?;
-        for field in URL + 1..self.texts.len() {
-            self.close_texts(field, encoder)?;
+        let mut positions = Vec::new();
+        for field in 0..self.texts.len() {
+            positions.push(self.close_texts(field, encoder)?);
         }
-        let summary = self.add_summary(&page_ids, names_per_slice, encoder)?;
+        let summary = self.add_summary(&positions, names_per_slice, encoder)?;
         self.close_chunks(encoder, |_| true)?;
         for (measure, column) in (0..).zip(&self.site_totals).filter(|_| self.site_total_rows > 0) {
             self.encoded

@@ -2,13 +2,15 @@
 
 use super::questions::{cold_tables, plain_loop, read};
 use super::{ColdWorld, NEW_YORK};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::format::cold::{ColdRequest, ColdRows, OldEvents, Purpose};
+use tidemark_history::reader::ShardSet;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::condition::parse_filter;
+use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::{ScanContext, scan_all};
 use tidemark_proto::v1;
 
@@ -93,6 +95,77 @@ async fn assert_ranking(cold: &ColdWorld, filter: &str, first_pages: usize) -> u
     }
     assert_eq!(reported, BTreeMap::new());
     bound
+}
+
+/// Views by the second group, and the pages of each row with the bits of their counts.
+#[derive(Debug, Default, PartialEq)]
+struct CountedPages {
+    views: BTreeMap<String, u64>,
+    pages: BTreeSet<BTreeMap<u64, u64>>,
+}
+
+/// Also returns the number of events that it has read.
+async fn count_pages(cold: &ColdWorld, query: Query, shards: Option<ShardSet>) -> (CountedPages, u64) {
+    let (segment, days) = cold_tables(&cold.world).remove(0);
+    let request = ColdRequest { packs_pages: true, shards, ..ColdRequest::of_query(&query, &days) };
+    let bytes = cold.world.store.get(&segment.path).await.unwrap();
+    let rows = read(&cold.world, &segment, &bytes, request).unwrap();
+    let frames: Vec<_> = rows.frames.iter().map(Arc::as_ref).collect();
+    let answer = answer(scan_all(&frames, &query, &ScanContext::default()).partial, &query, EventTime::MAX);
+    let mut counted = CountedPages::default();
+    for (key, numbers) in super::questions::rows_of(&answer, &query) {
+        *counted.views.entry(key.1[1].clone()).or_default() += numbers[0].unwrap();
+    }
+    let mut partial = Partial::new(&query);
+    partial.add_page_lists(&rows.page_lists, &query);
+    for set in partial.to_wire().page_sets {
+        let mut pages: BTreeMap<u64, u64> = BTreeMap::new();
+        for page in set.pages {
+            *pages.entry(page >> 2).or_default() |= page & 0b11;
+        }
+        counted.pages.insert(pages);
+    }
+    (counted, rows.facts.rows_scanned)
+}
+
+#[tokio::test]
+async fn the_stories_of_a_summary_have_the_pages_and_views_of_the_events() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
+    cold.world.schema =
+        crate::world::schema(&["published_at", "section", "author"], &crate::world::MEASURES[..2]);
+    let times = [String::new(), "2001-02-03T04:05:06Z".to_owned(), super::nth_day(1).time().to_string()];
+    for (day, count) in [(0, 16_384), (1, 1_300)] {
+        cold.commit_day(day, count, |at, event| {
+            let page = at % 1_200 + day as usize * 100;
+            // One author has no views, and some bylines change on the second day.
+            let author = if page < 200 && day == 1 { 0 } else { page % 5 };
+            event.site = SITE.to_owned();
+            event.url = if page == 7 { format!("/hot#{}", at % 7) } else { format!("/{page}") };
+            event.kind = if author == 4 || at % 11 == 3 { "share" } else { "view" };
+            event.dimensions = BTreeMap::from([
+                ("author", ["Ann", "", "Bo", "Cy", "Di"][author].to_owned()),
+                ("section", format!("s{}", page % 4)),
+                ("published_at", times[page % 3].clone()),
+            ]);
+            event.dimensions.retain(|_, value| !value.is_empty());
+        })
+        .await;
+    }
+    cold.compact().await;
+    cold.expire_through(2).await;
+    cold.assert_verified().await;
+    let mut one_shard = ShardSet::new();
+    one_shard.insert(cold.world.shards.shard_of(u64::MAX));
+    for (group, filter, shards) in [
+        ("url author published_at", "author!=Cy", None),
+        ("url author", "", None),
+        ("url section published_at", "", Some(one_shard)),
+    ] {
+        let by_events = question(&cold, group, &format!("{filter} kind!=none"), "views");
+        let (expected, events) = count_pages(&cold, by_events, shards.clone()).await;
+        assert!(events > 0 && expected.pages.len() > 2, "{group}");
+        assert_eq!(count_pages(&cold, question(&cold, group, filter, "views"), shards).await, (expected, 0));
+    }
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use crate::format::cold::slice::URL;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::builder::TextList;
-use tidemark_model::pages::{Fact, publication_time};
+use tidemark_model::pages::publication_time;
 use tidemark_model::query::Field;
 use tidemark_model::query::partial::{PageList, counted_hash};
 use tidemark_model::query::scan::Groups;
@@ -48,7 +48,7 @@ impl SiteScan<'_, '_> {
         }
         let fields: Vec<&NamedField> = plan.fields.iter().filter(|named| named.is_grouped).collect();
         let texts = fields.iter().map(|named| self.texts(named.field)).collect::<Result<Vec<_>, _>>()?;
-        let published_at = fields.iter().position(|named| named.name.name() == Fact::PublishedAt.name());
+        let published_at = fields.iter().position(|named| named.is_publication());
         // The first field is the URL.
         let others: Vec<usize> = (1..fields.len()).filter(|&at| Some(at) != published_at).collect();
 
@@ -82,7 +82,10 @@ impl SiteScan<'_, '_> {
     }
 
     /// Returns a hash for each text of the URL.
-    fn counted_hashes(&mut self, site: &str) -> Result<Vec<u64>, SegmentError> {
+    pub(in crate::format::cold::scan) fn counted_hashes(
+        &mut self,
+        site: &str,
+    ) -> Result<Vec<u64>, SegmentError> {
         let pages = self.texts(URL)?;
         let mut hashes: Vec<u64> = match &self.section.index.summary {
             Some(summary) if self.section_plan.names == PageNames::Salted => {
