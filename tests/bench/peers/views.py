@@ -41,7 +41,7 @@ VIEWS = [
     View("a story", f"view=url&url={events.url_name(ARCHIVE_URLS + (DAYS - 3) * STORIES_A_DAY)}&range=1y", []),
     View("Homepage", f"view=links&of={events.url_name(0)}&range=1y", []),
     View("Sites", "view=sites&range=1y", []),
-    View("Days", "view=days&range=1y", []),
+    View("Traffic, today beside a week before", "view=traffic&range=today&versus=week", []),
 ]
 
 

@@ -18,10 +18,10 @@ DAYS_PER_INSERT = 15
 
 def traffic(where: str = "true") -> list[str]:
     views = f"FROM events WHERE kind = 'view' AND {where}"
-    top = f"SELECT url {views} GROUP BY url ORDER BY count() DESC LIMIT 18"
+    top = f"SELECT url {views} GROUP BY url ORDER BY count() DESC LIMIT 10"
     return [
         *figures(views, "source", "section", "country", "device"),
-        f"SELECT url, any(title), count(), uniq(visitor), sum(engaged_ms) {views} AND url IN ({top}) GROUP BY url",
+        f"SELECT url, any(title), any(author), count(), uniq(visitor), sum(engaged_ms) {views} AND url IN ({top}) GROUP BY url",
     ]
 
 
@@ -35,7 +35,7 @@ def largest_page() -> list[str]:
 
 def figures(views: str, *cards: str) -> list[str]:
     return [
-        f"SELECT count(), uniq(visitor), sum(engaged_ms), sum(visit_start), quantilesTDigest(0.5, 0.95, 0.99)(load_ms) {views}",
+        f"SELECT count(), uniq(visitor), sum(engaged_ms), sum(visit_start) {views}",
         f"SELECT toDate(time), count() {views} GROUP BY 1",
         *(f"SELECT {card}, count() {views} GROUP BY 1 ORDER BY 2 DESC LIMIT 8" for card in cards),
     ]
