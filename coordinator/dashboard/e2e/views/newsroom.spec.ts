@@ -216,6 +216,9 @@ test("the 21st author with several stories has visitors and a rate, too", async 
   ]);
   await cluster.send(events.flat());
   await openPurchases(page, site);
+  const saved = readFileSync(await (await saveCsv(page, "Purchases by author")).path(), "utf8");
+  expect(saved.match(/^Author \d+,2,1,100\b/gm)).toHaveLength(21);
+  await page.keyboard.press("Escape");
   await page.getByTestId("goal-author").getByRole("button", { name: "Show all" }).click();
   await expect(rows(page, "author").filter({ hasText: /21100\.0%$/ })).toHaveCount(21);
 });
