@@ -1,10 +1,11 @@
 //! Goal of the demo's newspaper, registered as the dashboard would do it.
 
-use super::traffic::SITE;
+use super::traffic::{SITE, TrafficProgress};
 use reqwest::header::HeaderMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tidemark_loadgen::traffic::newspaper::SUBSCRIBE;
+use tokio::sync::watch;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -15,4 +16,16 @@ pub(super) async fn register(coordinator: SocketAddr) -> anyhow::Result<()> {
     let url = format!("http://{coordinator}/v1/goals?site={SITE}");
     client.post(url).json(&goal).send().await?.error_for_status()?;
     Ok(())
+}
+
+/// A site without events can have no goal, and a demo without history starts as such a site.
+pub(super) async fn register_after_first_event(
+    coordinator: SocketAddr,
+    mut progress: watch::Receiver<TrafficProgress>,
+) {
+    let has_events = progress.wait_for(|progress| progress.events > 0).await.is_ok();
+    if has_events && let Err(error) = register(coordinator).await {
+        // All other views work without the goal.
+        tracing::error!(target: "tidemark::commands::demo", %error, "cannot register the goal of the demo");
+    }
 }

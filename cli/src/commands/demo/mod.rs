@@ -150,14 +150,17 @@ pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) ->
         DemoCluster::start(settings.listen, settings.http, folder.path(), &schema, website, &shutdown)
             .await?;
     let addresses = cluster.addresses();
-    if let Some(Err(error)) = shutdown.run_until_cancelled(goal::register(addresses.coordinator)).await {
-        // All other views work without the goal.
-        tracing::error!(%error, "cannot register the goal of the demo");
-    }
+    let has_goal = shutdown
+        .run_until_cancelled(goal::register(addresses.coordinator))
+        .await
+        .is_none_or(|result| result.is_ok());
     output::print(&intro::text(&addresses, folder.path(), now.since(range.from.time()), &intro::program()))?;
 
     let traffic = TrafficGenerator::connect(&addresses, newspaper, range.until.time()).await?;
     let progress = traffic.progress();
+    if !has_goal {
+        tokio::spawn(goal::register_after_first_event(addresses.coordinator, traffic.progress()));
+    }
     let traffic = tokio::spawn(traffic.run(shutdown.clone()));
     let display = live::show(&addresses, progress, &shutdown);
     tokio::select! {

@@ -19,6 +19,7 @@ test("the overlay shows the clicks of the demo's readers on the demo's homepage"
   await useAssets(dashboard);
   await dashboard.goto(`http://${demo.address(READY)}/?site=demo.example&view=links`);
   await expect(dashboard.getByTestId("link").nth(9)).toBeVisible();
+  expect(await (await fetch(`http://${demo.address(READY)}/v1/goals?site=demo.example`)).text()).toContain("subscribe");
   await expectAccessible(dashboard);
 
   const page = await openOverlay(dashboard);
