@@ -111,9 +111,9 @@ test("after the quick start, the shown command and line count a local page, and 
   await expectCounted(page, `http://127.0.0.1:${port}/ferry`);
 
   await (await page.context().newPage()).goto(`http://127.0.0.1:${port}/thanks`);
-  await expect(page.locator('[data-url="/thanks"]')).toBeVisible();
+  await expect(page.locator('[data-url$="/thanks"]')).toBeVisible();
   await page.getByRole("link", { name: "Goals" }).click();
-  await page.getByRole("radio", { name: "/thanks" }).check();
+  await page.getByRole("radio", { name: `${port}/thanks` }).check();
   await page.getByRole("button", { name: "Save goal" }).click();
   await expect(page.getByTestId("total-conversions")).toHaveText("1");
   await page.getByRole("link", { name: "Now", exact: true }).click();

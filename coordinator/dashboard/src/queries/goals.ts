@@ -68,7 +68,7 @@ export function siteGoalQuery(scope: Scope): Query | undefined {
   if (IS_SHARED_PAGE || site === "*" || audience === "bots" || !schema.dimensions.includes("visit_story"))
     return undefined;
   const query = conversionsQuery(scope, "visit_story");
-  const isCostly = isLong(range) && query.filters?.some(({ dimension }) => dimension.startsWith("visit_story."));
+  const isCostly = isLong(range) && Object.keys(scope.where).some((condition) => condition !== "url");
   if (isCostly || ignoredFilters(scope, "visit_story").length > 0) return undefined;
   return { ...query, everyMs: PANEL_MS, isOptional: true };
 }

@@ -63,7 +63,7 @@ export function SitesView(props: ViewProps) {
     <div class={screen.class} data-testid="sites-view">
       <div class="url-head">
         <h1>All sites</h1>
-        <span class="muted">{words}</span>
+        <span class="muted wide-only">{words}</span>
         <SortButton title="Name" {...head("name")} />
         <SortButton title={measureTitle(count)} {...head("size")} />
         <Export name="Sites" scope={{ ...read, site: "*" }} rows={() => entries(totals)} />
