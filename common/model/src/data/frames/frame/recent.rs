@@ -13,6 +13,7 @@ use crate::data::frames::dictionary::Dictionary;
 use crate::data::schema::{DimensionSource, Schema};
 use crate::data::time::BucketStart;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hint::black_box;
 use std::sync::Arc;
 
 /// Reserved for a frame without events, and for each event with its texts.
@@ -103,6 +104,7 @@ impl Frame {
 
     fn append_rows(&mut self, site: &SiteRows<'_>, rows: &[u32], dimensions: &BTreeSet<usize>) {
         let source = site.frame;
+        prefetch_texts(source, rows, dimensions);
         let id = self.site(site.name);
         let mut rows = CopiedRows { rows, numbers: Vec::with_capacity(rows.len()) };
         let columns = Arc::make_mut(&mut self.columns);
@@ -133,7 +135,11 @@ impl Frame {
             (&from.visitor, visitor),
         ];
         for (from, to) in numbers.into_iter().chain(from.values.iter().zip(values)) {
-            rows.copy(from, to, std::convert::identity);
+            if from.is_zero() {
+                to.extend_zeros(rows.rows.len());
+            } else {
+                rows.copy(from, to, std::convert::identity);
+            }
         }
         rows.copy(&from.more, more, |record| match &source.more {
             Some(records) if record > 0 => {
@@ -142,6 +148,17 @@ impl Frame {
             _ => 0,
         });
     }
+}
+
+/// Loads the ids and texts of some rows into the CPU caches. Without lookups between them, the loads wait for memory together.
+fn prefetch_texts(frame: &Frame, rows: &[u32], dimensions: &BTreeSet<usize>) {
+    let mut ids = Vec::with_capacity(rows.len() * dimensions.len());
+    for &at in dimensions {
+        let column = &frame.columns.dimensions[at];
+        ids.extend(rows.iter().map(|&row| (&*frame.dictionaries[at], column.get(row as usize) as u32)));
+    }
+    black_box(ids.iter().fold(0, |sum, &(texts, id)| sum ^ texts.hash_of(id)));
+    black_box(ids.iter().fold(0, |sum, &(texts, id)| sum ^ texts.get(id).bytes().next().unwrap_or(0)));
 }
 
 struct CopiedRows<'a> {
