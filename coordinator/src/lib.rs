@@ -170,7 +170,10 @@ impl Coordinator {
         shutdown: CancellationToken,
     ) -> Result<RunningCoordinator, StartError> {
         config.validate()?;
-        if config.max_connections < config.max_subscriptions {
+        let defaults = CoordinatorConfig::default();
+        let has_default_limits = config.max_connections == defaults.max_connections
+            && config.max_subscriptions == defaults.max_subscriptions;
+        if config.max_connections < config.max_subscriptions && !has_default_limits {
             // Only informational, because gRPC subscriptions share connections. Those of an `EventSource` do not.
             let CoordinatorConfig { max_connections, max_subscriptions, .. } = &config;
             tracing::info!(%max_connections, %max_subscriptions, "max_connections is below max_subscriptions");
