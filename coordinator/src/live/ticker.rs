@@ -25,7 +25,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Number of different starts of slots. Sites that tick together share the wakeups of nodes, but all at once would delay acknowledgements.
-const PHASES: u32 = 4;
+const PHASES: u32 = 8;
 /// Time for which a round may join a tick that has begun. A notification wakes the upstreams one after another.
 const OPEN_FOR: Duration = Duration::from_millis(10);
 
