@@ -26,6 +26,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 const NAMES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(20);
+/// Above the default, because all servers share one machine, and the first queries meet the writing of the past.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct DemoCluster {
     nodes: Vec<Node>,
@@ -78,6 +80,7 @@ impl DemoCluster {
                 // All nodes stop together, so there is nothing to hand over.
                 drain_timeout: Duration::ZERO,
                 max_connections: of_node,
+                query_timeout: QUERY_TIMEOUT,
                 schema: Arc::clone(schema),
                 ..NodeConfig::new(NodeId::new(name)?, address, folder.join(name))
             };
@@ -113,6 +116,7 @@ impl DemoCluster {
             http,
             max_connections: of_coordinator,
             max_subscriptions: of_coordinator,
+            query_timeout: QUERY_TIMEOUT,
             schema: Arc::clone(schema),
             extensions,
             ..CoordinatorConfig::default()
