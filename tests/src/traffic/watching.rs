@@ -57,6 +57,9 @@ pub struct Subscriber {
     has: BTreeMap<u32, v1::Answer>,
     /// Number of changes received.
     pub changes: u64,
+    /// Set it once shards have moved. A stored table has the fact `late` for a whole flush, so that is inexact while several nodes read its
+    /// shards, some from memory.
+    pub ignores_late: bool,
 }
 
 impl Subscriber {
@@ -71,7 +74,7 @@ impl Subscriber {
         let subscriptions = questions.iter().map(subscription).collect();
         let stream =
             client.subscribe(v1::SubscribeRequest { subscriptions, screen }).await.unwrap().into_inner();
-        Self { stream, has: BTreeMap::new(), changes: 0 }
+        Self { stream, has: BTreeMap::new(), changes: 0, ignores_late: false }
     }
 
     async fn next(&mut self) {
@@ -90,8 +93,8 @@ impl Subscriber {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         for (at, question) in questions.iter().enumerate() {
             loop {
-                let fresh = told(client.query(question.clone()).await.unwrap());
-                let has = self.has.get(&(at as u32)).cloned().map(told);
+                let fresh = told(client.query(question.clone()).await.unwrap(), self.ignores_late);
+                let has = self.has.get(&(at as u32)).cloned().map(|answer| told(answer, self.ignores_late));
                 if has.as_ref() == Some(&fresh) && has_all_events(&fresh) {
                     break;
                 }
@@ -111,7 +114,10 @@ fn has_all_events(answer: &v1::Answer) -> bool {
 }
 
 /// Returns an answer without its freshness and data sources.
-fn told(answer: v1::Answer) -> v1::Answer {
+fn told(mut answer: v1::Answer, ignores_late: bool) -> v1::Answer {
+    if ignores_late {
+        answer.facts.as_mut().unwrap().late = 0;
+    }
     let still = |facts| v1::Facts { freshness_ms: None, from_memory: 0, from_history: 0, ..facts };
     v1::Answer { facts: answer.facts.map(still), ..answer }
 }
