@@ -7,12 +7,12 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Interval of rounds as a multiple of their duration. The faster the disks and the fewer the events, the shorter a batch waits.
-const INTERVAL_FACTOR: u32 = 12;
+/// Interval of rounds as a multiple of their duration. With fast disks and idle cores, batches therefore hardly wait.
+const INTERVAL_FACTOR: u32 = 4;
 /// Longest interval of rounds: half the default age of a batch.
 pub(super) const MAX_INTERVAL: Duration = Duration::from_millis(25);
 /// Size from which a round begins at once, because its fixed costs no longer matter.
-const ROUND_BYTES: usize = 1 << 20;
+const ROUND_BYTES: usize = 256 << 10;
 
 /// Time of the last batch of one sender.
 #[derive(Debug, Default)]
@@ -81,15 +81,15 @@ mod tests {
 
     #[test]
     fn a_batch_waits_in_proportion_to_the_last_round_up_to_the_limit() {
-        assert_eq!(wait(50 * MS, MS / 12, 20), Duration::ZERO);
-        assert_eq!(wait(50 * MS, MS, 20), 11 * MS);
+        assert_eq!(wait(50 * MS, MS / 4, 20), Duration::ZERO);
+        assert_eq!(wait(50 * MS, 2 * MS, 20), 7 * MS);
         assert_eq!(wait(1_000 * MS, 500 * MS, 20), MAX_INTERVAL - MS);
     }
 
     #[test]
     fn a_large_round_begins_at_once() {
-        let waits = [ROUND_BYTES - 1, ROUND_BYTES].map(|bytes| wait_with_bytes(50 * MS, MS, 20, bytes));
-        assert_eq!(waits, [11 * MS, Duration::ZERO]);
+        let waits = [ROUND_BYTES - 1, ROUND_BYTES].map(|bytes| wait_with_bytes(50 * MS, 2 * MS, 20, bytes));
+        assert_eq!(waits, [7 * MS, Duration::ZERO]);
     }
 
     #[test]
