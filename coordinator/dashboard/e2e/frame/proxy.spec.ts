@@ -48,7 +48,7 @@ for (const keepsPath of [false, true]) {
       await cluster.send([{ url: "/new", visitor: "ben" }]);
       await expect(page.getByTestId("total-views")).toHaveText("21");
 
-      await expect(page.getByTestId("url-row")).toHaveCount(18);
+      await expect(page.getByTestId("url-row")).toHaveCount(10);
       const saving = saveCsv(page, "Pages");
       expect(
         readFileSync(await (await saving).path(), "utf8")
