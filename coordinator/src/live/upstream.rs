@@ -253,9 +253,10 @@ impl UpstreamTask {
         }
         let turn = self.turn(&cards, tick).await;
         let mut round = self.start_round(cards, sources, tick);
-        // Cards that are not in this round must not wait for its first answer.
-        if self.idle.is_empty() && self.late_rounds.is_empty() {
-            self.idle = round.publish_next().await;
+        // Cards that are not in this round must not wait for its first answer. Failed ones can, and the pace needs the round's length.
+        let may_wait = self.idle.iter().all(|card| matches!(card.health, Health::Failed { .. }));
+        if may_wait && self.late_rounds.is_empty() {
+            self.idle.extend(round.publish_next().await);
         }
         if round.running.is_empty() {
             return;
