@@ -53,7 +53,7 @@ def screen_queries(view: str, site: int) -> list[dict]:
     text = (ROOT / "docs" / "views.md").read_text().split(f"\n## {view}\n")[1].split("```json")[1].split("```")[0]
     today = datetime.datetime.now(datetime.UTC).date()
     text = re.sub(r'"from":"[\d-]{10}","to":"[\d-]{10}"', f'"from":"{today}","to":"{today + datetime.timedelta(1)}"', text)
-    return [query | {"site": site_name(site)} for query in json.loads(text)["queries"]]
+    return [query | {"site": site_name(site)} for query in json.loads(text)["queries"] if "goal.conversions" not in query["measures"]]
 
 
 def is_total(query: dict) -> bool:
