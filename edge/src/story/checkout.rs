@@ -17,6 +17,8 @@ const STEPS: &str = "\
 const FILLERS: &str = "\
     and aspx complete completed deine details finalizar for für htm html ihre is mein method my now of page php placed policy por pour received review \
     secure service shopping step su successful summary tu vielen us use votre you your";
+/// Subdomains and folders that never hold stories.
+const SURE_PARTS: [&str; 5] = ["//checkout.", "/account/", "/cart/", "/checkout/", "/subscribe/"];
 
 /// Returns true if a subdomain or a folder of an address has such a name.
 pub(super) fn is_in_address(url: &str) -> bool {
@@ -26,7 +28,7 @@ pub(super) fn is_in_address(url: &str) -> bool {
     let last = path(url).rsplit('/').next().unwrap_or_default();
     // A section can be called `shipping`. Its stories have headlines in their addresses, while orders have ids.
     if last.split('-').filter(|word| word.chars().all(char::is_alphabetic)).count() >= 3 {
-        return is_name(last) || address.contains("/checkout/") || address.contains("/cart/");
+        return is_name(last) || SURE_PARTS.into_iter().any(|part| address.contains(part));
     }
     path(url).split('/').any(is_name) || subdomain.is_some_and(|(label, _)| is_name(label))
 }

@@ -433,6 +433,7 @@ impl<'a> OwnMarkup<'a> {
         let headline = site_names.remove_from(title);
         let signed =
             headline.rsplit_once(" | ").filter(|(_, name)| !self.is_home && site_names.resembles(name));
+        let heading = heading.filter(|heading| !site_names.contains(heading));
         self.repeated_heading(headline, site_names)
             .or(signed.map(|(start, _)| start))
             .or(heading.map(String::as_str).filter(|heading| self.has_unknown_ending(headline, heading)))

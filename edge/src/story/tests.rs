@@ -177,6 +177,8 @@ fn a_checkout_is_no_story_unless_its_theme_calls_it_a_post() {
         ("/a", "Thank you for your order! - Harbour News", "", false),
         ("/terms-of-service", "Legal", "", false),
         ("/checkout/enter-your-card", "Card", "", false),
+        ("https://checkout.harbour.example/enter-your-card", "Card", "", false),
+        ("/subscribe/choose-your-plan", "Offers", "", false),
         ("/a", "Maksu", "form", false),
         ("/nurses-want-more-pay", "Nurses want more pay", "", true),
         ("/shipping/ferry-line-opens", "Ferry", "", true),
@@ -248,6 +250,12 @@ fn neither_the_header_nor_a_summary_dates_a_post() {
 fn the_heading_of_a_post_replaces_a_title_with_an_unknown_ending() {
     let meta = [["html:kind", "post"], ["html:title", "Cheap ferries – Sea Blog"], ["html:heading", "Ferry"]];
     assert_eq!(story(&json!({"meta": meta})), "Ferry");
+}
+
+#[test]
+fn a_heading_with_the_name_of_the_site_replaces_no_title() {
+    let meta = [["html:kind", "post"], ["html:title", "Dover – Calais opens"], ["html:heading", "Harbour"]];
+    assert_eq!(story(&json!({"meta": meta})), "Dover – Calais opens");
 }
 
 #[test]
