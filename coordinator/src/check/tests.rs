@@ -379,7 +379,10 @@ fn visitors_who_start_again_within_their_visits_are_a_problem() {
 #[test]
 fn readers_who_go_on_after_a_pause_are_not_split() {
     let views = two_views_each(9, 9, 0).into_iter().zip([2_000, 1].into_iter().cycle());
-    assert_eq!(findings(views.map(|(view, seconds)| view.ago(seconds)).collect()), NONE);
+    let mut hour = sample(subject(), views.map(|(view, seconds)| view.ago(seconds)).collect(), Vec::new());
+    hour.period = 6 * DEFAULT_PERIOD;
+    hour.start = NOW.minus(hour.period);
+    assert_eq!(names(&hour.judge(NOW)), NONE);
 }
 
 #[test]
