@@ -153,6 +153,7 @@ ROUTE_BODIES = {
 ROUTES = [
     *fields("GET @", "/", "/start", "/healthz", "/readyz", "/session", "/sign-in", "/v1/receipts?site=a.example&format=arrow"),
     *fields("GET @", "/tidemark.js", "/s.js", "/overlay.js", "/v1/describe", "/v1/flow", "/v1/alerts", "/t.gif"),
+    "GET /v1/dimensions?site=a.example",
     *fields("GET /v1/@?site=a.example", "query", "watch", "events", "events/follow", "events/refused", "notes", "check", "most-read"),
     *("HEAD /healthz", "POST /v1/events", "POST /v1/query", "OPTIONS /v1/query", "POST /v1/compare", "POST /v1/events/refused/resend"),
     *fields("GET /v1/@?site=a.example", "explain", "goals", "shared-links", "check/follow"),
