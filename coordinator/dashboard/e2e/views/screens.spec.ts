@@ -173,7 +173,7 @@ test("one command gives each number of Now", async ({ page }) => {
   const [best] = query("--since today --where goal=Subscriptions --by visit_story,visit_story.title");
   await expect(page.getByTestId("goal-today").locator("b, small")).toHaveText([
     `${conversions}`,
-    `${best["conversions"]} won by ${best["visit_story.title"]}`,
+    `${best["conversions"]} won by “${best["visit_story.title"]}”`,
   ]);
 
   const stories = query(
