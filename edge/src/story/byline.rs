@@ -82,7 +82,7 @@ pub(super) fn authors_in_line(line: &str) -> Vec<String> {
     let end = ends.filter(|&end| rest[..end].rsplit(' ').next().is_some_and(|word| word.len() > 2)).min();
     let mut people = visible_authors(&rest[..end.unwrap_or(rest.len())]);
     people.retain(|name| !name.contains(|letter: char| letter.is_ascii_digit() || ":,|".contains(letter)));
-    // `By the end of May` names nobody.
+    // `By the end of May` names no author.
     people.retain(|name| !name.contains(' ') || is_full_name(name));
     people
 }

@@ -139,8 +139,8 @@ impl BucketTables {
     }
 
     /// Returns the number of counted and rejected events in a shard: of one site, or of all without a name.
-    pub(crate) fn events_of(&self, shard: ShardId, site: Option<&str>) -> u64 {
-        self.tables.iter().map(|sized| sized.table.events_of(shard, site)).sum()
+    pub(crate) fn count_events(&self, shard: ShardId, site: Option<&str>) -> u64 {
+        self.tables.iter().map(|sized| sized.table.count_events(shard, site)).sum()
     }
 
     /// Returns the sites that have events.

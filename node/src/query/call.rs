@@ -120,7 +120,7 @@ impl QueryExecutor {
         for (at, query) in queries.iter().enumerate() {
             entries.push(None);
             if let Some(repetition) = query.repetition.filter(|_| is_of_one_site) {
-                let mut key = CacheKey::of(repetition, &query.query, &query.shards);
+                let mut key = CacheKey::new(repetition, &query.query, &query.shards);
                 while by_key.contains_key(&key) {
                     key = key.for_copy();
                 }

@@ -66,7 +66,7 @@ impl QueryExecutor {
         for attempt in 0..VIEWS {
             *pass = pass.without_results(&ctx.job.allowance);
             let views = if attempt == 0 {
-                self.views_of(shards, ctx, pass).await?
+                self.collect_views(shards, ctx, pass).await?
             } else {
                 // No commit can overtake these views. Commits wait only until they are taken, not for their scans.
                 let pause = self.history.hand_over.pause().await;
@@ -102,7 +102,7 @@ impl QueryExecutor {
     }
 
     /// Scans the open buckets of the shards that respond. Asks only the actors that must do work first.
-    async fn views_of(
+    async fn collect_views(
         &self,
         shards: &[ShardReader],
         ctx: &Arc<QueryContext>,

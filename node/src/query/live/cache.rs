@@ -53,7 +53,7 @@ pub(in crate::query) struct CacheKey {
 }
 
 impl CacheKey {
-    pub(in crate::query) fn of(repetition: Repetition, query: &Query, shards: &[ShardReader]) -> Self {
+    pub(in crate::query) fn new(repetition: Repetition, query: &Query, shards: &[ShardReader]) -> Self {
         let query = if repetition.follower == 0 {
             let times = [query.range().start, query.range().end].into_iter().chain(query.versus_until());
             repetition.shape ^ u128::from(times.fold(0, |hash, time| mix(hash ^ time.as_unix_ms() as u64)))

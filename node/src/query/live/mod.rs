@@ -134,7 +134,7 @@ impl QueryExecutor {
             let dimensions = queries.clone().flat_map(|query| query.all_dimensions());
             all.push(Changes {
                 since: Arc::clone(since),
-                wanted: queries.flat_map(spans::spans_of).collect(),
+                wanted: queries.flat_map(spans::needed_spans).collect(),
                 events: NewEvents::new(&self.resources.rules.schema, dimensions, allowance),
                 unknown: Vec::new(),
             });

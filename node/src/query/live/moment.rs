@@ -187,7 +187,7 @@ impl Sources<'_> {
     fn in_tables(&self, id: ShardId, start: BucketStart, is_complete: bool) -> Option<u64> {
         let tables = self.committed.tables().of(start);
         let has_all = is_complete || tables.is_some_and(|tables| tables.complete().contains(id));
-        has_all.then(|| tables.map_or(0, |tables| tables.events_of(id, self.site)))
+        has_all.then(|| tables.map_or(0, |tables| tables.count_events(id, self.site)))
     }
 
     /// Returns the number of values that the shards have together; `None` if memory cannot tell.
@@ -240,7 +240,7 @@ impl Moment {
 
     /// Returns the events of a frame, unless the shard still has it at a later position.
     fn events_that_left(&self, id: ShardId, start: BucketStart, later: Option<&FramePosition>) -> u64 {
-        let has_left = |position: &&FramePosition| !later.is_some_and(|later| later.has_frame_of(position));
+        let has_left = |position: &&FramePosition| !later.is_some_and(|later| later.shares_frame(position));
         self.position(id, start).filter(has_left).map_or(0, FramePosition::events)
     }
 

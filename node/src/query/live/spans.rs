@@ -45,12 +45,12 @@ pub(super) fn active_span(query: &Query) -> Option<Span> {
 }
 
 /// Returns all times that a query reads.
-pub(super) fn spans_of(query: &Query) -> impl Iterator<Item = Span> {
+pub(super) fn needed_spans(query: &Query) -> impl Iterator<Item = Span> {
     ranges_of(query).map(|(from, to)| from..to).chain(active_span(query))
 }
 
 pub(super) fn reads(query: &Query, span: &Span) -> bool {
-    spans_of(query).any(|read| overlap(&read, span))
+    needed_spans(query).any(|read| overlap(&read, span))
 }
 
 /// Returns disjoint spans with all buckets that count differently after the ranges of a query have moved.
@@ -154,7 +154,7 @@ mod tests {
                 let [old, new] = [now.time(), now.end()].map(at);
                 let moved = moved_spans(&old, &new);
                 assert!(moved.is_sorted_by(|one, next| one.end <= next.start));
-                for start in spans_of(&old).chain(spans_of(&new)).flat_map(buckets) {
+                for start in needed_spans(&old).chain(needed_spans(&new)).flat_map(buckets) {
                     let has_moved = moved.iter().any(|span| span.contains(&start.time()));
                     assert!(has_moved || old.steps_of(start) == new.steps_of(start), "{start:?} at {now:?}");
                 }

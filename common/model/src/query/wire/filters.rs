@@ -57,7 +57,7 @@ impl Predicate {
 }
 
 fn parse_predicate(filter: &v1::Filter) -> Result<Predicate, String> {
-    // Events have no white space around their values. Those of earlier versions do.
+    // New values are trimmed, but stored ones can have white space around them.
     let spellings = |value: &String| {
         let trimmed = value.trim();
         [value.clone(), if trimmed.is_empty() { value.clone() } else { trimmed.to_owned() }]

@@ -1,4 +1,4 @@
-// Cards about what became of a page's readers: how far they read, if they went on, and if they converted.
+// Cards about a page's readers: how far they read, if they went on, and if they converted.
 
 import { figure } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";

@@ -34,7 +34,7 @@ impl FramePosition {
     }
 
     /// Returns true if both positions are in the same frame.
-    pub fn has_frame_of(&self, other: &Self) -> bool {
+    pub fn shares_frame(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.identity, &other.identity)
     }
 }

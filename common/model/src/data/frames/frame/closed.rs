@@ -60,7 +60,7 @@ impl ClosedTable {
     }
 
     /// Returns the number of counted and rejected events in a shard: of one site, or of all without a name.
-    pub fn events_of(&self, shard: ShardId, site: Option<&str>) -> u64 {
+    pub fn count_events(&self, shard: ShardId, site: Option<&str>) -> u64 {
         let Some(facts) = self.facts.get(&shard) else { return 0 };
         self.rows.ids_of(site).iter().filter_map(|id| facts.get(id)).map(SiteFacts::events).sum()
     }

@@ -39,7 +39,7 @@ impl NewEvents {
         allowance: &Allowance,
     ) -> Self {
         Self {
-            dimensions: dimensions.filter_map(|name| column_of(schema, name)).collect(),
+            dimensions: dimensions.filter_map(|name| find_column(schema, name)).collect(),
             frames: BTreeMap::new(),
             folded: BTreeSet::new(),
             memory: allowance.meter(),
@@ -75,11 +75,12 @@ impl NewEvents {
     /// Returns true if one of these frames may have moved earlier events of a dimension to `(other)`.
     pub fn has_folded(&self, frame: &Frame, dimension: &str) -> bool {
         !self.folded.is_empty()
-            && column_of(&frame.schema, dimension).is_some_and(|at| self.folded.contains(&(frame.start, at)))
+            && find_column(&frame.schema, dimension)
+                .is_some_and(|at| self.folded.contains(&(frame.start, at)))
     }
 }
 
-fn column_of(schema: &Schema, dimension: &str) -> Option<usize> {
+fn find_column(schema: &Schema, dimension: &str) -> Option<usize> {
     match schema.dimension_source(dimension) {
         DimensionSource::Column(at) => Some(at),
         _ => None,
