@@ -49,6 +49,8 @@ pub const MAX_MEMBER_MESSAGE_BYTES: usize = 256 << 20;
 
 /// Most queries in a call of `QueryPartials`.
 pub const MAX_QUERIES_PER_CALL: usize = 64;
+/// Most sites in a call of `Follow`. Each has up to [`MAX_QUERIES_PER_CALL`] queries.
+pub const MAX_FOLLOWED_SITES: usize = 1_024;
 
 /// Most ranges in a call of `StampRanges`.
 pub const MAX_STAMPED_RANGES: usize = 4_096;
