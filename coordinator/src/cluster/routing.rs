@@ -63,6 +63,10 @@ impl ReadRouting {
         &self.view
     }
 
+    pub(crate) fn has_node_before_0_5(&self) -> bool {
+        self.view.nodes().any(|node| matches!(node.version.as_bytes(), [b'0', b'.', b'1'..=b'4', b'.', ..]))
+    }
+
     /// Returns the readers of a shard, in the order of preference.
     pub(crate) fn readers(&self, shard: u32) -> &[Arc<Peer>] {
         self.readers.get(shard as usize).map_or(&[], Vec::as_slice)
@@ -141,6 +145,14 @@ mod tests {
         let expected = [(2, 7), (3, member(3).incarnation.0)]
             .map(|(at, incarnation)| v1::SeenNode { key: member(at).id.key(), incarnation });
         assert_eq!(routing(vec![joining, suspect, leaving, member(3)]).settled_nodes(), expected);
+    }
+
+    #[test]
+    fn one_old_node_is_noticed() {
+        for (version, is_old) in [("0.1.0", true), ("0.4.0", true), ("0.5.0", false), ("0.10.0", false)] {
+            let members = vec![member(0), Member { version: version.into(), ..member(1) }];
+            assert_eq!(routing(members).has_node_before_0_5(), is_old, "{version}");
+        }
     }
 
     #[test]

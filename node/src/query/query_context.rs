@@ -69,7 +69,8 @@ impl QueryContext {
         &self,
         shards: impl Iterator<Item = (ShardId, &'a [BucketStart])>,
     ) -> ShardFilter {
-        let mut filter = ShardFilter::default();
+        let mut filter =
+            ShardFilter { divides_flushes: self.scan_context.divides_flushes, ..ShardFilter::default() };
         for (shard, complete) in shards {
             filter.shards.insert(shard);
             for &start in complete {

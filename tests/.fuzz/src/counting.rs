@@ -152,7 +152,8 @@ fn count(block: &v1::Block, id: BlockId, shards: ShardCount) {
 /// Queries the shard, and checks that the partial result reads back from the wire.
 fn ask(shard: &Shard) {
     let buckets: Vec<_> = shard.buckets().cloned().collect();
-    let context = ScanContext { cutoffs: CardinalityCutoffs::default(), share: 100, shares_totals: false };
+    let context =
+        ScanContext { cutoffs: CardinalityCutoffs::default(), share: 100, ..ScanContext::default() };
     let scanned = scan([&buckets[..]], &QUERY, &context);
     let Ok(partial) = scanned.partial.checked() else { return };
     let wire = partial.to_wire();

@@ -57,8 +57,7 @@ pub struct Subscriber {
     has: BTreeMap<u32, v1::Answer>,
     /// Number of changes received.
     pub changes: u64,
-    /// Set it once shards have moved. A stored table has the fact `late` for a whole flush, so that is inexact while several nodes read its
-    /// shards, some from memory.
+    /// Set it while a member of 0.4.0 takes part in the answers. Its fact `late` is inexact after shards have moved.
     pub ignores_late: bool,
 }
 

@@ -98,9 +98,6 @@ async fn live_answers_equal_single_ones_across_a_failover_and_the_return_of_the_
     let mut watched = Watched::start("10T12:02:01").await;
     watched.post_and_compare(true, "the first events").await;
     watched.post_and_compare(false, "before the failure").await;
-    for subscriber in &mut watched.subscribers {
-        subscriber.ignores_late = true;
-    }
     watched.cluster.lose_node(1).await;
     for node in [0, 2] {
         watched.cluster.until_active(node, 2).await;

@@ -334,7 +334,7 @@ async fn live_answers_equal_single_ones_during_an_upgrade_from_0_4_0() {
             assert_eq!(status, 200, "{reply}");
             for (subscriber, client, coordinator) in &mut watchers {
                 let when = format!("{} with {upgraded} new nodes", coordinator.id);
-                subscriber.ignores_late = true;
+                subscriber.ignores_late = upgraded < 3 || coordinator.id == "c-old";
                 subscriber.until_fresh(client, &questions, &when).await;
             }
         }

@@ -68,6 +68,7 @@ impl PartialCollector<'_> {
             follower: self.follower,
             measures: self.measures.to_vec(),
             shares_totals,
+            divides_flushes: !self.peers.routing().has_node_before_0_5(),
             stored_urls: self.query.stored_urls.to_wire(),
             derived_order: self.query.derived_order_to_wire(),
             has_spread_urls: self.query.has_spread_urls,

@@ -93,7 +93,10 @@ impl OpenSegment {
             self.footer.shards().filter(|&shard| filter.shards().contains(shard)).collect()
         };
         let sites = request.site.as_ref().map(|site| self.footer.spellings(site));
-        let plan = self.footer.plan(&request.selection(sites, filter, filter.map(mine)));
+        let mut plan = self.footer.plan(&request.selection(sites, filter, filter.map(mine)));
+        if let Some(filter) = filter.filter(|filter| filter.divides_flushes) {
+            plan = plan.with_divided_flushes(&as_predicate(filter));
+        }
         match filter {
             _ if !request.reads_whole_sites() => plan,
             None => plan.with_totals(None),

@@ -18,6 +18,9 @@ use std::sync::atomic::Ordering;
 use tidemark_model::data::frame::Frame;
 use tidemark_proto::v1;
 
+/// Size of the columns for a recount from which it pays to fetch the stored facts first. Each of these columns can take a request, too.
+const MIN_RECOUNT_SAVING_BYTES: u64 = 64 << 10;
+
 impl Reader {
     /// Returns the [frames](Self::frames) of each request. Those that are not cached share one fetch, and the decoded columns of a table.
     ///
@@ -171,6 +174,7 @@ impl<'a> FrameLoad<'a> {
     /// Uses bloom filters to exclude row groups, if they are worth their own fetch.
     async fn plan_large(&self, source: ByteSource) -> Result<Vec<ReadPlan>, ReadError> {
         let plans = self.budget.work(self.planner()).await?;
+        let plans = self.narrow_recounts(plans, source).await?;
         let mut blooms: Vec<Range<u64>> = plans.iter().flat_map(ReadPlan::bloom_ranges).collect();
         blooms.sort_unstable_by_key(|range| range.start);
         blooms.dedup();
@@ -180,6 +184,27 @@ impl<'a> FrameLoad<'a> {
         let mut fetched = self.inner.fetcher.fetch(self.segment, &blooms, source, self.budget).await?;
         let parts = FetchedRanges::of_parts(&self.segment.path, take_parts(&blooms, &mut fetched));
         let plans = self.budget.work(move || apply_blooms(plans, &parts)).await?;
+        self.inner.fetcher.cache(&mut fetched);
+        Ok(plans)
+    }
+
+    /// Reads the stored facts of divided flushes first. Large flushes rarely have late events, so this saves whole columns.
+    async fn narrow_recounts(
+        &self,
+        plans: Vec<ReadPlan>,
+        source: ByteSource,
+    ) -> Result<Vec<ReadPlan>, ReadError> {
+        let facts = merge_ranges(plans.iter().flat_map(ReadPlan::facts_ranges).collect());
+        let recounts = merge_ranges(plans.iter().flat_map(ReadPlan::recount_ranges).collect());
+        if super::total(&recounts) < MIN_RECOUNT_SAVING_BYTES {
+            return Ok(plans);
+        }
+        let mut fetched = self.inner.fetcher.fetch(self.segment, &facts, source, self.budget).await?;
+        let parts = FetchedRanges::of_parts(&self.segment.path, take_parts(&facts, &mut fetched));
+        let narrow = move || -> Result<Vec<ReadPlan>, SegmentError> {
+            plans.into_iter().map(|plan| plan.narrow_recount(&parts)).collect()
+        };
+        let plans = self.budget.work(narrow).await?;
         self.inner.fetcher.cache(&mut fetched);
         Ok(plans)
     }

@@ -15,6 +15,9 @@ pub struct ShardFilter {
     pub shards: ShardSet,
     /// Excluded shards by bucket.
     pub in_memory: BTreeMap<BucketStart, ShardSet>,
+    /// The late and rejected events of a table belong to their own shards, as in memory. Otherwise all facts of a flush belong to its first
+    /// shard. All readers of one answer must agree on this.
+    pub divides_flushes: bool,
 }
 
 /// Predicate for single rows, for a segment with included and excluded rows. A part of the cache key.
@@ -24,6 +27,7 @@ pub(super) struct RowShardFilter {
     shards: ShardSet,
     /// Excluded shards of buckets that are partly excluded, ascending.
     in_memory: Vec<(BucketStart, ShardSet)>,
+    pub(super) divides_flushes: bool,
 }
 
 impl RowShardFilter {
@@ -76,8 +80,11 @@ impl<'a> SegmentFilter<'a> {
             .filter(|(_, in_memory)| partly(in_memory))
             .map(|(&start, in_memory)| (start, in_memory.intersection(&mine)))
             .collect();
-        let filter = (mine != *shards || !in_memory.is_empty())
-            .then(|| RowShardFilter { shards: mine.clone(), in_memory });
+        let filter = (mine != *shards || !in_memory.is_empty()).then(|| RowShardFilter {
+            shards: mine.clone(),
+            in_memory,
+            divides_flushes: shard_filter.divides_flushes,
+        });
         Some(Self { filter, shards: mine, in_memory: Some(&shard_filter.in_memory) })
     }
 

@@ -154,7 +154,7 @@ prop_compose! {
 
 fn keep_of(shards: ShardCount, (kept, in_memory): &(u32, BTreeMap<u32, u32>)) -> ShardFilter {
     let in_memory = in_memory.iter().map(|(&at, &of)| (ago(at), set(shards, of))).collect();
-    ShardFilter { shards: set(shards, *kept), in_memory }
+    ShardFilter { shards: set(shards, *kept), in_memory, divides_flushes: false }
 }
 
 prop_compose! {
@@ -227,7 +227,7 @@ proptest! {
         let runtime = runtime();
         let (_, store) = runtime.block_on(store_of(&[&made]));
         let reader = runtime.block_on(reader_of(&store, &made));
-        let keep = ShardFilter { shards: set(made.shards, shards), in_memory: BTreeMap::new() };
+        let keep = ShardFilter { shards: set(made.shards, shards), ..ShardFilter::default() };
         let want = ScanRequest { from: ago(from), to: ago(to), ..want };
         let day = seconds(want.from.as_unix_seconds() / DAY * DAY);
         let days = ScanRequest { from: if want.from < want.to { day } else { want.from }, ..want.clone() };

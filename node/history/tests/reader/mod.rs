@@ -5,6 +5,7 @@
 mod common;
 
 mod disk;
+mod divided;
 mod exact;
 mod memory;
 pub(crate) mod segments;

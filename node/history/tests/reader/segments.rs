@@ -136,7 +136,7 @@ pub(crate) fn of_site(site: &str) -> ScanRequest {
 }
 
 pub(crate) fn keep_all(shards: ShardCount) -> ShardFilter {
-    ShardFilter { shards: shards.shards().collect(), in_memory: BTreeMap::new() }
+    ShardFilter { shards: shards.shards().collect(), in_memory: BTreeMap::new(), divides_flushes: false }
 }
 
 pub(crate) fn config(shards: ShardCount) -> ReaderConfig {

@@ -204,6 +204,7 @@ impl Inner {
             cutoffs: read_folds(request.folds)?,
             share: self.share_of_values(),
             shares_totals: request.shares_totals,
+            divides_flushes: request.divides_flushes,
         };
         // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
         let lacks_blocks = self.resources.unreadable.has_any();

@@ -12,6 +12,7 @@ pub(crate) mod plan;
 pub(crate) mod read;
 mod rows;
 mod table;
+mod table_facts;
 pub(crate) mod verified_columns;
 
 pub use footer::Footer;

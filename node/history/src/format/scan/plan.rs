@@ -5,6 +5,7 @@
 
 use super::footer::{Content, Footer, ParsedFooter, RowGroupInfo};
 use super::table::planned_columns;
+use super::table_facts::DividedFlushes;
 use crate::format::parquet::chunk_location::ChunkLocation;
 use crate::format::parquet::thrift::after_struct;
 use crate::format::rows::layout::{ColumnKind, FactColumn};
@@ -105,6 +106,7 @@ pub struct ReadPlan {
     pub(crate) table_facts: Vec<usize>,
     /// Sites of a table whose totals are read in place of their events.
     pub(crate) table_totals: Vec<usize>,
+    pub(super) divided: DividedFlushes,
 }
 
 /// Columns to read.
@@ -168,17 +170,29 @@ impl ReadPlan {
         if let Some(shards) = &mut selection.shards {
             shards.sort_unstable();
         }
-        let groups = segment.groups.iter().enumerate();
-        let groups = groups
-            .map(|(at, group)| GroupPlan::of(at, group, &selection))
-            .filter(|plan| !plan.is_empty())
-            .collect();
+        let groups = GroupPlan::all(&segment, &selection);
         let projection = Projection::new(&segment, &selection);
         let table_facts = segment
             .table()
             .filter(|_| selection.facts)
             .map_or_else(Vec::new, |table| table_sites(table, &selection));
-        Self { segment, selection, projection, groups, table_facts, table_totals: Vec::new() }
+        Self {
+            segment,
+            selection,
+            projection,
+            groups,
+            table_facts,
+            table_totals: Vec::new(),
+            divided: DividedFlushes::default(),
+        }
+    }
+
+    /// Returns true if a flush is selected, and `keep` includes only some of its shards.
+    pub(super) fn divides(&self, origin: &IndexedOrigin, keep: RowFilter<'_>) -> bool {
+        let is_kept = |shard: &ShardId| keep(origin.flush.0, *shard);
+        self.selection.includes_time(origin.flush.0)
+            && origin.shards.iter().any(is_kept)
+            && !origin.shards.iter().all(is_kept)
     }
 
     /// Reads the totals of large sites of a table in place of their events. The caller needs neither URLs nor dimensions, and reads frames with `keep`. Changes
@@ -187,13 +201,9 @@ impl ReadPlan {
     pub fn with_totals(mut self, keep: Option<RowFilter<'_>>) -> Self {
         let segment = Arc::clone(&self.segment);
         let Some(table) = segment.table().filter(|_| self.selection.rows) else { return self };
-        let is_divided = |origin: &IndexedOrigin| {
-            let is_kept = |shard: &ShardId| keep.is_none_or(|keep| keep(origin.flush.0, *shard));
-            self.selection.includes_time(origin.flush.0)
-                && origin.shards.iter().any(is_kept)
-                && !origin.shards.iter().all(is_kept)
-        };
-        if table.origins.iter().any(is_divided) || self.projection.measures.contains(&None) {
+        let is_divided =
+            keep.is_some_and(|keep| table.origins.iter().any(|origin| self.divides(origin, keep)));
+        if is_divided || self.projection.measures.contains(&None) {
             return self;
         }
         self.table_totals = table_sites(table, &self.selection);
@@ -249,16 +259,16 @@ impl ReadPlan {
 
     /// Returns the byte ranges to fetch, ascending. Merges ranges that are close to each other.
     pub fn ranges(&self) -> Vec<Range<u64>> {
-        let mut ranges: Vec<Range<u64>> = Vec::new();
+        let mut ranges = self.facts_ranges();
+        ranges.extend(self.recount_ranges());
         for plan in &self.groups {
             let group = &self.segment.groups[plan.group];
             let columns = self.columns(plan).into_iter();
             ranges.extend(columns.map(|column| group.columns[column].bytes.clone()));
         }
         if let Some(table) = self.segment.table() {
-            let facts = self.table_facts.iter().map(|&site| &table.sites[site].facts);
             let totals = self.table_totals.iter().filter_map(|&site| table.sites[site].totals.as_ref());
-            ranges.extend(facts.chain(totals).map(|place| place.bytes.clone()));
+            ranges.extend(totals.map(|place| place.bytes.clone()));
         }
         merge_ranges(ranges)
     }
@@ -322,6 +332,12 @@ pub(crate) const FACT_COLUMNS: [FactColumn; 6] = [
 ];
 
 impl GroupPlan {
+    /// Plans the row groups that may match a selection.
+    pub(super) fn all(segment: &ParsedFooter, selection: &Selection) -> Vec<Self> {
+        let plans = segment.groups.iter().enumerate().map(|(at, group)| Self::of(at, group, selection));
+        plans.filter(|plan| !plan.is_empty()).collect()
+    }
+
     fn of(at: usize, group: &RowGroupInfo, selection: &Selection) -> Self {
         let mut plan = Self { group: at, facts: Vec::new(), rows: Vec::new() };
         if !meets_shards(group, selection) || !meets_times(group, selection) {

@@ -273,13 +273,10 @@ impl<'a> RowCollector<'a> {
     fn read_table_facts(&mut self) -> Result<(), SegmentError> {
         let plan = self.columns.plan;
         let Some(index) = plan.segment.table() else { return Ok(()) };
-        for &at in &plan.table_facts {
-            for (bucket, shard, facts) in
-                (TableReader { columns: &self.columns, index, shared: None }).facts(at)?
-            {
-                let site = self.sites.intern(&index.sites[at].name);
-                self.rows.facts.push(FactsRow { site, bucket, shard, facts });
-            }
+        let facts = TableReader { columns: &self.columns, index, shared: None }.facts()?;
+        for row in facts {
+            let site = self.sites.intern(&index.sites[row.site as usize].name);
+            self.rows.facts.push(FactsRow { site, ..row });
         }
         Ok(())
     }

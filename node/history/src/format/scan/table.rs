@@ -1,6 +1,6 @@
 //! Reads parts of a table for queries and for rows of days.
 //!
-//! Owns: the columns that a selection needs, reading its events as rows, and the facts and totals of sites.
+//! Owns: the columns that a selection needs, reading its events as rows, and the totals of sites.
 //! Does not own: choosing row groups and sites (`plan`), adding rows up (`read`).
 
 use super::decoded::{DecodedColumns, decode_once};
@@ -18,7 +18,6 @@ use tidemark_model::data::cardinality::{LATENESS_FIELD, lateness_ms};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::event_table::MoreObject;
-use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::hot_keys::salted_page;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::MeasuredEvents;
@@ -26,9 +25,6 @@ use tidemark_model::data::rows::builder::TextList as _;
 use tidemark_model::data::schema::{Aggregate, DimensionSource};
 use tidemark_model::data::sharding::{ShardId, page_hash};
 use tidemark_model::data::time::BucketStart;
-
-/// Facts of a site in a bucket. The first shard of their flush stands for all of them.
-pub(crate) type FlushFacts = (BucketStart, ShardId, SiteFacts);
 
 /// Totals of a site: the bucket and first shard of each row, and the selected measures.
 pub(crate) type SiteTotals = (Vec<(BucketStart, ShardId)>, Vec<MeasureColumn>);
@@ -78,17 +74,6 @@ pub(crate) struct TableReader<'a> {
 }
 
 impl TableReader<'_> {
-    /// Reads the selected facts of a site.
-    pub(crate) fn facts(&self, site: usize) -> Result<Vec<FlushFacts>, SegmentError> {
-        let bytes = self.columns.bytes(&self.index.sites[site].facts, "the facts of a site")?;
-        let all = self.index.decode_facts(&bytes).map_err(|error| self.columns.unreadable(error))?;
-        let all = all.into_iter().map(|(origin, facts)| {
-            let origin = &self.index.origins[origin];
-            (origin.flush.0, origin.shards[0], facts)
-        });
-        Ok(all.filter(|(bucket, ..)| self.columns.plan.selection.includes_time(*bucket)).collect())
-    }
-
     /// Reads the totals of a site, of all times.
     pub(crate) fn totals(&self, site: usize) -> Result<SiteTotals, SegmentError> {
         let malformed = || self.columns.unreadable("the totals of a site are malformed".into());
@@ -296,7 +281,7 @@ impl TableReader<'_> {
     }
 
     /// Reads integers in the form that [`TableColumn::in_memory`] gives them.
-    fn integers(
+    pub(super) fn integers(
         &self,
         group: usize,
         column: TableColumn,
