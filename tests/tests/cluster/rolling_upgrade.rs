@@ -300,6 +300,8 @@ async fn pages_are_counted_beside_nodes_of_0_4_0() {
             None
         })
         .await;
+        let (_, names) = http.get("/v1/dimensions?site=example.com").await;
+        assert!(names.contains(r#""complete":false"#), "old nodes tell no names: {names}");
     }
     for member in cluster.nodes.iter_mut().chain([&mut coordinator]) {
         member.kill().await;
