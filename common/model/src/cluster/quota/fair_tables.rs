@@ -49,7 +49,7 @@ impl<T: FairTable> FairTables<T> {
         self.size
     }
 
-    /// Returns the table of an owner who has ever had one.
+    /// Returns the table of an owner. It can be empty.
     pub fn get(&self, owner: &str) -> Option<&T> {
         self.tables.get(owner)
     }
@@ -79,6 +79,11 @@ impl<T: FairTable> FairTables<T> {
             self.size -= before - table.size();
         }
         result
+    }
+
+    /// Removes an owner with all entries.
+    pub fn remove(&mut self, owner: &str) {
+        self.size -= self.tables.remove(owner).map_or(0, |table| table.size());
     }
 
     /// Lets each table remove entries.

@@ -51,22 +51,43 @@ impl HashLog {
 
     pub(super) fn append(&mut self, request: v1::PublishRequest) {
         self.position += 1;
-        for v1::SiteHashes { site, posts, readers, reader_times_ms } in
-            request.sites.into_iter().take(MAX_SITES)
-        {
-            let has_room = self.by_site.get(&site).is_some() || self.by_site.iter().len() < MAX_SITES;
-            if !has_room || site.len() > MAX_SITE_BYTES {
+        // An edge sends at most `MAX_ENTRIES` hashes in a call, and announcements.
+        let mut allowed = 2 * MAX_ENTRIES;
+        for v1::SiteHashes { site, posts, readers, reader_times_ms } in request.sites {
+            if allowed == 0 || site.len() > MAX_SITE_BYTES {
                 continue;
+            }
+            if self.by_site.get(&site).is_none() && self.by_site.iter().len() >= MAX_SITES {
+                // An announcement only makes other edges publish sooner, so it displaces no hashes.
+                if posts.is_empty() && readers.is_empty() {
+                    continue;
+                }
+                self.evict_quiet_sites();
             }
             let announcement = posts.is_empty().then_some(Item::Announcement);
             let readers = readers
                 .into_iter()
                 .zip(reader_times_ms)
                 .map(|(hash, time_ms)| Item::Reader { hash, time_ms });
-            let items =
-                posts.into_iter().map(Item::Post).chain(readers).chain(announcement).take(MAX_ENTRIES);
+            let items = posts.into_iter().map(Item::Post).chain(readers).chain(announcement).take(allowed);
             let entries = items.map(|item| Entry { position: self.position, edge: request.edge, item });
-            self.by_site.update(&site, |log| log.0.extend(entries));
+            allowed -= self.by_site.update(&site, |log| {
+                let before = log.0.len();
+                log.0.extend(entries);
+                log.0.len() - before
+            });
+        }
+    }
+
+    /// Edges poll all the time, so they have most likely read the hashes of the sites that have been quiet the longest.
+    fn evict_quiet_sites(&mut self) {
+        let mut by_age = Vec::new();
+        for (site, log) in self.by_site.iter() {
+            by_age.push((log.0.back().map(|entry| entry.position), site.to_owned()));
+        }
+        by_age.sort_unstable();
+        for (_, site) in by_age.iter().take(MAX_SITES / 8) {
+            self.by_site.remove(site);
         }
     }
 
@@ -124,13 +145,24 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_hashes_or_sites_leaves_those_of_a_quiet_site() {
+    fn a_flood_of_hashes_or_announcements_leaves_those_of_a_quiet_site() {
         let mut log = HashLog::new(String::new());
-        for site in 0..=MAX_SITES {
+        for site in 0..MAX_SITES {
             publish(&mut log, 2, &site.to_string(), vec![7]);
         }
-        publish(&mut log, 2, "0", vec![8; MAX_ENTRIES + 1]);
+        publish(&mut log, 2, "0", vec![8; 2 * MAX_ENTRIES + 1]);
+        publish(&mut log, 2, "announced", Vec::new());
         assert!(log.by_site.size() <= MAX_ENTRIES);
-        assert_eq!([MAX_SITES - 1, MAX_SITES].map(|site| poll(&log, &site.to_string(), "", 0).len()), [1, 0]);
+        assert_eq!(poll(&log, "1", "", 0), [7]);
+    }
+
+    #[test]
+    fn a_site_beyond_the_limit_displaces_the_quietest_ones() {
+        let mut log = HashLog::new(String::new());
+        for site in (0..MAX_SITES).chain([0, MAX_SITES]) {
+            publish(&mut log, 2, &site.to_string(), vec![7]);
+        }
+        assert!(log.by_site.iter().len() <= MAX_SITES);
+        assert_eq!([0, 1, MAX_SITES].map(|site| poll(&log, &site.to_string(), "", 0).len()), [2, 0, 1]);
     }
 }
