@@ -10,6 +10,7 @@ mod rule;
 mod search;
 mod variants;
 
+pub(crate) use question::viewers_measure;
 pub use question::{FactSource, Question};
 pub use search::{Days, Finding, Search};
 
@@ -55,7 +56,7 @@ impl Fact {
         Self::ALL.into_iter().find(|fact| fact.name() == name)
     }
 
-    fn list(self) -> Option<ListDimension> {
+    pub(crate) fn list(self) -> Option<ListDimension> {
         ListDimension::from_name(self.name())
     }
 }

@@ -4,11 +4,13 @@
 //! Does not own: the queries and the comparison (`tidemark_model::query::stories`), the facts of these pages (`facts`).
 
 use super::pages::{page_rows, regrouped_bytes};
-use super::{Asker, Loaded, is_lasting};
+use super::{Asker, Loaded, agreement, is_lasting};
 use crate::admission::run_in_place;
 use crate::query::{AnswerError, Merged};
+use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::pages::Fact;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::pages::{Days, Fact, FactSource};
 use tidemark_model::query::stories::corrections::{
     Corrections, MAX_SOUGHT_PAGES, PageName, PageNames, find_names, names_query,
 };
@@ -26,10 +28,6 @@ impl Found {
     fn add_gap(&mut self, facts: &v1::Facts) {
         self.gaps.extend((!is_lasting(facts)).then(|| facts.clone()));
     }
-
-    fn loaded(self) -> Loaded<Self> {
-        Loaded { bytes: names_bytes(&self.corrections.names), is_lasting: self.gaps.is_empty(), value: self }
-    }
 }
 
 /// Returns the corrected pages among the rows of a query.
@@ -42,18 +40,17 @@ pub(super) async fn in_rows(
     if facts.is_empty() {
         return Ok(Found::default());
     }
-    find_and_name(asker, by_page, rows, || Corrections::find(page_rows(rows), facts)).await
+    let scratch = asker.job().lease(regrouped_bytes(rows))?;
+    let corrections = run_in_place(scratch.bytes(), || Corrections::find(page_rows(rows), facts));
+    drop(scratch);
+    add_names(asker, by_page, corrections).await
 }
 
-async fn find_and_name(
+async fn add_names(
     asker: &Asker,
     by_page: &v1::Query,
-    rows: &Merged,
-    find: impl FnOnce() -> Corrections + Send,
+    mut corrections: Corrections,
 ) -> Result<Found, AnswerError> {
-    let scratch = asker.job().lease(regrouped_bytes(rows))?;
-    let mut corrections = run_in_place(scratch.bytes(), find);
-    drop(scratch);
     let mut gaps = Vec::new();
     let query = names_query(by_page);
     for hashes in corrections.unnamed().chunks(MAX_SOUGHT_PAGES) {
@@ -66,25 +63,45 @@ async fn find_and_name(
     Ok(Found { corrections, gaps })
 }
 
-/// Returns the pages of a query whose visitors count by a fact. Its rows have no other use.
-pub(super) async fn in_query(
+/// Returns the pages of some days whose views have ever disagreed about a fact; `None` if they are too many, or not known.
+pub(super) async fn in_days(
     asker: &Asker,
-    query: &v1::Query,
+    site: &str,
+    days: Range<EventTime>,
     fact: Fact,
-) -> Result<Arc<Found>, AnswerError> {
-    let range = asker.parse(query)?.range();
+) -> Result<Arc<Option<Found>>, AnswerError> {
+    let source = FactSource::new(site, asker.schema(), asker.calendar(site), asker.now());
     let load = Box::pin(async {
-        let rows = asker.packed_uncached(query, Vec::new()).await?;
-        let find = || Corrections::for_visitors(page_rows(&rows.value), fact);
-        let mut found = find_and_name(asker, query, &rows.value, find).await?;
-        found.add_gap(&rows.value.facts);
-        Ok::<_, AnswerError>(found.loaded())
+        let value = find_in_days(asker, &source, &days, fact).await?;
+        let bytes = value.as_ref().map_or(0, |found| names_bytes(&found.corrections.names));
+        let is_lasting = value.as_ref().is_some_and(|found| found.gaps.is_empty());
+        Ok::<_, AnswerError>(Loaded { value, bytes, is_lasting })
     });
-    let found = asker.reused(format!("corrections of {query:?}"), &query.site, range, load).await?;
-    if !found.gaps.is_empty() {
+    let name = format!("corrections of {} from {} to {}", fact.name(), days.start, days.end);
+    let found = asker.reused(name, site, source.range(Days::All), load).await?;
+    if found.iter().any(|found| !found.gaps.is_empty()) {
         asker.repeat_soon();
     }
     Ok(found)
+}
+
+async fn find_in_days(
+    asker: &Asker,
+    source: &FactSource,
+    days: &Range<EventTime>,
+    fact: Fact,
+) -> Result<Option<Found>, AnswerError> {
+    let Some(agreement) = agreement::load(asker, source, fact).await? else { return Ok(None) };
+    if !agreement.has_disputes() {
+        return Ok(Some(Found::default()));
+    }
+    let query = source.pages_query(days, None);
+    let rows = asker.packed_uncached(&query, Vec::new()).await?;
+    let find = || Corrections::without_agreement(page_rows(&rows.value), &agreement);
+    let Some(corrections) = run_in_place(rows.lease.bytes(), find) else { return Ok(None) };
+    let mut found = add_names(asker, &query, corrections).await?;
+    found.add_gap(&rows.value.facts);
+    Ok(Some(found))
 }
 
 async fn load_names(asker: &Asker, query: &v1::Query, hashes: &[u64]) -> Result<Loaded<Found>, AnswerError> {
@@ -95,7 +112,7 @@ async fn load_names(asker: &Asker, query: &v1::Query, hashes: &[u64]) -> Result<
     if !has_all {
         found.add_gap(&rows.value.facts);
     }
-    Ok(Loaded { is_lasting: has_all, ..found.loaded() })
+    Ok(Loaded { bytes: names_bytes(&found.corrections.names), is_lasting: has_all, value: found })
 }
 
 fn names_bytes(names: &PageNames) -> usize {

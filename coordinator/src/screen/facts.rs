@@ -1,6 +1,6 @@
 //! Looks up the facts of pages.
 //!
-//! Owns: the choice between cached facts and a search, and the gaps of a lookup.
+//! Owns: the choice among cached facts, agreed values and a search, and the gaps of a lookup.
 //! Does not own: the rule and its queries (`tidemark_model::pages`), asking them (`searcher`), keeping the results (`cache`).
 //!
 //! Today, the week before it and older days are searched apart. So a new event costs a look at today, and a late one a look at the week.
@@ -11,7 +11,7 @@ mod searcher;
 pub(crate) use cache::FactsCache;
 
 use super::asker::reuse_time;
-use super::{Asker, add_gaps};
+use super::{Asker, add_gaps, agreement};
 use crate::query::AnswerError;
 use cache::{Entry, FEW_PAGES, SiteKey, Stamps};
 use searcher::Searcher;
@@ -153,12 +153,17 @@ impl<'a> Lookup<'a> {
         let queue = self.cache.queue(&self.key, urls.len());
         let _turn = timeout(self.asker.long_timeout() / 2, queue.lock()).await;
         self.move_cached(&mut urls, stamps, pages);
+        self.move_agreed(&mut urls, stamps, pages).await?;
         let entries = self.search(&urls, stamps).await?;
+        self.keep(&urls, entries, pages);
+        Ok(())
+    }
+
+    fn keep(&self, urls: &[&str], entries: Vec<Entry>, pages: &mut Pages) {
         for (url, entry) in urls.iter().zip(&entries) {
             pages.add(url, entry);
         }
-        self.cache.insert(&self.key, &urls, entries, self.asker.service().memory().total());
-        Ok(())
+        self.cache.insert(&self.key, urls, entries, self.asker.service().memory().total());
     }
 
     async fn stamps(&self) -> Stamps {
@@ -186,6 +191,34 @@ impl<'a> Lookup<'a> {
                 _ => urls.push(url),
             }
         }
+    }
+
+    /// Moves the pages whose views all agree from `urls` to `pages`, if a look at the whole site costs less than a search for them.
+    async fn move_agreed(
+        &self,
+        urls: &mut Vec<&str>,
+        stamps: Stamps,
+        pages: &mut Pages,
+    ) -> Result<(), AnswerError> {
+        // Without a stamp, no cache keeps that look. The filter of a link makes it read all events.
+        let pays = urls.len() > FEW_PAGES && stamps.older.is_some() && self.asker.scope().is_none();
+        let Some(fact) = self.source.summarized_fact().filter(|_| pays) else { return Ok(()) };
+        let started = Instant::now();
+        let Some(agreement) = agreement::load(self.asker, &self.source, fact).await? else { return Ok(()) };
+        let reused_until = Instant::now() + reuse_time(started.elapsed());
+        let mut agreed = Vec::new();
+        let mut entries = Vec::new();
+        for url in std::mem::take(urls) {
+            let Some(items) = agreement.items(&self.key.site, url) else {
+                urls.push(url);
+                continue;
+            };
+            let finding = Finding::agreed(items.into_iter().map(|item| (fact, item)).collect());
+            agreed.push(url);
+            entries.push(Entry { finding, past: None, older: None, stamps, gap: None, reused_until });
+        }
+        self.keep(&agreed, entries, pages);
+        Ok(())
     }
 
     /// Returns a new entry for each URL. The stamps must be older than the search.

@@ -106,7 +106,6 @@ fn add_visitors(
     reach.add(visitors);
     if let Some(facts) = &visitors.facts {
         add_gaps(answer, facts);
-        answer.facts.get_or_insert_default().hints.clone_from(&facts.hints);
     }
     Ok(())
 }

@@ -6,11 +6,12 @@
 //! ```text
 //! once, live --> checked --> usual --> goals --> revenue --> pages --> asker --> nodes
 //!                   '--> references                            |--> facts  '--> past
-//!                                                              '--> corrections
+//!                                                              '--> corrections --> agreement
 //! ```
 //!
 //! Each layer passes on the queries that do not concern it, and may ask the next one many times.
 
+mod agreement;
 mod asker;
 mod checked;
 mod corrections;

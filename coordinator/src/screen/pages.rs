@@ -11,7 +11,6 @@ use std::sync::Arc;
 use tidemark_model::query::Query;
 use tidemark_model::query::stories::bylines::Bylines;
 use tidemark_model::query::stories::codes::{cut_list, has_odd_codes, longer_list};
-use tidemark_model::query::stories::corrections::LookedUp;
 use tidemark_model::query::stories::fields::stand_in;
 use tidemark_model::query::stories::fields::{KnownPages, WantedPages};
 use tidemark_model::query::stories::labels::Labels;
@@ -47,7 +46,7 @@ pub(super) fn answer<'a>(
     })
 }
 
-/// Like [`answer`], but of many pages it looks up only those whose views disagree.
+/// Like [`answer`], but it looks up only the pages whose views disagree.
 pub(super) async fn answer_by_bylines(
     asker: &Asker,
     query: &v1::Query,
@@ -55,18 +54,10 @@ pub(super) async fn answer_by_bylines(
 ) -> Result<v1::Answer, AnswerError> {
     let parsed = asker.parse(query)?;
     let mut corrected = BTreeSet::new();
-    let mut hints = Vec::new();
     let mut gaps = Vec::new();
     for &fact in &bylines.facts {
-        let found = corrections::in_query(asker, &bylines.values_query(fact, &parsed), fact).await?;
-        match found.corrections.looked_up {
-            LookedUp::All => return answer(asker, query).await,
-            LookedUp::Differing => {}
-            LookedUp::Renamed => hints.push(format!(
-                "Many stories also have views with no {}, whose visitors the rate leaves out. Send it with all views, or ask for fewer days.",
-                fact.name()
-            )),
-        }
+        let found = corrections::in_days(asker, parsed.site.name(), Bylines::days(&parsed), fact).await?;
+        let Some(found) = &*found else { return answer(asker, query).await };
         corrected.extend(found.corrections.names.values().map(|page| page.url.clone()));
         gaps.extend_from_slice(&found.gaps);
     }
@@ -77,7 +68,6 @@ pub(super) async fn answer_by_bylines(
     for gap in &gaps {
         add_gaps(&mut all, gap);
     }
-    all.facts.get_or_insert_default().hints.extend(hints);
     Ok(all)
 }
 

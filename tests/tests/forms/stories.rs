@@ -5,7 +5,7 @@ use super::runner::{Case, Form};
 use super::support::{clock, days_before, relax_timeouts};
 use serde_json::{Value, json};
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_model::query::{MAX_LIMIT, MAX_PART_LIMIT};
+use tidemark_model::query::{MAX_FILTER_VALUES, MAX_LIMIT, MAX_PART_LIMIT};
 use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::http::Http;
 use tidemark_tests::traffic::history_support::{DAY, MINUTE};
@@ -200,7 +200,7 @@ async fn every_form_of_a_day_has_the_same_stories_and_conversions() {
 fn corrections(day: EventTime) -> Vec<Value> {
     let old = "2020-01-01T00:00:00Z";
     let new = day.to_string();
-    // Enough pages for a summary, in which they have no names, and too many to look up all.
+    // Enough pages for a summary, in which they have no names.
     let mut events: Vec<Value> =
         (0..PLAIN_VIEWS).map(|at| view(&format!("/{}", at % 1_100), "", day, &json!({}))).collect();
     for (url, hour, readers, facts) in [
@@ -257,6 +257,58 @@ async fn a_corrected_story_and_its_visitors_count_for_the_present_author() {
     Case { forms: &[Form::Shards, Form::NewDays, Form::Months], ..Case::ONE_DAY }
         .run(&mut cluster, check)
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_readers_before_the_range_decide_whom_the_visitors_of_a_quiet_story_count_for() {
+    let day = days_before(clock().now(), 40);
+    let mut events = corrections(day);
+    events.extend(["a", "b"].map(|reader| view("/quiet", reader, day, &json!({"author": "Cem"}))));
+    events.push(view("/agreed", "a", day, &json!({"author": ["Dan", "Cem"]})));
+    let mut cluster = start(&events).await;
+
+    let time = clock().now().minus(10 * MINUTE);
+    let mut later: Vec<Value> = (0..1_001).map(|at| view(&format!("/{at}"), "", time, &json!({}))).collect();
+    for (url, author) in [("/quiet", json!("Dan")), ("/agreed", json!(["Cem", "Dan"]))] {
+        later.push(view(url, url, time, &json!({"author": author})));
+        later.push(subscription(url, time, &json!({"visit_story": url})));
+        // Only a view makes a reader, whichever name another event carries.
+        let mut share = view(url, "sharer", time, &json!({"author": "Dan"}));
+        share["kind"] = json!("share");
+        later.push(share);
+    }
+    let cases = [
+        (
+            "filter=goal=Paid&groupBy=visit_story.author&measures=converting_visitors,reached_visitors",
+            json!([["Cem", 2, 2], ["Dan", 1, 1]]),
+        ),
+        ("groupBy=url.author&measures=url.count", json!([["", 1_001], ["Cem", 2], ["Dan", 1]])),
+    ];
+    let check = async |cluster: &Cluster, _: Form| {
+        assert_eq!(
+            cluster.http.post("/v1/events", json!(later).to_string()).await.1["accepted"],
+            later.len()
+        );
+        check(&cluster.http, "from=-1d", &cases).await;
+    };
+    Case { forms: &[Form::NewDays, Form::Months], ..Case::ONE_DAY }.run(&mut cluster, check).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_readers_of_an_app_count_for_the_authors_of_more_stories_than_a_filter_holds() {
+    let time = clock().now().minus(10 * MINUTE);
+    let story = |number: usize, app_reader: &str| {
+        let url = format!("/{number}");
+        [view(&url, "web", time, &json!({"author": "Ann Lee"})), view(&url, app_reader, time, &json!({}))]
+    };
+    let mut events: Vec<Value> = (0..MAX_FILTER_VALUES).flat_map(|number| story(number, "app")).collect();
+    events.push(subscription("app", time, &json!({"visit_story": "/0"})));
+    let cluster = start(&events).await;
+    let rate = "filter=goal=Paid&groupBy=visit_story.author&measures=conversions,reached_visitors";
+    check(&cluster.http, "from=-1d", &[(rate, json!([["Ann Lee", 1, 2]]))]).await;
+    let one_more = json!(story(MAX_FILTER_VALUES, "another"));
+    assert_eq!(cluster.http.post("/v1/events", one_more.to_string()).await.1["accepted"], 2);
+    check(&cluster.http, "from=-1d", &[(rate, json!([["Ann Lee", 1, 3]]))]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

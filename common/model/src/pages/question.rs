@@ -11,7 +11,8 @@ use super::{ByFact, Days, Fact};
 use crate::data::calendar::Calendar;
 use crate::data::schema::{Aggregate, Measure, Schema};
 use crate::data::time::{BucketStart, EventTime, Granularity};
-use crate::query::{MAX_LIMIT, MAX_PART_LIMIT};
+use crate::query::MAX_LIMIT;
+use crate::query::stories::with_all_rows;
 use std::ops::Range;
 use std::time::Duration;
 use tidemark_proto::v1;
@@ -98,7 +99,7 @@ impl FactSource {
                 .collect(),
             views: measure_name(schema, "count(view)", &Aggregate::Count),
             visitors: measure_name(schema, "unique(visitor)", &Aggregate::Unique),
-            has_views: equivalent_measure(schema, "count(view)").is_some(),
+            has_views: viewers_measure(schema).is_some(),
         }
     }
 
@@ -128,7 +129,19 @@ impl FactSource {
 
     /// Returns the query for the pages that have an event which passes a filter.
     pub fn candidates_query(&self, filter: &v1::Filter) -> v1::Query {
-        self.views_by_url(&self.range(Days::All), filter.clone())
+        self.views_by_url(&self.range(Days::All), vec![filter.clone()])
+    }
+
+    /// Returns the query for all pages of a range, and perhaps their values of a fact.
+    pub fn pages_query(&self, range: &Range<EventTime>, fact: Option<Fact>) -> v1::Query {
+        let mut query = self.views_by_url(range, Vec::new());
+        query.group_by.extend(fact.map(|fact| fact.name().to_owned()));
+        with_all_rows(query)
+    }
+
+    /// Returns the wanted fact if it is the only one, and the summaries of history list it for each page.
+    pub fn summarized_fact(&self) -> Option<Fact> {
+        matches!(self.facts[..], [Fact::Author | Fact::Section]).then(|| self.facts[0])
     }
 
     /// Returns the query of a question for data and nodes that know no kinds; `None` if it is the same.
@@ -156,7 +169,7 @@ impl FactSource {
 
     pub(super) fn query(&self, question: &Question, urls: Vec<String>) -> v1::Query {
         let listed = v1::Filter { dimension: "url".to_owned(), r#in: urls, ..v1::Filter::default() };
-        let mut query = self.views_by_url(&question.range, listed);
+        let mut query = self.views_by_url(&question.range, vec![listed]);
         query.granularity = question.granularity.name().to_owned();
         query.group_by.extend(self.grouped_facts(question).iter().map(|fact| fact.name().to_owned()));
         if !matches!(question.topic, Topic::Variants | Topic::Views | Topic::FirstViews(_)) {
@@ -167,12 +180,7 @@ impl FactSource {
                 if reads_events && self.has_views { VIEWERS.to_owned() } else { self.visitors.clone() };
             query.measures.push(query.order_by.clone());
         }
-        if question.pages.len() > FEW_PAGES {
-            let part = Some("0/1".to_owned());
-            query.filters.push(v1::Filter { dimension: "site".to_owned(), part, ..v1::Filter::default() });
-            query.limit = MAX_PART_LIMIT as u32;
-        }
-        query
+        if question.pages.len() > FEW_PAGES { with_all_rows(query) } else { query }
     }
 
     /// Returns the rows that have views, the latest step first.
@@ -208,7 +216,7 @@ impl FactSource {
         }
     }
 
-    fn views_by_url(&self, range: &Range<EventTime>, filter: v1::Filter) -> v1::Query {
+    fn views_by_url(&self, range: &Range<EventTime>, filters: Vec<v1::Filter>) -> v1::Query {
         v1::Query {
             site: self.site.clone(),
             from: range.start.to_string(),
@@ -216,11 +224,16 @@ impl FactSource {
             timezone: self.calendar.timezone.to_string(),
             measures: vec![self.views.clone()],
             group_by: vec!["url".to_owned()],
-            filters: vec![filter],
+            filters,
             limit: MAX_LIMIT as u32,
             ..v1::Query::default()
         }
     }
+}
+
+/// Returns the measure for the visitors with a view, if the schema counts views.
+pub(crate) fn viewers_measure(schema: &Schema) -> Option<&'static str> {
+    equivalent_measure(schema, "count(view)").map(|_| VIEWERS)
 }
 
 /// Returns the measure for a definition. A schema without it, such as one of orders, has its first measure of that sort stand in.

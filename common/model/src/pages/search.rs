@@ -62,6 +62,11 @@ enum Basis {
 }
 
 impl Finding {
+    /// Returns the finding for a page whose stored views all have these facts.
+    pub fn agreed(facts: PageFacts) -> Self {
+        Self { facts: Arc::new(facts), is_final: true, basis: Basis::Agreement }
+    }
+
     /// Joins a finding with that of all days before its own; `None` if that takes a search of both together.
     pub fn with_past<'a>(&'a self, past: &'a Self) -> Option<&'a Self> {
         match (self.basis, past.basis) {

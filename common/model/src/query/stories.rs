@@ -5,8 +5,9 @@
 //!
 //! The facts of pages ([`fields`]) take up to three steps, from the cheapest: [`labels`] for the pages that an answer lists, a [`selection`] of pages
 //! in the place of a filter, and [`regroup`] for the rest. A [`goal`] needs its [`conversions`], and the visitors whom it could [`reach`].
-//! Questions about all pages of a site take the facts from the views ([`bylines`], [`counts`]), and look up only the [`corrections`].
+//! Questions about all pages of a site take the facts from the views ([`agreement`], [`bylines`], [`counts`]), and look up only the [`corrections`].
 
+pub mod agreement;
 pub mod bylines;
 pub mod codes;
 pub mod conversions;
@@ -38,7 +39,7 @@ fn one_of(dimension: &str, values: impl IntoIterator<Item = impl Into<String>>) 
 }
 
 /// Turns a query into the only page of an export. It then has the larger limit, and nodes do not rank its rows.
-fn with_all_rows(mut query: v1::Query) -> v1::Query {
+pub(crate) fn with_all_rows(mut query: v1::Query) -> v1::Query {
     let part = Some("0/1".to_owned());
     if query.filters.iter().all(|filter| filter.part.is_none()) {
         query.filters.push(v1::Filter { dimension: SITE.to_owned(), part, ..v1::Filter::default() });

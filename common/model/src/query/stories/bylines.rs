@@ -1,17 +1,17 @@
 //! Visitors by the authors, sections or tags of all pages, without the facts of each page.
 //!
-//! Owns: the query that shows corrections, and the queries for the corrected pages and for the others.
+//! Owns: the days whose pages matter, and the queries for the corrected pages and for the others.
 //! Does not own: finding these pages (`corrections`), merging the rows of both (`regroup`).
 //!
-//! If all views of a page since some midnight agree, and it had ten readers since, the rule for facts chooses their value. So the dimension
-//! of these views can stand for the fact.
+//! If all views of a page are in [agreement](super::agreement), their dimension can stand for the fact.
 
 use super::fields::FactField;
-use super::{URL, field_names, one_of, position, with_all_rows};
+use super::{URL, field_names, one_of, position};
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::pages::Fact;
 use crate::query::{MAX_FILTER_VALUES, Query};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use tidemark_proto::v1;
 
 /// Query whose only facts are `url.author`, `url.section` and `url.tag`.
@@ -35,21 +35,12 @@ impl<'a> Bylines<'a> {
         (!facts.is_empty() && position(&query.group_by, URL).is_none()).then_some(Self { query, facts })
     }
 
-    /// Returns the query for the pages by a fact, from the first day that is read until the end of today. `parsed` is the query's stand-in.
-    pub fn values_query(&self, fact: Fact, parsed: &Query) -> v1::Query {
-        let from = parsed.versus_range().map_or(parsed.from, |(from, _)| from.max(EventTime::EPOCH));
-        let [first, last] = [from, parsed.as_of.max(from)].map(BucketStart::containing);
-        let mut filters = self.query.filters.clone();
-        filters.retain(|filter| filter.dimension == URL);
-        with_all_rows(v1::Query {
-            site: self.query.site.clone(),
-            from: parsed.calendar.step_start(Granularity::Day, first).time().to_string(),
-            to: parsed.calendar.step_end(Granularity::Day, last).to_string(),
-            timezone: self.query.timezone.clone(),
-            group_by: vec![URL.to_owned(), fact.name().to_owned()],
-            filters,
-            ..v1::Query::default()
-        })
+    /// Returns the whole days that a query reads. They stay the same while its range moves within a day.
+    pub fn days(query: &Query) -> Range<EventTime> {
+        let from = query.versus_range().map_or(query.from, |(from, _)| from.max(EventTime::EPOCH));
+        let [first, last] = [from, query.to.min(query.as_of).max(from)].map(BucketStart::containing);
+        let calendar = &query.calendar;
+        calendar.step_start(Granularity::Day, first).time()..calendar.step_end(Granularity::Day, last)
     }
 
     /// Returns queries whose events together are those of the query, given the URLs of the corrected pages.

@@ -3,6 +3,7 @@
 //! Owns: finding them among packed pages, and the query for their URLs.
 //! Does not own: their facts (`pages`), their rows (`regroup`, `bylines`).
 
+use super::agreement::Agreement;
 use super::counts::CountedPage;
 use super::fields::WantedPages;
 use super::regroup::{PageRows, value};
@@ -16,25 +17,6 @@ use tidemark_proto::v1;
 
 /// Most pages that a query [seeks](crate::query::Query::sought_pages).
 pub const MAX_SOUGHT_PAGES: usize = 50_000;
-
-/// Pages up to which the facts of all are cheap.
-const FEW_PAGES: usize = 1_000;
-/// Most pages that are looked up because some of their views have no value. The rest of a filter is for the caller's own values.
-const MAX_UNSET_PAGES: usize = MAX_FILTER_VALUES / 2;
-/// Number that stands for no value, and for `(other)`.
-const UNSET: u32 = u32::MAX;
-
-/// Pages whose facts a count of visitors looks up.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LookedUp {
-    /// All, because they are few.
-    All,
-    /// Those with several values, and those of which only some views have one, as beside an app.
-    Differing,
-    /// Only those with several values.
-    #[default]
-    Renamed,
-}
 
 /// Pages by their [`counted_hash`].
 pub type PageNames = BTreeMap<u64, PageName>;
@@ -55,8 +37,6 @@ pub struct Corrections {
     disputed: BTreeMap<u64, Vec<Fact>>,
     /// Those of these pages whose URLs are known so far.
     pub names: PageNames,
-    /// The choice of pages. With [`LookedUp::All`], none is listed.
-    pub looked_up: LookedUp,
 }
 
 impl Corrections {
@@ -64,18 +44,25 @@ impl Corrections {
     pub fn find(rows: PageRows<'_>, facts: &[Fact]) -> Self {
         let mut corrections = Self::default();
         for &fact in facts {
-            for hash in renamed_pages(stated_values(rows, fact)) {
+            for hash in differing_pages(&stated_values(rows, fact)) {
                 corrections.disputed.entry(hash).or_default().push(fact);
             }
         }
         corrections.with_names(rows)
     }
 
-    /// Finds the pages whose visitors must be counted by a fact, and not by the values of their views.
-    pub fn for_visitors(rows: PageRows<'_>, fact: Fact) -> Self {
-        let (looked_up, hashes) = choose_pages(stated_values(rows, fact));
-        let disputed = hashes.into_iter().map(|hash| (hash, vec![fact])).collect();
-        Self { disputed, looked_up, names: PageNames::new() }.with_names(rows)
+    /// Finds the pages of these rows that have no agreed value; `None` if a filter cannot list them.
+    pub fn without_agreement(rows: PageRows<'_>, agreement: &Agreement) -> Option<Self> {
+        let mut corrections = Self::default();
+        for page in (0..rows.partial.len()).flat_map(|row| rows.counted_pages(row)) {
+            if agreement.value(page.hash()).is_none() {
+                corrections.disputed.insert(page.hash(), vec![agreement.fact]);
+            }
+            if corrections.disputed.len() > MAX_FILTER_VALUES {
+                return None;
+            }
+        }
+        Some(corrections.with_names(rows))
     }
 
     fn with_names(mut self, rows: PageRows<'_>) -> Self {
@@ -133,12 +120,8 @@ fn stated_values(rows: PageRows<'_>, fact: Fact) -> Vec<(u64, u32)> {
             for page in rows.counted_pages(row) {
                 values.extend(page.story_counts().map(|count| (page.hash(), count as u32)));
             }
-        } else {
-            let id = if is_name(value(rows.partial, group, row)) {
-                rows.partial.groups[group].ids[row]
-            } else {
-                UNSET
-            };
+        } else if is_name(value(rows.partial, group, row)) {
+            let id = rows.partial.groups[group].ids[row];
             values.extend(rows.counted_pages(row).map(|page| (page.hash(), id)));
         }
     }
@@ -146,45 +129,7 @@ fn stated_values(rows: PageRows<'_>, fact: Fact) -> Vec<(u64, u32)> {
     values
 }
 
-fn choose_pages(values: Vec<(u64, u32)>) -> (LookedUp, Vec<u64>) {
-    if values.chunk_by(|a, b| a.0 == b.0).nth(FEW_PAGES).is_none() {
-        return (LookedUp::All, Vec::new());
-    }
-    let differing = differing_pages(&values);
-    let renamed = renamed_pages(values);
-    if differing.len() > renamed.len().max(MAX_UNSET_PAGES) {
-        (LookedUp::Renamed, renamed)
-    } else {
-        (LookedUp::Differing, differing)
-    }
-}
-
 fn differing_pages(values: &[(u64, u32)]) -> Vec<u64> {
     let pages = values.chunk_by(|a, b| a.0 == b.0);
     pages.filter(|page| page.iter().any(|stated| *stated != page[0])).map(|page| page[0].0).collect()
-}
-
-fn renamed_pages(mut values: Vec<(u64, u32)>) -> Vec<u64> {
-    values.retain(|&(_, value)| value != UNSET);
-    differing_pages(&values)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_choice_of_pages_changes_one_past_each_limit() {
-        for (pages, expected) in [
-            (FEW_PAGES, (LookedUp::All, 0)),
-            (FEW_PAGES + 1, (LookedUp::Differing, FEW_PAGES + 1)),
-            (MAX_UNSET_PAGES, (LookedUp::Differing, MAX_UNSET_PAGES)),
-            (MAX_UNSET_PAGES + 1, (LookedUp::Renamed, 1)),
-        ] {
-            let mut values = vec![(0, 2)];
-            values.extend((0..pages as u64).flat_map(|hash| [(hash, 1), (hash, UNSET)]));
-            let (looked_up, hashes) = choose_pages(values);
-            assert_eq!((looked_up, hashes.len()), expected);
-        }
-    }
 }

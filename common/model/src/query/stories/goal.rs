@@ -295,7 +295,6 @@ mod tests {
         );
     }
 
-    /// Stored totals answer only for one field.
     #[test]
     fn a_short_list_asks_only_for_its_own_visitors_in_all_spellings() {
         let schema = Schema::default();
@@ -324,6 +323,7 @@ mod tests {
         }
     }
 
+    /// Stored totals answer only for one field.
     #[test]
     fn the_visitors_of_a_table_need_only_its_field() {
         let schema = Schema::default();

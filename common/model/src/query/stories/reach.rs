@@ -5,6 +5,7 @@
 //!
 //! The queries name as few fields as they can, because stored totals answer only for one.
 
+use super::bylines::Bylines;
 use super::codes::CodeField;
 use super::fields::{FactField, PAGE_FIELDS};
 use super::goal::{CURRENCY_FIELDS, GoalMeasure, GoalQuery};
@@ -13,7 +14,7 @@ use super::{URL, field_names, first_group, integer, one_of, position, row_limit,
 use crate::data::frames::cardinality::OTHER;
 use crate::data::schema::{Aggregate, LINK_URL, Schema};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
-use crate::pages::Fact;
+use crate::pages::{Fact, viewers_measure};
 use crate::query::{MAX_FILTER_VALUES, MAX_LIMIT, kind_filter_name};
 use std::collections::{BTreeSet, HashMap};
 use tidemark_proto::v1;
@@ -91,13 +92,21 @@ impl Reach {
             }
             query.filters.push(filter);
         }
+        let is_by_story = names_story(asked);
+        // Only views state the facts of a page. Other events may carry any name, or none.
+        if is_by_story
+            && Bylines::plan(&query).is_some()
+            && let Some(viewers) = viewers_measure(schema)
+        {
+            query.measures = vec![viewers.to_owned()];
+        }
         let is_ordered_by_reach =
             GoalMeasure::parse(&asked.measures[goal.order], schema).is_some_and(GoalMeasure::needs_reach);
         let is_list = !groups.is_empty() && first_group(asked) == 0;
         Some(Self {
             has_few_rows: is_list && !is_ordered_by_reach && row_limit(asked) <= FEW_ROWS,
             query,
-            is_by_story: names_story(asked),
+            is_by_story,
             groups,
             visitors: HashMap::new(),
             is_complete: true,

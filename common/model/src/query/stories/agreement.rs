@@ -1,0 +1,99 @@
+//! The value on which all stored views of a page agree, for all pages of a site at once.
+//!
+//! Owns: these values, and the pages that have none.
+//! Does not own: the choice among values that differ (`pages`), the URLs of such pages (`corrections`).
+//!
+//! The rule for facts chooses an agreed value whichever readers decide. Fewer days would prove nothing: the readers of a quiet page can be years apart.
+
+use super::regroup::PageRows;
+use crate::data::events::list::SEPARATOR;
+use crate::data::frames::cardinality::OTHER;
+use crate::data::frames::dictionary::mix;
+use crate::data::web::canonical::site_name;
+use crate::pages::Fact;
+use crate::query::partial::{PageSet, counted_hash};
+use hashbrown::HashTable;
+use std::sync::Arc;
+
+/// Values that the views of some days state for one fact.
+#[derive(Debug, Default)]
+pub struct StatedValues {
+    /// A list is one text, with its items in order.
+    values: Vec<String>,
+    pages: HashTable<StatedPage>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct StatedPage {
+    hash: u64,
+    /// Position among the values; `None` if the views disagree.
+    value: Option<u32>,
+}
+
+impl StatedValues {
+    /// Reads packed rows by URL and by the fact.
+    pub fn new(rows: PageRows<'_>, fact: Fact) -> Self {
+        let Some(group) = rows.group(fact.name()) else { return Self::default() };
+        let group = &rows.partial.groups[group];
+        let count =
+            (0..rows.partial.len()).map(|row| rows.partial.packed_pages(row).map_or(1, PageSet::len)).sum();
+        let mut pages: HashTable<StatedPage> = HashTable::with_capacity(count);
+        for row in 0..rows.partial.len() {
+            let id = group.ids[row];
+            // `(other)` hides values, which may differ.
+            let value = (!group.values.get(id).contains(OTHER)).then_some(id);
+            for hash in rows.counted_pages(row).map(|page| page.hash()) {
+                let entry = pages.entry(mix(hash), |page| page.hash == hash, |page| mix(page.hash));
+                let page = entry.or_insert(StatedPage { hash, value }).into_mut();
+                if page.value != value {
+                    page.value = None;
+                }
+            }
+        }
+        Self { values: group.values.iter().map(str::to_owned).collect(), pages }
+    }
+
+    /// Estimates the size in memory.
+    pub fn bytes(&self) -> usize {
+        let values = self.values.iter().map(|value| value.len() + size_of::<String>());
+        self.pages.allocation_size() + values.sum::<usize>()
+    }
+
+    fn page(&self, hash: u64) -> Option<&StatedPage> {
+        self.pages.find(mix(hash), |page| page.hash == hash)
+    }
+
+    fn text(&self, page: &StatedPage) -> Option<&str> {
+        Some(self.values[page.value? as usize].as_str())
+    }
+}
+
+/// Stated values of all stored days.
+#[derive(Debug)]
+pub struct Agreement {
+    /// The fact that they state.
+    pub fact: Fact,
+    /// The oldest days first, which have the most pages.
+    pub periods: Vec<Arc<StatedValues>>,
+}
+
+impl Agreement {
+    /// Returns the items of a page's value; `None` if its views disagree, or if it has none.
+    pub fn items(&self, site: &str, url: &str) -> Option<Vec<&str>> {
+        let value = self.value(counted_hash(&site_name(site), url))?;
+        Some(if self.fact.list().is_some() { value.split(SEPARATOR).collect() } else { vec![value] })
+    }
+
+    /// Returns true if the views of some page disagree.
+    pub fn has_disputes(&self) -> bool {
+        let Some((oldest, later)) = self.periods.split_first() else { return false };
+        oldest.pages.iter().any(|page| page.value.is_none())
+            || later.iter().flat_map(|days| days.pages.iter()).any(|page| self.value(page.hash).is_none())
+    }
+
+    pub(super) fn value(&self, hash: u64) -> Option<&str> {
+        let mut values = self.periods.iter().filter_map(|days| Some(days.text(days.page(hash)?)));
+        let first = values.next()??;
+        values.all(|value| value == Some(first)).then_some(first)
+    }
+}
