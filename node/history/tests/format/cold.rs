@@ -2,13 +2,12 @@
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 mod batches;
+mod from_rows;
 mod questions;
 mod summaries;
 
 use crate::reader::stopped::assert_stops_alone;
-use crate::world::{
-    Format, TestEvent, World, after, assert_same, bucket, day, days, events, naive, new_schema,
-};
+use crate::world::{TestEvent, World, after, bucket, day, days, events, new_schema};
 use bytes::Bytes;
 use prost::Message as _;
 use questions::{Reading, ask, cold_tables, plain_loop, question, random_question, read};
@@ -24,7 +23,6 @@ use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::jobs::verify::Verifier;
 use tidemark_history::jobs::{self, JobContext, JobSettings};
-use tidemark_history::store::faults::Faults;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::list::ListDimension;
@@ -449,63 +447,6 @@ async fn a_thousand_small_sites_share_one_file_until_their_days_expire() {
     );
     cold.expire_through(701).await;
     assert!(cold.world.paths().await.iter().all(|path| !path.starts_with("months/")));
-}
-
-#[tokio::test]
-async fn days_of_rows_become_months_despite_interruptions() {
-    let mut cold = ColdWorld::new(NEW_YORK, OldEvents::Auto).await;
-    cold.world.limit = 5;
-    cold.world.format = Format::RowsAndRaw;
-    for number in 0..3 {
-        cold.commit_day(number, 300, |_, _| {}).await;
-    }
-    cold.compact().await;
-    // The first two days lose their five-minute rows.
-    cold.world.clock.set(nth_day(1).end().plus(Retention::default().five_minutes));
-    jobs::expire(&cold.context(), &Retention::default()).await.unwrap().unwrap();
-    cold.world.format = Format::Table;
-    cold.commit_day(60, 10, |_, _| {}).await;
-    cold.compact().await;
-
-    // Each run is cut off later than the one before.
-    let retention = Retention { five_minutes: days(100), ..Retention::default() };
-    cold.world.clock.set(nth_day(3).end().plus(retention.raw));
-    cold.world
-        .faulty
-        .set(Faults { slow: Some(Duration::from_millis(1)..Duration::from_millis(2)), ..Faults::default() });
-    for milliseconds in (1..).map(|step| step * step) {
-        let context = cold.context();
-        let run = async {
-            jobs::expire(&context, &retention).await.unwrap();
-            jobs::merge_months(&context, &retention).await.unwrap()
-        };
-        if tokio::time::timeout(Duration::from_millis(milliseconds), run).await.is_ok() {
-            assert!(milliseconds > 9, "some runs were interrupted");
-            break;
-        }
-    }
-    cold.world.faulty.set(Faults::default());
-    cold.expire_through(3).await;
-    assert_eq!(cold.folders(), ["days", "months"]);
-    assert!(cold.world.paths().await.iter().all(|path| !path.starts_with("rollup/")));
-    cold.assert_answers(0, 20).await;
-    cold.assert_days().await;
-}
-
-#[tokio::test]
-async fn a_day_keeps_its_rows_if_its_events_would_give_other_numbers() {
-    let mut cold = ColdWorld::new("UTC", OldEvents::Auto).await;
-    cold.world.format = Format::RowsAndRaw;
-    cold.commit_day(0, 300, |_, _| {}).await;
-    cold.compact().await;
-    // A raw segment of this format loses the events of a forgotten visitor.
-    assert!(cold.findable(0, false).await > 0);
-    let expected = naive(&cold.world.events, &cold.world.schema, cold.world.limit, true);
-    cold.world.format = Format::Table;
-    cold.commit_day(60, 10, |_, _| {}).await;
-    cold.expire_through(0).await;
-    assert_eq!(cold.folders(), [""; 0]);
-    assert_same(&cold.world.day_rows(&cold.world.schema).await, &expected);
 }
 
 #[tokio::test]
