@@ -235,6 +235,16 @@ test("one command gives each number of Goals", async ({ page }) => {
   }
 });
 
+test("Authors and an author's Traffic show the site's goal for a year", async ({ page }) => {
+  const [winner] = query("--since 365d --where goal.position=1 --where visit_story.author!= --by visit_story.author");
+  const author = String(winner["visit_story.author"]);
+  const conversions = String(winner["conversions"]);
+  await open(page, "view=authors&range=1y");
+  await expect(page.getByTestId("author-row").filter({ hasText: author }).locator("td").last()).toHaveText(conversions);
+  await page.goto(cluster.url(`/?site=${SITE}&view=traffic&range=1y&where.author=${author}`));
+  await expect(page.getByTestId("total-conversions")).toHaveText(conversions);
+});
+
 test("one command gives each number of a story", async ({ page }) => {
   await open(page, "view=url&url=/bridge");
   const won = "--since 24h --where goal=Subscriptions --where visit_story=/bridge";

@@ -4,7 +4,6 @@
 
 import type { Answer, Query } from "../live";
 import { IS_SHARED_PAGE } from "../live/token";
-import { type Range, STEP_SECONDS } from "../state/ranges";
 import { type Scope, filtersOf } from "./index";
 import { PANEL_MS } from "./usual";
 
@@ -57,20 +56,13 @@ export function conversionsQuery({ site, range, where }: Scope, credit: Credit |
   return { site, from: range.from, to: range.to, filters, measures: [CONVERSIONS] };
 }
 
-/** Returns true if the authors of all winning stories would cost more than the rest of a view. */
-export function isLong(range: Range): boolean {
-  return range.seconds > 32 * STEP_SECONDS["1d"];
-}
-
 /** Returns the query for the site's goal beside other numbers, if it can follow their filters. */
 export function siteGoalQuery(scope: Scope): Query | undefined {
-  const { site, audience, schema, range } = scope;
+  const { site, audience, schema } = scope;
   if (IS_SHARED_PAGE || site === "*" || audience === "bots" || !schema.dimensions.includes("visit_story"))
     return undefined;
-  const query = conversionsQuery(scope, "visit_story");
-  const isCostly = isLong(range) && Object.keys(scope.where).some((condition) => condition !== "url");
-  if (isCostly || ignoredFilters(scope, "visit_story").length > 0) return undefined;
-  return { ...query, everyMs: PANEL_MS, isOptional: true };
+  if (ignoredFilters(scope, "visit_story").length > 0) return undefined;
+  return { ...conversionsQuery(scope, "visit_story"), everyMs: PANEL_MS, isOptional: true };
 }
 
 /** Returns the name of the goal that an answer counts. Undefined if the site has no goal. */

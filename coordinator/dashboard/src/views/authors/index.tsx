@@ -4,7 +4,6 @@
 
 import { useMemo, useState } from "preact/hooks";
 import type { Answers } from "../../live";
-import { IS_SHARED_PAGE } from "../../live/token";
 import { sortRows } from "../../parts/lists/order";
 import { useScreen } from "../../parts/screen";
 import { LAST_MINUTES, type Scope, countOf, countQuery } from "../../queries";
@@ -28,7 +27,7 @@ import { Select } from "../../parts/select";
 import { BarCell } from "../../parts/lists/story-name";
 import { RELEASED_TITLES } from "../../export/spreadsheet";
 import { own } from "../../data/own";
-import { goalName, isLong } from "../../queries/goals";
+import { goalName } from "../../queries/goals";
 import { during } from "../../state/ranges";
 import { desksOf } from "../../state/schema";
 import { authorQueries, authorRows, lacksStories } from "./queries";
@@ -253,7 +252,6 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
           {totals?.facts?.truncated && (
             <span>These are the {exact(rows.length)} most viewed. There are more, also beyond the file.</span>
           )}
-          {isLong(range) && !IS_SHARED_PAGE && <span>For more than a month, Goals has the conversions.</span>}
           {!pages && <Pending />}
           {pages?.facts?.complete === false && (
             <span data-testid="gap">Stories are not counted, because a part of their data is missing.</span>

@@ -4,7 +4,7 @@ import { type Entry, entries, number, sum, trend } from "../../answers/answer";
 import { ifComparable, ifComplete } from "../../answers/completeness";
 import type { Answer, Answers, Queries } from "../../live";
 import { type Scope, countOf, countQuery, withAllRows, withFilters } from "../../queries";
-import { CONVERSIONS, isLong, siteGoalQuery } from "../../queries/goals";
+import { CONVERSIONS, siteGoalQuery } from "../../queries/goals";
 import { perCount } from "../../text/measures";
 
 export function authorQueries(scope: Scope, dimension: string): Queries {
@@ -15,7 +15,7 @@ export function authorQueries(scope: Scope, dimension: string): Queries {
   );
   const ofStories = schema.dimensions.includes("published_at") ? ["url.stories", "url.new_stories"] : [];
   const whole = withAllRows({ ...countQuery(scope), groupBy: [dimension] });
-  const goal = !isLong(range) && siteGoalQuery(scope);
+  const goal = siteGoalQuery(scope);
   return {
     totals: { ...whole, measures: [count, ...ofPeople] },
     pages: {
