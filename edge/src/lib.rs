@@ -184,7 +184,9 @@ impl Edge {
         let memory = restoring.await;
         let (refused, sending) =
             RefusedEvents::start(parts.producer, config.plain_nodes(), Arc::clone(&parts.connect));
+        let new_values = Arc::new(post::new_values::NewValues::new(config.address_rate));
         let intake_parts = IntakeParts {
+            new_values: Arc::clone(&new_values),
             clock: Arc::clone(&parts.clock),
             connect: parts.connect,
             producer: parts.producer,
@@ -222,7 +224,7 @@ impl Edge {
             ),
             conversion_ids: post::ids::ConversionIds::default(),
             site_rates: RateLimiter::new(Rate::new(config.site_rate, SITE_BURST_SECONDS), usize::MAX),
-            new_values: post::new_values::NewValues::new(config.address_rate),
+            new_values,
             retries: Arc::clone(&memory.retries),
             refused,
             reading: Budget::new(api::http::MAX_BODIES * config.max_body_bytes as u64),

@@ -67,12 +67,12 @@ impl EdgeMetrics {
     }
 
     /// Follows the totals of the edge's producer.
-    pub(crate) fn show_totals(&self, totals: &Totals, repeated_events: u64) {
+    pub(crate) fn show_totals(&self, totals: &Totals, repeated_events: u64, held_sales: usize) {
         self.events_delivered.follow(totals.accepted + repeated_events);
         self.events_duplicate.follow(totals.duplicate + repeated_events);
         self.events_lost.follow(totals.refused + totals.given_up);
         self.blocks_sent_again.follow(totals.retries);
-        self.events_spooled.set(totals.spooled);
+        self.events_spooled.set(totals.spooled + held_sales as u64);
         for (reason, events) in &totals.rejected {
             let rejected = self.events_rejected.with([&reason.name()]);
             rejected.add(events.saturating_sub(rejected.get()));

@@ -38,11 +38,11 @@ export function outbox(api, isStored, hasSubdomains, retry) {
     keep(unanswered().filter((post) => post.id !== id || (!isDone && Object.assign(post, { sent: 0 }))));
   }
 
-  /** Returns the unanswered views as the trail of a conversion, whose post may arrive before theirs. */
+  /** Returns the unanswered views as the trail of other events, whose post may arrive before theirs. */
   function overtaken(events) {
     const steps = [];
     for (const post of memory) for (const event of post.events) if (event.kind === "view") steps.push(event);
-    if (steps[0] && JSON.stringify(memory).length < MAX_POST_CHARACTERS && events.find((event) => event.kind !== "view" && event.kind !== "engage" && event.kind !== "link_click")) return { steps };
+    if (steps[0] && JSON.stringify(memory).length < MAX_POST_CHARACTERS && events.find((event) => event.kind !== "view")) return { steps };
   }
 
   function pack(all, isLeaving) {

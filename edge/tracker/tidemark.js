@@ -152,6 +152,8 @@ export function run(script, honorsRequests, hasSubdomains) {
       values: Object.assign({}, details.values),
       properties: details.properties,
     };
+    // A page that reports an order while it loads is its confirmation.
+    if (details.id && event.values.revenue_cents && waiting.includes(page.view)) page.view.paid = true;
     if (hasStorage) addSession(event);
     waiting.push(event);
     if (waiting.length >= MAX_WAITING) flush();

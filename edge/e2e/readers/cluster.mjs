@@ -126,6 +126,15 @@ export class Cluster {
   /** Returns the coordinator's answer, once the node has all events. */
   async ask(path, parameters) {
     for (const edge of Object.values(this.edges)) await until("the spool is empty", () => edge.hasDelivered());
+    return this.#get(path, parameters);
+  }
+
+  untilCounted(site, sale) {
+    const query = { site, from: "-1h", groupBy: "sale", measures: "count(purchase)", filter: `sale=${sale}` };
+    return until(`the sale ${sale} counts at ${site}`, async () => (await this.#get("/v1/query", query)).rows.length > 0);
+  }
+
+  async #get(path, parameters) {
     const reply = await fetch(`http://${this.#node.address}${path}?${new URLSearchParams(parameters)}`);
     const answer = await reply.json();
     assert.ok(reply.ok, JSON.stringify(answer));

@@ -19,6 +19,7 @@ export function sitePages(seed) {
     ],
     // Safari hides the status, so that only the title tells.
     errors: [page("dead", { isError: true, status: 404 }), page("gone", { isError: true, status: 404, hidesStatus: true, title: "Page not found" })],
+    newStory: (name) => page(name, { isStory: true, linked: article(name) }),
     pay: page("pay", { linked: { "@type": "WebPage", "@id": `/${seed}/pay`, datePublished: PUBLISHED } }),
     thanks: page("thanks"),
   };

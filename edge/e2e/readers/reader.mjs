@@ -15,7 +15,7 @@ export class Reader {
   #text;
 
   constructor(walk, { site, cluster, edges, hasStorage, Browser }) {
-    Object.assign(this, { walk, site, cluster });
+    Object.assign(this, { walk, site, cluster, hasStorage });
     this.line = new Line(edges, `10.${walk.seed >> 16}.${(walk.seed >> 8) & 255}.${walk.seed & 255}`);
     const dataset = { site, dimseed: `${walk.seed}`, ...(hasStorage && { storage: "" }), ...(walk.asksConsent && { consent: walk.keepsLink ? "link" : "" }) };
     this.browser = new Browser(this.line, edges[0].script, dataset);
@@ -23,7 +23,7 @@ export class Reader {
 
   async take(step) {
     const { line, browser } = this;
-    const delayed = line.delayed.splice(0);
+    const delayed = step.overtakes ? [] : line.delayed.splice(0);
     const leavesPage = ["open", "click", "reload", "leave"].includes(step.act);
     const wasHurried = line.fault === "hurried";
     line.fault = undefined;
@@ -35,6 +35,8 @@ export class Reader {
     await this[step.act](step);
     if (line.fault !== "hurried") await browser.setTime(step.at + SENDING_MS, true);
     await line.settle(delayed);
+    // The test's clock skips the seconds for which another edge holds the server's copy back.
+    if (step.isAwaited && this.hasStorage) await this.cluster.untilCounted(this.site, step.sale.id);
     if (step.act !== "askForText") return;
     await browser.setTime(step.at + SENDING_MS, true);
     this.#text = await browser.run("window.visitText");
@@ -83,12 +85,18 @@ export class Reader {
     return this.browser.run(`tidemark("purchase", ${JSON.stringify({ id: sale.id, ...details(sale) })})`);
   }
 
+  /** Opens a page that reports the order while it loads. */
+  async confirm(step) {
+    await this.open(step);
+    await this.buy(step);
+  }
+
   give({ gift }) {
-    return this.browser.run(`tidemark("donate", { id: "${gift}" })`);
+    return this.browser.run(`tidemark("Spende", { id: "${gift}" })`);
   }
 
   postGift({ gift, at }) {
-    return this.cluster.post({ site: this.site, kind: "donate", url: "/gift", id: gift, time: at, dimensions: { seed: `${this.walk.seed}` } });
+    return this.cluster.post({ site: this.site, kind: "Spende", url: "/gift", id: gift, time: at, dimensions: { seed: `${this.walk.seed}` } });
   }
 
   askForText() {
@@ -97,6 +105,10 @@ export class Reader {
 
   postByAddress({ sale }) {
     return this.#postOrder(this.line.lastEdge, sale, { address: this.line.address, userAgent: AGENT });
+  }
+
+  postWithoutBuyer({ order }) {
+    return this.#postOrder(this.line.nextEdge(), order, {});
   }
 
   postByText({ order }) {

@@ -12,7 +12,7 @@ import { expectedSales, expectedTotals } from "./model.mjs";
 import { sitePages } from "./pages.mjs";
 import { Reader } from "./reader.mjs";
 import { SmallBrowser } from "./small-browser.mjs";
-import { DAY, EVENINGS, MINUTE, START, Walk } from "./walk.mjs";
+import { DAY, EVENINGS, RESTARTS, START, Walk } from "./walk.mjs";
 
 const { TIDEMARK_READERS_FIRST = 1, TIDEMARK_READERS_SEEDS = 12, TIDEMARK_READERS_CHROMIUM = 1, CHROMIUM = "/usr/bin/chromium" } = process.env;
 const FLAGS = ["--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update"];
@@ -37,8 +37,6 @@ const CHECKED = [
   { site: "whole.example", edges: ["first"], ...CROWD },
   { site: "whole-by-storage.example", edges: ["first", "second"], hasStorage: true, ...CROWD },
 ];
-/** Restarts of the edge `keyless`, before and after midnight. No step has these times. */
-const RESTARTS = EVENINGS.flatMap((evening) => [5, 9, 12].map((minutes) => evening + minutes * MINUTE - 1));
 
 const cluster = new Cluster();
 const readers = [];
@@ -111,7 +109,7 @@ for (const { site, walks, end = Infinity } of [...COUNTED, CHECKED[0]].filter(({
   test(`each view, visitor and gift counts once at ${site}`, async () => {
     const { rows } = await cluster.ask("/v1/query", { site, from: "-40d", groupBy: "seed,kind", measures: "count(),visitors", limit: 10_000 });
     for (const walk of walks) {
-      const [view, gift] = ["view", "donate"].map((kind) => rows.find((row) => row[0] === `${walk.seed}` && row[1] === kind));
+      const [view, gift] = ["view", "Spende"].map((kind) => rows.find((row) => row[0] === `${walk.seed}` && row[1] === kind));
       const counted = { views: view?.[2], visitors: view?.[3], gifts: gift?.[2] ?? 0 };
       const expected = expectedTotals(walk.steps.filter(({ at }) => at < end));
       assert.deepEqual(counted, expected, `${walk}\n${differences(expected, counted)}`);

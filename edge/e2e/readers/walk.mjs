@@ -12,6 +12,8 @@ export const DAY = 24 * 60 * MINUTE;
 export const START = Date.parse("2026-03-01T23:50:00Z");
 /** Times after which readers come. Most are just before midnight, and the last one is over 30 days after the first two. */
 export const EVENINGS = [0, DAY / 4, 29 * DAY, 31 * DAY].map((offset) => START + offset);
+/** Restarts of the edge `keyless`, before and after midnight. No step has these times. */
+export const RESTARTS = EVENINGS.flatMap((evening) => [5, 9, 12].map((minutes) => evening + minutes * MINUTE - 1));
 
 const campaign = (source, name, referrer) => ({ referrer, query: `?utm_source=${source}&utm_campaign=${name}`, link: { source, campaign: name } });
 const ARRIVALS = [
@@ -68,7 +70,7 @@ export class Walk {
   #add(act, fields) {
     const step = { at: this.#at, act, fault: this.#oneIn(3) ? this.#pick(FAULTS) : undefined, ...fields };
     this.steps.push(step);
-    this.#at += SECOND * (["late", "hurried"].includes(step.fault) ? 5 : this.#pick([5, 20, 60, 120]));
+    this.#at += SECOND * (step.isShort || ["late", "hurried"].includes(step.fault) ? 5 : this.#pick([5, 20, 60, 120]));
   }
 
   #isCounted() {
@@ -101,7 +103,7 @@ export class Walk {
   }
 
   #browse() {
-    const action = this.#pick(["click", "click", "route", "reload", "dead link", "return", "return", "sign up", "sign up and sleep", "pause"]);
+    const action = this.#pick(["click", "click", "route", "reload", "dead link", "return", "return", "sign up", "sign up and sleep", "overtake", "pause"]);
     switch (action) {
       case "reload":
         return this.#show("reload", this.#page);
@@ -115,6 +117,10 @@ export class Walk {
         this.#add("signUp", { sale: this.#newSale(), fault: "offline" });
         this.#at += 45 * MINUTE;
         return this.#show("click", this.#otherPage());
+      case "overtake":
+        this.#show("click", this.#pages.newStory(`news${this.steps.length}`), { fault: "late" });
+        this.#show("click", this.#otherPage(), { fault: undefined, overtakes: true, isShort: true });
+        return this.#add("signUp", { sale: this.#newSale(), fault: undefined });
       case "pause":
         // Timers fire only at steps, so a retry may come after the pause, as from a laptop that has slept.
         this.#add("wait", { fault: undefined });
@@ -131,7 +137,7 @@ export class Walk {
 
   #buy() {
     const sale = this.#newSale();
-    const sender = this.#pick(["browser", "browser", "address", "text", "both"]);
+    const sender = this.#pick(["browser", "browser", "address", "text", "both", "server first", "slow bank"]);
     const clean = { fault: undefined };
     // An address tells an edge nothing unless the checkout has reached it.
     const atCheckout = sender === "address" ? clean : {};
@@ -139,11 +145,20 @@ export class Walk {
     this.#agree(atCheckout);
     const hasText = sender === "text" || sender === "both";
     if (hasText) this.#add("askForText", { sale, ...clean });
-    const provider = this.#pick([undefined, ...PROVIDERS]);
+    const provider = sender === "slow bank" ? PROVIDERS.at(-1) : this.#pick([undefined, ...PROVIDERS]);
     if (provider) this.#add("leave", clean);
     if (sender === "address") this.#add("postByAddress", { sale, ...clean });
     const thanks = { ...this.#pages.thanks, subdomain: this.#pick(["", this.checkout]) };
-    this.#show(provider ? "open" : "click", thanks, { referrer: provider });
+    if (sender === "slow bank") {
+      this.#at += 35 * MINUTE;
+      this.#show("confirm", thanks, { referrer: provider, sale });
+    } else if (sender === "server first") {
+      // An edge that stops waits no longer.
+      if (RESTARTS.some((time) => time > this.#at && time < this.#at + 10 * SECOND)) this.#at += 10 * SECOND;
+      this.#add("postWithoutBuyer", { order: sale, isShort: true, ...clean });
+      this.#show(provider ? "open" : "click", thanks, { referrer: provider, isShort: true, ...clean });
+      this.#add("buy", { sale, isAwaited: true, ...clean });
+    } else this.#show(provider ? "open" : "click", thanks, { referrer: provider });
     if (sender === "browser" || sender === "both") {
       this.#add("buy", { sale });
       if (this.#oneIn(3)) {

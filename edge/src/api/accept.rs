@@ -15,7 +15,7 @@ use crate::post::post_result::{JudgedPost, PostResult};
 use crate::post::refused_events::RefusedElement;
 use crate::post::retries::{Arrival, Attempt, Earlier, PostKey};
 use crate::post::{Post, PostedEvent, UnreadableEvent};
-use crate::visits::ToldVisits;
+use crate::visits::{Placed, ToldVisits};
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use bytes::Bytes;
@@ -83,7 +83,7 @@ impl AppState {
         headers: &HeaderMap,
         content: Bytes,
     ) -> Result<TakenPost<'_>, ApiError> {
-        let Post { site, sent_ms, id, events, trail, asks_for_visit } = post;
+        let Post { site, sent_ms, id, events, trail, asks_for_visit, may_hold_sales } = post;
         let asks_for_visit = asks_for_visit && !events.iter().flatten().any(PostedEvent::is_relayed);
         if self.is_not_tracked(headers) {
             return Ok(self.ignore(RefusalReason::DO_NOT_TRACK, PostResult::default()));
@@ -128,13 +128,20 @@ impl AppState {
             self.admit(events, &context, &rules)?;
         let trail = trail.map(|trail| self.visits.trail(trail, &self.builder, &context, &rules.own_defaults));
         let told = ToldVisits { by_event: visits, trail, asks_for_visit };
-        let changes = self.visits.place(site, &mut events, told, now, &mut result);
-        for (dimension, values) in self.new_values.cap(&mut events, &context, rules.schema.as_deref()) {
+        let Placed { changes, doubts } = self.visits.place(site, &mut events, told, now, &mut result);
+        for (dimension, values) in
+            self.new_values.cap(&mut events, site, client.address, now, rules.schema.as_deref())
+        {
             self.metrics.values_capped.add(values);
             self.warnings.new_values(site, &dimension);
             result.ignored.insert(dimension);
         }
-        let confirmation = match self.intake.take(events, &rules, started, counted) {
+        let held = if may_hold_sales && !doubts.is_empty() {
+            self.intake.admission.hold(&mut events, doubts, &context)
+        } else {
+            Vec::new()
+        };
+        let confirmation = match self.intake.take(events, held, &rules, started, counted) {
             Ok(confirmation) => confirmation,
             Err(error) => return Err(self.not_stored(error, site, changes)),
         };

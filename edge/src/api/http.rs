@@ -75,7 +75,7 @@ pub(crate) struct AppState {
     pub(crate) address_rates: RateLimiter<u128>,
     pub(crate) site_rates: RateLimiter<String>,
     pub(crate) conversion_ids: ConversionIds,
-    pub(crate) new_values: NewValues,
+    pub(crate) new_values: Arc<NewValues>,
     pub(crate) retries: Arc<Retries>,
     pub(crate) refused: RefusedEvents,
     pub(crate) reading: Budget,

@@ -162,8 +162,9 @@ impl EventBuilder {
             || (matches!(purpose, enrich::PREVIEW | enrich::PREFETCH) && !posted.belongs_to_view());
         set("request", constant(purpose).filter(|_| is_page || purpose != enrich::PAGE));
         let referrer = origin.referrer.as_deref().filter(|_| origin.channel == "link");
-        let is_own =
-            referrer.is_some_and(|host| self.sites.has_host(context.site, &String::from_utf8_lossy(host)));
+        let is_own = referrer.is_some_and(|host| {
+            posted.confirms_order || self.sites.has_host(context.site, &String::from_utf8_lossy(host))
+        });
         set("channel", Some(texts.add(if is_own { "internal" } else { &origin.channel })));
         set("campaign", origin.campaign.map(Bytes::from));
         set("source", texts.add_lossy(origin.source));

@@ -5,6 +5,7 @@
 //!
 //! Only the first request of a batch and large ones wake the task. It collects the others when the batch is due.
 
+use super::held_sales::HeldSales;
 use super::other_edges::OtherEdges;
 use super::own_defaults::OwnDefaults;
 use super::spool_shares::SpoolShares;
@@ -111,6 +112,7 @@ impl EventBatcher {
         mut self,
         mut arrivals: mpsc::UnboundedReceiver<IncomingEvents>,
         may_be_full: &Notify,
+        mut held: HeldSales,
     ) {
         self.update_status();
         let mut ticks = interval(TICK);
@@ -121,7 +123,7 @@ impl EventBatcher {
                 biased;
                 Ok(()) = self.blocked_by.changed() => self.update_status(),
                 Ok(()) = self.sites_to_pause.changed() => self.update_status(),
-                _ = ticks.tick() => self.tick().await,
+                _ = ticks.tick() => self.tick(held.count()).await,
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 first = arrivals.recv(), if due.is_none() => self.requests.extend(first),
                 () = may_be_full.notified() => {}
@@ -131,10 +133,11 @@ impl EventBatcher {
                 self.requests.push_back(request);
             }
             if is_last_round {
-                return self.close().await;
+                return self.close(held).await;
             }
+            held.release_ready(&mut self.producer, &self.work);
             if self.due().is_some_and(|due| due <= Instant::now()) {
-                self.send();
+                self.send(&mut held);
                 if self.update_shares() {
                     self.update_status();
                 }
@@ -164,7 +167,7 @@ impl EventBatcher {
     }
 
     /// Sends the next batch. Returns false if the producer has no space, so that the batch waits.
-    fn send(&mut self) -> bool {
+    fn send(&mut self, held: &mut HeldSales) -> bool {
         self.confirm_posts_of_other_edges();
         if self.requests.is_empty() {
             self.retry_at = None;
@@ -181,13 +184,29 @@ impl EventBatcher {
             counts.push(request.events.len());
             events.append(&mut request.events);
         }
-        match self.producer.try_send(events, self.work.clock.now()) {
-            Ok(mut ticket) => {
-                let waiters = self.requests.drain(..size.requests).map(|request| request.waiter).collect();
+        let now = self.work.clock.now();
+        held.find_copies(&events, now);
+        // A batch may have only sales that wait.
+        let sent = (!events.is_empty()).then(|| self.producer.try_send(events, now));
+        match sent.transpose() {
+            Ok(ticket) => {
+                let mut waiters = Vec::with_capacity(size.requests);
+                let mut sales = Vec::new();
+                for request in self.requests.drain(..size.requests) {
+                    waiters.push(request.waiter);
+                    sales.extend(request.held);
+                }
+                let written = held.add(sales);
                 let others = Arc::clone(&self.others);
                 let stored = async move {
-                    let outcome = ticket.safe().await.map_err(|why| TakeError::Lost(why.to_string()));
-                    outcome.inspect(|()| others.publish(hashes))
+                    if let Some(mut ticket) = ticket {
+                        ticket.safe().await.map_err(|why| TakeError::Lost(why.to_string()))?;
+                    }
+                    if let Some(written) = written {
+                        written.await.map_err(|_| TakeError::Lost("the disk refuses them".to_owned()))?;
+                    }
+                    others.publish(hashes);
+                    Ok::<(), TakeError>(())
                 };
                 self.notifying.spawn(waiter::answer(waiters, stored, self.rules.subscribe()));
                 self.retry_at = None;
@@ -212,7 +231,7 @@ impl EventBatcher {
         }
         for request in std::mem::take(&mut self.requests) {
             if request.post().is_some_and(|(site, id)| self.others.have_stored(site, id)) {
-                self.repeated_events += request.events.len() as u64;
+                self.repeated_events += (request.events.len() + request.held.len()) as u64;
                 request.waiter.finish(Ok(()));
             } else {
                 self.requests.push_back(request);
@@ -239,7 +258,7 @@ impl EventBatcher {
         });
     }
 
-    async fn tick(&mut self) {
+    async fn tick(&mut self, held_sales: usize) {
         let now = self.work.clock.now();
         self.work.visitors.rotate(now);
         self.work.visits.forget_ended(now);
@@ -248,7 +267,7 @@ impl EventBatcher {
         }
         self.update_shares();
         self.update_status();
-        self.work.metrics.show_totals(self.producer.totals(), self.repeated_events);
+        self.work.metrics.show_totals(self.producer.totals(), self.repeated_events, held_sales);
         self.work.metrics.show_copies(self.producer.copies());
     }
 
@@ -301,10 +320,12 @@ impl EventBatcher {
         }));
     }
 
-    async fn close(mut self) {
-        while !self.requests.is_empty() && self.send() {}
+    async fn close(mut self, mut held: HeldSales) {
+        while !self.requests.is_empty() && self.send(&mut held) {}
+        held.release_all(&mut self.producer, &self.work);
         let totals = self.producer.close(CLOSE_TIMEOUT).await;
-        self.work.metrics.show_totals(&totals, self.repeated_events);
+        self.work.metrics.show_totals(&totals, self.repeated_events, held.count());
+        held.close().await;
         // All blocks are on disk or acknowledged now, so these tasks end at once.
         while self.notifying.join_next().await.is_some() {}
         tracing::info!(

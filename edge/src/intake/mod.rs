@@ -8,6 +8,8 @@
 //! * Accepted events that are not stored yet never take more than [`IN_FLIGHT_BYTES`], and no site takes all of these.
 
 mod batcher;
+mod held_files;
+mod held_sales;
 mod other_edges;
 mod own_defaults;
 mod rules;
@@ -20,9 +22,11 @@ pub(crate) use rules::IntakeRules;
 use crate::config::EdgeConfig;
 use crate::event::visitor::Visitors;
 use crate::metrics::EdgeMetrics;
+use crate::post::new_values::NewValues;
 use crate::post::retries::OutcomeSender;
 use crate::visits::Visits;
 use batcher::EventBatcher;
+use held_sales::{HeldSale, HeldSales, HoldAdmission};
 use other_edges::OtherEdges;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -77,6 +81,7 @@ pub(crate) enum TakeError {
 /// Events of one request.
 struct IncomingEvents {
     events: Vec<v1::Event>,
+    held: Vec<HeldSale>,
     bytes: usize,
     waiter: Waiter,
 }
@@ -85,7 +90,7 @@ impl IncomingEvents {
     /// Returns the site and the id of the post, if it has one.
     fn post(&self) -> Option<(&str, u64)> {
         let id = self.waiter.counted.post_id()?;
-        Some((str::from_utf8(&self.events.first()?.site).ok()?, id))
+        Some((str::from_utf8(&first_event(&self.events, &self.held)?.site).ok()?, id))
     }
 }
 
@@ -101,6 +106,7 @@ impl Confirmation {
 
 /// Accepts events.
 pub(crate) struct Intake {
+    pub(crate) admission: HoldAdmission,
     /// Bounded by `room`.
     arrivals: mpsc::UnboundedSender<IncomingEvents>,
     arrived_bytes: AtomicUsize,
@@ -116,6 +122,7 @@ pub(crate) struct IntakeParts {
     pub(crate) metrics: EdgeMetrics,
     pub(crate) visitors: Arc<Visitors>,
     pub(crate) visits: Arc<Visits>,
+    pub(crate) new_values: Arc<NewValues>,
 }
 
 impl Intake {
@@ -130,7 +137,9 @@ impl Intake {
         let may_be_full = Arc::new(Notify::new());
         let rules = watch::Sender::default();
         let room = Budget::new(IN_FLIGHT_BYTES as u64);
+        let others = Arc::new(OtherEdges::new(config, &work));
         let intake = Self {
+            admission: HoldAdmission::new(Arc::clone(&work.visits), Arc::clone(&others)),
             arrivals,
             arrived_bytes: AtomicUsize::new(0),
             may_be_full: Arc::clone(&may_be_full),
@@ -141,7 +150,7 @@ impl Intake {
         let is_shared = config.sites.only().is_none();
         let age = config.batch_age.min(MAX_BATCH_AGE);
         let own_defaults = own_defaults::OwnDefaults::load(&config.spool);
-        let others = Arc::new(OtherEdges::new(config, &work));
+        let held_folder = config.spool.join("held");
         let task = async move {
             let Some(producer) = begin(&producer_config, &work, &shutdown).await? else { return Ok(()) };
             let spooled = producer.found();
@@ -158,7 +167,7 @@ impl Intake {
             let closed = CancellationToken::new();
             let open = closed.clone().drop_guard();
             let exchange = tokio::spawn(async move { others.exchange(&closed).await });
-            batcher.run(receiver, &may_be_full).await;
+            batcher.run(receiver, &may_be_full, HeldSales::open(held_folder).await).await;
             drop(open);
             _ = timeout(LAST_EXCHANGE, exchange).await;
             Ok(())
@@ -182,21 +191,22 @@ impl Intake {
     pub(crate) fn take(
         &self,
         events: Vec<v1::Event>,
+        held: Vec<HeldSale>,
         rules: &IntakeRules,
         arrived: Instant,
         counted: OutcomeSender,
     ) -> Result<Confirmation, TakeError> {
         let (reply, outcome) = oneshot::channel();
-        if events.is_empty() {
+        let Some(first) = first_event(&events, &held) else {
             _ = reply.send(Ok(()));
             return Ok(Confirmation(outcome));
-        }
+        };
         rules.status.clone()?;
         let bytes = events.iter().map(memory_bytes).sum::<usize>();
-        let permit = self.room.empty(&Owner::site(&site_name(&String::from_utf8_lossy(&events[0].site))));
+        let permit = self.room.empty(&Owner::site(&site_name(&String::from_utf8_lossy(&first.site))));
         permit.grow(permit.limit().min(bytes as u64)).map_err(|_| TakeError::Busy)?;
         let waiter = Waiter { arrived, counted, permit, reply: Some(reply) };
-        self.arrivals.send(IncomingEvents { events, bytes, waiter }).map_err(|_| TakeError::Busy)?;
+        self.arrivals.send(IncomingEvents { events, held, bytes, waiter }).map_err(|_| TakeError::Busy)?;
         if self.arrived_bytes.fetch_add(bytes, Ordering::Relaxed) % WAKE_EVERY_BYTES + bytes
             >= WAKE_EVERY_BYTES
         {
@@ -204,6 +214,10 @@ impl Intake {
         }
         Ok(Confirmation(outcome))
     }
+}
+
+fn first_event<'a>(events: &'a [v1::Event], held: &'a [HeldSale]) -> Option<&'a v1::Event> {
+    events.first().or_else(|| held.first().map(|sale| &sale.event))
 }
 
 fn memory_bytes(event: &v1::Event) -> usize {

@@ -136,6 +136,10 @@ impl OtherEdges {
         !self.lock().posts.is_empty()
     }
 
+    pub(super) fn have_posts_for(&self, site: &str) -> bool {
+        self.lock().posts.get(site).is_some_and(|ids| !ids.all.is_empty())
+    }
+
     pub(super) fn have_stored(&self, site: &str, id: u64) -> bool {
         self.lock().posts.get(site).is_some_and(|ids| ids.all.contains(&id))
     }

@@ -44,6 +44,8 @@ pub(crate) struct Post<'a> {
     pub(crate) trail: Option<PostedTrail<'a>>,
     /// True if the page wants the text of its visit.
     pub(crate) asks_for_visit: bool,
+    /// False for pixels and other products' trackers. Their second copy of an order is a retry, so the first one has nothing to wait for.
+    pub(crate) may_hold_sales: bool,
 }
 
 /// Element that is not an event.
@@ -85,6 +87,8 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) story: Option<Arc<Story>>,
     /// True if a tracker on the page is known to have sent the event.
     pub(crate) is_from_page: bool,
+    /// True for the view of a page that reported a paid order while it loaded. The site before it has taken the payment.
+    pub(crate) confirms_order: bool,
     /// JSON as it was sent; empty if the event has none.
     pub(crate) properties: Cow<'a, str>,
     pub(crate) visit: Option<PostedVisit>,
@@ -195,6 +199,7 @@ fn from_json<'a>(body: &str) -> Result<Post<'a>, PostError> {
         events,
         trail: trail::parse(trail::object(fields.get("trail").copied()), clock),
         asks_for_visit: fields.get("ask").is_some_and(|ask| ask.get() == "true"),
+        may_hold_sales: false,
     })
 }
 
@@ -203,15 +208,17 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
         // Any other value is from a sender that has its own use for the name.
         let visit = json.take("visit");
         let text = visit.and_then(|visit| serde_json::from_str::<String>(visit.get()).ok());
+        let markup = json.take("markup");
         Ok(PostedEvent {
             visit: trail::object(visit),
             visit_text: text.map(|text| text.trim().to_owned()).filter(|text| text.starts_with(TEXT_PREFIX)),
             session: trail::object(json.take("session")),
             landing: trail::object(json.take("landing")),
             status: json.take("status").map_or(0, |status| http_status(status.get())),
-            markup: json.take("markup").map(|markup| markup.get().to_owned().into()).unwrap_or_default(),
+            markup: markup.map(|markup| markup.get().to_owned().into()).unwrap_or_default(),
             story: None,
             is_from_page: false,
+            confirms_order: json.take("paid").is_some_and(|paid| paid.get() == "true") && markup.is_some(),
             device_hash: None,
             referrer: json.take_text("referrer")?.into(),
             user_agent: json.take_text("userAgent")?.into(),

@@ -6,15 +6,15 @@
 //! A value beyond the limit becomes `(other)`, and its event counts. Known values are free, so readers who share an address with a flood keep theirs.
 
 use crate::api::address;
-use crate::event::RequestContext;
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, Hasher, RandomState};
+use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
 use tidemark_model::data::cardinality::{DEFAULT_LIMIT, OTHER};
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, Schema};
-use tidemark_model::data::time::BUCKET_SECONDS;
+use tidemark_model::data::time::{BUCKET_SECONDS, EventTime};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -83,15 +83,17 @@ impl NewValues {
     pub(crate) fn cap(
         &self,
         events: &mut [v1::Event],
-        context: &RequestContext<'_>,
+        site: &str,
+        sender: IpAddr,
+        now: EventTime,
         schema: Option<&Schema>,
     ) -> BTreeMap<String, u64> {
         let mut capped = BTreeMap::new();
         let Some(limit) = self.limit else { return capped };
         // The `address` of an event is up to its sender.
-        let address = address::rate_key(context.address).to_le_bytes();
-        let now_ms = context.now.as_unix_ms();
-        self.windows.lock().unwrap_or_else(PoisonError::into_inner).update(context.site, |window| {
+        let address = address::rate_key(sender).to_le_bytes();
+        let now_ms = now.as_unix_ms();
+        self.windows.lock().unwrap_or_else(PoisonError::into_inner).update(site, |window| {
             if now_ms.abs_diff(window.start_ms) >= WINDOW_MS {
                 *window = Window { start_ms: now_ms, ..Window::default() };
             }

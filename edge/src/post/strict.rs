@@ -40,6 +40,7 @@ pub(super) fn parse(body: &[u8]) -> Option<Post<'_>> {
         events,
         trail: trail::parse(post.trail.map(|Object(trail)| trail), clock),
         asks_for_visit: post.ask,
+        may_hold_sales: false,
     })
 }
 
@@ -97,6 +98,7 @@ impl<'a> StrictEvent<'a> {
             markup: valid_json(self.markup),
             story: None,
             is_from_page: false,
+            confirms_order: false,
             properties: valid_json(self.properties),
             visit: self.visit.map(|Object(visit)| visit),
             session: self.session.map(|Object(session)| session),

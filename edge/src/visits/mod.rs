@@ -5,6 +5,7 @@
 //!
 //! A crash and a second edge start a new visit for a visitor who is in the middle of one, unless the device carries it.
 
+pub(crate) mod doubt;
 pub(crate) mod restart;
 mod seen_pages;
 pub(crate) mod texts;
@@ -13,6 +14,7 @@ use crate::event::{BuiltEvent, EventBuilder, RequestContext};
 use crate::post::post_result::PostResult;
 use crate::post::trail::PostedTrail;
 use crate::story::StoryReader;
+use doubt::{Doubt, Evidence};
 use seen_pages::SeenPages;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -21,7 +23,8 @@ use tidemark_model::cluster::quota::fair_tables::FairTables;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{
-    CarriedVisit, Clues, DevicePlace, DeviceTrail, Page, PlacedPost, Session, VisitChange, VisitTracker,
+    CarriedVisit, Clues, Credit, DevicePlace, DeviceTrail, Page, PlacedPost, Session, VisitChange,
+    VisitTracker,
 };
 use tidemark_proto::v1;
 
@@ -97,6 +100,13 @@ impl VisitReply {
     }
 }
 
+/// Effects of a post besides those on its events.
+pub(crate) struct Placed {
+    /// They can be undone if the events are not accepted.
+    pub(crate) changes: Vec<VisitChange>,
+    pub(crate) doubts: Vec<Doubt>,
+}
+
 /// Recent visits of all sites.
 pub(crate) struct Visits {
     by_site: Mutex<FairTables<VisitTracker>>,
@@ -141,8 +151,7 @@ impl Visits {
         Trail { state, steps, has_subdomains: builder.sites.has_subdomains(context.site) }
     }
 
-    /// Adds to each event its place in its visit, and appends the marks for earlier views. The changes can be undone if the events are not
-    /// accepted.
+    /// Adds to each event its place in its visit, and appends the marks for earlier views.
     pub(crate) fn place(
         &self,
         site: &str,
@@ -150,17 +159,18 @@ impl Visits {
         told: ToldVisits,
         now: EventTime,
         result: &mut PostResult,
-    ) -> Vec<VisitChange> {
+    ) -> Placed {
         let ToldVisits { by_event, mut trail, asks_for_visit } = told;
         let has_session = by_event.iter().any(|visit| matches!(visit, VisitOf::Session(..)));
         let unanswered = trail.take_if(|_| !has_session).map(Trail::into_pages).unwrap_or_default();
         let mut post = PlacedPost { now_ms: now.as_unix_ms(), ..PlacedPost::default() };
-        let mut in_order: Vec<(&mut v1::Event, &VisitOf)> = events.iter_mut().zip(&by_event).collect();
-        in_order.sort_by_key(|(event, _)| event.time_ms);
+        let mut doubts = Vec::new();
+        let mut in_order: Vec<(usize, &mut v1::Event)> = events.iter_mut().enumerate().collect();
+        in_order.sort_by_key(|(_, event)| event.time_ms);
         self.lock().update(site, |visits| {
             let mut state = trail.as_mut().map(|trail| trail.replay(visits));
-            for (event, visit) in in_order {
-                match (visit, state.as_deref_mut()) {
+            for (at, event) in in_order {
+                match (&by_event[at], state.as_deref_mut()) {
                     (VisitOf::Nobody, _) => {}
                     (VisitOf::Session(session, clues), Some(state)) => {
                         if let Some(page) = &clues.page {
@@ -168,17 +178,25 @@ impl Visits {
                         }
                         visits.place_carried(state, event, *session, clues, &mut post);
                     }
-                    (VisitOf::Visitor { clues, text: Some(text) }, _) => {
-                        if !self.texts.read(text).is_some_and(|visit| visit.credit(event)) {
+                    (VisitOf::Session(_, clues), None) => visits.place_by_time(event, clues, &mut post),
+                    (VisitOf::Visitor { clues, text }, _) => {
+                        if let Some(text) = text {
+                            if self.credit_by_text(text, event, visits) {
+                                continue;
+                            }
                             result.ignored.insert("visit".to_owned());
-                            visits.place_by_time(event, clues, &mut post);
                         }
-                    }
-                    (VisitOf::Visitor { clues, .. }, _) if clues.page.is_none() && !unanswered.is_empty() => {
-                        visits.place_after(&unanswered, event, clues, &mut post)
-                    }
-                    (VisitOf::Visitor { clues, .. } | VisitOf::Session(_, clues), _) => {
-                        visits.place_by_time(event, clues, &mut post)
+                        let own_dimensions = event.dimensions.len();
+                        visits.place_by_time(event, clues, &mut post);
+                        if clues.page.is_some() || (event.id.is_empty() && unanswered.is_empty()) {
+                            continue;
+                        }
+                        let evidence =
+                            Evidence { own_dimensions, clues: clues.clone(), unanswered: unanswered.clone() };
+                        let credit = evidence.credit(event, visits);
+                        if let Some(awaited) = evidence.awaited(event, credit, now) {
+                            doubts.push(Doubt { at, awaited, evidence });
+                        }
                     }
                     (VisitOf::Device(visit), _) => {
                         visits.place_numbered(event, &visit.id, &visit.place, &visit.trail, &mut post)
@@ -202,7 +220,25 @@ impl Visits {
             };
         }
         events.append(&mut post.marks);
-        post.changes
+        Placed { changes: post.changes, doubts }
+    }
+
+    /// Returns false if the text is unreadable or too old.
+    fn credit_by_text(&self, text: &str, event: &mut v1::Event, visits: &VisitTracker) -> bool {
+        let Some(mut visit) = self.texts.read(text) else { return false };
+        if texts::is_from_memory(text) {
+            visits.add_late_pages(&mut visit, event);
+        }
+        visit.credit(event)
+    }
+
+    /// Credits a sale by the pages that have arrived until now. Returns true if none seems to be missing.
+    pub(crate) fn credit_again(&self, site: &str, sale: &mut v1::Event, evidence: &Evidence) -> bool {
+        self.lock().get(site).is_some_and(|visits| evidence.credit(sale, visits) == Credit::Complete)
+    }
+
+    pub(crate) fn has_readers(&self, site: &str) -> bool {
+        self.lock().get(site).is_some_and(|visits| !visits.is_empty())
     }
 
     /// Undoes the changes of events that were not accepted.

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const FILE: &str = "visits";
 /// Seed of the checksum, so that a file of another version is unreadable.
-const VERSION: u64 = 2;
+const VERSION: u64 = 3;
 
 pub(crate) struct ReaderMemory {
     pub(crate) folder: PathBuf,

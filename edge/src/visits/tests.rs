@@ -442,3 +442,23 @@ fn a_mark_at_another_edge_has_the_author_and_the_source_of_its_page() {
         assert_eq!(dimension(&mark, "tag").len(), carried);
     }
 }
+
+#[test]
+fn a_site_that_sends_the_buyer_to_the_confirmation_is_no_source() {
+    for (page, referrer, expected) in [
+        ("/tack", "https://acs.bank.example/", ",,/tack,"),
+        ("/tack", GOOGLE, "Google,,/tack,"),
+        ("/tack?utm_source=letter", "https://acs.bank.example/", "letter,,/tack,"),
+    ] {
+        check(&[with(view(page, referrer), "paid", true)], 1, expected);
+    }
+}
+
+#[test]
+fn the_buyers_edge_adds_the_story_that_a_text_has_overtaken() {
+    let edge = TestEdge::new();
+    let (_, result) = edge.post(&with(body(view("/pay", "https://a.example/storm"), 2), "ask", true), 2);
+    edge.post(&body(view("/storm", GOOGLE), 1), 3);
+    edge.send(view("/s2", OWN), 4);
+    assert_eq!(credit(&edge.send(with(sale(), "visit", result.visit.visit), 5)), "Google,,/storm,/storm");
+}

@@ -38,6 +38,10 @@ pub(super) fn plain(visit: &CarriedVisit) -> String {
     text
 }
 
+pub(super) fn is_from_memory(text: &str) -> bool {
+    text.starts_with(ENCRYPTED)
+}
+
 pub(super) fn read_plain(text: &str) -> Option<CarriedVisit> {
     CarriedVisit::unpack(&URL_SAFE_NO_PAD.decode(text.strip_prefix(PLAIN)?).ok()?)
 }

@@ -2,6 +2,7 @@
 
 use super::rig::{NOW, PAGE, TestEdge};
 use serde_json::{Value, json};
+use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_edge::Sites;
@@ -256,14 +257,15 @@ async fn a_view_that_is_repeated_at_another_edge_is_one_conversion_of_its_page()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_events_with_the_id_of_a_product_count_and_the_reply_says_so() {
+async fn an_id_makes_an_order_of_any_kind_unless_it_is_a_placeholder() {
     let rig = start().await;
-    let bookmark = json!({"kind": "bookmark", "id": "cup", "url": "/"});
-    let seen = sale("view_item", "cup", "/", 990);
-    let post = json!({"site": SITE, "events": [bookmark, bookmark, seen, seen]});
+    let [order, unnamed] =
+        ["7", "undefined"].map(|id| json!({"site": SITE, "kind": "Kauf", "id": id, "url": "/"}));
+    let post = json!({"site": SITE, "events": [order, order, unnamed, unnamed]});
     assert_eq!(rig.beacon(&post).send().await.unwrap().headers()["x-tidemark-ignored"], "id");
     until_delivered(&rig, 4).await;
-    assert_eq!(ask(&rig, "measures=count()").await, json!([[4]]));
+    assert_eq!(http(&rig).post("/v1/events", order.to_string()).await.1["duplicate"], 1);
+    assert_eq!(ask(&rig, "measures=count()").await, json!([[3]]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -276,4 +278,69 @@ async fn orders_whose_template_has_lost_the_id_all_count() {
     }
     until_delivered(&rig, 4).await;
     assert_eq!(ask(&rig, "measures=revenue_cents").await, json!([[1_000]]));
+}
+
+const CREDIT: &str = "filter=kind=purchase&measures=count()&groupBy=visit_source,visit_story";
+
+/// Posts an event as the tracker does, which happened and was sent some seconds ago. Pages below `/s` are stories.
+async fn track(rig: &TestEdge, kind: &str, path: &str, referrer: &str, seconds_ago: i64) {
+    let time = NOW.as_unix_ms() - seconds_ago * 1_000;
+    let markup =
+        json!({"meta": [["data-published", if path.starts_with("/s") { "2024-03-12" } else { "" }]]});
+    let event = json!({"kind": kind, "id": "1", "url": format!("{PAGE}{path}"), "referrer": referrer, "time": time, "markup": markup});
+    let post = json!({"site": SITE, "id": format!("{kind} {path}"), "sent": time, "events": [event]});
+    assert!(TestEdge::status(rig.beacon(&post)).await.is_success());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_order_without_a_visit_waits_for_the_copy_of_the_browser_at_any_edge() {
+    let clock = TestClock::at(NOW);
+    let cluster = Cluster::start(1, 4, clock.clone(), |_, _| {}).await;
+    let other = TestEdge::start_on(cluster.url(0), None, Arc::clone(&clock), |_| {}).await.ready().await;
+    let rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await.ready().await;
+    track(&rig, "view", "/storm", "https://www.google.com/", 1).await;
+    until_metric(&other, "tidemark_edge_posts_of_other_edges_total", 1).await;
+    for edge in [&rig, &other] {
+        collect(edge, json!(["1", "2", "3"].map(|id| sale("purchase", id, "/hook", 990)))).await;
+    }
+    track(&rig, "purchase", "/storm", "", 0).await;
+    until_delivered(&rig, 2).await;
+    assert_eq!(ask(&rig, CREDIT).await, json!([["Google", "/storm", 1]]));
+    rig.clock.set(NOW.plus(Duration::from_secs(20)));
+    tokio::join!(until_delivered(&rig, 5), until_delivered(&other, 3));
+    assert_eq!(ask(&rig, CREDIT).await, json!([["", "", 2], ["Google", "/storm", 1]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sale_waits_for_the_story_that_it_has_overtaken() {
+    let rig = start().await;
+    track(&rig, "view", "/s1", "https://www.google.com/", 4).await;
+    track(&rig, "view", "/pay", &format!("{PAGE}/s2"), 2).await;
+    track(&rig, "view", "/thanks", "https://bank.example/", 1).await;
+    track(&rig, "purchase", "/thanks", "https://bank.example/", 0).await;
+    track(&rig, "view", "/s2", &format!("{PAGE}/s1"), 3).await;
+    rig.clock.set(NOW.plus(Duration::from_secs(1)));
+    until_delivered(&rig, 8).await;
+    assert_eq!(ask(&rig, CREDIT).await, json!([["Google", "/s2", 1]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn held_orders_are_on_disk_and_those_beyond_the_limit_count_at_once() {
+    let [spool, crashed] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let rig = TestEdge::start_with(|config| config.spool = spool.path().to_owned()).await;
+    track(&rig, "view", "/storm", "", 0).await;
+    // A site has room for 768 KiB, so for 16 of these.
+    for id in 1..=17 {
+        let mut order = sale("purchase", &id.to_string(), "/hook", 990);
+        order["properties"] = json!({"text": "x".repeat(47_000)});
+        collect(&rig, json!([order])).await;
+    }
+    until_delivered(&rig, 2).await;
+    assert_eq!(ask(&rig, CREDIT).await, json!([["", "", 1]]));
+    fs::rename(spool.path().join("held"), crashed.path().join("held")).unwrap();
+    let node = rig.cluster.as_ref().unwrap().url(0);
+    let clock = Arc::clone(&rig.clock);
+    let next = TestEdge::start_on(node, None, clock, |config| config.spool = crashed.path().to_owned()).await;
+    until_delivered(&next, 16).await;
+    assert_eq!(ask(&rig, CREDIT).await, json!([["", "", 17]]));
 }

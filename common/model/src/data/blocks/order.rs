@@ -9,43 +9,15 @@
 use crate::data::blocks::block::{BlockId, ColumnsRef, DecodedBlock, ProducerId};
 use crate::data::blocks::derived_id::DerivedId;
 use crate::data::blocks::sharding::ShardCount;
-use crate::data::schema::REVENUE;
 use crate::data::time::EventTime;
 use crate::data::web::canonical;
 use prost::Message as _;
 use tidemark_proto::v1;
 
-/// Words of kinds that name an order.
-const ORDER_WORDS: &str = "purchase purchases purchased order orders ordered membership upgrade buy bought sale payment paid transaction conversion refund refunded \
-    subscribe subscribed subscription renewal trial donate donated donation booking booked reservation signup signedup register registered registration lead";
-/// Words of kinds that name a step before an order. The id and the price of such an event are those of a product.
-const STEP_WORDS: &str = "cart addtocart basket bag wishlist add added remove removed view viewed click clicked select selected sort button impression begin initiate detail details";
-
-/// Returns true if the id of an event names an order. Pages also send the ids of products and stories, whose events must all count.
-pub fn is_order(kind: &str, has_revenue: bool) -> bool {
-    let words = spaced_words(kind).replace(" up ", "up ");
-    // Only the end of a checkout is an order.
-    let words = words
-        .replace("checkout complete", "order ")
-        .replace("checkout success", "order ")
-        .replace("checkout start", "begin ");
-    let [names_order, names_step] = [ORDER_WORDS, STEP_WORDS]
-        .map(|list| words.split_whitespace().any(|word| list.split(' ').any(|listed| listed == word)));
-    if names_step { names_order && has_revenue } else { names_order || has_revenue }
-}
-
-/// Turns `AddToCart` and `add_to_cart` into words in lower case, each followed by a space.
-fn spaced_words(kind: &str) -> String {
-    let mut words = String::new();
-    let mut previous = ' ';
-    for letter in kind.chars() {
-        if letter.is_uppercase() && previous.is_lowercase() {
-            words.push(' ');
-        }
-        words.push(if letter.is_alphabetic() { letter.to_ascii_lowercase() } else { ' ' });
-        previous = letter;
-    }
-    words + " "
+/// Returns true if an id makes an event of this kind an order. That holds for all kinds but those that the tracker sends for each page, and
+/// imported totals.
+pub fn may_be_order(kind: &str) -> bool {
+    !matches!(kind.trim(), "" | "view" | "engage" | "link_click" | "imported")
 }
 
 /// Turns the block of an event with an id into an order of `producer`, which must still number it. Other blocks stay as they are.
@@ -122,10 +94,7 @@ impl RowOrder {
         }
         decoded.read(block, shards).ok()?;
         let event = decoded.event(0);
-        let kind = str::from_utf8(&event.kind).ok().filter(|kind| !matches!(*kind, "" | "view"))?;
-        if !is_order(kind, event.values.iter().any(|entry| entry.key == REVENUE)) {
-            return None;
-        }
+        let kind = str::from_utf8(&event.kind).ok().filter(|kind| may_be_order(kind))?;
         let site = str::from_utf8(&event.site).ok()?;
         let DerivedId { producer, seq } =
             DerivedId::for_order(&canonical::site_name(site), kind, block.seq.max(1));
@@ -137,31 +106,4 @@ impl RowOrder {
 /// Returns the identity of the record of a [`RowOrder`] in the same shard.
 pub const fn record_id(order: BlockId) -> BlockId {
     BlockId { producer: DerivedId::for_order_record(order.seq).producer, ..order }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_id_names_an_order_only_by_its_revenue_or_a_whole_word_of_its_kind() {
-        for (kinds, expected) in [
-            (
-                "purchase,Order Completed,sign_up,SignUp,refund:donate,generate_lead,checkout_completed,product_purchase",
-                [true, true],
-            ),
-            (
-                "favorite,rate,border,reorder_list,sign_in,video_rental,interview,Kauf,one_click_purchase,subscribe_click",
-                [false, true],
-            ),
-            (
-                "add_to_cart,AddToCart,view_item,Product Added,product_detail,begin_checkout,Checkout Started",
-                [false, false],
-            ),
-        ] {
-            for kind in kinds.split(',') {
-                assert_eq!([is_order(kind, false), is_order(kind, true)], expected, "{kind}");
-            }
-        }
-    }
 }

@@ -15,6 +15,7 @@
 
 mod carried;
 mod device;
+mod late_pages;
 mod mark;
 mod pack;
 mod packed_reader;
@@ -28,10 +29,11 @@ use crate::data::frames::dictionary::mix;
 use bytes::Bytes;
 pub use carried::{CarriedVisit, LONGEST_STAY_MS, Session};
 pub use device::{DevicePlace, DeviceTrail};
+pub use late_pages::Credit;
 pub use pack::{Packer, Unpacker};
 use packed_reader::PackedReader;
 pub use page::{Link, LinkPlace, Page};
-use reader::{MAX_STOPS, Reader};
+use reader::Reader;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -189,32 +191,6 @@ impl VisitTracker {
         if let Some((device, named)) = keys.filter(|_| clues.page.is_some()) {
             self.copy_if_later(named, device, post);
         }
-    }
-
-    /// Places an event that opens no page. Its credit also follows from `pages` with their times, whose own posts may arrive later.
-    pub fn place_after(
-        &mut self,
-        pages: &[(i64, Arc<Page>)],
-        event: &mut v1::Event,
-        clues: &Clues,
-        post: &mut PlacedPost,
-    ) {
-        let own_dimensions = event.dimensions.len();
-        self.place_by_time(event, clues, post);
-        let Some(key) = visitor_key(event).filter(|_| is_placeable(event, clues, post.now_ms)) else {
-            return;
-        };
-        // The pages count by their own posts, so only a copy gets them. A page that it has twice changes no credit.
-        let mut copy = self.readers.get(&key).map(PackedReader::unpack).unwrap_or_default();
-        for (time_ms, page) in &pages[pages.len().saturating_sub(MAX_STOPS)..] {
-            let time_ms = copy.align(*time_ms, clues.lag_ms);
-            copy.place_page(&mut v1::Event::default(), page, time_ms);
-        }
-        let time_ms = copy.align(event.time_ms, clues.lag_ms);
-        let values = event.values.len();
-        event.dimensions.truncate(own_dimensions);
-        copy.place_action(event, time_ms);
-        event.values.truncate(values);
     }
 
     fn copy_if_later(&mut self, from: u64, to: u64, post: &mut PlacedPost) {

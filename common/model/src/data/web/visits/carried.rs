@@ -253,6 +253,18 @@ impl VisitTracker {
         }
     }
 
+    /// Adds the pages that a result of [`visit_at_address`](Self::visit_at_address) has overtaken. `event` names the site.
+    pub fn add_late_pages(&self, told: &mut CarriedVisit, event: &v1::Event) {
+        let Some(reader) = self.readers.get(&key_in_site(event, told.visitor)) else { return };
+        let mut reader = reader.unpack();
+        reader.unpack_rest();
+        if let Some(stop) = reader.running(reader.position(told.visitor_ms), told.visitor_ms)
+            && told.visit.as_ref().is_none_or(|visit| visit.views < stop.visit.views)
+        {
+            told.visit = Some(Arc::clone(&stop.visit));
+        }
+    }
+
     fn running_at_address(&self, event: &v1::Event) -> Option<&PackedReader> {
         self.readers.get(&visitor_key(event)?).filter(|reader| reader.lasts_until(event.time_ms))
     }

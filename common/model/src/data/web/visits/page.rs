@@ -12,6 +12,7 @@ use crate::data::web::enrich::{ERROR, is_provider};
 use bytes::Bytes;
 use std::sync::LazyLock;
 use tidemark_proto::v1;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Some plug-ins give the homepage a time of publication. It is still not a story.
 pub(super) const HOMEPAGE: &str = "/";
@@ -73,13 +74,17 @@ pub struct Link {
     /// True if the source is from a tag, and not from the referrer.
     pub(super) is_tagged: bool,
     pub(super) place: LinkPlace,
+    /// [`url_hash`] of the page with the link, or 0. Browsers tell that page only to its own host.
+    pub(super) from: u32,
 }
 
 impl Link {
     /// Reads the link from the dimensions of a page's event. With `names_source`, its source is from a tag and not from the referrer.
     pub fn new(event: &v1::Event, place: LinkPlace, names_source: bool) -> Self {
         let mut origin = Origin::from_dimensions(event, ["source", "campaign"]);
-        let referrer = dimension(event, "referrer");
+        let needs_referrer = place == LinkPlace::Outside || !origin.source.is_empty();
+        let referrer = if needs_referrer { dimension(event, "referrer") } else { None };
+        let previous = dimension(event, PREVIOUS_URL);
         let channel = dimension(event, "channel");
         // Users list further providers as internal sources.
         let is_return = place != LinkPlace::Outside
@@ -90,12 +95,15 @@ impl Link {
             origin.source = Bytes::new();
         }
         // After a reload or Back, the tracker sends an empty previous URL.
-        let is_followed = !is_return && dimension(event, PREVIOUS_URL).is_none();
+        let is_followed = !is_return && previous.is_none();
         Self {
             is_campaign: is_followed && (is_tagged || !origin.campaign.is_empty()),
             origin,
             is_tagged,
             place,
+            from: previous
+                .filter(|url| place == LinkPlace::SameHost && !url.is_empty())
+                .map_or(0, |url| url_hash(url)),
         }
     }
 
@@ -141,6 +149,7 @@ impl Page {
         out.flag(self.link.is_tagged);
         // The host matters only when the page arrives.
         out.flag(self.link.place == LinkPlace::Outside);
+        out.number(self.link.from.into());
     }
 
     pub(super) fn unpack(input: &mut Unpacker<'_>) -> Option<Self> {
@@ -153,9 +162,14 @@ impl Page {
                 is_campaign: input.flag()?,
                 is_tagged: input.flag()?,
                 place: if input.flag()? { LinkPlace::Outside } else { LinkPlace::SameHost },
+                from: input.number()? as u32,
             },
         })
     }
+}
+
+pub(super) fn url_hash(url: &[u8]) -> u32 {
+    xxh3_64(url) as u32
 }
 
 fn is_on_story(event: &v1::Event) -> bool {
@@ -168,7 +182,7 @@ pub(super) fn own_story(event: &v1::Event) -> Option<Bytes> {
 }
 
 /// Returns a copy of the URL under which an event counts; empty if it is invalid.
-fn page_url(event: &v1::Event) -> Bytes {
+pub(super) fn page_url(event: &v1::Event) -> Bytes {
     let (Ok(site), Ok(url)) = (str::from_utf8(&event.site), str::from_utf8(&event.url)) else {
         return Bytes::new();
     };

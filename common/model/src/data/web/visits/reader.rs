@@ -197,12 +197,12 @@ impl Reader {
         kept.or_else(|| mark_at(&before.page, before.views, view))
     }
 
-    fn position(&self, time_ms: i64) -> usize {
+    pub(super) fn position(&self, time_ms: i64) -> usize {
         self.stops.partition_point(|stop| stop.time_ms <= time_ms)
     }
 
     /// Returns the stop before a position, unless its visit has ended at this time.
-    fn running(&self, at: usize, time_ms: i64) -> Option<&Stop> {
+    pub(super) fn running(&self, at: usize, time_ms: i64) -> Option<&Stop> {
         self.stops[..at].last().filter(|stop| stop.lasts_until(time_ms))
     }
 

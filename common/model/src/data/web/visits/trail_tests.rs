@@ -188,10 +188,10 @@ fn an_order_does_not_belong_to_a_visit_that_began_after_it() {
 fn each_further_page_takes_little_more_than_its_urls_up_to_the_limit() {
     let mut visits = tracker();
     let mut sizes = Vec::new();
-    for page in 0..2 * MAX_STOPS as i64 {
+    for page in 0..2 * reader::MAX_STOPS as i64 {
         visits.place(&mut on_page("view", &format!("/s{page:048}"), page), NOW);
         sizes.push(visits.bytes);
     }
     assert!(sizes[2] - sizes[1] < 150, "{sizes:?}");
-    assert_eq!(sizes.last(), Some(&sizes[MAX_STOPS]));
+    assert_eq!(sizes.last(), Some(&sizes[reader::MAX_STOPS]));
 }

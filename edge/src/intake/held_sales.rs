@@ -1,0 +1,234 @@
+//! Sales that wait for a late view, or for the browser's copy of their order.
+//!
+//! Owns: their memory, and their way to the producer.
+//! Does not own: the reasons to wait (`visits::doubt`), their files (`held_files`).
+//!
+//! A sale counts with the credit that it has when its time is over, when memory is short, and when the edge stops.
+
+use super::held_files::{self, HeldFile, StoredSignal};
+use super::other_edges::OtherEdges;
+use super::{IntakeParts, memory_bytes};
+use crate::config::EdgeConfig;
+use crate::event::RequestContext;
+use crate::visits::Visits;
+use crate::visits::doubt::{Awaited, Doubt, names_visit};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tidemark_client::Producer;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
+use tidemark_server::work::budget::{Budget, Owner, Reservation};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+/// Memory of all sites: about two thousand sales.
+const MAX_BYTES: u64 = 1 << 20;
+const CHECK_EVERY_MS: u64 = 500;
+
+pub(crate) struct HeldSale {
+    pub(super) event: v1::Event,
+    site: String,
+    sender: IpAddr,
+    since: EventTime,
+    /// `None` once a copy with a complete visit has replaced the event.
+    doubt: Option<Doubt>,
+    _memory: Reservation,
+}
+
+impl HeldSale {
+    /// Credits the sale again. Returns true if it need not wait any longer.
+    fn check(&mut self, visits: &Visits, now: EventTime) -> bool {
+        let Some(doubt) = &self.doubt else { return true };
+        // The clock may have been set back.
+        let waited = now.since(self.since).max(self.since.since(now));
+        visits.credit_again(&self.site, &mut self.event, &doubt.evidence)
+            || waited >= doubt.awaited.longest_wait()
+    }
+
+    fn waits_for(&self, copy: &v1::Event) -> bool {
+        self.doubt.as_ref().is_some_and(|doubt| doubt.awaited == Awaited::BrowserCopy)
+            && self.event.id == copy.id
+            && self.event.kind == copy.kind
+            && self.event.site == copy.site
+            && names_visit(copy)
+    }
+
+    /// Limits the values that the sale has got from late pages, as those of its post were.
+    fn into_event(mut self, parts: &IntakeParts, schema: Option<&Schema>) -> v1::Event {
+        let events = std::slice::from_mut(&mut self.event);
+        let capped = parts.new_values.cap(events, &self.site, self.sender, parts.clock.now(), schema);
+        parts.metrics.values_capped.add(capped.values().sum::<u64>());
+        self.event
+    }
+}
+
+/// Takes the sales that wait out of their posts.
+pub(crate) struct HoldAdmission {
+    memory: Budget,
+    visits: Arc<Visits>,
+    others: Arc<OtherEdges>,
+}
+
+impl HoldAdmission {
+    pub(super) fn new(visits: Arc<Visits>, others: Arc<OtherEdges>) -> Self {
+        Self { memory: Budget::new(MAX_BYTES), visits, others }
+    }
+
+    pub(crate) fn hold(
+        &self,
+        events: &mut Vec<v1::Event>,
+        mut doubts: Vec<Doubt>,
+        context: &RequestContext<'_>,
+    ) -> Vec<HeldSale> {
+        let site = context.site;
+        // A site without readers has no browser that could send a copy.
+        let has_readers = self.visits.has_readers(site) || self.others.have_posts_for(site);
+        doubts.retain(|doubt| has_readers || doubt.awaited == Awaited::Page);
+        doubts.sort_by_key(|doubt| doubt.at);
+        let owner = Owner::site(site);
+        let mut held = Vec::new();
+        for doubt in doubts {
+            let at = doubt.at - held.len();
+            let bytes = memory_bytes(&events[at]) + doubt.evidence.memory_bytes();
+            let Ok(memory) = self.memory.reserve(&owner, bytes as u64) else { break };
+            held.push(HeldSale {
+                event: events.remove(at),
+                site: site.to_owned(),
+                sender: context.address,
+                since: context.now,
+                doubt: Some(doubt),
+                _memory: memory,
+            });
+        }
+        held
+    }
+}
+
+pub(super) struct HeldSales {
+    folder: PathBuf,
+    last_file: u64,
+    waiting: Vec<(HeldSale, StoredSignal)>,
+    /// Sales for which the producer has had no room yet. No others join them, so the limit of memory holds.
+    ready: Vec<(v1::Event, StoredSignal)>,
+    checked_at: EventTime,
+    tasks: JoinSet<()>,
+}
+
+impl HeldSales {
+    /// Starts with the sales that a crash has left. Their visits are lost, so they do not wait.
+    pub(super) async fn open(folder: PathBuf) -> Self {
+        let mut held = Self {
+            folder: folder.clone(),
+            last_file: 0,
+            waiting: Vec::new(),
+            ready: Vec::new(),
+            checked_at: EventTime::EPOCH,
+            tasks: JoinSet::new(),
+        };
+        for (number, events) in tidemark_server::work::run(move || held_files::read_all(&folder)).await {
+            held.last_file = number;
+            if events.is_empty() {
+                continue;
+            }
+            let (file, signal) = HeldFile::new(&held.folder, number, events.len());
+            held.ready.extend(events.into_iter().map(|event| (event, signal.clone())));
+            held.tasks.spawn(async move {
+                file.delete_when_stored().await;
+            });
+        }
+        held
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.waiting.len() + self.ready.len()
+    }
+
+    /// Looks for awaited copies among events that count at once.
+    pub(super) fn find_copies(&mut self, events: &[v1::Event], now: EventTime) {
+        if self.waiting.is_empty() {
+            return;
+        }
+        for event in events.iter().filter(|event| !event.id.is_empty()) {
+            self.adopt(event, None, now);
+        }
+    }
+
+    /// Replaces the sales that have waited for this copy by it. Then it does not matter which of them reaches the nodes first.
+    fn adopt(&mut self, copy: &v1::Event, doubt: Option<&Doubt>, since: EventTime) {
+        for (sale, _) in self.waiting.iter_mut().filter(|(sale, _)| sale.waits_for(copy)) {
+            sale.event = copy.clone();
+            sale.doubt = doubt.cloned();
+            sale.since = since;
+        }
+    }
+
+    /// Returns the signal that the sales survive a crash; `None` if there are none.
+    pub(super) fn add(&mut self, sales: Vec<HeldSale>) -> Option<oneshot::Receiver<()>> {
+        if sales.is_empty() {
+            return None;
+        }
+        self.last_file = self.last_file.wrapping_add(1);
+        let (file, signal) = HeldFile::new(&self.folder, self.last_file, sales.len());
+        let (safe, written) = oneshot::channel();
+        self.tasks.spawn(file.keep(sales.iter().map(|sale| sale.event.clone()).collect(), safe));
+        for sale in sales {
+            self.adopt(&sale.event, sale.doubt.as_ref(), sale.since);
+            self.waiting.push((sale, signal.clone()));
+        }
+        Some(written)
+    }
+
+    pub(super) fn release_ready(&mut self, producer: &mut Producer, parts: &IntakeParts) {
+        if self.count() == 0 {
+            return;
+        }
+        let now = parts.clock.now();
+        if now.as_unix_ms().abs_diff(self.checked_at.as_unix_ms()) < CHECK_EVERY_MS {
+            return;
+        }
+        self.checked_at = now;
+        if self.ready.is_empty() {
+            let schema = producer.schema();
+            for (sale, signal) in self.waiting.extract_if(.., |(sale, _)| sale.check(&parts.visits, now)) {
+                self.ready.push((sale.into_event(parts, schema.as_deref()), signal));
+            }
+        }
+        self.send(producer, now);
+    }
+
+    /// Ends all waiting, because a stopped edge may never start again.
+    pub(super) fn release_all(&mut self, producer: &mut Producer, parts: &IntakeParts) {
+        let now = parts.clock.now();
+        let schema = producer.schema();
+        for (mut sale, signal) in self.waiting.drain(..) {
+            sale.check(&parts.visits, now);
+            self.ready.push((sale.into_event(parts, schema.as_deref()), signal));
+        }
+        self.send(producer, now);
+    }
+
+    /// Deletes the files of stored sales. The producer must be closed.
+    pub(super) async fn close(mut self) {
+        self.ready.clear();
+        while self.tasks.join_next().await.is_some() {}
+    }
+
+    fn send(&mut self, producer: &mut Producer, now: EventTime) {
+        while self.tasks.try_join_next().is_some() {}
+        while !self.ready.is_empty() {
+            let count = self.ready.len().min(EdgeConfig::MAX_EVENTS);
+            let events = self.ready[..count].iter().map(|(event, _)| event.clone()).collect();
+            let Ok(mut ticket) = producer.try_send(events, now) else { return };
+            let signals: Vec<StoredSignal> = self.ready.drain(..count).map(|(_, signal)| signal).collect();
+            self.tasks.spawn(async move {
+                if ticket.safe().await.is_ok() {
+                    for signal in signals {
+                        _ = signal.send(());
+                    }
+                }
+            });
+        }
+    }
+}
