@@ -4,14 +4,15 @@
 //! Does not own: any rule. `docs/upgrading.md` lists the items that have no such form.
 #![allow(deprecated, reason = "these items refer to each other")]
 
-use crate::data::blocks::block::ProducerId;
+use crate::data::blocks::block::{BlockGroup, BlockId, DecodedBlock, ProducerId};
 use crate::data::blocks::coverage::Coverage;
 use crate::data::blocks::derived_id::EVENTS_WITHOUT_TIME;
+use crate::data::blocks::slice::BlockPart;
 use crate::data::fingerprint::SchemaFingerprint;
 use crate::data::frames::frame::Frame;
 use crate::data::frames::rows::FramePart;
 use crate::data::frames::rows::builder::FrameBuilder;
-use crate::data::frames::shard::Shard;
+use crate::data::frames::shard::{ScratchPool, Shard};
 use crate::data::time::{BucketStart, Granularity};
 use crate::data::web::canonical::{self, KeepParams};
 use crate::query::event_search::{EventField, EventSearch};
@@ -59,6 +60,23 @@ pub enum CommitOverlap {
     Disjoint,
     /// The bucket has some blocks of the commits, but not all.
     Mixed,
+}
+
+impl BlockGroup {
+    /// Adds a decoded block, all of whose events count.
+    #[deprecated(note = "use `add`")]
+    pub fn push(&mut self, id: BlockId, block: &DecodedBlock) {
+        let empty = tidemark_proto::v1::Block { sealed_at_ms: block.sealed_at_ms, ..Default::default() };
+        self.add(id, &BlockPart::whole(block).to_reduced_block(&empty, block));
+    }
+}
+
+impl ScratchPool {
+    /// Lends buffers for decoding blocks.
+    #[deprecated(note = "keep a `DecodedBlock`")]
+    pub fn with_decoder<T>(&self, decode: impl FnOnce(&mut DecodedBlock) -> T) -> T {
+        decode(&mut DecodedBlock::default())
+    }
 }
 
 impl Shard {

@@ -13,6 +13,7 @@ use tidemark_journal::Entry;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
 
 /// Maximum number of events in memory.
 const MAX_EVENTS: usize = 1 << 19;
@@ -33,15 +34,31 @@ struct WaitingBlock {
     unread_buckets: usize,
 }
 
+/// Receiver of the blocks of a bucket.
+pub(super) trait BlockSink {
+    /// Returns true if it has taken the whole block, which then needs no decoding.
+    fn take_encoded(&mut self, _: BlockId, _: &v1::Block) -> bool {
+        false
+    }
+
+    fn take_part(&mut self, id: BlockId, block: &DecodedBlock, part: BlockPart) -> Result<(), FlushError>;
+}
+
+impl<F: FnMut(BlockId, &DecodedBlock, BlockPart) -> Result<(), FlushError>> BlockSink for F {
+    fn take_part(&mut self, id: BlockId, block: &DecodedBlock, part: BlockPart) -> Result<(), FlushError> {
+        self(id, block, part)
+    }
+}
+
 impl BlockReader {
-    /// Calls `each` with blocks and their parts of a bucket. Stops after the block that reaches `most_events`.
+    /// Gives blocks and their parts of a bucket to a sink. Stops after the block that reaches `most_events`.
     pub(super) fn read(
         &mut self,
         resources: &ShardResources,
         bucket: BucketStart,
         entries: &[Entry],
         most_events: usize,
-        mut each: impl FnMut(BlockId, &DecodedBlock, BlockPart) -> Result<(), FlushError>,
+        sink: &mut impl BlockSink,
     ) -> Result<(), FlushError> {
         let mut read = resources.journal.reader();
         let mut block = DecodedBlock::default();
@@ -59,6 +76,10 @@ impl BlockReader {
                 unread_buckets = Some(waiting.unread_buckets);
             } else {
                 let encoded = read(entry).map_err(|error| report_loss(resources, entry.id, &error))?;
+                if sink.take_encoded(entry.id, &encoded) {
+                    events += encoded.event_count as usize;
+                    continue;
+                }
                 block
                     .read(&encoded, resources.rules.shards)
                     .map_err(|error| report_loss(resources, entry.id, &error))?;
@@ -67,7 +88,7 @@ impl BlockReader {
             let part = BlockPart::in_bucket(&block, bucket);
             let has_other_events = part.events.len() < block.len();
             events += part.events.len();
-            each(entry.id, &block, part)?;
+            sink.take_part(entry.id, &block, part)?;
             if has_other_events {
                 let unread_buckets = unread_buckets.unwrap_or_else(|| block.bucket_count()) - 1;
                 if unread_buckets > 0 {

@@ -11,11 +11,13 @@ use tidemark_history::format::EncodedSegment;
 use tidemark_history::format::rows::{RowGroup, RowsWriter};
 use tidemark_history::legacy::raw_v2::RawWriter;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
+use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::Shard;
 use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BUCKET_SECONDS;
 use tidemark_model::query::scan::CardinalityCutoffs;
 
@@ -36,13 +38,14 @@ pub(super) fn write_rows_and_raw(
     for part in uncommitted {
         // A bucket that is not in memory is counted again.
         let mut recount = part.bucket.is_none().then(|| Shard::new(part.shard, rules.clone()));
-        reader.read(resources, name.bucket, &part.entries, usize::MAX, |id, block, events| {
+        let mut sink = |id: BlockId, block: &DecodedBlock, events: BlockPart| -> Result<(), FlushError> {
             if let Some(shard) = &mut recount {
                 shard.restore_decoded(id, block, &|start| start == name.bucket);
             }
             raw.push_part(id, block, events)?;
             Ok(())
-        })?;
+        };
+        reader.read(resources, name.bucket, &part.entries, usize::MAX, &mut sink)?;
         let frame = part.bucket.or_else(|| recount?.forget(name.bucket));
         frames.extend(frame.map(|frame| (part.shard, frame, part.duplicates)));
         coverage.push((part.shard, part.coverage));

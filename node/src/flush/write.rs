@@ -2,7 +2,7 @@
 //!
 //! The events come from the journal: only that has their properties, and their values beyond the limit.
 
-use super::block_reader::BlockReader;
+use super::block_reader::{BlockReader, BlockSink};
 use super::commit::DraftCommit;
 use super::rows_and_raw::write_rows_and_raw;
 use super::uncommitted::UncommittedShard;
@@ -15,11 +15,12 @@ use tidemark_history::catalog::commit::listed_sites;
 use tidemark_history::format::table::TableWriter;
 use tidemark_history::legacy::commit_format::CommitFormat;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
-use tidemark_model::data::block::MAX_BLOCK_EVENTS;
+use tidemark_model::data::block::{BlockId, DecodedBlock, JoinedBlocks, MAX_BLOCK_EVENTS};
 use tidemark_model::data::checksum::EventsChecksum;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
@@ -109,14 +110,18 @@ fn write_table(
     writer.reserve(frames.map(|frame| frame.row_count()).sum::<usize>().min(TABLE_EVENTS + MAX_BLOCK_EVENTS));
     let mut coverage = Vec::new();
     for part in uncommitted {
-        let mut blocks = Coverage::default();
-        let mut checksum = EventsChecksum::default();
         let room = TABLE_EVENTS.saturating_sub(writer.event_count());
-        reader.read(resources, name.bucket, &part.entries, room, |id, block, events| {
-            checksum += writer.push_part(id, block, events);
-            blocks.insert(id.producer, id.seq);
-            Ok(())
-        })?;
+        let mut sink = ShardSink {
+            writer: &mut writer,
+            shards: rules.shards,
+            bucket: name.bucket,
+            joined: JoinedBlocks::default(),
+            blocks: Coverage::default(),
+            checksum: EventsChecksum::default(),
+        };
+        reader.read(resources, name.bucket, &part.entries, room, &mut sink)?;
+        sink.write_joined();
+        let ShardSink { blocks, checksum, .. } = sink;
         if part.bucket.is_some_and(|counted| *counted.coverage() == blocks && counted.checksum() != checksum)
         {
             // The journal has what was acknowledged, so the flush goes on.
@@ -136,4 +141,41 @@ fn write_table(
         coverage,
         sites,
     })
+}
+
+/// Adds the blocks of one shard to a table, in their order.
+struct ShardSink<'a> {
+    writer: &'a mut TableWriter,
+    shards: ShardCount,
+    bucket: BucketStart,
+    /// Small blocks that the writer and the checksum still lack.
+    joined: JoinedBlocks,
+    blocks: Coverage,
+    checksum: EventsChecksum,
+}
+
+impl ShardSink<'_> {
+    fn write_joined(&mut self) {
+        self.checksum += self.writer.push_joined(&mut self.joined);
+    }
+}
+
+impl BlockSink for ShardSink<'_> {
+    fn take_encoded(&mut self, id: BlockId, block: &v1::Block) -> bool {
+        if self.joined.is_full() {
+            self.write_joined();
+        }
+        let is_taken = self.joined.add(id, block, self.shards, self.bucket);
+        if is_taken {
+            self.blocks.insert(id.producer, id.seq);
+        }
+        is_taken
+    }
+
+    fn take_part(&mut self, id: BlockId, block: &DecodedBlock, part: BlockPart) -> Result<(), FlushError> {
+        self.write_joined();
+        self.checksum += self.writer.push_part(id, block, part);
+        self.blocks.insert(id.producer, id.seq);
+        Ok(())
+    }
 }

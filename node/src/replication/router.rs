@@ -153,14 +153,14 @@ impl Router {
         let (collector, replies) = AckCollector::new(blocks.len());
         let plug = self.resources.journal.plug();
         let mut acks: Vec<v1::BlockAck> = blocks.iter().map(|local| empty_ack(&local.block)).collect();
-        self.resources.scratch_pool.with_decoder(|decoded| {
+        self.resources.scratch_pool.with_head(|head| {
             for (LocalBlock { block, targets, permit }, reply) in blocks.into_iter().zip(replies) {
                 let Some(shard) = self.local_shards.get(block.shard as usize) else {
                     reply.send(Err(BlockError::NoSuchShard(block.shard).into()));
                     continue;
                 };
                 let incoming = IncomingBlock { block, targets, permit, plug: plug.clone(), reply };
-                if let Some(incoming) = backlog::offer(incoming, &self.resources, decoded) {
+                if let Some(incoming) = backlog::offer(incoming, &self.resources, head) {
                     shard.apply(incoming);
                 }
             }

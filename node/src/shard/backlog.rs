@@ -16,15 +16,11 @@ use super::incoming::{AcceptedBlock, IncomingBlock, JournalOutcomes};
 use super::resources::ShardResources;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use tidemark_model::data::block::{BlockGroup, BlockId, DecodedBlock};
+use tidemark_model::data::block::{BlockGroup, BlockHead, BlockId};
 use tidemark_model::data::shard::ApplyOutcome;
 use tidemark_proto::v1;
 use tokio::sync::oneshot;
 
-/// Largest block that waits. Its columns are copied, and that cost grows with its size while the saving does not.
-pub(super) const SMALL_BLOCK_BYTES: usize = 16 << 10;
-/// Most events of such a block. Equal events take few bytes until they are decoded.
-pub(super) const SMALL_BLOCK_EVENTS: u32 = 256;
 /// Size from which a backlog is full: some hundreds of events, which a query may have to wait for. The next block goes to the actor.
 pub(super) const BACKLOG_BYTES: usize = 256 << 10;
 
@@ -88,12 +84,12 @@ impl Backlog {
 pub(crate) fn offer(
     incoming: IncomingBlock,
     resources: &ShardResources,
-    decoded: &mut DecodedBlock,
+    head: &mut BlockHead,
 ) -> Option<IncomingBlock> {
     if incoming.permit.is_near_limit {
         return Some(incoming);
     }
-    let Some((id, applied)) = predict(&incoming.block, resources, decoded) else { return Some(incoming) };
+    let Some((id, applied)) = predict(&incoming.block, resources, head) else { return Some(incoming) };
     let mut backlog = resources.backlog(id.shard).0.lock();
     let BacklogState { outcomes: Some(outcomes), waiting } = &mut *backlog else { return Some(incoming) };
     if waiting.blocks.bytes() >= BACKLOG_BYTES || !incoming.reaches_all_owners(id.shard, resources) {
@@ -106,9 +102,9 @@ pub(crate) fn offer(
     if !space.is_for_new_block() || resources.committed_blocks.contains(id) {
         return Some(incoming);
     }
-    waiting.blocks.push(id, decoded);
+    waiting.blocks.add(id, &incoming.block);
     if resources.changes.has_subscribers() {
-        resources.changes.mark(decoded.sites());
+        resources.changes.mark(head.sites());
     }
     incoming.journal(AcceptedBlock { id, applied, space }, &resources.journal, outcomes);
     None
@@ -118,18 +114,17 @@ pub(crate) fn offer(
 fn predict(
     block: &v1::Block,
     resources: &ShardResources,
-    decoded: &mut DecodedBlock,
+    head: &mut BlockHead,
 ) -> Option<(BlockId, ApplyOutcome)> {
     let id = BlockId::of(block, resources.rules.shards).ok()?;
-    let is_small = block.columns.len() <= SMALL_BLOCK_BYTES && block.event_count <= SMALL_BLOCK_EVENTS;
     // Repetitions of keys and event ids may have other times. Only the shard recognises all of them.
-    if !is_small || id.producer.has_derived_ids() {
+    if id.producer.has_derived_ids() {
         return None;
     }
-    decoded.read(block, resources.rules.shards).ok()?;
+    let outcome = head.predict(block, &resources.rules)?;
     // Only commits could tell that such a block is new.
-    if decoded.is_timed_by_receiver() && !resources.committed.borrow().is_loaded() {
+    if head.is_timed_by_receiver() && !resources.committed.borrow().is_loaded() {
         return None;
     }
-    Some((id, ApplyOutcome::predict(decoded, &resources.rules.schema)?))
+    Some((id, outcome))
 }

@@ -16,6 +16,8 @@ pub(crate) use sources::join_more_names;
 pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_NAMES, MORE_PREFIX, is_ad_hoc};
 
 use crate::data::events::event::OTHER_REQUEST;
+use crate::data::frames::dictionary::id_index::IdIndex;
+use crate::data::frames::dictionary::mix;
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY, is_mark};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -113,6 +115,8 @@ const RESERVED: [&str; 4] = ["site", "url", "time", ACTIVE];
 #[derive(Clone, Debug)]
 pub struct Schema {
     dimensions: Vec<String>,
+    /// Each column of each block is looked up here.
+    dimension_ids: IdIndex,
     measures: Vec<Measure>,
     /// Names of the values that measures read, each once.
     values: Vec<String>,
@@ -156,7 +160,19 @@ impl Schema {
         let values: BTreeSet<&str> =
             measures.iter().filter_map(|measure| measure.aggregate.value()).collect();
         let values = values.into_iter().map(str::to_owned).collect();
-        Self { dimensions, measures, values, own_defaults: Vec::new(), presumed_own: Vec::new() }
+        let mut dimension_ids = IdIndex::with_capacity(2 * dimensions.len());
+        let hash_of = |at: u32| hash_name(dimensions[at as usize].as_bytes());
+        for at in 0..dimensions.len() as u32 {
+            dimension_ids.insert(at, hash_of(at), hash_of);
+        }
+        Self {
+            dimensions,
+            dimension_ids,
+            measures,
+            values,
+            own_defaults: Vec::new(),
+            presumed_own: Vec::new(),
+        }
     }
 
     /// Returns the dimensions, in order.
@@ -171,7 +187,14 @@ impl Schema {
 
     /// Returns the position of a dimension.
     pub fn dimension_index(&self, name: &str) -> Option<usize> {
-        self.dimensions.iter().position(|dimension| dimension == name)
+        self.find_dimension(name.as_bytes())
+    }
+
+    /// The same for the bytes of a name.
+    #[inline]
+    pub(crate) fn find_dimension(&self, name: &[u8]) -> Option<usize> {
+        let is_same = |at: u32| self.dimensions[at as usize].as_bytes() == name;
+        self.dimension_ids.find(hash_name(name), is_same).map(|at| at as usize)
     }
 
     /// Returns the position of a measure.
@@ -215,6 +238,12 @@ impl Schema {
     pub fn reads_value(&self, name: &str) -> bool {
         self.values.iter().any(|value| value == name)
     }
+}
+
+/// Hashes the length and both ends of a name, which tell the few names of a schema apart well enough.
+fn hash_name(name: &[u8]) -> u64 {
+    let &[first, .., last] = name else { return 0 };
+    mix(u32::from_le_bytes([first, last, name.len() as u8, 0]).into())
 }
 
 impl Default for Schema {

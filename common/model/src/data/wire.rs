@@ -18,6 +18,7 @@ pub(crate) struct UintColumn<D = Bytes> {
 
 impl<D: Deref<Target = [u8]>> UintColumn<D> {
     /// Wraps the column of `len` entries in `data`; `None` if the length in bytes is invalid.
+    #[inline]
     pub(crate) fn of(data: D, len: usize) -> Option<Self> {
         if data.is_empty() {
             return Some(Self { data, width: 0 });
@@ -39,11 +40,17 @@ impl<D: Deref<Target = [u8]>> UintColumn<D> {
         (len == 0 || self.highest() < u64::from(bound)).then_some(())
     }
 
-    /// Replaces `out` by the `len` converted entries. There is one loop per width, so that each compiles to vector instructions.
+    /// Replaces `out` by the `len` converted entries.
     pub(crate) fn read_as<T>(&self, len: usize, out: &mut Vec<T>, convert: impl Fn(u64) -> T) {
         out.clear();
+        self.append_to(len, out, convert);
+    }
+
+    /// Appends the `len` converted entries. There is one loop per width, so that each compiles to vector instructions.
+    #[inline]
+    pub(crate) fn append_to<T>(&self, len: usize, out: &mut Vec<T>, convert: impl Fn(u64) -> T) {
         match self.width {
-            0 => out.resize_with(len, || convert(0)),
+            0 => out.resize_with(out.len() + len, || convert(0)),
             1 => out.extend(self.data.iter().map(|&byte| convert(byte.into()))),
             2 => out.extend(chunks(&self.data).map(|bytes| convert(u16::from_le_bytes(bytes).into()))),
             4 => out.extend(chunks(&self.data).map(|bytes| convert(u32::from_le_bytes(bytes).into()))),
@@ -51,7 +58,12 @@ impl<D: Deref<Target = [u8]>> UintColumn<D> {
         }
     }
 
+    pub(crate) fn count_nonzero(&self) -> usize {
+        self.data.chunks(self.width.max(1)).filter(|entry| entry.iter().any(|&byte| byte != 0)).count()
+    }
+
     /// Returns the highest entry, or 0 if there are none.
+    #[inline]
     pub(crate) fn highest(&self) -> u64 {
         match self.width {
             0 | 1 => self.data.iter().copied().fold(0, u8::max).into(),

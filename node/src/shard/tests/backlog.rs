@@ -2,12 +2,12 @@
 
 use super::priority::block;
 use super::test_cluster::{PATIENCE, TestCluster};
-use crate::shard::backlog::{BACKLOG_BYTES, SMALL_BLOCK_BYTES, SMALL_BLOCK_EVENTS, offer};
+use crate::shard::backlog::{BACKLOG_BYTES, offer};
 use crate::shard::{AckCollector, IncomingBlock, ShardHandle, WriteTargets};
 use futures::future::join_all;
 use prost::Message as _;
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::block::{BlockGroup, BlockId, DecodedBlock};
+use tidemark_model::data::block::{BlockGroup, BlockHead, BlockId, SMALL_BLOCK_BYTES, SMALL_BLOCK_EVENTS};
 use tidemark_proto::v1;
 use tidemark_proto::v1::cluster_client::ClusterClient;
 
@@ -25,7 +25,7 @@ fn waits(cluster: &TestCluster, block: v1::Block, targets: Option<WriteTargets>)
     let permit = context.admission.admit(1).unwrap();
     let reply = AckCollector::new(1).1.next().unwrap();
     let incoming = IncomingBlock { block, targets, permit, plug: context.resources.journal.plug(), reply };
-    offer(incoming, &context.resources, &mut DecodedBlock::default()).is_none()
+    offer(incoming, &context.resources, &mut BlockHead::default()).is_none()
 }
 
 /// Returns a block that an unknown field fills to this size.
@@ -81,14 +81,12 @@ async fn a_block_with_few_bytes_but_many_events_is_left_to_the_actor() {
 async fn a_full_backlog_takes_blocks_again_once_it_is_counted() {
     let (cluster, _) = idle_shard().await;
     let shards = cluster.nodes[0].context.resources.rules.shards;
-    let mut decoded = DecodedBlock::default();
     let mut copy = BlockGroup::default();
     let mut room = 0;
     while copy.bytes() < BACKLOG_BYTES {
         room += 1;
         assert!(waits(&cluster, block(room), None));
-        decoded.read(&block(room), shards).unwrap();
-        copy.push(BlockId::of(&block(room), shards).unwrap(), &decoded);
+        copy.add(BlockId::of(&block(room), shards).unwrap(), &block(room));
     }
     assert!(!waits(&cluster, block(room + 1), None));
     assert_eq!(cluster.views().await, room);

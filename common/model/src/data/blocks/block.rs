@@ -1,17 +1,20 @@
 //! Blocks: small columnar batches of events of one shard.
 //!
-//! Owns: block identities, and decoding a block's bytes into validated columns.
+//! Owns: decoding a block's bytes into validated columns.
 //! Does not own: making blocks from rows (`split`), counting them (`frame`).
 //!
 //! Invariant: a [`DecodedBlock`] holds only valid ids and positions, so code that counts it needs no further checks.
 
 mod columns_ref;
 mod group;
+mod head;
+mod id;
+mod joined;
 
 use crate::data::blocks::sharding::{ShardCount, ShardId, page_hash};
 use crate::data::events::event::{MAX_KIND_BYTES, MAX_VALUE};
 use crate::data::events::properties::PropertiesColumn;
-use crate::data::frames::dictionary::hash_text;
+use crate::data::frames::dictionary::hash_bytes;
 use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime};
 use crate::data::web::canonical::{MAX_SITE_BYTES, fits_block, is_same_site, site_spelling};
@@ -21,9 +24,12 @@ use bytes::Bytes;
 pub(crate) use columns_ref::ColumnsRef;
 use columns_ref::NamedColumns;
 pub use group::BlockGroup;
-pub(crate) use group::GroupMember;
+pub use head::{BlockHead, SMALL_BLOCK_BYTES, SMALL_BLOCK_EVENTS};
+pub use id::{BlockId, ProducerId};
+pub use joined::JoinedBlocks;
+pub(crate) use joined::JoinedMember;
 use std::collections::BTreeSet;
-use std::fmt;
+use std::ops::Range;
 use tidemark_proto::v1;
 use tidemark_proto::v1::IgnoredWhy;
 
@@ -36,86 +42,6 @@ pub const MAX_NAME_BYTES: usize = 64;
 
 /// Slots for the ids of sites whose spelling was checked.
 const CHECKED_SITES: usize = 128;
-
-/// First half of the ids of producers whose sequence numbers are hashes. A random id has it with a probability of 2^-64.
-const DERIVED: u64 = u64::from_be_bytes(*b"tidemark");
-
-/// Sender that makes blocks. The id is random, and is replaced when the producer loses its sequence numbers.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ProducerId(u128);
-
-impl ProducerId {
-    /// Makes a producer id from a random number.
-    pub const fn from_u128(id: u128) -> Self {
-        Self(id)
-    }
-
-    /// Returns the random number.
-    pub const fn as_u128(self) -> u128 {
-        self.0
-    }
-
-    /// Returns the producer of one part of all blocks whose sequence numbers are hashes.
-    pub(crate) const fn derived(part: u64) -> Self {
-        Self((DERIVED as u128) << 64 | part as u128)
-    }
-
-    /// Returns true if the sequence numbers of this producer are hashes, and therefore have gaps.
-    pub const fn has_derived_ids(self) -> bool {
-        (self.0 >> 64) as u64 == DERIVED
-    }
-
-    /// Reads a producer id from its 16 bytes on the wire, big-endian.
-    pub fn from_wire(bytes: &[u8]) -> Option<Self> {
-        bytes.try_into().ok().map(|bytes| Self(u128::from_be_bytes(bytes)))
-    }
-
-    /// Returns the 16 bytes on the wire.
-    pub fn to_wire(self) -> Bytes {
-        Bytes::copy_from_slice(&self.0.to_be_bytes())
-    }
-}
-
-impl fmt::Display for ProducerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", self.0)
-    }
-}
-
-impl fmt::Debug for ProducerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
-/// Identity of a block. A block counts once, however often it arrives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct BlockId {
-    /// Producer that made the block.
-    pub producer: ProducerId,
-    /// Shard of all its events.
-    pub shard: ShardId,
-    /// Sequence number, unique per producer and shard.
-    pub seq: u64,
-}
-
-impl BlockId {
-    /// Returns the identity of a block on the wire.
-    ///
-    /// # Errors
-    /// If the producer id or the shard number is invalid.
-    pub fn of(block: &v1::Block, shards: ShardCount) -> Result<Self, BlockError> {
-        let producer = ProducerId::from_wire(&block.producer).ok_or(BlockError::Producer)?;
-        let shard = shards.shard(block.shard).ok_or(BlockError::NoSuchShard(block.shard))?;
-        Ok(Self { producer, shard, seq: block.seq })
-    }
-}
-
-impl fmt::Display for BlockId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "block {} of producer {} for shard {}", self.seq, self.producer, self.shard)
-    }
-}
 
 /// Error of a malformed block. None of its events are counted, and a retry of the same block fails again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -220,19 +146,33 @@ impl DecodedBlock {
         if len > MAX_BLOCK_EVENTS {
             return Err(BlockError::TooManyEvents(block.event_count));
         }
-        let mut columns = ColumnsRef::default();
-        columns.merge(&block.columns).ok_or(BlockError::Malformed("columns"))?;
+        let mut columns = ColumnsRef::decode(&block.columns).ok_or(BlockError::Malformed("columns"))?;
+        self.read_head(block, &columns, shards)?;
+        self.text_hashes.clear();
+        for id in 0..self.text_count() as u32 {
+            self.text_hashes.push(hash_bytes(self.text_bytes(id)));
+        }
+        self.read_dimensions_and_values(&mut columns.dimensions, &mut columns.values, len)?;
+        self.read_rejected(columns.rejected)
+    }
+
+    /// Decodes all but dimensions, values and rejections. Hashes no texts.
+    fn read_head(
+        &mut self,
+        block: &v1::Block,
+        columns: &ColumnsRef<'_>,
+        shards: ShardCount,
+    ) -> Result<(), BlockError> {
+        let len = block.event_count as usize;
         self.sealed_at_ms = block.sealed_at_ms;
         self.is_reduced = columns.is_reduced;
         self.is_timed_by_receiver = columns.is_timed_by_receiver;
-        self.read_dictionary(&columns)?;
-        self.read_pages(&columns, block.shard, shards)?;
-        self.read_events(&columns, len)?;
+        self.read_dictionary(columns)?;
+        self.read_pages(columns, block.shard, shards)?;
+        self.read_events(columns, len)?;
         self.properties
             .read(columns.properties, columns.property_lengths, len)
-            .ok_or(BlockError::Malformed("properties"))?;
-        self.read_dimensions_and_values(&mut columns.dimensions, &mut columns.values, len)?;
-        self.read_rejected(columns.rejected)
+            .ok_or(BlockError::Malformed("properties"))
     }
 
     /// Adds a text to the dictionary, and returns its id. Adds no hash.
@@ -294,9 +234,19 @@ impl DecodedBlock {
 
     #[inline]
     pub(crate) fn text(&self, id: u32) -> &str {
+        &self.text[self.text_range(id)]
+    }
+
+    #[inline]
+    fn text_bytes(&self, id: u32) -> &[u8] {
+        &self.text.as_bytes()[self.text_range(id)]
+    }
+
+    #[inline]
+    fn text_range(&self, id: u32) -> Range<usize> {
         let id = id as usize;
         let start = if id == 0 { 0 } else { self.ends[id - 1] as usize };
-        &self.text[start..self.ends[id] as usize]
+        start..self.ends[id] as usize
     }
 
     /// Returns the events as rows, with the canonical sites and URLs of the block.
@@ -388,20 +338,18 @@ impl DecodedBlock {
         let text = std::str::from_utf8(columns.dictionary).map_err(|_| ERROR)?;
         self.text.clear();
         self.text.push_str(text);
-        self.ends.clear();
-        self.text_hashes.clear();
         // The column of lengths defines the number of strings. A column of zeros means the empty string alone.
         let lengths = read_lengths(columns.dictionary_lengths).ok_or(ERROR)?;
-        let mut end = 0_usize;
-        for length in lengths {
-            let start = end;
-            end = usize::try_from(length).ok().and_then(|length| start.checked_add(length)).ok_or(ERROR)?;
-            let string = text.get(start..end).ok_or(ERROR)?;
-            self.ends.push(end as u32);
-            self.text_hashes.push(hash_text(string));
+        let mut end = 0_u64;
+        self.ends.resize(lengths.len(), 0);
+        for (text_end, length) in self.ends.iter_mut().zip(lengths) {
+            end = end.saturating_add(length);
+            *text_end = end as u32;
         }
-        let first_is_empty = self.ends.first() == Some(&0);
-        (end == text.len() && first_is_empty).then_some(()).ok_or(ERROR)
+        let is_valid = end == text.len() as u64
+            && self.ends.first() == Some(&0)
+            && (text.is_ascii() || self.ends.iter().all(|&end| text.is_char_boundary(end as usize)));
+        is_valid.then_some(()).ok_or(ERROR)
     }
 
     fn read_pages(
@@ -460,8 +408,7 @@ impl DecodedBlock {
             return Err(BlockError::Malformed("kinds"));
         }
         column(columns.visitor, len, "visitors")?.read_into(len, &mut self.visitor);
-        column(columns.time, len, "times")?
-            .read_as(len, &mut self.time_ms, |offset| columns.base_time_ms.saturating_add_unsigned(offset));
+        column(columns.time, len, "times")?.read_as(len, &mut self.time_ms, |offset| columns.time_ms(offset));
         Ok(())
     }
 
@@ -561,6 +508,7 @@ fn column<'a>(data: &'a [u8], len: usize, what: &'static str) -> Result<UintColu
 }
 
 /// Reads a column that contains its own number of entries: the first byte is their width.
+#[inline]
 pub(crate) fn read_lengths(data: &[u8]) -> Option<impl ExactSizeIterator<Item = u64>> {
     let (&width, data) = data.split_first().unwrap_or((&1, data));
     // A division would take as long as reading the column of a small block.
@@ -569,11 +517,14 @@ pub(crate) fn read_lengths(data: &[u8]) -> Option<impl ExactSizeIterator<Item = 
     if !matches!(width, 1 | 2 | 4 | 8) || len << shift != data.len() {
         return None;
     }
-    let entries = (0..len).map(move |at| &data[at << shift..][..width.into()]);
-    Some(entries.map(|entry| match *entry {
-        [byte] => byte.into(),
-        [low, high] => u16::from_le_bytes([low, high]).into(),
-        _ => entry.iter().rfold(0, |value, &byte| value << 8 | u64::from(byte)),
+    Some((0..len).map(move |at| {
+        match width {
+            1 => u64::from(data[at]),
+            2 => u16::from_le_bytes([data[2 * at], data[2 * at + 1]]).into(),
+            _ => data[at << shift..][..usize::from(width)]
+                .iter()
+                .rfold(0, |value, &byte| value << 8 | u64::from(byte)),
+        }
     }))
 }
 

@@ -28,7 +28,7 @@ pub struct BlockPart {
 }
 
 /// Returns true if a block has no rejections, and all of its events count in this bucket.
-fn is_all_in_bucket(block: &DecodedBlock, bucket: BucketStart) -> bool {
+pub(crate) fn is_all_in_bucket(block: &DecodedBlock, bucket: BucketStart) -> bool {
     if block.has_too_large_value || !block.rejected.is_empty() {
         return false;
     }

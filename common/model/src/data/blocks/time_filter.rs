@@ -99,10 +99,9 @@ impl TimeColumns {
     /// Reads them. Returns `None` if the block is malformed.
     pub(crate) fn of(block: &v1::Block) -> Option<Self> {
         let len = block.event_count as usize;
-        let mut columns = ColumnsRef::default();
-        columns.merge(&block.columns)?;
+        let columns = ColumnsRef::decode_unnamed(&block.columns)?;
         let offsets = UintColumn::of(columns.time, len).filter(|_| len <= MAX_BLOCK_EVENTS)?;
-        let last_ms = columns.base_time_ms.saturating_add_unsigned(offsets.highest());
+        let last_ms = columns.time_ms(offsets.highest());
         let range_ms = (len > 0).then_some((columns.base_time_ms, last_ms));
         Some(Self {
             range_ms,

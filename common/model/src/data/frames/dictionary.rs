@@ -18,7 +18,13 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Returns the hash under which texts are interned and ordered.
 #[inline]
 pub fn hash_text(text: &str) -> u64 {
-    xxh3_64(text.as_bytes())
+    hash_bytes(text.as_bytes())
+}
+
+/// Same as [`hash_text`], for the bytes of a text.
+#[inline]
+pub(crate) fn hash_bytes(text: &[u8]) -> u64 {
+    xxh3_64(text)
 }
 
 /// Spreads the bits of a small integer key over all 64 (a folded multiplication, as in wyhash).
@@ -85,7 +91,7 @@ impl Dictionary {
     /// # Errors
     /// If the bytes are not valid UTF-8.
     pub fn intern_utf8(&mut self, bytes: &[u8]) -> Result<u32, Utf8Error> {
-        let hash = xxh3_64(bytes);
+        let hash = hash_bytes(bytes);
         match self.find_bytes(bytes, hash) {
             Some(id) => Ok(id),
             None => Ok(self.add(std::str::from_utf8(bytes)?, hash)),

@@ -325,7 +325,7 @@ impl Shard {
             return Err(BlockError::NoSuchShard(block.shard));
         }
         let mut scratch = self.scratch_pool.take();
-        let BlockScratch { decoded, apply } = &mut *scratch;
+        let BlockScratch { decoded, apply, .. } = &mut *scratch;
         let outcome = decoded.read(block, self.rules.shards);
         let applied = outcome.map(|()| {
             self.record_sites(decoded);

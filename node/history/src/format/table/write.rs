@@ -18,7 +18,7 @@ use parquet::file::writer::SerializedFileWriter;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::block::{BlockId, DecodedBlock, JoinedBlocks};
 use tidemark_model::data::checksum::EventsChecksum;
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event::GRACE;
@@ -97,12 +97,24 @@ impl TableWriter {
     /// Adds the part of a block that belongs to the bucket of the flush. Returns the checksum of its events.
     pub fn push_part(&mut self, id: BlockId, block: &DecodedBlock, part: BlockPart) -> EventsChecksum {
         let checksum = EventsChecksum::for_events(block, &part.events);
+        self.events.push_part(id, block, part);
+        self.add_to_origin(1, checksum);
+        checksum
+    }
+
+    /// Moves joined blocks to the table. Returns the checksum of their events.
+    pub fn push_joined(&mut self, joined: &mut JoinedBlocks) -> EventsChecksum {
+        let blocks = joined.block_count();
+        let checksum = self.events.push_joined(joined);
+        self.add_to_origin(blocks, checksum);
+        checksum
+    }
+
+    fn add_to_origin(&mut self, blocks: usize, checksum: EventsChecksum) {
         if let Some(origin) = self.origins.last_mut() {
-            origin.blocks += 1;
+            origin.blocks += blocks;
             origin.checksum += checksum;
         }
-        self.events.push_part(id, block, part);
-        checksum
     }
 
     /// Marks events as forgotten, by their positions among all added events. They must be anonymous already.

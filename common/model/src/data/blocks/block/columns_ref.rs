@@ -7,7 +7,7 @@
 use crate::data::wire::{key, skip, take_bytes, take_varint};
 use prost::Message as _;
 use prost::encoding::WireType;
-use smallvec::SmallVec;
+use std::borrow::Cow;
 use tidemark_proto::v1;
 
 const DICTIONARY: u64 = key(1, WireType::LengthDelimited);
@@ -31,6 +31,9 @@ const ORDER_HASH: u64 = key(17, WireType::Varint);
 const NAME: u64 = key(1, WireType::LengthDelimited);
 const DATA: u64 = key(2, WireType::LengthDelimited);
 
+/// Number of dimensions, and of values, that few blocks exceed.
+const USUAL_COLUMNS: usize = 32;
+
 /// Fields of [`v1::Columns`].
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct ColumnsRef<'a> {
@@ -53,7 +56,7 @@ pub(crate) struct ColumnsRef<'a> {
     pub(crate) order_hash: u64,
 }
 
-pub(crate) type NamedColumns<'a> = SmallVec<[NamedColumn<'a>; 32]>;
+pub(crate) type NamedColumns<'a> = Vec<NamedColumn<'a>>;
 
 /// Dimension or value.
 #[derive(Debug, Default, PartialEq)]
@@ -64,8 +67,32 @@ pub(crate) struct NamedColumn<'a> {
 }
 
 impl<'a> ColumnsRef<'a> {
-    /// Adds the fields of a message, in place because the value is large. Returns `None` if the message is malformed.
-    pub(crate) fn merge(&mut self, mut input: &'a [u8]) -> Option<()> {
+    /// Decodes a message; `None` if it is malformed.
+    #[inline]
+    pub(crate) fn decode(input: &'a [u8]) -> Option<Self> {
+        let mut columns = Self {
+            dimensions: Vec::with_capacity(USUAL_COLUMNS),
+            values: Vec::with_capacity(USUAL_COLUMNS),
+            ..Self::default()
+        };
+        columns.merge::<true>(input)?;
+        Some(columns)
+    }
+
+    /// Decodes a message without its dimensions and values, which may be malformed.
+    #[inline]
+    pub(crate) fn decode_unnamed(input: &'a [u8]) -> Option<Self> {
+        let mut columns = Self::default();
+        columns.merge::<false>(input)?;
+        Some(columns)
+    }
+
+    /// Returns the time for an entry of the column `time`.
+    pub(crate) fn time_ms(&self, offset: u64) -> i64 {
+        self.base_time_ms.saturating_add_unsigned(offset)
+    }
+
+    fn merge<const WITH_NAMED: bool>(&mut self, mut input: &'a [u8]) -> Option<()> {
         let input = &mut input;
         while !input.is_empty() {
             match take_varint(input)? {
@@ -80,6 +107,7 @@ impl<'a> ColumnsRef<'a> {
                 PROPERTIES => self.properties = take_bytes(input)?,
                 PROPERTY_LENGTHS => self.property_lengths = take_bytes(input)?,
                 BASE_TIME_MS => self.base_time_ms = take_varint(input)? as i64,
+                DIMENSIONS | VALUES if !WITH_NAMED => _ = take_bytes(input)?,
                 DIMENSIONS => NamedColumn::decode_into(take_bytes(input)?, &mut self.dimensions)?,
                 VALUES => NamedColumn::decode_into(take_bytes(input)?, &mut self.values)?,
                 REJECTED => self.rejected.push(v1::Rejected::decode(take_bytes(input)?).ok()?),
@@ -94,24 +122,28 @@ impl<'a> ColumnsRef<'a> {
 }
 
 impl<'a> NamedColumn<'a> {
+    pub(crate) fn text_name(&self) -> Cow<'a, str> {
+        String::from_utf8_lossy(self.name)
+    }
+
     pub(crate) fn copy_name(&self, to: &mut String) {
         if to.as_bytes() != self.name {
             to.clear();
-            to.push_str(&String::from_utf8_lossy(self.name));
+            to.push_str(&self.text_name());
         }
     }
 
     /// Decodes a column. That of a small block is a name and data, each with a length of one byte.
     ///
     /// Each branch pushes its own result. A shared one would pass through the stack, which stalls the CPU.
-    #[inline]
+    #[inline(always)]
     fn decode_into(input: &'a [u8], columns: &mut NamedColumns<'a>) -> Option<()> {
         if let &[name_key, name_bytes @ ..0x80, ref rest @ ..] = input
             && let Some((name, &[data_key, data_bytes @ ..0x80, ref data @ ..])) =
                 rest.split_at_checked(name_bytes.into())
             && (u64::from(name_key), u64::from(data_key)) == (NAME, DATA)
             && data.len() == usize::from(data_bytes)
-            && name.is_ascii()
+            && is_ascii(name)
         {
             columns.push(Self { name, data });
             return Some(());
@@ -133,6 +165,21 @@ impl<'a> NamedColumn<'a> {
         }
         columns.push(column);
         Some(())
+    }
+}
+
+/// Same as `is_ascii` of slices, which takes a step for each byte of a short text.
+#[inline]
+fn is_ascii(name: &[u8]) -> bool {
+    fn both_ends<const N: usize>(name: &[u8]) -> Option<[[u8; N]; 2]> {
+        Some([*name.first_chunk()?, *name.last_chunk()?]).filter(|_| name.len() <= 2 * N)
+    }
+    if let Some([first, last]) = both_ends::<4>(name) {
+        (u32::from_ne_bytes(first) | u32::from_ne_bytes(last)) & u32::from_ne_bytes([0x80; 4]) == 0
+    } else if let Some([first, last]) = both_ends::<8>(name) {
+        (u64::from_ne_bytes(first) | u64::from_ne_bytes(last)) & u64::from_ne_bytes([0x80; 8]) == 0
+    } else {
+        name.is_ascii()
     }
 }
 
@@ -194,6 +241,18 @@ mod tests {
         columns.encode_to_vec()
     }
 
+    #[test]
+    fn a_byte_beyond_ascii_is_found_at_any_place_of_a_name() {
+        for len in 0..20 {
+            assert!(is_ascii(&vec![0x7F; len]));
+            for at in 0..len {
+                let mut name = vec![b'a'; len];
+                name[at] = 0x80;
+                assert!(!is_ascii(&name), "{at} of {len}");
+            }
+        }
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(4_000))]
         #[test]
@@ -206,8 +265,7 @@ mod tests {
                 *at.get_mut(&mut bytes) = byte;
             }
             let expected = v1::Columns::decode(&bytes[..]).ok();
-            let mut columns = ColumnsRef::default();
-            prop_assert_eq!(columns.merge(&bytes).map(|()| columns), expected.as_ref().map(borrowed));
+            prop_assert_eq!(ColumnsRef::decode(&bytes), expected.as_ref().map(borrowed));
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use super::more::collect_more;
 use super::{EventTable, TableBlock, UNKNOWN};
-use crate::data::blocks::block::{BlockError, BlockId, DecodedBlock, Page};
+use crate::data::blocks::block::{BlockError, BlockId, DecodedBlock, JoinedBlocks, Page};
+use crate::data::blocks::checksum::EventsChecksum;
 use crate::data::blocks::hot_keys::unsalted_url;
 use crate::data::blocks::sharding::ShardCount;
 use crate::data::blocks::slice::BlockPart;
@@ -100,8 +101,37 @@ impl EventTableBuilder {
 
     /// Adds some events of a block after the previous ones.
     pub fn push_part(&mut self, id: BlockId, block: &DecodedBlock, part: BlockPart) {
+        self.push_events(block, &part.events);
+        self.push_block(id, block.sealed_at_ms, part.events.len(), part.rejected);
+    }
+
+    /// Moves joined blocks to the end of the table. Returns the checksum of their events.
+    pub fn push_joined(&mut self, joined: &mut JoinedBlocks) -> EventsChecksum {
+        joined.drain(|all, members| {
+            let events: Vec<u32> = (0..all.len() as u32).collect();
+            self.push_events(all, &events);
+            for member in members {
+                self.push_block(member.id, member.sealed_at_ms, member.events.len(), Vec::new());
+            }
+            EventsChecksum::for_events(all, &events)
+        })
+    }
+
+    fn push_block(&mut self, id: BlockId, sealed_at_ms: i64, events: usize, rejected: Vec<v1::Rejected>) {
+        let BlockId { producer, shard, seq } = id;
+        let events = events as u32;
+        self.table.blocks.push(TableBlock {
+            producer,
+            shard: shard.get(),
+            seq,
+            sealed_at_ms,
+            events,
+            rejected,
+        });
+    }
+
+    fn push_events(&mut self, block: &DecodedBlock, events: &[u32]) {
         let Self { schema, texts, ids, pages, table, property_bytes, .. } = self;
-        let BlockPart { events, rejected } = part;
         ids.clear();
         ids.resize(block.text_count(), UNKNOWN);
         let mut ids = BlockTexts { block, ids, texts };
@@ -110,35 +140,35 @@ impl EventTableBuilder {
         pages.clear();
         pages.resize(block.pages.len(), TablePage { site: UNKNOWN, url: 0, salt: 0 });
         let mut has_salts = false;
-        for page in pick(&block.page, &events).map(|page| page as usize) {
+        for page in pick(&block.page, events).map(|page| page as usize) {
             if pages[page].site == UNKNOWN {
                 pages[page] = ids.page(block.pages[page]);
                 has_salts |= pages[page].salt != 0;
             }
         }
-        let event_pages = pick(&block.page, &events).map(|page| pages[page as usize]);
+        let event_pages = pick(&block.page, events).map(|page| pages[page as usize]);
         table.site.extend(event_pages.clone().map(|page| page.site));
         table.url.extend(event_pages.clone().map(|page| page.url));
         if has_salts {
             padded(&mut table.salt, before, capacity).extend(event_pages.map(|page| page.salt));
         }
-        table.kind.extend(pick(&block.kind, &events).map(|text| ids.id(text)));
-        table.time_ms.extend(pick(&block.time_ms, &events));
-        table.visitor.extend(pick(&block.visitor, &events));
+        table.kind.extend(pick(&block.kind, events).map(|text| ids.id(text)));
+        table.time_ms.extend(pick(&block.time_ms, events));
+        table.visitor.extend(pick(&block.visitor, events));
         let mut known_columns = 0;
         for dimension in &block.dimensions {
             let Some(at) = schema.dimension_index(&dimension.name) else { continue };
             padded(&mut table.dimensions[at], before, capacity)
-                .extend(pick(&dimension.ids, &events).map(|text| ids.id(text)));
+                .extend(pick(&dimension.ids, events).map(|text| ids.id(text)));
             known_columns += 1;
         }
         for value in &block.values {
             let Some(at) = schema.value_index(&value.name) else { continue };
-            padded(&mut table.values[at], before, capacity).extend(pick(&value.plus_one, &events));
+            padded(&mut table.values[at], before, capacity).extend(pick(&value.plus_one, events));
             known_columns += 1;
         }
         if known_columns < block.dimensions.len() + block.values.len() {
-            for (at, object) in collect_more(block, &events, schema) {
+            for (at, object) in collect_more(block, events, schema) {
                 padded(&mut table.more, before + at, capacity)
                     .push(texts.intern(&Value::Object(object).to_string()));
             }
@@ -150,14 +180,6 @@ impl EventTableBuilder {
                 texts.intern(properties)
             }));
         }
-        table.blocks.push(TableBlock {
-            producer: id.producer,
-            shard: id.shard.get(),
-            seq: id.seq,
-            sealed_at_ms: block.sealed_at_ms,
-            events: events.len() as u32,
-            rejected,
-        });
     }
 
     /// Adds the events of a table with the same schema after the previous ones.

@@ -163,22 +163,12 @@ impl Frame {
         for text in distinct.drain(..) {
             id_of_text[text as usize] = UNKNOWN;
         }
-        for &event in events {
-            let text = dimension.ids[event as usize];
-            // Marks the text as seen until it is looked up.
-            if std::mem::replace(&mut id_of_text[text as usize], UNSET_ID) == UNKNOWN {
-                distinct.push(text);
-            }
-        }
+        mark_distinct(&dimension.ids, events, id_of_text, distinct);
         let dictionary = &mut self.dictionaries[index];
         let hash_of = |text: u32| block.text_hashes[text as usize];
         let mut new = 0;
-        // The first few lookups load all of a small dictionary.
-        let is_sparse = distinct.len() < 2 * dictionary.len();
         for texts in distinct.chunks(STEP) {
-            if is_sparse {
-                prefetch(texts.iter().map(|&text| (&**dictionary, hash_of(text))), candidates);
-            }
+            prefetch(texts.iter().map(|&text| (&**dictionary, hash_of(text))), candidates);
             for &text in texts {
                 let existing = dictionary.find_hashed(block.text(text), hash_of(text));
                 new += usize::from(existing.is_none());
@@ -198,8 +188,7 @@ impl Frame {
                     }
                 }
             }
-            let ids = events.iter().map(|&event| id_of_text[dimension.ids[event as usize] as usize]);
-            dimensions[index].extend(ids);
+            translate(&dimension.ids, events, id_of_text, &mut dimensions[index]);
             return;
         }
         self.limit_values(index);
@@ -227,7 +216,8 @@ impl Frame {
             let value = block.text(text);
             let hash = block.text_hashes[text as usize];
             // A site may be the first to have room for the value, so the result of another site does not count.
-            let id = match dictionary.find_hashed(value, hash) {
+            let found = Some(scratch.id_of_text[text as usize]).filter(|&id| id != UNKNOWN);
+            let id = match found.or_else(|| dictionary.find_hashed(value, hash)) {
                 Some(existing) => existing,
                 None if value.len() > MAX_DIMENSION_BYTES => UNSET_ID,
                 None if may_fold
@@ -323,4 +313,21 @@ impl Frame {
             facts.newest_event_ms = facts.newest_event_ms.max(Some(block.time_ms[event as usize]));
         }
     }
+}
+
+/// Lists the distinct texts of these events, and marks them as seen until they are looked up. No CPU could predict a branch here.
+fn mark_distinct(texts: &[u32], events: &[u32], id_of_text: &mut [u32], distinct: &mut Vec<u32>) {
+    distinct.resize(events.len().min(id_of_text.len() + 1), 0);
+    let mut len = 0;
+    for &event in events {
+        let text = texts[event as usize];
+        distinct[len] = text;
+        len += usize::from(std::mem::replace(&mut id_of_text[text as usize], UNSET_ID) == UNKNOWN);
+    }
+    distinct.truncate(len);
+}
+
+/// Appends the ids for the texts of these events.
+fn translate(texts: &[u32], events: &[u32], id_of_text: &[u32], ids: &mut Vec<u32>) {
+    ids.extend(events.iter().map(|&event| id_of_text[texts[event as usize] as usize]));
 }

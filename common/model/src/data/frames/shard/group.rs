@@ -3,17 +3,42 @@
 //! Invariant: the numbers are the same as if each block had come from a replica by itself.
 
 use super::Shard;
-use crate::data::blocks::block::{BlockGroup, BlockId, DecodedBlock, GroupMember};
-use crate::data::frames::frame::Timeliness;
+use super::scratch_pool::BlockScratch;
+use crate::data::blocks::block::{BlockGroup, BlockId, DecodedBlock, JoinedMember};
+use crate::data::frames::frame::{CountScratch, Timeliness};
 use crate::data::time::BucketStart;
 use std::collections::BTreeMap;
 
 impl Shard {
     /// Empties a group and counts its blocks, except for those that were counted before. Returns all of them, by the buckets of their events.
     pub fn apply_group(&mut self, group: &mut BlockGroup) -> BTreeMap<BucketStart, Vec<BlockId>> {
-        let (block, members) = group.finish();
+        let mut scratch = self.scratch_pool.take();
+        let BlockScratch { joined, apply, .. } = &mut *scratch;
+        let mut blocks = BTreeMap::new();
+        let mut count = |block: &DecodedBlock, members: &[JoinedMember]| {
+            self.count_joined(block, members, &mut apply.count, &mut blocks);
+        };
+        for (label, columns) in group.blocks() {
+            if joined.is_full() {
+                joined.drain(&mut count);
+            }
+            joined.add_checked(label, columns);
+        }
+        joined.drain(count);
+        self.scratch_pool.give_back(scratch);
+        group.clear();
+        blocks
+    }
+
+    fn count_joined(
+        &mut self,
+        block: &DecodedBlock,
+        members: &[JoinedMember],
+        scratch: &mut CountScratch,
+        blocks: &mut BTreeMap<BucketStart, Vec<BlockId>>,
+    ) {
         // Nearly all groups have a single bucket.
-        let mut by_bucket: BTreeMap<BucketStart, Vec<(&GroupMember, bool)>> = BTreeMap::new();
+        let mut by_bucket: BTreeMap<BucketStart, Vec<(&JoinedMember, bool)>> = BTreeMap::new();
         for member in members {
             assert_eq!(member.id.shard, self.id, "a group has blocks of one shard");
             let is_unknown = self.known.insert(member.id);
@@ -26,10 +51,8 @@ impl Shard {
         }
         let missed_columns = block.missed_columns(&self.rules.schema);
         let limit = self.rules.dimension_values;
-        let mut scratch = self.scratch_pool.take();
-        let mut blocks = BTreeMap::new();
         for (start, mut members) in by_bucket {
-            blocks.insert(start, members.iter().map(|(member, _)| member.id).collect());
+            blocks.entry(start).or_default().extend(members.iter().map(|(member, _)| member.id));
             members.retain(|&(_, is_unknown)| is_unknown);
             if members.is_empty() {
                 continue;
@@ -39,22 +62,19 @@ impl Shard {
             for (timeliness, events) in
                 events_in_bucket(block, members.iter().map(|&(member, _)| member), start)
             {
-                bucket.count(block, &events, timeliness, limit, &mut scratch.apply.count);
+                bucket.count(block, &events, timeliness, limit, scratch);
                 for missed in &missed_columns {
                     super::miss_name(bucket, block, missed, |event| events.binary_search(&event).is_ok());
                 }
             }
         }
-        self.scratch_pool.give_back(scratch);
-        group.clear();
-        blocks
     }
 }
 
 /// Returns the events that these members have in a bucket, ascending.
 fn events_in_bucket<'a>(
     block: &DecodedBlock,
-    members: impl Iterator<Item = &'a GroupMember>,
+    members: impl Iterator<Item = &'a JoinedMember>,
     start: BucketStart,
 ) -> BTreeMap<Timeliness, Vec<u32>> {
     let mut events: BTreeMap<Timeliness, Vec<u32>> = BTreeMap::new();

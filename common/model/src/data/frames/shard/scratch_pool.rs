@@ -3,7 +3,7 @@
 //! Owns: lending the buffers, and the number of idle ones.
 //! Does not own: their use (`super`).
 
-use crate::data::blocks::block::DecodedBlock;
+use crate::data::blocks::block::{BlockHead, DecodedBlock, JoinedBlocks};
 use crate::data::frames::frame::CountScratch;
 use crate::data::time::BucketStart;
 use std::sync::{Arc, Mutex};
@@ -22,6 +22,8 @@ pub struct ScratchPool {
 #[derive(Debug, Default)]
 pub(super) struct BlockScratch {
     pub(super) decoded: DecodedBlock,
+    pub(super) joined: JoinedBlocks,
+    head: BlockHead,
     pub(super) apply: ApplyScratch,
 }
 
@@ -39,10 +41,10 @@ impl ScratchPool {
         Self { idle: Arc::default(), max_idle: threads }
     }
 
-    /// Lends buffers for decoding blocks.
-    pub fn with_decoder<T>(&self, decode: impl FnOnce(&mut DecodedBlock) -> T) -> T {
+    /// Lends buffers for checking blocks.
+    pub fn with_head<T>(&self, check: impl FnOnce(&mut BlockHead) -> T) -> T {
         let mut scratch = self.take();
-        let result = decode(&mut scratch.decoded);
+        let result = check(&mut scratch.head);
         self.give_back(scratch);
         result
     }

@@ -98,6 +98,7 @@ proptest::proptest! {
 
         let rules = ShardRules { schema: Arc::default(), shards, times, dimension_values: 100 };
         let predicted = ApplyOutcome::predict(&decoded, &rules.schema);
+        proptest::prop_assert_eq!(&crate::data::blocks::block::BlockHead::default().predict(&block, &rules), &predicted);
         let applied = Shard::new(shards.shards().next().unwrap(), rules).apply(&block).unwrap();
         proptest::prop_assert_eq!(predicted, applied.rejected.is_empty().then_some(applied));
     }
