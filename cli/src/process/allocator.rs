@@ -11,6 +11,9 @@ static ALLOCATOR: Allocator = Allocator;
 /// Size up to which zeros are written. Larger buffers may be sparse, and their untouched pages take no memory.
 const MAX_WRITTEN_ZEROS: usize = 4 << 20;
 
+/// Size up to which each thread keeps free buffers: `tcache_max` below.
+const MAX_CACHED_BYTES: usize = 128 << 10;
+
 /// jemalloc, with cheaper buffers of zeros. jemalloc clears a used buffer by returning its pages to the system, so each `vec![0; n]` of a scan or
 /// a flush would interrupt the other cores, and then take a fault for each page.
 struct Allocator;
@@ -35,7 +38,19 @@ unsafe impl GlobalAlloc for Allocator {
     }
 
     unsafe fn realloc(&self, buffer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        unsafe { Jemalloc.realloc(buffer, layout, new_size) }
+        if new_size > MAX_CACHED_BYTES || new_size <= layout.size() + layout.size() / 4 {
+            return unsafe { Jemalloc.realloc(buffer, layout, new_size) };
+        }
+        // The buffer leaves its size class. jemalloc would look up its metadata to learn that, and try to grow it under a lock.
+        // SAFETY: The caller guarantees a valid new size. The new buffer is another one, and larger.
+        unsafe {
+            let grown = Jemalloc.alloc(Layout::from_size_align_unchecked(new_size, layout.align()));
+            if !grown.is_null() {
+                grown.copy_from_nonoverlapping(buffer, layout.size());
+                Jemalloc.dealloc(buffer, layout);
+            }
+            grown
+        }
     }
 
     unsafe fn dealloc(&self, buffer: *mut u8, layout: Layout) {
@@ -47,6 +62,7 @@ unsafe impl GlobalAlloc for Allocator {
 /// * Memory that was free for a second goes back to the system. A background thread returns it, because idle threads do not, and the memory
 ///   of the process would look like a leak.
 /// * No huge pages, even if they are the system's default: the kernel would clear 2 MiB for each small use.
+/// * Each thread keeps a few buffers of the size of a batch, which are still in the CPU caches for the next one.
 ///
 /// The environment variable `_RJEM_MALLOC_CONF` overrides these settings. On platforms without jemalloc's background thread, the defaults
 /// stay.
@@ -54,7 +70,7 @@ unsafe impl GlobalAlloc for Allocator {
 #[allow(unsafe_code, reason = "jemalloc defines the name, and nothing else uses it")]
 #[used]
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static SET_UP: &[u8; 70] = b"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,thp:never\0";
+static SET_UP: &[u8; 110] = b"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,thp:never,tcache_max:131072,tcache_nslots_large:8\0";
 
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -72,6 +88,16 @@ mod tests {
         for size in [1, 100_000, super::MAX_WRITTEN_ZEROS, super::MAX_WRITTEN_ZEROS + 1] {
             drop(std::hint::black_box(vec![7_u8; size]));
             assert!(std::hint::black_box(vec![0_u8; size]).iter().all(|&byte| byte == 0));
+        }
+    }
+
+    #[test]
+    fn a_buffer_keeps_its_bytes_when_it_grows() {
+        let bytes: Vec<u8> = (0..100).collect();
+        for size in [125, 126, super::MAX_CACHED_BYTES, super::MAX_CACHED_BYTES + 1] {
+            let mut grown = std::hint::black_box(bytes.clone());
+            grown.reserve_exact(size - bytes.len());
+            assert_eq!(grown, bytes);
         }
     }
 
