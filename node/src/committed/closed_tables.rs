@@ -15,6 +15,8 @@ use tidemark_model::data::time::BucketStart;
 
 /// Largest number of events that one merge copies. A larger bucket stays in several tables, so that a merge takes at most about 100 MB.
 const MAX_MERGED_EVENTS: usize = 1 << 20;
+/// Number of events from which a table is merged even alone, which sorts and packs it.
+const MIN_LONE_EVENTS: usize = 1 << 16;
 
 /// Tables by bucket. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -35,11 +37,17 @@ pub(crate) struct SizedTable {
     pub(crate) table: ClosedTable,
     shards: ShardSet,
     bytes: u64,
+    is_merged: bool,
 }
 
 impl SizedTable {
-    pub(crate) fn of(table: ClosedTable) -> Arc<Self> {
-        Arc::new(Self { shards: table.shards().collect(), bytes: table.heap_bytes() as u64, table })
+    fn new(table: ClosedTable) -> Self {
+        Self { shards: table.shards().collect(), bytes: table.heap_bytes() as u64, is_merged: false, table }
+    }
+
+    /// Wraps the result of a merge.
+    pub(crate) fn merged(table: ClosedTable) -> Arc<Self> {
+        Arc::new(Self { is_merged: true, ..Self::new(table) })
     }
 
     fn events(&self) -> usize {
@@ -68,7 +76,7 @@ impl ClosedTables {
         let blocks = of_bucket.blocks.entry(shard).or_default();
         assert!(blocks.is_disjoint(bucket.coverage()), "a block is handed over once");
         blocks.merge(bucket.coverage());
-        of_bucket.tables.push(SizedTable::of(ClosedTable::of_shard(shard, bucket)));
+        of_bucket.tables.push(Arc::new(SizedTable::new(ClosedTable::of_shard(shard, bucket))));
     }
 
     /// Determines the shards for which the tables of a bucket answer. `has_all` checks the blocks of a shard against its commits.
@@ -130,7 +138,11 @@ impl BucketTables {
         tables.sort_by_key(|table| table.events());
         let sizes: Vec<(usize, usize)> =
             tables.iter().map(|table| (table.events(), table.shards.len())).collect();
-        tables.truncate(merged_count(&sizes));
+        let count = merged_count(&sizes);
+        if count == 0 {
+            tables.retain(|table| !table.is_merged && is_merged_alone(table.events()));
+        }
+        tables.truncate(count.max(1));
         tables
     }
 
@@ -178,9 +190,64 @@ fn merged_count(sizes: &[(usize, usize)]) -> usize {
     if count < 2 { 0 } else { count }
 }
 
+/// Returns true for the table of a busy shard, which may fit into no merge with others.
+fn is_merged_alone(events: usize) -> bool {
+    (MIN_LONE_EVENTS..=MAX_MERGED_EVENTS).contains(&events)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use prost::Message as _;
+    use tidemark_model::data::event::TimeRules;
+    use tidemark_model::data::shard::{Shard, ShardRules};
+    use tidemark_proto::v1;
+
+    /// Returns the table of a shard with this many equal events.
+    fn lone_table(events: usize, rules: &ShardRules) -> (BucketStart, ClosedTables) {
+        let sealed_at_ms = 1_700_000_000_000;
+        let columns = v1::Columns {
+            dictionary: "a.com/view".into(),
+            dictionary_lengths: vec![1, 0, 5, 1, 4].into(),
+            page_site: vec![1, 1].into(),
+            page_url: vec![1, 2].into(),
+            kind: vec![3; events].into(),
+            base_time_ms: sealed_at_ms,
+            ..v1::Columns::default()
+        };
+        let columns = columns.encode_to_vec().into();
+        let block = v1::Block {
+            producer: vec![1; 16].into(),
+            shard: 0,
+            seq: 1,
+            sealed_at_ms,
+            event_count: events as u32,
+            columns,
+        };
+        let mut shard = Shard::new(rules.shards.shard_of(0), rules.clone());
+        let start = shard.apply(&block).unwrap().buckets[0];
+        let mut tables = ClosedTables::default();
+        tables.add(shard.id(), shard.forget(start).unwrap());
+        (start, tables)
+    }
+
+    #[test]
+    fn a_large_table_without_a_partner_is_packed_once() {
+        let shards = ShardCount::new(1).unwrap();
+        let rules =
+            ShardRules { schema: Arc::default(), shards, times: TimeRules::default(), dimension_values: 10 };
+        let all: ShardSet = shards.shards().collect();
+        let (start, small) = lone_table(MIN_LONE_EVENTS - 1, &rules);
+        assert!(small.of(start).unwrap().next_merge(&all).is_empty());
+
+        let (start, mut tables) = lone_table(MIN_LONE_EVENTS, &rules);
+        let sources = tables.of(start).unwrap().next_merge(&all);
+        tables
+            .replace(&sources, SizedTable::merged(ClosedTable::merge(&[&sources[0].table], &rules).unwrap()));
+        let packed = tables.of(start).unwrap();
+        assert!(packed.next_merge(&all).is_empty() && packed.bytes() < sources[0].bytes);
+        assert_eq!([MAX_MERGED_EVENTS, MAX_MERGED_EVENTS + 1].map(is_merged_alone), [true, false]);
+    }
 
     #[test]
     fn the_shards_of_a_bucket_become_one_table() {

@@ -91,7 +91,7 @@ impl TableMerger {
         let resources = Arc::clone(&self.resources);
         let merge = move || {
             let tables: Vec<&ClosedTable> = sources.iter().map(|source| &source.table).collect();
-            let merged = ClosedTable::merge(&tables, &resources.rules).map(SizedTable::of);
+            let merged = ClosedTable::merge(&tables, &resources.rules).map(SizedTable::merged);
             (sources, merged)
         };
         if let (sources, Some(merged)) = tidemark_server::work::run_on_own_thread(merge).await {
