@@ -24,6 +24,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=positive, metavar="N", help="duration of the load (default: 120, or 690 with --real-time)")
     parser.add_argument("--real-time", action="store_true", help="backdate no events, so that only the clock causes flushes")
     parser.add_argument("--full-bucket", action="store_true", help="the same, from the start of a bucket until 65 s after its end")
+    parser.add_argument("--commit-all", action="store_true", help="wait until all events are committed, and measure their memory")
     options = parser.parse_args()
     if options.full_bucket:
         options.real_time, options.seconds = True, options.seconds or 365

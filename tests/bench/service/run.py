@@ -23,6 +23,8 @@ from nodes import until
 
 # Shards still move for a moment after all nodes are ready.
 WARM_UP_SECONDS = 2
+# Longer than one merge of closed tables takes.
+MERGE_SECONDS = 10
 BACKDATED = "Flushes: backdated. The first two thirds of the events fill one closed bucket each, and the last third has the current time."
 REAL_TIME = "Flushes: by the clock. All events have the current time."
 
@@ -167,8 +169,25 @@ def storage_figures(members: Cluster, committed_events: float) -> dict[str, floa
     return {
         "store per committed event, bytes": stored / (members.metric("committed_rows_total") or float("nan")),
         "tables in memory per event and owner, bytes": members.metric("rollup_bytes") / max(members.metric("rollup_rows"), 1),
-        "the same for committed events, bytes": members.metric("closed_table_bytes") / (members.metric("closed_table_rows") or np.nan),
     }
+
+
+def committed_bytes(members: Cluster, events: int) -> float:
+    """Waits until all events are committed, and their tables merged. Returns the memory of an event in each owner."""
+
+    def is_committed() -> bool:
+        time.sleep(2)
+        return members.metric("committed_rows_total") >= events and members.metric("journal_blocks") == 0
+
+    def is_merged() -> bool:
+        before = members.metric("rollup_bytes")
+        time.sleep(MERGE_SECONDS)
+        return members.metric("rollup_bytes") == before
+
+    until("all owners know all commits", is_committed, timeout=3 * STEP_SECONDS)
+    until("the tables are merged", is_merged, timeout=STEP_SECONDS)
+    # Version 0.4.0 has no metric for closed tables alone.
+    return members.metric("rollup_bytes") / members.metric("rollup_rows")
 
 
 def run_once(setup: Setup, options: argparse.Namespace, traffic: Traffic, figures: dict[str, float]) -> None:
@@ -204,6 +223,8 @@ def run_once(setup: Setup, options: argparse.Namespace, traffic: Traffic, figure
         if flush:
             figures |= flush.figures() | longest_delays(dashboards, traffic, start, flush)
         figures |= storage_figures(members, 0 if options.real_time else traffic.count * 2 // 3)
+        if options.commit_all:
+            figures["memory per committed event and owner, bytes"] = committed_bytes(members, traffic.count)
         members.verify(traffic.views)
 
 
