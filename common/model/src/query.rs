@@ -425,7 +425,8 @@ impl Query {
         self.dimension_names().collect()
     }
 
-    fn dimension_names(&self) -> impl Iterator<Item = &str> {
+    /// The same in any order, and with repetitions.
+    pub fn dimension_names(&self) -> impl Iterator<Item = &str> {
         self.group_by
             .iter()
             .chain(self.filters.iter().map(|filter| &filter.field))

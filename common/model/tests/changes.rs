@@ -9,6 +9,7 @@ use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
@@ -18,8 +19,9 @@ use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
-use tidemark_model::query::partial::{KeptPartial, Partial};
+use tidemark_model::query::partial::{FollowedRows, Growth, KeptPartial, Partial};
 use tidemark_model::query::scan::{ScanContext, ScanResult, scan_all, scan_changes, scan_without_active};
 use tidemark_proto::v1;
 
@@ -220,6 +222,62 @@ proptest! {
     }
 }
 
+/// A shard with a kept query, and the receiver of its increments.
+struct Followed {
+    shard: Shard,
+    query: Query,
+    kept: KeptPartial,
+    received: Partial,
+    rows: FollowedRows,
+}
+
+impl Followed {
+    fn new(wire: &v1::Query) -> Self {
+        let query = parse(wire);
+        let received = Partial::new(&query);
+        Self {
+            shard: shard(),
+            query,
+            kept: KeptPartial::new(received.clone()),
+            received,
+            rows: FollowedRows::default(),
+        }
+    }
+
+    fn count(&mut self, block: &v1::Block) -> Growth {
+        let Self { shard, query, kept, .. } = self;
+        let site = query.site.only();
+        let before = positions(shard, site);
+        shard.apply(block).unwrap();
+        let mut new = NewEvents::new(&Schema::default(), query.dimension_names(), &Allowance::default());
+        for bucket in shard.buckets() {
+            let from = before.get(&bucket.start());
+            new.add(bucket, from, &bucket.position_after(from, site)).unwrap();
+        }
+        let frames = new.take_frames();
+        kept.scan(&frames.iter().collect::<Vec<_>>(), query, &context(), &Allowance::default()).0
+    }
+
+    /// Sends the growth, and compares the receiver's answer with a fresh one. Returns the increment.
+    fn check(&mut self, growth: &Growth) -> Option<Vec<u8>> {
+        let query = &self.query;
+        let increment = self.kept.increment(growth, query);
+        if let Some(increment) = &increment {
+            self.received.add_increments(query, [(&mut self.rows, increment.as_slice())]).unwrap();
+        } else {
+            self.received = Partial::new(query);
+            self.rows = self.received.merge_followed(&self.kept.whole(query, &Allowance::default()).unwrap());
+        }
+        let frames: Vec<&Frame> = self.shard.buckets().map(Arc::as_ref).collect();
+        let [live, fresh] =
+            [self.received.clone(), scan_all(&frames, query, &context()).partial].map(|partial| {
+                (partial.facts.late, partial.facts.newest_event_ms, rows(&answer(partial, query, now())))
+            });
+        assert_eq!(live, fresh);
+        increment
+    }
+}
+
 proptest! {
     #[test]
     fn a_receiver_of_increments_has_the_first_rows_in_any_order(
@@ -230,27 +288,52 @@ proptest! {
         limit in 1_u32..6,
         of in any::<u8>(),
     ) {
-        let (mut shard, site) = (shard(), site(of));
-        let wire = v1::Query { order_by: order_by.into(), granularity: granularity.into(), limit, ..query(site) };
-        let query = parse(&wire);
-        let scan = |frames: Vec<&Frame>| scan_all(&frames, &query, &context()).partial;
-        let unlimited = Allowance::default();
-        let mut kept = KeptPartial::new(Partial::new(&query));
-        let mut received = kept.whole(&query, &unlimited).unwrap();
+        let wire = v1::Query { order_by: order_by.into(), granularity: granularity.into(), limit, ..query(site(of)) };
+        let mut followed = Followed::new(&wire);
+        let mut wholes = 0;
         for block in blocks(&events) {
-            let before = positions(&shard, site);
-            shard.apply(&block).unwrap();
-            let mut new = NewEvents::new(&Schema::default(), query.all_dimensions().into_iter(), &unlimited);
-            for bucket in shard.buckets() {
-                new.add(bucket, before.get(&bucket.start()), &bucket.position(site)).unwrap();
+            let growth = followed.count(&block);
+            wholes += usize::from(followed.check(&growth).is_none());
+        }
+        // At first, with the site's first event, and seldom because of surplus rows.
+        prop_assert!(wholes <= 4);
+    }
+
+    #[test]
+    fn a_receiver_follows_the_window_and_survives_damaged_increments(
+        mut events in prop::collection::vec(any_event(), 1..100),
+        measures in prop::sample::select(vec!["active", "active reading", "views active load_ms.p50"]),
+        group in prop::sample::select(vec!["url", "country", "author"]),
+        damage in any::<(prop::sample::Index, u8)>(),
+    ) {
+        for event in &mut events {
+            event.time_ms = now().as_unix_ms() - event.time_ms % 330_000;
+            event.dimensions.insert("author", ["Ann", "Ann\u{1f}Bo", "Bo\u{1f}Cy"][event.time_ms as usize % 3].to_owned());
+        }
+        let measures = measures.split(' ').map(str::to_owned).collect();
+        let wire = v1::Query { measures, group_by: vec![group.into()], granularity: "all".into(), limit: 3, ..query(site(1)) };
+        let mut followed = Followed::new(&wire);
+        for (at, block) in blocks(&events).iter().enumerate() {
+            let moves = at % 2 == 1;
+            followed.query.as_of = followed.query.as_of.plus(Duration::from_secs(if moves { 30 } else { 0 }));
+            let mut growth = followed.count(block);
+            let Followed { shard, query, kept, .. } = &mut followed;
+            if moves && kept.lacks_visitors(query) {
+                for bucket in shard.buckets() {
+                    kept.recall_visitors(bucket, query, &context(), &Allowance::default());
+                }
             }
-            match kept.add(scan(new.frames().collect()), &query) {
-                Some(increment) => _ = received.add_increment(&increment),
-                None => received = kept.whole(&query, &unlimited).unwrap(),
+            if moves {
+                kept.move_window(query, &mut growth);
             }
-            let fresh = scan(shard.buckets().map(Arc::as_ref).collect());
-            prop_assert_eq!(received.facts.late, fresh.facts.late);
-            prop_assert_eq!(rows(&answer(received.clone(), &query, now())), rows(&answer(fresh, &query, now())));
+            if let Some(mut increment) = followed.check(&growth) {
+                let mut rows = followed.rows.clone();
+                let mut silent = FollowedRows::default();
+                let nodes = [(&mut rows, increment.as_slice()), (&mut silent, [].as_slice())];
+                prop_assert_eq!(followed.received.clone().add_increments(&followed.query, nodes).is_none(), moves);
+                *damage.0.get_mut(&mut increment) = damage.1;
+                followed.received.clone().add_increments(&followed.query, [(&mut followed.rows.clone(), increment.as_slice())]);
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ mod admin;
 mod cluster;
 mod edges;
 mod events;
+mod follow;
 mod health;
 pub(crate) mod ingest;
 mod partials;

@@ -44,14 +44,13 @@ pub(crate) struct NodeAnswer {
     pub(crate) answered: Vec<ShardId>,
     /// 0 if the partial is not kept.
     pub(crate) version: u64,
-    pub(crate) is_increment: bool,
 }
 
 impl NodeAnswer {
     pub(super) fn once(NodePartial { partial, distinct, answered }: NodePartial, ctx: &QueryContext) -> Self {
         let bounds = distinct.bounds(answered.len() as u32, ctx.scan_context.share);
         let values = bounds.map(|(of, at_most)| (of.clone(), at_most)).collect();
-        Self { partial: Some(partial), values, answered, version: 0, is_increment: false }
+        Self { partial: Some(partial), values, answered, version: 0 }
     }
 }
 

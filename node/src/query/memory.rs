@@ -124,7 +124,7 @@ impl QueryExecutor {
     }
 
     /// Waits until the shards have counted all acknowledged blocks. Returns false if that takes too long.
-    pub(super) async fn count_backlogs(&self, shards: &[ShardReader]) -> bool {
+    pub(crate) async fn count_backlogs(&self, shards: &[ShardReader]) -> bool {
         let backlogs = join_all(shards.iter().filter_map(|shard| shard.count_backlog(&self.resources)));
         tokio::time::timeout(self.timeout, backlogs).await.is_ok()
     }

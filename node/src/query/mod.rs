@@ -116,9 +116,9 @@ pub(crate) struct QueryExecutor {
     history: Arc<NodeHistory>,
     resources: Arc<ShardResources>,
     live_cache: Arc<LiveCache>,
-    /// Lets live queries visit the shards on half of the cores, so that the others are left to events.
+    /// Lets live queries run on half of the cores, so that the others are left to events.
     tick_turns: Semaphore,
-    watermarks: KeptWatermarks,
+    watermarks: Arc<KeptWatermarks>,
     log_throttles: QueryLogThrottles,
 }
 
@@ -149,7 +149,7 @@ impl QueryExecutor {
             live_cache: LiveCache::new(now, budgets.cached.clone()),
             tick_turns: Semaphore::new(budgets.cores.div_ceil(2)),
             budgets,
-            watermarks: KeptWatermarks::default(),
+            watermarks: Arc::default(),
             log_throttles: QueryLogThrottles::default(),
         }
     }

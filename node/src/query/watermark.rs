@@ -34,6 +34,13 @@ pub(crate) struct Watermark {
 }
 
 impl Watermark {
+    /// Marks the buckets that end after `from`, for one site or for all.
+    fn current(shards: &[ShardReader], site: Option<&str>, from: EventTime) -> Self {
+        let marks =
+            shards.iter().filter_map(|shard| Some((shard.id(), Arc::new(shard.try_mark(site, from)?))));
+        Self { shards: marks.collect() }
+    }
+
     /// Returns a bucket as it was; `None` if it did not exist.
     pub(crate) fn rewind(
         &self,
@@ -50,6 +57,7 @@ impl Watermark {
 }
 
 /// Snapshot that a call asks for.
+#[derive(Clone)]
 pub(crate) struct SnapshotName {
     /// Chosen by the coordinator; 0 if no further call will ask for it.
     pub(crate) number: u64,
@@ -76,8 +84,10 @@ struct KeptWatermark {
 }
 
 impl KeptWatermarks {
-    /// Replaces current marks by those of earlier calls, and keeps the others for later calls.
-    fn first_marks(&self, name: SnapshotName, site: &str, current: Watermark) -> Watermark {
+    /// Returns the marks of earlier calls, or else the current ones, which it keeps for later calls.
+    pub(super) fn snapshot(&self, name: SnapshotName, site: &str, shards: &[ShardReader]) -> Watermark {
+        // A later call may read any range.
+        let current = Watermark::current(shards, Some(site), EventTime::EPOCH);
         let mut list = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !list.routing.as_ref().is_some_and(|routing| routing.is_as_complete_as(&name.routing)) {
             *list = KeptList { routing: Some(name.routing), entries: VecDeque::new() };
@@ -132,29 +142,11 @@ fn evict(entries: &mut VecDeque<KeptWatermark>) -> Option<KeptWatermark> {
 }
 
 impl QueryExecutor {
-    /// Returns the marks of a snapshot. Those of all sites are too large to keep, so they hold for one call.
+    /// Returns the marks of a snapshot. New ones include all acknowledged blocks. Those of all sites are too large to keep, so they hold for one call.
     pub(super) async fn watermark(
         &self,
         job: &Job,
         name: SnapshotName,
-        shards: &[ShardReader],
-        site: Option<&str>,
-        from: EventTime,
-    ) -> Result<Watermark, QueryRefused> {
-        match site {
-            Some(only) if name.number != 0 => {
-                // A later call may read any range.
-                let current = self.mark(job, shards, site, EventTime::EPOCH).await?;
-                Ok(self.watermarks.first_marks(name, only, current))
-            }
-            _ => self.mark(job, shards, site, from).await,
-        }
-    }
-
-    /// Marks the buckets that end after `from`, for one site or for all. The marks include all acknowledged blocks.
-    async fn mark(
-        &self,
-        job: &Job,
         shards: &[ShardReader],
         site: Option<&str>,
         from: EventTime,
@@ -164,11 +156,10 @@ impl QueryExecutor {
         }
         let shards = shards.to_vec();
         let site = site.map(str::to_owned);
-        let marked = job.run(move || {
-            let marks = shards
-                .iter()
-                .filter_map(|shard| Some((shard.id(), Arc::new(shard.try_mark(site.as_deref(), from)?))));
-            Watermark { shards: marks.collect() }
+        let kept = Arc::clone(&self.watermarks);
+        let marked = job.run(move || match site.as_deref() {
+            Some(only) if name.number != 0 => kept.snapshot(name, only, &shards),
+            site => Watermark::current(&shards, site, from),
         });
         marked.await
     }

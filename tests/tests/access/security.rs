@@ -205,6 +205,7 @@ async fn all_calls(world: &TestWorld, token: &str) -> Vec<(&'static str, Code)> 
         ("Cluster/Apply", code(cluster.apply(v1::ApplyRequest::default()).await)),
         ("Cluster/QueryPartial", code(cluster.query_partial(v1::PartialRequest::default()).await)),
         ("Cluster/QueryPartials", code(cluster.query_partials(v1::PartialsRequest::default()).await)),
+        ("Cluster/Follow", code(cluster.follow(v1::FollowRequest::default()).await)),
         ("Cluster/StampRanges", code(cluster.stamp_ranges(v1::StampsRequest::default()).await)),
         ("Cluster/ApplyEach", code(cluster.apply_each(futures::stream::empty()).await)),
         ("Cluster/WatchChanges", code(cluster.watch_changes(v1::ChangesRequest::default()).await)),

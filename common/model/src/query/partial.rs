@@ -7,14 +7,19 @@
 
 mod facts;
 mod gaps;
+mod increment;
 mod kept;
 mod memory;
 mod pages;
 mod readers;
+mod sent;
+mod window;
 
 pub use facts::{MAX_GAPS, PartialFacts};
 pub use gaps::Gaps;
-pub use kept::KeptPartial;
+pub use increment::{ChangedRows, FollowedRows};
+pub(crate) use kept::GrowthLog;
+pub use kept::{Growth, KeptPartial};
 pub(crate) use pages::{PAGE_BYTES, PageSet};
 pub use pages::{PageList, counted_hash};
 pub(crate) use readers::{READER_BYTES, Sighting};
@@ -247,13 +252,17 @@ impl Partial {
 
     /// Returns the row of this key, which is added if it is new, or [`NO_ROW`] if it cannot be added.
     pub(crate) fn row(&mut self, time: u32, ids: &[u32]) -> u32 {
-        let hash = hash_key(time, ids.iter().copied());
         let times = &self.time;
         let groups = &self.groups;
         let same = |&row: &u32| {
             let row = row as usize;
             times[row] == time && groups.iter().zip(ids).all(|(group, &id)| group.ids[row] == id)
         };
+        // In most lists, a row was added with its first value. That saves a visit to the index.
+        if let Some(&row) = ids.first().filter(|&row| (*row as usize) < times.len() && same(row)) {
+            return row;
+        }
+        let hash = hash_key(time, ids.iter().copied());
         match self.index.entry(hash, same, |&row| hash_of_row(times, groups, row as usize)) {
             Entry::Occupied(entry) => *entry.get(),
             Entry::Vacant(_) if self.has_fixed_rows => NO_ROW,
@@ -300,16 +309,6 @@ impl Partial {
             }
         }
         self.finish(waiting);
-    }
-
-    /// Adds the rows of an increment, and takes its facts in place of the own ones. Returns the row to which each was added, unless the partial
-    /// is [over the limit](Self::is_over_limit). If the query [counts readers](Query::counts_readers), other rows may change too.
-    pub fn add_increment(&mut self, increment: &Self) -> Vec<u32> {
-        let mut waiting = self.pending_hashes();
-        let rows = self.merge_waiting(increment, &mut waiting);
-        self.finish(waiting);
-        self.facts.clone_from(&increment.facts);
-        rows.ok().filter(|_| !self.is_over_limit()).unwrap_or_default()
     }
 
     /// Merges like [`merge`](Self::merge), but defers hashes of large sets to `waiting`, which has an entry for each measure.

@@ -35,6 +35,7 @@ pub use changes::is_near_limit;
 pub use changes::scan_changes;
 pub use groups::Groups;
 pub(crate) use lists::item_keys;
+pub(crate) use readers::first_order;
 pub use result::{ScanContext, ScanResult};
 pub use row_scan::{RowScan, ScanKind};
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 //! Owns: the messages of this service.
 //! Does not own: counting blocks (`router`), parts of answers (`partials`), comparing blocks (`anti_entropy`).
 
+use super::follow::{FollowStream, follow};
 use super::reads::{in_time, reserved};
 use super::{Inner, Services, schema_mismatch};
 use crate::query::job::JobOwner;
@@ -166,6 +167,12 @@ impl v1::cluster_server::Cluster for Services {
         request: Request<v1::PartialsRequest>,
     ) -> Result<Response<v1::PartialsReply>, Status> {
         in_time(request, |request| self.0.query_partials(request)).await
+    }
+
+    type FollowStream = FollowStream;
+
+    async fn follow(&self, request: Request<v1::FollowRequest>) -> Result<Response<FollowStream>, Status> {
+        in_time(request, |request| follow(Arc::clone(&self.0), request)).await.map(Response::new)
     }
 
     async fn stamp_ranges(

@@ -21,7 +21,7 @@ use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::cardinality::KeptValues;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::query::scan::{CardinalityCutoffs, ScanContext, ranges_of};
+use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, ScanContext, ranges_of};
 use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::v1::{self, Cause};
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_QUERIES_PER_CALL, MAX_STAMPED_RANGES};
@@ -233,11 +233,9 @@ impl Inner {
     async fn finish_reply(
         &self,
         PendingReply { job, ranges, gaps, steps, mut reply, .. }: PendingReply,
-        NodeAnswer { partial, values, answered, version, is_increment }: NodeAnswer,
+        NodeAnswer { partial, values, answered, version }: NodeAnswer,
     ) -> Result<v1::PartialReply, Status> {
-        for (dimension, at_most) in values {
-            reply.distinct_values.push(v1::DistinctValues { of: Some(write_dimension(&dimension)), at_most });
-        }
+        reply.distinct_values = write_values(values);
         if let Some(days) = &mut reply.replaced_days {
             days.after = self.newest_replacement(&ranges);
         }
@@ -252,7 +250,7 @@ impl Inner {
             let _encoding = job.reserve(rows_bytes)?;
             reply.partial = Some(job.run_sized(rows_bytes, move || partial.to_wire()).await?);
         }
-        Ok(v1::PartialReply { version, is_increment, plan: steps.to_wire(), ..reply })
+        Ok(v1::PartialReply { version, plan: steps.to_wire(), ..reply })
     }
 
     /// Half of the limit on values is for the shards' memory, half for the node's history.
@@ -291,6 +289,13 @@ fn outcome(reply: Result<v1::PartialReply, Status>) -> v1::PartialOutcome {
         }
         Err(_) => v1::PartialOutcome::default(),
     }
+}
+
+pub(super) fn write_values(values: Vec<(DimensionOfBucket, u64)>) -> Vec<v1::DistinctValues> {
+    values
+        .into_iter()
+        .map(|(of, at_most)| v1::DistinctValues { of: Some(write_dimension(&of)), at_most })
+        .collect()
 }
 
 fn read_folds(wire: Vec<v1::Fold>) -> Result<CardinalityCutoffs, Status> {

@@ -13,12 +13,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tidemark_model::data::dictionary::mix;
-use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_server::work::budget::{Budget, OverBudget, Reservation, Share};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
+use xxhash_rust::xxh3::xxh3_128;
 
 /// Kept queries. The dashboard of one site has about twenty.
 const MAX_QUERIES: usize = 16_384;
@@ -49,18 +49,23 @@ pub(crate) struct Repetition {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(in crate::query) struct CacheKey {
     query: u128,
-    shards: Vec<ShardId>,
+    /// Hash of their numbers.
+    shards: u128,
 }
 
 impl CacheKey {
     pub(in crate::query) fn new(repetition: Repetition, query: &Query, shards: &[ShardReader]) -> Self {
-        let query = if repetition.follower == 0 {
-            let times = [query.range().start, query.range().end].into_iter().chain(query.versus_until());
-            repetition.shape ^ u128::from(times.fold(0, |hash, time| mix(hash ^ time.as_unix_ms() as u64)))
-        } else {
-            u128::from(repetition.follower) << u64::BITS
-        };
-        Self { query, shards: shards.iter().map(ShardReader::id).collect() }
+        if repetition.follower != 0 {
+            return Self::of_follower(repetition.follower, hash_shards(shards));
+        }
+        let times = [query.range().start, query.range().end].into_iter().chain(query.versus_until());
+        let query =
+            repetition.shape ^ u128::from(times.fold(0, |hash, time| mix(hash ^ time.as_unix_ms() as u64)));
+        Self { query, shards: hash_shards(shards) }
+    }
+
+    fn of_follower(follower: u64, shards: u128) -> Self {
+        Self { query: u128::from(follower) << u64::BITS, shards }
     }
 
     /// Returns the key for an equal query of the same call, which cannot lock the same entry.
@@ -88,6 +93,7 @@ pub(super) struct CacheEntry {
 #[derive(Default)]
 pub(super) struct EntryState {
     pub(super) kept: Option<KeptQuery>,
+    query_bytes: usize,
     memory: Option<Reservation>,
 }
 
@@ -118,6 +124,10 @@ impl CacheEntry {
 }
 
 impl LockedEntry {
+    pub(super) fn next_version(&self) -> u64 {
+        self.cache.versions.fetch_add(1, Ordering::Relaxed)
+    }
+
     pub(super) fn pause(&self, time: Duration) {
         self.entry.pause(time);
     }
@@ -135,7 +145,11 @@ impl LockedEntry {
     fn reserve(&mut self, bytes: usize) -> bool {
         let Self { cache, entry, state, .. } = self;
         let memory = state.memory.get_or_insert_with(|| cache.budget.empty(&entry.owner.shares));
-        while let Err(over) = memory.resize(bytes as u64) {
+        // In steps, because the budget has a lock.
+        let bytes = bytes.next_multiple_of(bytes.next_power_of_two().div_ceil(16)) as u64;
+        while memory.amount() != bytes
+            && let Err(over) = memory.resize(bytes)
+        {
             // A large entry is freed here, after the lock is released.
             if over != OverBudget::Busy || cache.evict_beside(entry).is_empty() {
                 // Otherwise each update would evict the site's other entries again.
@@ -149,7 +163,7 @@ impl LockedEntry {
 
 impl Drop for LockedEntry {
     fn drop(&mut self) {
-        let bytes = self.state.kept.as_ref().map(|kept| kept.bytes() + self.repetition.query_bytes);
+        let bytes = self.state.kept.as_ref().map(|kept| kept.bytes() + self.state.query_bytes);
         if self.entry.is_paused() || !bytes.is_some_and(|bytes| self.reserve(bytes)) {
             *self.state = EntryState::default();
         }
@@ -163,10 +177,6 @@ impl LiveCache {
         Arc::new(Self { entries: Mutex::default(), versions: AtomicU64::new(first), budget })
     }
 
-    pub(in crate::query) fn next_version(&self) -> u64 {
-        self.versions.fetch_add(1, Ordering::Relaxed)
-    }
-
     /// Waits for the current update of a query. Returns `None` if it is not kept now.
     pub(in crate::query) async fn lock(
         self: &Arc<Self>,
@@ -175,9 +185,34 @@ impl LiveCache {
         owner: &JobOwner,
     ) -> Option<LockedEntry> {
         let entry = self.entry(key, repetition.shape, owner);
-        let state = Arc::clone(&entry.state).lock_owned().await;
+        let mut state = Arc::clone(&entry.state).lock_owned().await;
+        state.query_bytes = repetition.query_bytes;
         let locked = LockedEntry { cache: Arc::clone(self), entry, state, repetition };
         (!locked.entry.is_paused()).then_some(locked)
+    }
+
+    /// Locks the entry of each follower, if it is free and has the version beside it.
+    pub(super) fn lock_followed(
+        self: &Arc<Self>,
+        queries: &[(u64, u64)],
+        shards: &[ShardReader],
+        owner: &JobOwner,
+    ) -> Vec<Option<LockedEntry>> {
+        let shards = hash_shards(shards);
+        let now = Instant::now();
+        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = |&(follower, known_version): &(u64, u64)| {
+            let entry = Arc::clone(entries.get(&CacheKey::of_follower(follower, shards))?);
+            let state = Arc::clone(&entry.state).try_lock_owned().ok()?;
+            if entry.owner.name != owner.name || !state.kept.as_ref()?.has_version(known_version) {
+                return None;
+            }
+            *entry.used.lock().unwrap_or_else(PoisonError::into_inner) = now;
+            let repetition =
+                Repetition { follower, known_version, shape: entry.shape, query_bytes: state.query_bytes };
+            Some(LockedEntry { cache: Arc::clone(self), entry, state, repetition })
+        };
+        queries.iter().map(lock).collect()
     }
 
     /// Gives a new entry the rows of an equal query, as those of a tab that was just closed.
@@ -190,7 +225,7 @@ impl LiveCache {
         if new.state.kept.is_some() || new.repetition.follower == 0 {
             return;
         }
-        let shards: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
+        let shards = hash_shards(shards);
         let equal: Vec<Arc<CacheEntry>> = {
             let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
             let equal = entries
@@ -238,6 +273,10 @@ impl LiveCache {
     }
 }
 
+fn hash_shards(shards: &[ShardReader]) -> u128 {
+    xxh3_128(&shards.iter().flat_map(|shard| shard.id().get().to_le_bytes()).collect::<Vec<u8>>())
+}
+
 fn site_with_most(entries: &HashMap<CacheKey, Arc<CacheEntry>>) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in entries.values() {
@@ -280,7 +319,7 @@ mod tests {
     use tidemark_server::work::budget::Owner;
 
     fn key(query: usize) -> CacheKey {
-        CacheKey { query: query as u128, shards: Vec::new() }
+        CacheKey { query: query as u128, shards: 0 }
     }
 
     fn has(cache: &LiveCache, query: usize) -> bool {

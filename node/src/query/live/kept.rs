@@ -5,11 +5,10 @@
 //!
 //! Invariant: the total and its unread spans, and each piece, are the result of the query at the moment. So an update can be cancelled anywhere.
 
-use super::moment::{Changes, Moment};
+use super::moment::{Changes, Moment, Sources, Tick};
 use super::spans::{
     ALL_TIME, Span, active_span, moved_spans, overlap, reads, span_of_bucket, span_of_day, with_days_beside,
 };
-use crate::query::QueryRefused;
 use crate::query::query_context::QueryContext;
 use crate::query::segment_selection::whole_days;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,10 +16,12 @@ use std::sync::Arc;
 use tidemark_history::catalog::{DayForm, History};
 use tidemark_history::day::DayStart;
 use tidemark_model::data::active::window_start;
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::frame::Frame;
+use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
-use tidemark_model::query::partial::{KeptPartial, Partial};
-use tidemark_model::query::scan::{DimensionOfBucket, ScanKind, ScanResult};
+use tidemark_model::query::partial::{Growth, KeptPartial, TooManyRows};
+use tidemark_model::query::scan::{DimensionOfBucket, ScanContext, ScanResult};
 use tidemark_server::work::budget::Reservation;
 
 /// Approximate size of the positions in one shard.
@@ -29,7 +30,10 @@ const SHARD_BYTES: usize = 512;
 const COPIED_BYTES: std::ops::Range<usize> = (128 << 10)..(8 << 20);
 
 pub(super) struct KeptQuery {
-    query: Query,
+    pub(super) query: Query,
+    context: ScanContext,
+    /// Start of the window of `active` in the total.
+    window: EventTime,
     pub(super) moment: Arc<Moment>,
     /// Days that can only be read whole.
     pub(super) days: BTreeSet<DayStart>,
@@ -48,8 +52,6 @@ pub(super) struct Total {
     pub(super) values: BTreeMap<DimensionOfBucket, u64>,
     /// Times that the range has gained.
     pub(super) unread: Vec<Span>,
-    /// The window of `active` has moved.
-    pub(super) has_stale_active: bool,
 }
 
 /// Result of a span. It is dropped when the span changes.
@@ -63,27 +65,25 @@ impl Total {
     pub(super) fn new(read: ScanResult, shards: u32, share: u32) -> Self {
         let values =
             read.distinct.bounds(shards, share).map(|(key, at_most)| (key.clone(), at_most)).collect();
-        Self { partial: KeptPartial::new(read.partial), values, unread: Vec::new(), has_stale_active: false }
+        Self { partial: KeptPartial::new(read.partial), values, unread: Vec::new() }
     }
 
-    /// Adds the read of the last unread span, or else that of the window of `active`.
+    /// Adds the read of the last unread span.
     pub(super) fn complete(&mut self, read: ScanResult, shards: u32, ctx: &QueryContext) {
-        if self.unread.pop().is_some() {
-            let bounds = read.distinct.bounds(shards, ctx.scan_context.share);
-            self.values.extend(bounds.map(|(key, at_most)| (key.clone(), at_most)));
-            self.partial.add(read.partial, &ctx.query);
-        } else {
-            self.partial.renew_active(read.partial, &ctx.query);
-            self.has_stale_active = false;
-        }
+        self.unread.pop();
+        let bounds = read.distinct.bounds(shards, ctx.scan_context.share);
+        self.values.extend(bounds.map(|(key, at_most)| (key.clone(), at_most)));
+        self.partial.add(&read.partial, &ctx.query);
     }
 }
 
 impl KeptQuery {
-    pub(super) fn new(query: &Query, moment: Arc<Moment>) -> Self {
+    pub(super) fn new(query: &Query, context: &ScanContext, moment: Arc<Moment>) -> Self {
         let days = whole_days(query, &moment.history);
         Self {
             query: query.clone(),
+            context: context.clone(),
+            window: window_start(query.as_of),
             moment,
             days,
             total: None,
@@ -100,13 +100,14 @@ impl KeptQuery {
         let total = self.total.as_ref().filter(|_| is_useful)?;
         Some(Self {
             query: self.query.clone(),
+            context: self.context.clone(),
+            window: self.window,
             moment: Arc::clone(&self.moment),
             days: self.days.clone(),
             total: Some(Total {
                 partial: KeptPartial::new(total.partial.rows().clone()),
                 values: total.values.clone(),
                 unread: Vec::new(),
-                has_stale_active: false,
             }),
             pieces: Vec::new(),
             reads_pieces: self.reads_pieces,
@@ -124,60 +125,104 @@ impl KeptQuery {
 
     /// Returns the size without the query and the pieces.
     pub(super) fn bytes(&self) -> usize {
-        let values = self.total.as_ref().map_or(0, |total| total.values.len());
-        self.row_bytes() + values * 3 * size_of::<DimensionOfBucket>() + self.shards() as usize * SHARD_BYTES
+        let bytes =
+            |total: &Total| total.partial.bytes() + total.values.len() * 3 * size_of::<DimensionOfBucket>();
+        self.total.as_ref().map_or(0, bytes) + self.shards() as usize * SHARD_BYTES
     }
 
     /// Returns the bounds above the one that a coordinator assumes without a report.
-    pub(super) fn large_values(&self, share: u32) -> impl Iterator<Item = (DimensionOfBucket, u64)> {
-        let assumed = 2 * u64::from(share) * u64::from(self.shards());
+    pub(super) fn large_values(&self) -> impl Iterator<Item = (DimensionOfBucket, u64)> {
+        let assumed = 2 * u64::from(self.context.share) * u64::from(self.shards());
         let values = self.total.iter().flat_map(|total| &total.values);
         values.filter(move |(_, at_most)| **at_most > assumed).map(|(of, &at_most)| (of.clone(), at_most))
     }
 
-    pub(super) fn is_complete(&self) -> bool {
-        self.total.as_ref().is_some_and(|total| total.unread.is_empty() && !total.has_stale_active)
+    /// Returns the bounds that could cause a needless census. Each update adds its values to them, even those that are not new.
+    pub(super) fn doubtful_values(&self) -> Vec<DimensionOfBucket> {
+        self.large_values()
+            .map(|(of, _)| of)
+            .filter(|of| self.moment.uncommitted.contains(&of.bucket))
+            .collect()
     }
 
-    /// Returns true if time has changed the events that the query selects.
-    pub(super) fn has_moved(&self, query: &Query) -> bool {
-        self.query.range() != query.range()
-            || self.query.versus_range() != query.versus_range()
-            || self.has_other_window(query)
-    }
-
-    fn has_other_window(&self, query: &Query) -> bool {
-        query.active_from().is_some() && window_start(self.query.as_of) != window_start(query.as_of)
-    }
-
-    /// Goes on to the query's current range, and to a later moment. Returns the increment since the last reply, if that is all of the change.
-    pub(super) fn advance(
-        &mut self,
-        ctx: &QueryContext,
-        changes: &Changes,
-        now: &Arc<Moment>,
-    ) -> Result<Option<Partial>, QueryRefused> {
-        let query = &ctx.query;
-        let has_moved = self.has_moved(query);
-        if has_moved || !Arc::ptr_eq(&self.moment.history, &now.history) {
-            let days = whole_days(query, &now.history);
-            if days != self.days {
-                *self = Self::new(query, Arc::clone(now));
-                return Ok(None);
+    /// Replaces these bounds by exact numbers.
+    pub(super) fn count_values(&mut self, sources: &Sources, allowance: &Allowance) {
+        for of in self.doubtful_values().into_iter().take_while(|_| !allowance.is_stopped()) {
+            if let Some((total, values)) = self.total.as_mut().zip(sources.count_values(&of)) {
+                total.values.insert(of, values);
             }
         }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.total.as_ref().is_some_and(|total| total.unread.is_empty())
+    }
+
+    pub(super) fn has_version(&self, version: u64) -> bool {
+        version != 0 && version == self.version
+    }
+
+    pub(super) fn has_moved(&self, query: &Query) -> bool {
+        self.query.range() != query.range() || self.query.versus_range() != query.versus_range()
+    }
+
+    pub(super) fn has_other_window(&self, query: &Query) -> bool {
+        query.active_from().is_some() && self.window != window_start(query.as_of)
+    }
+
+    /// Gives the query a later time. Returns false if its range may then be another one.
+    pub(super) fn pass_time(&mut self, as_of: EventTime) -> bool {
+        let last_tick = self.query.last_tick();
+        let earlier = self.query.as_of;
+        self.query.as_of = earlier.max(as_of);
+        let stays = self.query.last_tick() == last_tick;
+        if !stays {
+            self.query.as_of = earlier;
+        }
+        stays
+    }
+
+    /// Goes on to the same query at another time, before the [`advance`](Self::advance) to that tick.
+    pub(super) fn set_query(&mut self, query: &Query, tick: &Tick) {
+        self.drop_unknown(tick);
+        if self.has_moved(query) {
+            self.move_range(query);
+        }
+        self.query = query.clone();
+    }
+
+    /// Goes on to the moment of a tick. If the work is stopped meanwhile, the total is dropped.
+    pub(super) fn advance(&mut self, tick: &Tick, allowance: &Allowance) -> Result<Growth, TooManyRows> {
+        let Some(changes) = tick.changes_since(&self.moment) else { return Ok(Growth::default()) };
+        self.drop_unknown(tick);
+        let then = std::mem::replace(&mut self.moment, Arc::clone(&tick.moment));
+        let history = &tick.moment.history;
+        if !Arc::ptr_eq(&then.history, history) && whole_days(&self.query, history) != self.days {
+            *self = self.restarted(&self.query);
+        }
+        let mut growth = self.add_events(changes, allowance).unwrap_or_default();
+        if self.has_other_window(&self.query) && self.move_window(tick, &mut growth, allowance).is_none() {
+            self.drop_total();
+        }
+        if self.total.as_ref().is_some_and(|total| total.partial.rows().is_over_limit()) {
+            self.drop_total();
+            return Err(TooManyRows);
+        }
+        Ok(growth)
+    }
+
+    fn restarted(&self, query: &Query) -> Self {
+        Self::new(query, &self.context, Arc::clone(&self.moment))
+    }
+
+    fn drop_unknown(&mut self, tick: &Tick) {
+        let Some(changes) = tick.changes_since(&self.moment) else { return };
         for span in &changes.unknown {
-            if reads(&self.query, span) || reads(query, span) {
+            if reads(&self.query, span) {
                 self.drop_pieces(span);
                 self.drop_total();
             }
         }
-        if has_moved {
-            self.move_range(query);
-        }
-        let increment = self.add_events(ctx, changes)?;
-        self.moment = Arc::clone(now);
-        Ok(increment)
     }
 
     fn drop_pieces(&mut self, span: &Span) {
@@ -190,12 +235,16 @@ impl KeptQuery {
     }
 
     fn move_range(&mut self, query: &Query) {
+        if whole_days(query, &self.moment.history) != self.days {
+            *self = self.restarted(query);
+            return;
+        }
         self.version = 0;
         // Spans of a cancelled update could overlap the new ones.
         self.total.take_if(|total| !total.unread.is_empty());
         for span in moved_spans(&self.query, query) {
             if span == ALL_TIME || has_rows_near(&self.moment.history, &span) {
-                *self = Self::new(query, Arc::clone(&self.moment));
+                *self = self.restarted(query);
                 return;
             }
             self.drop_pieces(&span);
@@ -207,68 +256,61 @@ impl KeptQuery {
                 }
             }
         }
-        if self.has_other_window(query) {
-            self.move_window(query);
-        }
         if let Some(total) = &mut self.total {
             total.partial.move_to(query);
         }
-        self.query = query.clone();
     }
 
-    fn move_window(&mut self, query: &Query) {
+    /// Returns `None` if the total cannot follow.
+    fn move_window(&mut self, tick: &Tick, growth: &mut Growth, allowance: &Allowance) -> Option<()> {
+        let earlier = std::mem::replace(&mut self.window, window_start(self.query.as_of));
+        let span = active_span(&self.query)?;
+        self.drop_pieces(&span);
+        self.version = 0;
         // Outside of the range, a row ends with its last active visitor.
-        let keeps_rows = [&self.query, query].into_iter().all(|query| {
-            active_span(query).is_some_and(|span| query.from <= span.start && self.can_read_alone(&span))
-        });
-        if let Some(span) = active_span(query) {
-            self.drop_pieces(&span);
+        let keeps_rows = (self.query.from..self.window).contains(&earlier) && self.can_read_alone(&span);
+        let Self { query, context, total, .. } = self;
+        let partial = &mut total.as_mut().filter(|_| keeps_rows)?.partial;
+        if partial.lacks_visitors(query) {
+            tick.read_window(query, |frame| partial.recall_visitors(frame, query, context, allowance))?;
         }
-        match &mut self.total {
-            Some(total) if keeps_rows => total.has_stale_active = true,
-            _ => self.drop_total(),
-        }
+        partial.move_window(query, growth);
+        Some(())
     }
 
     fn can_read_alone(&self, span: &Span) -> bool {
         !self.days.iter().any(|&day| overlap(&span_of_day(day), span))
     }
 
-    /// If the job is stopped, the total stays as it was.
-    fn add_events(&mut self, ctx: &QueryContext, changes: &Changes) -> Result<Option<Partial>, QueryRefused> {
-        let query = &ctx.query;
-        let dimensions = query.all_dimensions();
+    /// Returns `None` if the total gains no events.
+    fn add_events(&mut self, changes: &Changes, allowance: &Allowance) -> Option<Growth> {
         let mut frames: Vec<&Frame> = Vec::new();
-        for frame in changes.events.frames() {
+        for frame in &changes.frames {
             let span = span_of_bucket(frame.start());
-            if !reads(query, &span) {
+            if !reads(&self.query, &span) {
                 continue;
             }
             self.drop_pieces(&span);
             // Late values share their limit with stored ones, which only a read counts.
-            if dimensions
-                .iter()
-                .any(|name| changes.events.has_folded(frame, name) || !self.can_read_alone(&span))
-            {
+            let needs_read =
+                |name: &str| changes.events.has_folded(frame, name) || !self.can_read_alone(&span);
+            if self.query.dimension_names().any(needs_read) {
                 self.drop_total();
             }
             frames.push(frame);
         }
-        let uncounted = u64::from(self.shards() + 1) * u64::from(ctx.scan_context.share);
-        let Some(total) = &mut self.total else { return Ok(None) };
+        let uncounted = u64::from(self.shards() + 1) * u64::from(self.context.share);
+        let total = self.total.as_mut()?;
         frames.retain(|frame| !total.unread.iter().any(|span| span.contains(&frame.start().time())));
         if frames.is_empty() {
-            return Ok(None);
+            return None;
         }
-        let mut scan = ctx.scan(ScanKind::All);
-        scan.add(&frames);
-        let new = scan.finish();
-        ctx.job.check()?;
-        for (key, values) in new.distinct.bounds(0, 0) {
+        self.version = 0;
+        let (growth, distinct) = total.partial.scan(&frames, &self.query, &self.context, allowance);
+        for (key, values) in distinct.bounds(0, 0) {
             *total.values.entry(key.clone()).or_insert(uncounted) += values;
         }
-        let was_sent = std::mem::take(&mut self.version) != 0;
-        Ok(total.partial.add(new.partial, query).filter(|_| was_sent))
+        Some(growth)
     }
 }
 

@@ -8,18 +8,23 @@
 //! A read at a moment sees further events if a bucket is committed or rebuilt meanwhile. That bucket is unknown at the next moment, so
 //! these events are not added twice.
 
-use super::spans::{ALL_TIME, Span, overlap, span_of_bucket, span_of_day, with_days_beside};
+use super::spans::{
+    ALL_TIME, Span, buckets, needed_spans, overlap, span_of_bucket, span_of_day, with_days_beside,
+};
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::segment_selection::may_have_site;
 use crate::query::watermark::{ShardMark, Watermark};
-use crate::shard::{ShardFrames, ShardReader};
+use crate::shard::{ShardFrames, ShardReader, ShardResources};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::{DayHistory, History};
 use tidemark_history::reader::ShardSet;
-use tidemark_model::data::frame::{FramePosition, NewEvents};
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::allowance::Allowance;
+use tidemark_model::data::event::MAX_AHEAD;
+use tidemark_model::data::frame::{Frame, FramePosition, NewEvents};
+use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::Query;
 use tidemark_model::query::scan::DimensionOfBucket;
 
 /// It holds no events.
@@ -36,24 +41,87 @@ pub(super) struct Moment {
 
 /// Difference between an earlier moment and the current one.
 pub(super) struct Changes {
-    pub(super) since: Arc<Moment>,
+    since: Arc<Moment>,
     /// Times that the queries read. Other events are left out.
-    pub(super) wanted: Vec<Span>,
+    wanted: Vec<Span>,
     pub(super) events: NewEvents,
+    /// Taken from `events` after the last shard.
+    pub(super) frames: Vec<Frame>,
     /// Times that have changed in another way.
     pub(super) unknown: Vec<Span>,
 }
 
 /// The shards of a call, with the commits that they must agree with.
-pub(super) struct Sources<'a> {
-    pub(super) shards: &'a [ShardReader],
-    pub(super) committed: &'a CommitSnapshot,
-    pub(super) site: Option<&'a str>,
+pub(super) struct Sources {
+    pub(super) shards: Arc<[ShardReader]>,
+    pub(super) committed: Arc<CommitSnapshot>,
+    pub(super) resources: Arc<ShardResources>,
+    /// Not set for all sites.
+    pub(super) site: Option<String>,
 }
 
-impl Sources<'_> {
-    /// Returns the current moment, or that of the marks, and fills in the changes. Returns `None` if the actor of a shard must do work first.
-    pub(super) fn moment(&self, marks: &Watermark, changes: &mut [Changes]) -> Option<Moment> {
+/// The moment of a call, and the changes since each moment that one of its queries has reached.
+pub(in crate::query) struct Tick {
+    pub(super) sources: Sources,
+    pub(super) moment: Arc<Moment>,
+    changes: Vec<Changes>,
+}
+
+impl Tick {
+    pub(in crate::query) fn watermark(&self) -> Arc<Watermark> {
+        Arc::clone(&self.moment.watermark)
+    }
+
+    /// Returns `None` for a query that has begun at this moment.
+    pub(super) fn changes_since(&self, moment: &Arc<Moment>) -> Option<&Changes> {
+        self.changes.iter().find(|changes| Arc::ptr_eq(&changes.since, moment))
+    }
+
+    /// Reads the frames of a query's `active`. Returns `None` if memory lacks some.
+    pub(super) fn read_window(&self, query: &Query, mut read: impl FnMut(&Frame)) -> Option<()> {
+        let first = query.active_from()?;
+        let mut starts: BTreeSet<BucketStart> = buckets(first.time()..query.as_of.plus(MAX_AHEAD)).collect();
+        starts.extend(self.moment.uncommitted.iter().copied());
+        starts.extend(self.sources.committed.tables().iter().map(|(start, _)| start));
+        for &start in starts.range(first..) {
+            self.sources.read_bucket(start, self.sources.site(), &self.moment.watermark, &mut read)?;
+        }
+        Some(())
+    }
+}
+
+impl Sources {
+    fn site(&self) -> Option<&str> {
+        self.site.as_deref()
+    }
+
+    /// Returns empty changes for each moment that some of the queries have reached.
+    pub(super) fn wanted_changes(
+        &self,
+        readers: &[(&Query, &Arc<Moment>)],
+        allowance: &Allowance,
+    ) -> Vec<Changes> {
+        let mut all: Vec<Changes> = Vec::new();
+        for &(_, since) in readers {
+            if all.iter().any(|changes| Arc::ptr_eq(&changes.since, since)) {
+                continue;
+            }
+            let queries =
+                readers.iter().filter(|(_, moment)| Arc::ptr_eq(moment, since)).map(|&(query, _)| query);
+            let dimensions = queries.clone().flat_map(Query::dimension_names);
+            all.push(Changes {
+                since: Arc::clone(since),
+                wanted: queries.flat_map(needed_spans).collect(),
+                events: NewEvents::new(&self.resources.rules.schema, dimensions, allowance),
+                frames: Vec::new(),
+                unknown: Vec::new(),
+            });
+        }
+        all
+    }
+
+    /// Goes to the current moment, or to that of the marks, and fills in the changes. Returns `None` if the actor of a shard must do work first.
+    pub(super) fn visit(self, marks: &Watermark, mut changes: Vec<Changes>) -> Option<Tick> {
         let mut now = Moment {
             history: Arc::clone(self.committed.history()?),
             watermark: Arc::default(),
@@ -62,11 +130,12 @@ impl Sources<'_> {
             unreadable: BTreeMap::new(),
         };
         let mut watermark = Watermark::default();
-        for shard in self.shards {
+        for shard in &*self.shards {
             let id = shard.id();
             shard.try_frames(self.committed.version(), |frames| {
-                let mark = self.mark(id, &frames, marks.shards.get(&id).map(Arc::as_ref), &mut now);
-                for changes in &mut *changes {
+                let last = changes.first().map(|changes| &*changes.since);
+                let mark = self.mark(id, &frames, marks.shards.get(&id).map(Arc::as_ref), last, &mut now);
+                for changes in &mut changes {
                     self.compare_shard(id, &frames, &mark, changes);
                 }
                 watermark.shards.insert(id, Arc::new(mark));
@@ -74,7 +143,8 @@ impl Sources<'_> {
         }
         now.watermark = Arc::new(watermark);
         now.uncommitted.extend(now.unreadable.keys().map(|&(_, start)| start));
-        for changes in changes {
+        for changes in &mut changes {
+            changes.frames = changes.events.take_frames();
             self.compare_commits(&now, changes);
             let then = &changes.since.unreadable;
             for (key, blocks) in then.iter().chain(&now.unreadable) {
@@ -83,7 +153,7 @@ impl Sources<'_> {
                 }
             }
         }
-        Some(now)
+        Some(Tick { sources: self, moment: Arc::new(now), changes })
     }
 
     /// Returns the positions of a shard's frames, and notes its other state in the moment.
@@ -92,6 +162,7 @@ impl Sources<'_> {
         id: ShardId,
         shard: &ShardFrames,
         earlier: Option<&ShardMark>,
+        last: Option<&Moment>,
         now: &mut Moment,
     ) -> ShardMark {
         let mut mark = ShardMark::new();
@@ -105,7 +176,7 @@ impl Sources<'_> {
             let position = match earlier.map(|earlier| earlier.get(&start)) {
                 Some(Some(Some(position))) if position.is_in(frame) => position.clone(),
                 Some(None) if !is_complete => continue,
-                _ => frame.position(self.site),
+                _ => frame.position_after(last.and_then(|last| last.position(id, start)), self.site()),
             };
             if position.events() > 0 {
                 now.uncommitted.insert(start);
@@ -121,7 +192,7 @@ impl Sources<'_> {
 
     /// Copies the new events of a shard, and checks that those of the frames which have left are in the tables.
     fn compare_shard(&self, id: ShardId, shard: &ShardFrames, mark: &ShardMark, changes: &mut Changes) {
-        let Changes { since, wanted, events, unknown } = changes;
+        let Changes { since, wanted, events, unknown, .. } = changes;
         for frame in &shard.frames {
             let start = frame.start();
             let from = since.position(id, start).filter(|position| position.is_in(frame));
@@ -174,7 +245,7 @@ impl Sources<'_> {
         }
         let new = commits.iter().filter(|commit| {
             known.iter().all(|known| known.number() != commit.number())
-                && may_have_site(self.site, commit.message())
+                && may_have_site(self.site(), commit.message())
         });
         new.flat_map(|commit| commit.shards()).filter(|id| now.watermark.shards.contains_key(id)).any(|id| {
             let in_tables =
@@ -187,35 +258,52 @@ impl Sources<'_> {
     fn in_tables(&self, id: ShardId, start: BucketStart, is_complete: bool) -> Option<u64> {
         let tables = self.committed.tables().of(start);
         let has_all = is_complete || tables.is_some_and(|tables| tables.complete().contains(id));
-        has_all.then(|| tables.map_or(0, |tables| tables.count_events(id, self.site)))
+        has_all.then(|| tables.map_or(0, |tables| tables.count_events(id, self.site())))
     }
 
     /// Returns the number of values that the shards have together; `None` if memory cannot tell.
-    pub(super) fn count_values(&self, of: &DimensionOfBucket, shard_count: ShardCount) -> Option<u64> {
-        let history = self.committed.history()?;
-        let mut hashes = Vec::new();
-        for shard in self.shards {
-            let id = shard.id();
-            let of_shard = shard.try_frames(self.committed.version(), |shard| {
-                let is_stored = has_commits(history, id, of.bucket)
-                    && self.in_tables(id, of.bucket, shard.complete.contains(&of.bucket)).is_none();
-                if is_stored || shard.unreadable.iter().any(|&(start, _)| start == of.bucket) {
-                    return None;
-                }
-                let frame = shard.frames.iter().find(|frame| frame.start() == of.bucket);
-                frame.map_or(Some(Vec::new()), |frame| frame.value_hashes(&of.site, &of.dimension))
-            });
-            hashes.extend(of_shard??);
-        }
-        if let Some(tables) = self.committed.tables().of(of.bucket) {
-            let shards: ShardSet = self.shards.iter().map(ShardReader::id).collect();
-            for frame in tables.rows_of(&shards, Some(&of.site), shard_count) {
-                hashes.extend(frame.value_hashes(&of.site, &of.dimension)?);
-            }
-        }
+    pub(super) fn count_values(&self, of: &DimensionOfBucket) -> Option<u64> {
+        let mut by_frame = Vec::new();
+        self.read_bucket(of.bucket, Some(&of.site), &Watermark::default(), |frame| {
+            by_frame.push(frame.value_hashes(&of.site, &of.dimension));
+        })?;
+        let mut hashes = by_frame.into_iter().collect::<Option<Vec<Vec<u64>>>>()?.concat();
         hashes.sort_unstable();
         hashes.dedup();
         Some(hashes.len() as u64)
+    }
+
+    /// Reads a bucket in the shards, up to the marks, and in the tables. Returns `None` if memory lacks a part of it.
+    fn read_bucket(
+        &self,
+        start: BucketStart,
+        site: Option<&str>,
+        marks: &Watermark,
+        mut read: impl FnMut(&Frame),
+    ) -> Option<()> {
+        let history = self.committed.history()?;
+        for shard in &*self.shards {
+            let id = shard.id();
+            let has_all = shard.try_frames(self.committed.version(), |shard| {
+                let frame = shard.frames.iter().find(|frame| frame.start() == start);
+                if let Some(frame) = frame.and_then(|frame| marks.rewind(id, frame, site)) {
+                    read(&frame);
+                }
+                let is_stored = has_commits(history, id, start)
+                    && self.in_tables(id, start, shard.complete.contains(&start)).is_none();
+                !is_stored && shard.unreadable.iter().all(|&(other, _)| other != start)
+            });
+            if has_all != Some(true) {
+                return None;
+            }
+        }
+        if let Some(tables) = self.committed.tables().of(start) {
+            let shards: ShardSet = self.shards.iter().map(ShardReader::id).collect();
+            for frame in tables.rows_of(&shards, site, self.resources.rules.shards) {
+                read(&frame);
+            }
+        }
+        Some(())
     }
 }
 

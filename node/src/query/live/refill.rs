@@ -1,6 +1,6 @@
 //! Reads what the state of a live query lacks.
 //!
-//! Owns: the reads of gained spans, of the window of `active`, of pieces, and of everything.
+//! Owns: the reads of gained spans, of pieces, and of everything.
 //! Does not own: a read (`read`), the spans (`kept`, `spans`).
 
 use super::kept::{KeptQuery, Piece, Total};
@@ -58,9 +58,7 @@ impl QueryExecutor {
 
     /// Reads what the total lacks, as far as that can be read alone.
     async fn complete_total(&self, mut update: Update) -> Result<Update, QueryRefused> {
-        while let Some(total) = &update.kept().total {
-            let window = active_span(&update.ctx.query).filter(|_| total.has_stale_active);
-            let Some(span) = total.unread.last().cloned().or(window) else { break };
+        while let Some(span) = update.kept().total.as_ref().and_then(|total| total.unread.last().cloned()) {
             let Some(read) = self.read_piece(&update, span).await? else { break };
             let bytes = update.kept().row_bytes() + read.partial.counted_bytes();
             let added = update.change(bytes, move |kept, ctx| {

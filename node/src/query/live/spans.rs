@@ -93,7 +93,7 @@ fn keeps_other_rows(old: &Query, new: &Query) -> bool {
         })
 }
 
-fn buckets(span: Span) -> impl Iterator<Item = BucketStart> {
+pub(super) fn buckets(span: Span) -> impl Iterator<Item = BucketStart> {
     let times = (span.start.as_unix_ms()..span.end.as_unix_ms()).step_by(BUCKET_SECONDS as usize * 1000);
     times.map(|ms| BucketStart::containing(EventTime::from_unix_ms(ms)))
 }

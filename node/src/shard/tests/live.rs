@@ -7,10 +7,10 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
-use tidemark_model::query::partial::Partial;
-use tidemark_proto::v1;
+use tidemark_model::query::partial::{FollowedRows, Partial};
 use tidemark_proto::v1::cluster_client::ClusterClient;
 use tidemark_proto::v1::event::DimensionsEntry;
+use tidemark_proto::{MAX_FOLLOWED_SITES, MAX_QUERIES_PER_CALL, v1};
 use tonic::transport::Channel;
 
 const MINUTE_MS: i64 = 60_000;
@@ -28,13 +28,25 @@ fn query(from: &str, granularity: &str, group_by: &str, measures: &str) -> v1::Q
     }
 }
 
+#[derive(Clone, Default)]
+struct Known {
+    version: u64,
+    values: Vec<v1::DistinctValues>,
+    sum: Option<Partial>,
+    rows: FollowedRows,
+}
+
+fn follow_request(sites: Vec<v1::FollowedSite>, as_of_ms: i64) -> v1::FollowRequest {
+    v1::FollowRequest { shards: (0..8).collect(), shard_count: 8, nodes: Vec::new(), as_of_ms, sites }
+}
+
 /// A node, and what a coordinator keeps of its replies.
 struct Follower {
     cluster: TestCluster,
     client: ClusterClient<Channel>,
     queries: Vec<v1::Query>,
-    /// The last reply to each query, and the sum of all.
-    known: Vec<(v1::PartialReply, Option<Partial>)>,
+    known: Vec<Known>,
+    wholes: usize,
     batches: u64,
     /// Name of the first query.
     name: u64,
@@ -54,6 +66,7 @@ impl Follower {
             client,
             known: vec![Default::default(); queries.len()],
             queries,
+            wholes: 0,
             batches: 0,
             name: 1,
         };
@@ -89,7 +102,38 @@ impl Follower {
         tokio::time::timeout(PATIENCE, committed).await.unwrap().unwrap();
     }
 
-    /// Updates all queries in one call, and compares each with its answer when it is asked once.
+    fn site(&self) -> v1::FollowedSite {
+        v1::FollowedSite {
+            site: "example.com".into(),
+            followers: (self.name..).take(self.known.len()).collect(),
+            known_versions: self.known.iter().map(|known| known.version).collect(),
+            ..Default::default()
+        }
+    }
+
+    async fn changes(&mut self, site: v1::FollowedSite, as_of_ms: i64) -> Vec<v1::FollowedQuery> {
+        let mut replies =
+            self.client.follow(follow_request(vec![site], as_of_ms)).await.unwrap().into_inner();
+        replies.message().await.unwrap().unwrap().queries
+    }
+
+    async fn follow(&mut self, queries: &[Query], as_of_ms: i64) {
+        let changes = self.changes(self.site(), as_of_ms).await;
+        for ((query, known), change) in queries.iter().zip(&mut self.known).zip(changes) {
+            if ![0, known.version].contains(&change.version) {
+                known
+                    .sum
+                    .as_mut()
+                    .unwrap()
+                    .add_increments(query, [(&mut known.rows, &change.increment[..])])
+                    .unwrap();
+                known.version = change.version;
+                known.values = change.distinct_values;
+            }
+        }
+    }
+
+    /// Updates all queries, and compares each with its answer when it is asked once.
     async fn check(&mut self, as_of_ms: i64) {
         let now = EventTime::from_unix_ms(as_of_ms);
         let queries: Vec<Query> =
@@ -101,23 +145,27 @@ impl Follower {
             as_of_ms,
             ..Default::default()
         };
+        self.follow(&queries, as_of_ms).await;
+        // Those that were followed are unchanged, unless a commit has come between.
         let requests =
-            (self.name..).zip(queries.iter().zip(&self.known)).map(|(follower, (query, (last, _)))| {
-                v1::PartialRequest { live: true, follower, known_version: last.version, ..once(query) }
+            (self.name..).zip(queries.iter().zip(&self.known)).map(|(follower, (query, known))| {
+                v1::PartialRequest { live: true, follower, known_version: known.version, ..once(query) }
             });
         let call = v1::PartialsRequest { requests: requests.collect(), patience_ms: 0 };
         let outcomes = self.client.query_partials(call).await.unwrap().into_inner().outcomes;
-        for ((query, (last, sum)), outcome) in queries.iter().zip(&mut self.known).zip(outcomes) {
+        for ((query, known), outcome) in queries.iter().zip(&mut self.known).zip(outcomes) {
             let decode = |wire| Partial::from_wire(wire, query).unwrap();
-            *last = outcome.reply.unwrap();
-            match last.partial.take().map(decode) {
-                Some(new) if last.is_increment => _ = sum.as_mut().unwrap().add_increment(&new),
-                Some(whole) => *sum = Some(whole),
-                None => assert!(last.unchanged),
+            let reply = outcome.reply.unwrap();
+            assert_eq!(reply.unchanged, reply.partial.is_none());
+            if let Some(whole) = reply.partial.map(decode) {
+                known.rows = known.sum.insert(Partial::new(query)).merge_followed(&whole);
+                known.version = reply.version;
+                known.values = reply.distinct_values;
+                self.wholes += 1;
             }
             let fresh =
                 self.client.query_partial(once(query)).await.unwrap().into_inner().partial.map(decode);
-            let [live, fresh] = [sum.clone(), fresh].map(|partial| {
+            let [live, fresh] = [known.sum.clone(), fresh].map(|partial| {
                 let v1::Answer { rows, facts, .. } = answer(partial.unwrap(), query, now);
                 (rows, v1::Facts { from_memory: 0, from_history: 0, ..facts.unwrap() })
             });
@@ -167,7 +215,7 @@ async fn commits_and_moves_of_the_range_do_not_read_everything_again() {
     follower.check(NOW_MS).await;
     follower.send(0, 5).await;
     follower.check(NOW_MS).await;
-    assert!(follower.known[0].0.is_increment);
+    assert_eq!(follower.wholes, 1);
     // The first loss of events divides the range into pieces.
     follower.check(NOW_MS + 5 * MINUTE_MS).await;
     assert_eq!(follower.full_reads(), 2);
@@ -181,6 +229,55 @@ async fn commits_and_moves_of_the_range_do_not_read_everything_again() {
 }
 
 #[tokio::test]
+async fn the_window_of_active_visitors_and_readers_moves_without_a_whole() {
+    let queries = vec![
+        query("-5m", "all", "", "active reading"),
+        query("-5m", "all", "url", "active views"),
+        query("-1h", "all", "country", "reading active"),
+    ];
+    let mut follower = Follower::new(queries, 5).await;
+    // It is 22:13:20, so these events are committed, and leave the window while the bucket of 22:10 lasts.
+    follower.send(4, 5).await;
+    follower.until_committed(20).await;
+    for round in 0..14 {
+        follower.send(round % 3, 5).await;
+        follower.check(NOW_MS + round * 7_000).await;
+    }
+    assert_eq!(follower.wholes, 3);
+}
+
+#[tokio::test]
+async fn a_lost_increment_is_made_up_for_by_a_whole_without_a_read() {
+    let mut follower = Follower::new(vec![query("-1h", "all", "url", "views")], 100).await;
+    follower.send(0, 5).await;
+    follower.check(NOW_MS).await;
+    follower.send(0, 5).await;
+    let other_site = v1::FollowedSite { site: "other.example".into(), ..follower.site() };
+    assert!(follower.changes(other_site, NOW_MS).await.is_empty());
+    assert!(!follower.changes(follower.site(), NOW_MS).await[0].increment.is_empty());
+    follower.check(NOW_MS).await;
+    assert_eq!((follower.wholes, follower.full_reads()), (2, 1));
+}
+
+#[tokio::test]
+async fn a_call_follows_a_limited_number_of_sites_and_queries() {
+    let mut follower = Follower::new(Vec::new(), 100).await;
+    for (sites, queries, versions, is_valid) in [
+        (MAX_FOLLOWED_SITES, MAX_QUERIES_PER_CALL, MAX_QUERIES_PER_CALL, true),
+        (MAX_FOLLOWED_SITES + 1, 1, 1, false),
+        (1, MAX_QUERIES_PER_CALL + 1, MAX_QUERIES_PER_CALL + 1, false),
+        (1, 2, 1, false),
+    ] {
+        let site = v1::FollowedSite {
+            followers: vec![1; queries],
+            known_versions: vec![1; versions],
+            ..follower.site()
+        };
+        assert_eq!(follower.client.follow(follow_request(vec![site; sites], NOW_MS)).await.is_ok(), is_valid);
+    }
+}
+
+#[tokio::test]
 async fn only_distinct_values_count_towards_the_limit() {
     let mut follower = Follower::new(vec![query("-1h", "all", "country", "views")], 100).await;
     for (countries, is_over) in [(60, false), (10_000, true)] {
@@ -188,7 +285,7 @@ async fn only_distinct_values_count_towards_the_limit() {
             follower.send(0, countries).await;
             follower.check(NOW_MS).await;
         }
-        assert_eq!(follower.known[0].0.distinct_values.iter().any(|values| values.at_most > 64), is_over);
+        assert_eq!(follower.known[0].values.iter().any(|values| values.at_most > 64), is_over);
     }
 }
 

@@ -85,6 +85,7 @@ impl Column {
         }
     }
 
+    #[inline]
     pub(crate) fn get(&self, at: usize) -> u64 {
         match self {
             Self::Zeros(_) => 0,

@@ -63,6 +63,15 @@ impl Clone for Dictionary {
 }
 
 impl Dictionary {
+    /// Makes an empty dictionary with room for this many strings, and for their bytes.
+    pub(crate) fn with_capacity(count: usize, bytes: usize) -> Self {
+        Self {
+            text: String::with_capacity(bytes),
+            entries: Vec::with_capacity(count),
+            index: IdIndex::with_capacity(count),
+        }
+    }
+
     /// Returns the id of `text`, which is added if it is new.
     pub fn intern(&mut self, text: &str) -> u32 {
         self.intern_hashed(text, hash_text(text))

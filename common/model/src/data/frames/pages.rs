@@ -40,9 +40,12 @@ struct SitePages {
 impl Pages {
     /// Makes an empty set with room for the pages of all these.
     pub(crate) fn with_room_for<'a>(sets: impl Iterator<Item = &'a Self> + Clone) -> Self {
-        let count = sets.clone().map(Self::len).sum();
+        Self::with_capacity(sets.clone().map(Self::len).sum(), sets.map(|set| set.text.len()).sum())
+    }
+
+    pub(crate) fn with_capacity(count: usize, bytes: usize) -> Self {
         Self {
-            text: String::with_capacity(sets.map(|set| set.text.len()).sum()),
+            text: String::with_capacity(bytes),
             pages: Vec::with_capacity(count),
             index: IdIndex::with_capacity(count),
             sites: Vec::new(),

@@ -1,48 +1,83 @@
-//! A partial that follows new events, and the part of it that its receiver has.
+//! A partial that follows new events.
 //!
-//! Owns: the increments that keep the receiver's rows exact, and the choice of these rows.
-//! Does not own: finding the new events (`tidemark-node`).
-//!
-//! Of a list that can be cut, the receiver has the first rows of the last ranking, and each row that has since passed the last of those. So only
-//! changed rows are compared, each with one other. The list is ranked again when the receiver has a quarter too many rows.
+//! Owns: adding events to its rows, moving the window of `active`, and the record of what that has changed.
+//! Does not own: finding the new events (`tidemark-node`), the rows that the receiver has (`sent`), the encoding (`increment`).
 
 use super::Partial;
-use super::readers::Readers;
+use super::increment::IncrementWriter;
+use super::sent::SentRows;
+use super::window::{RecentVisitors, visitors_column};
 use crate::data::allowance::{Allowance, Stopped};
-use crate::data::frames::measure::MeasureColumn;
-use crate::data::schema::Aggregate;
-use crate::data::time::Granularity;
-use crate::query::statistic::{order_key, read};
-use crate::query::{Field, Query};
-use std::collections::BTreeMap;
+use crate::data::frames::active::window_start;
+use crate::data::frames::dictionary::mix;
+use crate::data::frames::frame::Frame;
+use crate::data::frames::measure::{MeasureColumn, NO_ROW};
+use crate::data::time::{EventTime, Granularity};
+use crate::query::Query;
+use crate::query::scan::{DistinctCounts, RowScan, ScanContext, ScanKind};
+use hashbrown::HashTable;
+use std::mem::{replace, take};
 
-/// Rows that a short list may gain beyond its quarter.
-const SPARE_ROWS: usize = 8;
+/// Rows for which a growth makes room at once.
+const USUAL_ROWS: usize = 224;
 
 /// All rows of a node's part of a live answer.
 #[derive(Debug)]
 pub struct KeptPartial {
     rows: Partial,
-    /// Not set if the receiver has all rows.
+    /// Not set until a receiver has got the whole.
     sent: Option<SentRows>,
+    /// Not set until the window of `active` has moved.
+    visitors: Option<RecentVisitors>,
 }
 
+/// Changes of a kept partial in one update.
+#[derive(Debug, Default)]
+pub struct Growth {
+    /// Rows that have gained events.
+    pub(super) rows: Vec<u32>,
+    /// Positions in `rows`.
+    index: HashTable<u32>,
+    /// Gains, by position in `rows`.
+    pub(crate) measures: Vec<MeasureColumn>,
+    /// Readers who have a later event.
+    pub(super) readers: Vec<u64>,
+    /// New start of the window of `active`.
+    pub(super) window: Option<EventTime>,
+}
+
+/// Records that a scan keeps while it adds to a kept partial.
 #[derive(Debug)]
-struct SentRows {
-    /// By row.
-    is_sent: Vec<bool>,
-    /// Rows that may still be added.
-    room: usize,
-    /// By time step that was cut. All rows that are not sent are behind it, and as many as the limit are not.
-    floors: BTreeMap<u32, Rank>,
-    salted_urls: usize,
+pub(crate) struct GrowthLog<'a> {
+    pub(crate) growth: &'a mut Growth,
+    pub(crate) visitors: Option<&'a mut RecentVisitors>,
 }
 
-/// Place in the order of a query. The groups of the row break a tie.
-#[derive(Clone, Copy, Debug)]
-struct Rank {
-    key: u64,
-    row: u32,
+impl Growth {
+    /// Returns the position of each row, which is added if it is new.
+    pub(crate) fn positions(&mut self, targets: &[u32]) -> Vec<u32> {
+        let Self { rows, index, measures, .. } = self;
+        let room = targets.len().min(USUAL_ROWS);
+        rows.reserve(room);
+        index.reserve(room, |&at| mix(rows[at as usize].into()));
+        let position = |&row: &u32| {
+            if row == NO_ROW {
+                return NO_ROW;
+            }
+            if let Some(&at) = index.find(mix(row.into()), |&at| rows[at as usize] == row) {
+                return at;
+            }
+            let new = rows.len() as u32;
+            rows.push(row);
+            index.insert_unique(mix(row.into()), new, |&at| mix(rows[at as usize].into()));
+            new
+        };
+        let positions = targets.iter().map(position).collect();
+        for column in measures {
+            column.resize(rows.len());
+        }
+        positions
+    }
 }
 
 impl KeptPartial {
@@ -50,12 +85,17 @@ impl KeptPartial {
     pub fn new(mut rows: Partial) -> Self {
         // An allowance without limits refuses nothing.
         _ = rows.charge_to(&Allowance::default());
-        Self { rows, sent: None }
+        Self { rows, sent: None, visitors: None }
     }
 
-    /// Returns all rows.
+    /// Returns all rows. They are useless once they are [over the limit](Partial::is_over_limit).
     pub fn rows(&self) -> &Partial {
         &self.rows
+    }
+
+    /// Returns the approximate size in memory.
+    pub fn bytes(&self) -> usize {
+        self.rows.counted_bytes() + self.visitors.as_ref().map_or(0, RecentVisitors::bytes)
     }
 
     /// Returns the rows for a receiver that has none. Later increments add to these.
@@ -64,107 +104,125 @@ impl KeptPartial {
     /// If the allowance refuses the copy.
     pub fn whole(&mut self, query: &Query, allowance: &Allowance) -> Result<Partial, Stopped> {
         if !query.has_shard_local_groups() {
+            self.sent = Some(SentRows::all(&self.rows));
             return self.rows.copy_within(allowance);
         }
         // The size of the first rows is known only afterwards.
         let at_most = allowance.reserve(self.rows.counted_bytes())?;
         let top = self.rows.top_rows(u32::MAX, query);
-        self.sent = Some(SentRows::new(&self.rows, &top, query));
         let mut first = self.rows.pick(&top);
+        self.sent = Some(SentRows::first(&self.rows, top, query));
         drop(at_most);
         first.charge_to(allowance)?;
         Ok(first)
     }
 
-    /// Adds the scan of further events. Returns the [increment](Partial::add_increment), or `None` if the receiver needs the [whole](Self::whole).
-    pub fn add(&mut self, mut new: Partial, query: &Query) -> Option<Partial> {
-        // The new events are in frames that have mostly been counted.
-        let frames = new.facts.rollups_from_memory.max(self.rows.facts.rollups_from_memory);
-        new.facts.merge(&self.rows.facts);
-        new.facts.rollups_from_memory = frames;
-        let changed = self.rows.add_increment(&new);
-        match &mut self.sent {
-            _ if self.rows.is_over_limit() => None,
-            Some(sent) => sent.increment(&self.rows, new, &changed, query),
-            None => Some(new),
+    /// Adds further events. Also returns the numbers of their values.
+    pub fn scan(
+        &mut self,
+        frames: &[&Frame],
+        query: &Query,
+        context: &ScanContext,
+        allowance: &Allowance,
+    ) -> (Growth, DistinctCounts) {
+        let known_frames = take(&mut self.rows.facts.rollups_from_memory);
+        self.rows.readers.moved = Some(Vec::new());
+        let (mut growth, values) = self.run(RowScan::new(ScanKind::All, query, context, allowance), frames);
+        growth.readers = self.rows.readers.moved.take().unwrap_or_default();
+        for (column, gains) in self.rows.measures.iter_mut().zip(&growth.measures) {
+            for (at, &row) in growth.rows.iter().enumerate() {
+                column.merge_cell(row as usize, (gains, at), &mut self.rows.memory);
+            }
         }
+        // The new events are in frames that have mostly been counted.
+        self.rows.facts.rollups_from_memory = self.rows.facts.rollups_from_memory.max(known_frames);
+        (growth, values)
+    }
+
+    /// Lets a scan find and add rows, within its allowance. Their gains are only in the result.
+    fn run(&mut self, scan: RowScan<'_>, frames: &[&Frame]) -> (Growth, DistinctCounts) {
+        let mut growth = Growth::default();
+        let log = GrowthLog { growth: &mut growth, visitors: self.visitors.as_mut() };
+        let earlier = replace(&mut self.rows.memory, scan.allowance.meter());
+        let values = scan.grow(&mut self.rows, frames, log);
+        let added = replace(&mut self.rows.memory, earlier);
+        _ = self.rows.memory.add(added.bytes());
+        self.rows.over_limit |= added.allowance().is_stopped();
+        (growth, values)
+    }
+
+    /// Adds the rows of further events, and returns their [increment](Self::increment).
+    pub fn add(&mut self, new: &Partial, query: &Query) -> Option<Vec<u8>> {
+        self.visitors = None;
+        self.rows.readers.moved = Some(Vec::new());
+        let rows = self.rows.merge_followed(new).rows;
+        let readers = self.rows.readers.moved.take().unwrap_or_default();
+        // An increment has no packed pages.
+        self.sent = Some(self.sent.take().filter(|_| new.pages.is_empty())?);
+        self.increment(&Growth { rows, readers, measures: new.measures.clone(), ..Growth::default() }, query)
     }
 
     /// Adapts the rows to a query whose range has moved. The receiver then needs the whole.
     pub fn move_to(&mut self, query: &Query) {
+        self.sent = None;
         self.rows.move_to(query);
     }
 
-    /// Replaces the visitors of the last five minutes by those of a scan of their buckets. The receiver then needs the whole.
-    pub fn renew_active(&mut self, mut scanned: Partial, query: &Query) {
-        let columns = self.rows.measures.iter_mut().zip(&mut scanned.measures);
-        for ((kept, new), column) in columns.zip(query.columns.iter().cycle()) {
-            let dropped = if column.aggregate == Aggregate::Active { kept } else { new };
-            *dropped = MeasureColumn::new(column.cell_aggregate());
-        }
-        scanned.facts = Default::default();
-        self.rows.readers = Readers::new(query);
-        self.rows.recount();
-        self.rows.merge(&scanned);
+    /// Returns true if the window can move only after [`recall_visitors`](Self::recall_visitors) for all of its frames.
+    pub fn lacks_visitors(&self, query: &Query) -> bool {
+        self.visitors.is_none() && visitors_column(query).is_some()
     }
-}
 
-impl SentRows {
-    fn new(all: &Partial, top: &[u32], query: &Query) -> Self {
-        let mut is_sent = vec![false; all.len()];
-        let mut steps: BTreeMap<u32, (usize, Rank)> = BTreeMap::new();
-        for &row in top {
-            is_sent[row as usize] = true;
-            if !all.is_salted(row, query) {
-                let rank = all.rank(row, query);
-                let (rows, last) = steps.entry(all.time[row as usize]).or_insert((0, rank));
-                *rows += 1;
-                if all.is_behind(rank, *last) {
-                    *last = rank;
-                }
-            }
-        }
-        let full = steps.into_iter().filter(|(_, (rows, _))| *rows >= query.limit);
-        Self {
-            is_sent,
-            room: query.limit.max(top.len()) * 5 / 4 + SPARE_ROWS - top.len(),
-            floors: full.map(|(step, (_, last))| (step, last)).collect(),
-            salted_urls: all.salted_urls.len(),
+    /// Notes the times of the active visitors in a frame whose events the rows already have.
+    pub fn recall_visitors(
+        &mut self,
+        frame: &Frame,
+        query: &Query,
+        context: &ScanContext,
+        allowance: &Allowance,
+    ) {
+        let facts = take(&mut self.rows.facts);
+        self.visitors.get_or_insert_default();
+        self.run(RowScan::new(ScanKind::Active, query, context, allowance), &[frame]);
+        self.rows.facts = facts;
+    }
+
+    /// Drops the visitors and readers who are no longer active at the time of the query. All rows stay.
+    pub fn move_window(&mut self, query: &Query, growth: &mut Growth) {
+        let start = window_start(query.as_of);
+        growth.window = Some(start);
+        self.rows.begin_window(start, query);
+        if let Some(column) = visitors_column(query) {
+            self.visitors.get_or_insert_default().refill(start, &mut self.rows, column);
         }
     }
 
-    /// `changed` has the row of `all` to which each row of `new` was added.
-    fn increment(&mut self, all: &Partial, new: Partial, changed: &[u32], query: &Query) -> Option<Partial> {
-        if all.salted_urls.len() != self.salted_urls {
-            return None;
-        }
-        let only_grows = query.derived_order.is_none()
-            && matches!(all.measures[query.order_column()], MeasureColumn::Integers(_));
-        let is_below = |row: u32| {
-            let floor = self.floors.get(&all.time[row as usize]);
-            floor.is_some_and(|&floor| all.is_behind(all.rank(row, query), floor))
-                && !all.is_salted(row, query)
-        };
-        self.is_sent.resize(all.len(), false);
-        let mut grown = Vec::new();
-        let mut entered = Vec::new();
-        for (at, &row) in (0..).zip(changed) {
-            if self.is_sent[row as usize] {
-                if !only_grows && is_below(row) {
-                    return None;
-                }
-                grown.push(at);
-            } else if !is_below(row) {
-                self.is_sent[row as usize] = true;
-                entered.push(row);
+    /// Returns the [increment](Partial::add_increments) for a receiver that has all earlier ones, or `None` if it needs the [whole](Self::whole).
+    pub fn increment(&mut self, growth: &Growth, query: &Query) -> Option<Vec<u8>> {
+        let all = &self.rows;
+        let mut sent = self.sent.take().filter(|_| !all.is_over_limit())?;
+        let mut writer = IncrementWriter::new(all, growth, &mut sent.facts)?;
+        for (at, &row) in growth.rows.iter().enumerate() {
+            if let Some(number) = sent.number(row) {
+                writer.add_gain(number, &growth.measures, at);
             }
         }
-        self.room = self.room.checked_sub(entered.len())?;
-        let mut increment = if grown.len() == new.len() { new } else { new.pick(&grown) };
-        if !entered.is_empty() {
-            increment.add_increment(&all.pick(&entered));
+        for row in sent.admit(all, growth, query)? {
+            writer.add_row(row as usize);
         }
-        Some(increment)
+        if let Some(column) = growth.window.and(visitors_column(query)) {
+            for row in 0..all.len() {
+                if let Some(number) = sent.number(row as u32) {
+                    writer.add_visitors(number, &all.measures[column], row);
+                }
+            }
+        }
+        // Such a list is never cut, so the receiver has the same numbers for its rows.
+        for (seen, rows) in growth.readers.iter().filter_map(|&reader| all.readers.find(reader)) {
+            writer.add_reader(seen, rows);
+        }
+        self.sent = Some(sent);
+        Some(writer.finish())
     }
 }
 
@@ -176,24 +234,5 @@ impl Partial {
             self.time.fill(start);
             self.index_rows();
         }
-    }
-
-    fn rank(&self, row: u32, query: &Query) -> Rank {
-        let measure = &query.measures[query.order_by];
-        let key = match &query.derived_order {
-            Some(derived) => derived.order_key(self, query, row as usize),
-            None => order_key(read(&self.measures[measure.column], row as usize, measure.statistic)),
-        };
-        Rank { key, row }
-    }
-
-    fn is_behind(&self, one: Rank, other: Rank) -> bool {
-        other.key.cmp(&one.key).then_with(|| self.compare_groups(one.row, other.row)).is_gt()
-    }
-
-    fn is_salted(&self, row: u32, query: &Query) -> bool {
-        let mut urls = query.group_by.iter().zip(&self.groups).filter(|(field, _)| **field == Field::Url);
-        !self.salted_urls.is_empty()
-            && urls.any(|(_, urls)| self.salted_urls.contains(urls.values.get(urls.ids[row as usize])))
     }
 }

@@ -56,6 +56,8 @@ pub(super) struct Readers {
     table: HashTable<Reader>,
     /// Rows of readers who have several, end to end.
     lists: Vec<u32>,
+    /// While this is set, it gains each reader who is placed.
+    pub(super) moved: Option<Vec<u64>>,
 }
 
 impl Readers {
@@ -65,6 +67,12 @@ impl Readers {
 
     pub(super) fn is_empty(&self) -> bool {
         self.table.is_empty()
+    }
+
+    /// Returns the latest event of a reader, and its rows.
+    pub(super) fn find(&self, reader: u64) -> Option<(Sighting, &[u32])> {
+        let known = self.table.find(mix(reader), |known| known.latest.reader == reader)?;
+        Some((known.latest, known.rows(&self.lists)))
     }
 
     pub(super) fn to_wire(&self) -> Option<v1::Readers> {
@@ -118,7 +126,10 @@ impl Partial {
             }
             None => self.memory.add(READER_BYTES)?,
         }
-        let Readers { table, lists, .. } = &mut self.readers;
+        let Readers { table, lists, moved, .. } = &mut self.readers;
+        if let Some(moved) = moved {
+            moved.push(seen.reader);
+        }
         let mut new = Reader { latest: seen, row_count: rows.len() as u32, first: lists.len() as u32 };
         if let [row] = rows[..] {
             new.first = row;
@@ -141,6 +152,31 @@ impl Partial {
             table.insert_unique(hash, new, |known| mix(known.latest.reader));
         }
         Ok(())
+    }
+
+    /// Takes the readers whose latest event is before this order out of their rows.
+    pub(super) fn drop_readers_before(&mut self, order: u64) {
+        let Readers { column: Some(column), table, lists, .. } = &mut self.readers else { return };
+        let MeasureColumn::Integers(counts) = &mut self.measures[*column] else {
+            unreachable!("readers are counted exactly")
+        };
+        let earlier_lists = std::mem::take(lists);
+        let earlier_readers = table.len();
+        table.retain(|reader| {
+            let stays = reader.latest.order >= order;
+            if !stays {
+                for &row in reader.rows(&earlier_lists) {
+                    counts[row as usize] -= 1;
+                }
+            } else if reader.row_count != 1 {
+                let first = lists.len() as u32;
+                lists.extend_from_slice(reader.rows(&earlier_lists));
+                reader.first = first;
+            }
+            stays
+        });
+        let list_bytes = (earlier_lists.len() - lists.len()) * size_of::<u32>();
+        self.memory.subtract((earlier_readers - table.len()) * READER_BYTES + list_bytes);
     }
 
     /// Breaks ties by the names of the rows, because their positions depend on the order of merging.

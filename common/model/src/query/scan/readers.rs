@@ -9,6 +9,7 @@ use crate::data::frames::dictionary::hash_text;
 use crate::data::frames::frame::SiteRows;
 use crate::data::frames::measure::NO_ROW;
 use crate::data::schema::{DimensionSource, KIND_FIELD};
+use crate::data::time::EventTime;
 use crate::data::web::canonical::site_name;
 use crate::query::partial::{Partial, Sighting};
 use crate::query::{Field, Filter, Query};
@@ -54,6 +55,16 @@ pub(super) fn note_leaving(site: &SiteRows<'_>, query: &Query, out: &mut Partial
     Ok(())
 }
 
+/// Returns the order that divides the events before the start of an interval from the later ones.
+pub(crate) fn first_order(start: EventTime) -> u64 {
+    order_at(start.as_unix_ms().max(0) as u64, false)
+}
+
+fn order_at(time_ms: u64, is_view: bool) -> u64 {
+    let leads = time_ms / INTERVAL_MS as u64 + u64::from(is_view);
+    (time_ms + leads * VIEW_LEAD_MS) << TIE_BITS
+}
+
 fn is_on_kind(filter: &Filter) -> bool {
     filter.field.dimension() == Some(KIND_FIELD)
 }
@@ -71,9 +82,8 @@ fn sightings(site: &SiteRows<'_>) -> Vec<Sighting> {
         site.timed_visitors().into_iter().zip(kind_ids.iter().zip(&*url_ids))
     {
         let time_ms = start_ms + u64::from(offset_ms);
-        let leads = time_ms / INTERVAL_MS as u64 + u64::from(Some(kind) == view);
         let tie = (urls.hash_of(url) ^ kinds.hash_of(kind)) % (1 << TIE_BITS);
-        let order = ((time_ms + leads * VIEW_LEAD_MS) << TIE_BITS) | tie;
+        let order = order_at(time_ms, Some(kind) == view) | tie;
         sightings.push(Sighting { reader: visitor ^ site_hash, order });
     }
     sightings

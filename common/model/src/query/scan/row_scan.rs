@@ -12,10 +12,11 @@ use super::urls::wanted_urls;
 use crate::data::allowance::{Allowance, Stopped};
 use crate::data::blocks::hot_keys::salted_urls;
 use crate::data::frames::active::first_interval;
+use crate::data::frames::cutoffs::DistinctCounts;
 use crate::data::frames::frame::{Frame, SiteRows};
 use crate::data::frames::measure::unique::PendingHashes;
 use crate::data::frames::measure::{MeasureColumn, TargetRows};
-use crate::query::partial::Partial;
+use crate::query::partial::{GrowthLog, Partial};
 use crate::query::{Field, Query};
 
 /// Rows of a site that are grouped together. Each group is looked up in the partial once for all of them.
@@ -43,10 +44,12 @@ pub struct RowScan<'a> {
     kind: ScanKind<'a>,
     pub(super) query: &'a Query,
     pub(super) context: &'a ScanContext,
-    allowance: &'a Allowance,
+    pub(crate) allowance: &'a Allowance,
     pub(super) scanned: ScanResult,
     /// By measure of the partial.
     pending: Vec<PendingHashes>,
+    /// Takes the measures in place of the partial.
+    log: Option<GrowthLog<'a>>,
 }
 
 impl<'a> RowScan<'a> {
@@ -63,7 +66,15 @@ impl<'a> RowScan<'a> {
         {
             scanned.partial = rows;
         }
-        Self { kind, query, context, allowance, pending: scanned.partial.pending_hashes(), scanned }
+        Self {
+            kind,
+            query,
+            context,
+            allowance,
+            pending: scanned.partial.pending_hashes(),
+            scanned,
+            log: None,
+        }
     }
 
     /// Reads frames, of any shards.
@@ -84,6 +95,26 @@ impl<'a> RowScan<'a> {
     pub fn finish(mut self) -> ScanResult {
         self.scanned.partial.finish(self.pending);
         self.scanned
+    }
+
+    /// Reads frames into the rows, readers and facts of an earlier result. The other measures go to the log.
+    pub(crate) fn grow(
+        mut self,
+        rows: &mut Partial,
+        frames: &[&Frame],
+        log: GrowthLog<'a>,
+    ) -> DistinctCounts {
+        log.growth.measures = std::mem::take(&mut self.scanned.partial.measures);
+        self.log = Some(log);
+        std::mem::swap(&mut self.scanned.partial, rows);
+        self.add(frames);
+        std::mem::swap(&mut self.scanned.partial, rows);
+        rows.fit_measures();
+        let gains = self.log.iter_mut().flat_map(|log| log.growth.measures.iter_mut());
+        for (column, pending) in gains.zip(&mut self.pending) {
+            column.finish(pending);
+        }
+        self.scanned.distinct
     }
 
     fn add_part(&mut self, part: &Part<'_>) -> Result<(), Stopped> {
@@ -145,6 +176,15 @@ impl<'a> RowScan<'a> {
         let query = self.query;
         let offset = if part.period == Period::Then { query.columns.len() } else { 0 };
         self.scanned.partial.fit_measures();
+        let positions;
+        let cells = match (&mut self.log, targets) {
+            (None, _) => targets,
+            (Some(log), TargetRows::All(row)) => TargetRows::All(log.growth.positions(&[row])[0]),
+            (Some(log), TargetRows::Each(rows)) => {
+                positions = log.growth.positions(rows);
+                TargetRows::Each(&positions)
+            }
+        };
         for (at, column) in (offset..).zip(&query.columns) {
             self.check()?;
             if !part.feeds(column) {
@@ -155,14 +195,20 @@ impl<'a> RowScan<'a> {
                 readers::place(site, rows, &mut self.scanned.partial)?;
                 continue;
             }
-            let out = &mut self.scanned.partial.measures[at];
+            let (out, visitors) = match &mut self.log {
+                Some(log) => (&mut log.growth.measures[at], log.visitors.as_deref_mut()),
+                None => (&mut self.scanned.partial.measures[at], None),
+            };
             let pending = &mut self.pending[at];
             if part.period == Period::Active {
-                if let (TargetRows::Each(rows), MeasureColumn::Uniques(sets)) = (targets, out) {
+                if let (TargetRows::Each(rows), MeasureColumn::Uniques(sets)) = (cells, out) {
                     site.merge_active(first_interval(part.frame.start(), query.as_of), rows, (sets, pending));
                 }
+                if let (TargetRows::Each(rows), Some(visitors)) = (targets, visitors) {
+                    pending.memory().track(visitors, |all| all.bytes(), |all| all.add(site, rows));
+                }
             } else if let Some(definition) = query.definition(column) {
-                site.merge_measure(definition, targets, (out, pending));
+                site.merge_measure(definition, cells, (out, pending));
             }
         }
         Ok(())

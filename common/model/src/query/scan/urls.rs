@@ -32,9 +32,10 @@ pub(super) fn wanted_urls(
         return Some(find_pages(site, winners.into_iter().filter(|url| passes(url))));
     }
     Some(match predicates.first()? {
-        Predicate::In(names) if names.len() < urls.len() => {
-            find_pages(site, names.iter().map(String::as_str).filter(|url| passes(url)))
-        }
+        Predicate::In(names) if names.len() < urls.len() => find_pages(
+            site,
+            names.iter().map(String::as_str).filter(|url| predicates.len() == 1 || passes(url)),
+        ),
         _ => (0..urls.len() as u32).filter(|&id| passes(url_of(urls.get(id)))).collect(),
     })
 }

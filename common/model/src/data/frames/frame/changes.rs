@@ -9,7 +9,7 @@
 use super::{Frame, FrameOrigin, Site, SiteFacts};
 use crate::data::frames::column::RowSet;
 use crate::data::web::canonical::spellings_in;
-use std::collections::BTreeMap;
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// End of the events that a reader has seen of one bucket.
@@ -18,14 +18,20 @@ pub struct FramePosition {
     identity: Arc<()>,
     /// Rows of all sites at that time.
     rows: usize,
-    /// Facts of the sites at that time, by id. They include the number of events.
-    sites: BTreeMap<u32, SiteFacts>,
+    /// Facts of the sites at that time, by ascending id. They include the number of events.
+    sites: SmallVec<[(u32, SiteFacts); 1]>,
+    /// Number of all sites of the frame.
+    site_count: usize,
 }
 
 impl FramePosition {
     /// Returns the number of counted and rejected events before the position.
     pub fn events(&self) -> u64 {
-        self.sites.values().map(SiteFacts::events).sum()
+        self.sites.iter().map(|(_, facts)| facts.events()).sum()
+    }
+
+    fn facts(&self, site: u32) -> Option<&SiteFacts> {
+        self.sites.binary_search_by_key(&site, |&(id, _)| id).ok().map(|at| &self.sites[at].1)
     }
 
     /// Returns false if the position belongs to another frame, such as the same bucket before a rebuild.
@@ -42,11 +48,27 @@ impl FramePosition {
 impl Frame {
     /// Returns the current end of one site's events, or of all sites without a name.
     pub fn position(&self, site: Option<&str>) -> FramePosition {
+        let mut ids = self.ids_of(site);
+        ids.sort_unstable();
+        ids.dedup();
+        self.position_of(ids.into_iter())
+    }
+
+    /// Returns the same as [`position`](Self::position). An earlier position of that site mostly saves looking it up.
+    pub fn position_after(&self, earlier: Option<&FramePosition>, site: Option<&str>) -> FramePosition {
+        match earlier.filter(|earlier| earlier.is_in(self) && earlier.site_count == self.sites.len()) {
+            Some(earlier) => self.position_of(earlier.sites.iter().map(|&(id, _)| id)),
+            None => self.position(site),
+        }
+    }
+
+    fn position_of(&self, ids: impl Iterator<Item = u32>) -> FramePosition {
         let facts = |id: u32| (id, self.sites[id as usize].facts.clone());
         FramePosition {
             identity: Arc::clone(&self.identity),
             rows: self.row_count(),
-            sites: self.ids_of(site).into_iter().map(facts).collect(),
+            sites: ids.map(facts).collect(),
+            site_count: self.sites.len(),
         }
     }
 
@@ -74,12 +96,12 @@ impl Frame {
     ) -> Option<Vec<(u32, SiteFacts, RowSet)>> {
         let nothing = SiteFacts::default();
         let mut earlier = from.into_iter().flat_map(|from| &from.sites);
-        if earlier.any(|(id, before)| to.sites.get(id).unwrap_or(&nothing).is_behind(before)) {
+        if earlier.any(|(id, before)| to.facts(*id).unwrap_or(&nothing).is_behind(before)) {
             return None;
         }
         let mut changed = Vec::new();
-        for (&id, now) in &to.sites {
-            let before = from.and_then(|from| from.sites.get(&id)).unwrap_or(&nothing);
+        for &(id, ref now) in &to.sites {
+            let before = from.and_then(|from| from.facts(id)).unwrap_or(&nothing);
             if now != before {
                 let among_all_rows = || self.columns.rows_of(id).skip(before.counted as usize);
                 let later = from
@@ -97,14 +119,13 @@ impl Frame {
     /// since has another order, and keeps all events.
     pub fn rewind(self: &Arc<Self>, position: &FramePosition, site: Option<&str>) -> Arc<Self> {
         let ids = self.ids_of(site);
-        let is_unchanged =
-            ids.iter().all(|id| position.sites.get(id) == Some(&self.sites[*id as usize].facts));
+        let is_unchanged = ids.iter().all(|id| position.facts(*id) == Some(&self.sites[*id as usize].facts));
         if is_unchanged || !position.is_in(self) {
             return Arc::clone(self);
         }
         let mut sites = vec![Site::default(); self.sites.len()];
         for id in ids {
-            let facts = position.sites.get(&id).cloned().unwrap_or_default();
+            let facts = position.facts(id).cloned().unwrap_or_default();
             sites[id as usize] = Site { facts, ..self.sites[id as usize].clone() };
         }
         Arc::new(Self { rewound_to: Some(position.rows), ..self.with_rows(sites, Arc::clone(&self.columns)) })
@@ -113,6 +134,7 @@ impl Frame {
     /// Returns the ids of all spellings of a site, or of all sites without a name.
     pub(super) fn ids_of(&self, site: Option<&str>) -> Vec<u32> {
         match site {
+            Some(name) if self.sites().eq([name]) => vec![0],
             Some(name) => {
                 let spellings = spellings_in(name, || self.sites());
                 spellings.iter().filter_map(|spelling| self.site_names.find(spelling)).collect()

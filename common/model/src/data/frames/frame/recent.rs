@@ -7,25 +7,29 @@
 
 use super::{Cells, EventColumns, Frame, FrameOrigin, FramePosition, SiteRows};
 use crate::data::allowance::{Allowance, MemoryMeter};
-use crate::data::frames::cardinality::OTHER_ID;
+use crate::data::frames::cardinality::{OTHER, OTHER_ID};
 use crate::data::frames::column::{Column, RowSet};
 use crate::data::frames::dictionary::Dictionary;
+use crate::data::frames::pages::Pages;
 use crate::data::schema::{DimensionSource, Schema};
 use crate::data::time::BucketStart;
 use std::collections::{BTreeMap, BTreeSet};
-use std::hint::black_box;
 use std::sync::Arc;
 
 /// Reserved for a frame without events, and for each event with its texts.
 const FRAME_BYTES: usize = 4 << 10;
 const EVENT_BYTES: usize = 256;
+/// Room of the first copy: events, and the texts of each column with their bytes. Growing in small steps would cost as much as copying.
+const USUAL_EVENTS: usize = 256;
+const USUAL_TEXTS: usize = 200;
+const USUAL_TEXT_BYTES: usize = 6 << 10;
 
 /// Events between two positions of each of some frames.
 #[derive(Debug)]
 pub struct NewEvents {
     /// Positions in the schema. The other dimensions are not set in the copies.
     dimensions: BTreeSet<usize>,
-    frames: BTreeMap<BucketStart, Frame>,
+    copies: BTreeMap<BucketStart, Box<BucketCopy>>,
     /// Dimensions in which a new value may have displaced an earlier one.
     folded: BTreeSet<(BucketStart, usize)>,
     memory: MemoryMeter,
@@ -40,7 +44,7 @@ impl NewEvents {
     ) -> Self {
         Self {
             dimensions: dimensions.filter_map(|name| find_column(schema, name)).collect(),
-            frames: BTreeMap::new(),
+            copies: BTreeMap::new(),
             folded: BTreeSet::new(),
             memory: allowance.meter(),
         }
@@ -50,26 +54,30 @@ impl NewEvents {
     /// are in the wrong order, or there is no memory.
     pub fn add(&mut self, frame: &Frame, from: Option<&FramePosition>, to: &FramePosition) -> Option<()> {
         for (id, facts, rows) in frame.between(from, to)? {
-            let frame_bytes = if self.frames.contains_key(&frame.start) { 0 } else { FRAME_BYTES };
+            let frame_bytes = if self.copies.contains_key(&frame.start) { 0 } else { FRAME_BYTES };
             self.memory.add(frame_bytes + rows.len() * EVENT_BYTES).ok()?;
-            // Like a closed table, it has several shards, and a scan reports the number of its values.
-            let empty = || Frame::with_origin(frame.start, Arc::clone(&frame.schema), FrameOrigin::Closed);
-            let copy = self.frames.entry(frame.start).or_insert_with(empty);
+            let room = usize::from(self.copies.is_empty());
+            let empty = || Box::new(BucketCopy::new(frame, &self.dimensions, room));
+            let copy = self.copies.entry(frame.start).or_insert_with(empty);
             let site = SiteRows::new(frame, id, RowSet::default());
-            copy.add_facts(site.name, &facts);
+            let own_id = copy.frame.site(site.name);
+            Arc::make_mut(&mut copy.frame.sites)[own_id as usize].facts.merge(&facts);
             for name in site.missed_names() {
-                copy.miss_name(site.name, name);
+                copy.frame.miss_name(site.name, name);
             }
-            copy.append_rows(&site, &rows.positions().collect::<Vec<u32>>(), &self.dimensions);
+            let rows = if rows.range.is_empty() { rows.rest } else { rows.positions().collect() };
+            for rows in rows.chunks(USUAL_EVENTS) {
+                copy.append(&site, own_id, rows);
+            }
             let folded = self.dimensions.iter().filter(|&&at| site.max_kept_hash(at).is_some());
             self.folded.extend(folded.map(|&at| (frame.start, at)));
         }
         Some(())
     }
 
-    /// Returns a frame for each bucket that has new events.
-    pub fn frames(&self) -> impl Iterator<Item = &Frame> {
-        self.frames.values()
+    /// Takes a frame for each bucket that has new events. Their memory stays reserved.
+    pub fn take_frames(&mut self) -> Vec<Frame> {
+        std::mem::take(&mut self.copies).into_values().map(|copy| copy.into_frame()).collect()
     }
 
     /// Returns true if one of these frames may have moved earlier events of a dimension to `(other)`.
@@ -102,81 +110,137 @@ impl Frame {
         }
         site.max_kept_hash(at).is_none().then_some(hashes)
     }
+}
 
-    fn append_rows(&mut self, site: &SiteRows<'_>, rows: &[u32], dimensions: &BTreeSet<usize>) {
+/// The new events of one bucket. Its columns are wide, so that scans borrow them.
+#[derive(Debug)]
+struct BucketCopy {
+    /// Has the sites, and the names that the schema lacks.
+    frame: Frame,
+    sites: Column,
+    pages: Pages,
+    urls: Vec<u32>,
+    /// The kinds, and the copied dimensions.
+    texts: Vec<TextColumn>,
+    /// In the order of [`number_columns`].
+    numbers: Vec<Vec<u64>>,
+    more: Column,
+}
+
+#[derive(Debug)]
+struct TextColumn {
+    /// Not set for the kinds.
+    dimension: Option<usize>,
+    texts: Dictionary,
+    ids: Vec<u32>,
+}
+
+impl BucketCopy {
+    /// `room` is the multiple of the usual sizes to allocate.
+    fn new(source: &Frame, dimensions: &BTreeSet<usize>, room: usize) -> Self {
+        let [events, count, bytes] = [USUAL_EVENTS, USUAL_TEXTS, USUAL_TEXT_BYTES].map(|size| room * size);
+        let mut texts = Vec::with_capacity(1 + dimensions.len());
+        texts.push(TextColumn {
+            dimension: None,
+            texts: Dictionary::default(),
+            ids: Vec::with_capacity(events),
+        });
+        for &at in dimensions {
+            let mut values = Dictionary::with_capacity(count, bytes);
+            values.intern("");
+            values.intern(OTHER);
+            texts.push(TextColumn { dimension: Some(at), texts: values, ids: Vec::with_capacity(events) });
+        }
+        Self {
+            // Like a closed table, it has several shards, and a scan reports the number of its values.
+            frame: Frame::with_origin(source.start, Arc::clone(&source.schema), FrameOrigin::Closed),
+            sites: Column::default(),
+            pages: Pages::with_capacity(count, bytes),
+            urls: Vec::with_capacity(events),
+            texts,
+            numbers: number_columns(events_of(source)).map(|_| Vec::with_capacity(events)).collect(),
+            more: Column::default(),
+        }
+    }
+
+    /// Reads all rows before the first lookup, so that the loads wait for memory together.
+    fn append(&mut self, site: &SiteRows<'_>, own_id: u32, rows: &[u32]) {
         let source = site.frame;
-        prefetch_texts(source, rows, dimensions);
-        let id = self.site(site.name);
-        let mut rows = CopiedRows { rows, numbers: Vec::with_capacity(rows.len()) };
-        let columns = Arc::make_mut(&mut self.columns);
-        let pages = Arc::make_mut(&mut self.pages);
+        let events = events_of(source);
+        for (to, from) in self.numbers.iter_mut().zip(number_columns(events)) {
+            to.extend(read(from, rows));
+        }
         let urls = site.urls();
-        columns.site.extend(std::iter::repeat_n(u64::from(id), rows.rows.len()));
-        rows.copy(&source.columns.url, &mut columns.url, |url| {
-            pages.intern(id, urls.get(url as u32), urls.hash_of(url as u32)).into()
-        });
-        for (at, column) in columns.dimensions.iter_mut().enumerate() {
-            if dimensions.contains(&at) {
-                let new_id = translate(&source.dictionaries[at], &mut self.dictionaries[at]);
-                rows.copy(&source.columns.dimensions[at], column, new_id);
-            } else {
-                column.extend_zeros(rows.rows.len());
-            }
+        let mut texts: Vec<(&str, u64)> = Vec::with_capacity(rows.len() * (1 + self.texts.len()));
+        texts
+            .extend(read(&source.columns.url, rows).map(|id| (urls.get(id as u32), urls.hash_of(id as u32))));
+        for column in &self.texts {
+            let (ids, values) = match column.dimension {
+                Some(at) => (&source.columns.dimensions[at], &source.dictionaries[at]),
+                None => (&events.kind, &source.kinds),
+            };
+            texts.extend(read(ids, rows).map(|id| (values.get(id as u32), values.hash_of(id as u32))));
         }
 
-        let (Cells::Events(from), Cells::Events(to)) = (&source.columns.cells, &mut columns.cells) else {
-            unreachable!("the frames of shards have events")
+        let (urls, values) = texts.split_at(rows.len());
+        self.urls.extend(urls.iter().map(|&(url, hash)| self.pages.intern(own_id, url, hash)));
+        for (TextColumn { texts, ids, .. }, values) in self.texts.iter_mut().zip(values.chunks(rows.len())) {
+            ids.extend(values.iter().map(|&(text, hash)| texts.intern_hashed(text, hash)));
+        }
+        self.sites.extend(std::iter::repeat_n(u64::from(own_id), rows.len()));
+        let Some(records) = &source.more else { return self.more.extend_zeros(rows.len()) };
+        let copy = |record: u64| match record {
+            0 => 0,
+            _ => Arc::make_mut(self.frame.more.get_or_insert_default()).copy(records, record as u32),
         };
-        let EventColumns { kind, interval, millis, lateness, visitor, values, more } = to;
-        rows.copy(&from.kind, kind, translate(&source.kinds, &mut self.kinds));
-        let numbers = [
-            (&from.interval, interval),
-            (&from.millis, millis),
-            (&from.lateness, lateness),
-            (&from.visitor, visitor),
-        ];
-        for (from, to) in numbers.into_iter().chain(from.values.iter().zip(values)) {
-            if from.is_zero() {
-                to.extend_zeros(rows.rows.len());
-            } else {
-                rows.copy(from, to, std::convert::identity);
-            }
+        let copies: Vec<u64> = read(&events.more, rows).map(copy).collect();
+        self.more.extend(copies.iter().copied());
+    }
+
+    fn into_frame(self) -> Frame {
+        let mut frame = self.frame;
+        frame.pages = Arc::new(self.pages);
+        let zeros = Column::Zeros(self.urls.len());
+        let mut numbers = self.numbers.into_iter().map(Column::U64);
+        let [interval, millis, visitor] = std::array::from_fn(|_| numbers.next().unwrap_or_default());
+        let mut events = EventColumns {
+            kind: Column::default(),
+            interval,
+            millis,
+            // Only a census reads it.
+            lateness: zeros.clone(),
+            visitor,
+            values: numbers.collect(),
+            more: self.more,
+        };
+        let columns = Arc::make_mut(&mut frame.columns);
+        columns.dimensions.fill(zeros);
+        for TextColumn { dimension, texts, ids } in self.texts {
+            let (column, dictionary) = match dimension {
+                Some(at) => (&mut columns.dimensions[at], &mut frame.dictionaries[at]),
+                None => (&mut events.kind, &mut frame.kinds),
+            };
+            *column = Column::U32(ids);
+            *dictionary = Arc::new(texts);
         }
-        rows.copy(&from.more, more, |record| match &source.more {
-            Some(records) if record > 0 => {
-                Arc::make_mut(self.more.get_or_insert_default()).copy(records, record as u32)
-            }
-            _ => 0,
-        });
+        columns.site = self.sites;
+        columns.url = Column::U32(self.urls);
+        columns.cells = Cells::Events(events);
+        frame
     }
 }
 
-/// Loads the ids and texts of some rows into the CPU caches. Without lookups between them, the loads wait for memory together.
-fn prefetch_texts(frame: &Frame, rows: &[u32], dimensions: &BTreeSet<usize>) {
-    let mut ids = Vec::with_capacity(rows.len() * dimensions.len());
-    for &at in dimensions {
-        let column = &frame.columns.dimensions[at];
-        ids.extend(rows.iter().map(|&row| (&*frame.dictionaries[at], column.get(row as usize) as u32)));
-    }
-    black_box(ids.iter().fold(0, |sum, &(texts, id)| sum ^ texts.hash_of(id)));
-    black_box(ids.iter().fold(0, |sum, &(texts, id)| sum ^ texts.get(id).bytes().next().unwrap_or(0)));
+fn events_of(frame: &Frame) -> &EventColumns {
+    let Cells::Events(events) = &frame.columns.cells else {
+        unreachable!("the frames of shards have events")
+    };
+    events
 }
 
-struct CopiedRows<'a> {
-    rows: &'a [u32],
-    numbers: Vec<u64>,
+fn number_columns(events: &EventColumns) -> impl Iterator<Item = &Column> {
+    [&events.interval, &events.millis, &events.visitor].into_iter().chain(&events.values)
 }
 
-impl CopiedRows<'_> {
-    fn copy(&mut self, from: &Column, to: &mut Column, convert: impl FnMut(u64) -> u64) {
-        self.numbers.clear();
-        self.numbers.extend(self.rows.iter().map(|&row| from.get(row as usize)).map(convert));
-        to.extend(self.numbers.iter().copied());
-    }
-}
-
-/// Returns the function from the ids of one dictionary to those of another, which gains the texts.
-fn translate(from: &Dictionary, to: &mut Arc<Dictionary>) -> impl FnMut(u64) -> u64 {
-    let to = Arc::make_mut(to);
-    move |id| to.intern_hashed(from.get(id as u32), from.hash_of(id as u32)).into()
+fn read(column: &Column, rows: &[u32]) -> impl Iterator<Item = u64> {
+    rows.iter().map(move |&row| column.get(row as usize))
 }

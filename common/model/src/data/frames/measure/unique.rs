@@ -28,6 +28,8 @@ const REGISTERS: usize = 1 << PRECISION;
 const MAX_RANK: usize = 64 - PRECISION as usize + 1;
 /// Number of hashes that fit into one heap block of 32 bytes, together with their count.
 const INLINE_MAX: usize = 3;
+/// Number of hashes up to which inserting each into a much larger set is faster than a copy of both.
+const SINGLY_MAX: usize = 32;
 /// Standard error of the estimate: 1.04 / sqrt(2^14).
 pub const STANDARD_ERROR: f64 = 0.0081;
 
@@ -121,6 +123,11 @@ impl Unique {
                 }
             }
             (Self::Empty, _) => *self = other.clone(),
+            (Self::Exact(mine), Self::Exact(theirs)) if theirs.len() <= SINGLY_MAX.min(mine.len() / 4) => {
+                for &hash in theirs.iter() {
+                    self.insert(hash);
+                }
+            }
             (Self::One(_) | Self::Exact(_), Self::Registers(theirs)) => {
                 let mut registers = theirs.clone();
                 for &hash in self.exact() {

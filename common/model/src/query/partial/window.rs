@@ -1,0 +1,103 @@
+//! The active visitors of a kept partial, by interval.
+//!
+//! Owns: moving the window of `active` and `reading` without a scan.
+//! Does not own: the intervals (`active`), the latest event of a reader (`readers`).
+//!
+//! A sketch cannot lose a visitor. So the sketches of a new window are merged from those of its intervals.
+
+use super::Partial;
+use crate::data::frames::active::INTERVAL_MS;
+use crate::data::frames::frame::SiteRows;
+use crate::data::frames::measure::unique::Unique;
+use crate::data::frames::measure::{MeasureColumn, NO_ROW};
+use crate::data::schema::Aggregate;
+use crate::data::time::EventTime;
+use crate::query::Query;
+use crate::query::scan::first_order;
+use std::collections::BTreeMap;
+
+/// Events that are sorted into sets at once.
+const MAX_UNSORTED: usize = 1 << 14;
+/// Memory of a set without its hashes, in a tree that can be half empty.
+const SET_BYTES: usize = 2 * size_of::<(Cell, Unique)>();
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Cell {
+    /// Number since the Unix epoch.
+    interval: u32,
+    row: u32,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct RecentVisitors {
+    sets: BTreeMap<Cell, Unique>,
+    hash_bytes: usize,
+    unsorted: Vec<(Cell, u64)>,
+}
+
+impl RecentVisitors {
+    pub(crate) fn bytes(&self) -> usize {
+        self.sets.len() * SET_BYTES + self.hash_bytes + self.unsorted.capacity() * size_of::<(Cell, u64)>()
+    }
+
+    /// Adds the visitor of each event to its row. An event that makes none active must have no row.
+    pub(crate) fn add(&mut self, site: &SiteRows<'_>, rows: &[u32]) {
+        let first = interval_at(site.frame.start().time());
+        for ((visitor, offset_ms), &row) in site.timed_visitors().into_iter().zip(rows) {
+            if row != NO_ROW {
+                self.unsorted.push((Cell { interval: first + offset_ms / INTERVAL_MS as u32, row }, visitor));
+            }
+            if self.unsorted.len() == MAX_UNSORTED {
+                self.sort();
+            }
+        }
+    }
+
+    fn sort(&mut self) {
+        let mut events = std::mem::take(&mut self.unsorted);
+        events.sort_unstable_by_key(|&(cell, _)| cell);
+        let mut hashes = Vec::new();
+        for same in events.chunk_by(|a, b| a.0 == b.0) {
+            hashes.extend(same.iter().map(|&(_, visitor)| visitor));
+            let set = self.sets.entry(same[0].0).or_default();
+            self.hash_bytes -= set.heap_bytes();
+            set.insert_all(&mut hashes);
+            self.hash_bytes += set.heap_bytes();
+        }
+    }
+
+    /// Drops the intervals before `start`, and adds the others to a column.
+    pub(super) fn refill(&mut self, start: EventTime, partial: &mut Partial, column: usize) {
+        self.sort();
+        self.sets = self.sets.split_off(&Cell { interval: interval_at(start), row: 0 });
+        self.hash_bytes = self.sets.values().map(Unique::heap_bytes).sum();
+        let mut pending = partial.pending_hashes();
+        if let MeasureColumn::Uniques(sets) = &mut partial.measures[column] {
+            for (cell, set) in &self.sets {
+                pending[column].merge(sets, cell.row, set);
+            }
+        }
+        partial.finish(pending);
+    }
+}
+
+impl Partial {
+    /// Drops all active visitors, and the readers whose latest event is before `start`.
+    pub(super) fn begin_window(&mut self, start: EventTime, query: &Query) {
+        if let Some(column) = visitors_column(query).map(|at| &mut self.measures[at]) {
+            self.memory.subtract(column.sketch_bytes());
+            column.resize(0);
+        }
+        self.fit_measures();
+        self.drop_readers_before(first_order(start));
+    }
+}
+
+/// Returns the position of `active` among the columns.
+pub(super) fn visitors_column(query: &Query) -> Option<usize> {
+    query.columns.iter().position(|column| *column.cell_aggregate() == Aggregate::Active)
+}
+
+fn interval_at(time: EventTime) -> u32 {
+    (time.as_unix_ms() / INTERVAL_MS) as u32
+}

@@ -1,0 +1,107 @@
+//! The call of `Cluster` for the changes of live queries.
+//!
+//! Owns: the checks that all its sites share, a task for each site, and the messages.
+//! Does not own: the changes (`query::live`), first answers (`partials`).
+
+use super::Inner;
+use super::partials::write_values;
+use crate::query::job::JobOwner;
+use crate::query::live::follow::{FollowedSite, Progress};
+use crate::query::watermark::SnapshotName;
+use crate::replication::routing::ShardRouting;
+use crate::shard::ShardReader;
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream, FuturesUnordered};
+use prost::Message as _;
+use std::sync::Arc;
+use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::EventTime;
+use tidemark_proto::{MAX_FOLLOWED_SITES, MAX_MEMBER_MESSAGE_BYTES, MAX_QUERIES_PER_CALL, v1};
+use tidemark_server::work::budget::Reservation;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+
+pub(super) type FollowStream = BoxStream<'static, Result<v1::FollowReply, Status>>;
+
+struct FollowCall {
+    node: Arc<Inner>,
+    /// Taken before anything is read: the answer need not include later blocks.
+    routing: Arc<ShardRouting>,
+    shards: Arc<[ShardReader]>,
+    as_of: EventTime,
+}
+
+pub(super) async fn follow(node: Arc<Inner>, request: v1::FollowRequest) -> Result<FollowStream, Status> {
+    check_sizes(&request.sites)?;
+    let routing = Arc::clone(&node.router.routing.borrow());
+    let (shards, not_ready) = node.shards(&routing, &request.shards, request.shard_count, &request.nodes)?;
+    let is_ready = not_ready.is_empty() && !node.resources.unreadable.has_any();
+    if !is_ready || !node.queries.count_backlogs(&shards).await {
+        return Ok(stream::iter(0..request.sites.len() as u32).map(lost).map(Ok).boxed());
+    }
+    let as_of =
+        if request.as_of_ms > 0 { EventTime::from_unix_ms(request.as_of_ms) } else { node.clock.now() };
+    let call = Arc::new(FollowCall { node, routing, shards: shards.into(), as_of });
+    let replies = FuturesUnordered::new();
+    for (at, site) in (0..).zip(request.sites) {
+        // In a task, so that a caller who does not read holds no turn.
+        let task = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&call).reply(at, site)));
+        replies.push(async move { task.await.ok().flatten().map_or_else(|| lost(at), |(reply, _)| reply) });
+    }
+    Ok(replies.map(Ok).boxed())
+}
+
+impl FollowCall {
+    /// The memory of the reply stays reserved until the connection takes it.
+    async fn reply(
+        self: Arc<Self>,
+        at: u32,
+        wire: v1::FollowedSite,
+    ) -> Option<(v1::FollowReply, Reservation)> {
+        let node = &self.node;
+        let site = (wire.site != "*").then(|| site_name(&wire.site).into_owned());
+        let job = node.queries.budgets.start_for(JobOwner::new(site.as_deref(), wire.is_for_link));
+        let followed = FollowedSite {
+            site: site.clone(),
+            shards: Arc::clone(&self.shards),
+            snapshot: SnapshotName { number: wire.snapshot, routing: Arc::clone(&self.routing) },
+            as_of: self.as_of,
+            queries: wire.followers.into_iter().zip(wire.known_versions).collect(),
+        };
+        let has_gaps = |ranges: &[(EventTime, EventTime)]| {
+            let shards: Vec<ShardId> = self.shards.iter().map(ShardReader::id).collect();
+            !node.gaps(&self.routing, site.as_deref(), &shards, ranges).is_empty()
+        };
+        let all = node.queries.follow(&job, followed, has_gaps).await?;
+        let reply = v1::FollowReply { site: at, queries: all.into_iter().map(write_progress).collect() };
+        let bytes = reply.encoded_len();
+        // A rebuild may have left out blocks meanwhile.
+        if bytes > MAX_MEMBER_MESSAGE_BYTES || node.resources.unreadable.has_any() {
+            return None;
+        }
+        Some((reply, job.reserve_reply(bytes).ok()?))
+    }
+}
+
+fn check_sizes(sites: &[v1::FollowedSite]) -> Result<(), Status> {
+    if sites.len() > MAX_FOLLOWED_SITES {
+        let message = format!("sites: has {} entries; at most {MAX_FOLLOWED_SITES}", sites.len());
+        return Err(Status::invalid_argument(message));
+    }
+    for site in sites {
+        if site.followers.len() > MAX_QUERIES_PER_CALL || site.followers.len() != site.known_versions.len() {
+            let message = format!("followers: send at most {MAX_QUERIES_PER_CALL}, each with its version");
+            return Err(Status::invalid_argument(message));
+        }
+    }
+    Ok(())
+}
+
+fn lost(site: u32) -> v1::FollowReply {
+    v1::FollowReply { site, queries: Vec::new() }
+}
+
+fn write_progress(Progress { version, increment, values }: Progress) -> v1::FollowedQuery {
+    v1::FollowedQuery { version, increment: increment.into(), distinct_values: write_values(values) }
+}
