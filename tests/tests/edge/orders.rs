@@ -344,3 +344,16 @@ async fn held_orders_are_on_disk_and_those_beyond_the_limit_count_at_once() {
     until_delivered(&next, 16).await;
     assert_eq!(ask(&rig, CREDIT).await, json!([["", "", 17]]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refunds_lower_the_revenue_under_the_names_of_webhooks() {
+    let rig = start().await;
+    collect(&rig, json!([sale("purchase", "1", "/thanks", 990)])).await;
+    collect(
+        &rig,
+        json!(["refunded", "order_refunded", "order.refunded"].map(|kind| sale(kind, "1", "/", 100))),
+    )
+    .await;
+    until_delivered(&rig, 4).await;
+    assert_eq!(ask(&rig, "measures=revenue_cents").await, json!([[690]]));
+}

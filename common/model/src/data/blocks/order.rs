@@ -9,15 +9,17 @@
 use crate::data::blocks::block::{BlockId, ColumnsRef, DecodedBlock, ProducerId};
 use crate::data::blocks::derived_id::DerivedId;
 use crate::data::blocks::sharding::ShardCount;
+use crate::data::events::event::OTHER_REQUEST;
 use crate::data::time::EventTime;
 use crate::data::web::canonical;
+use crate::data::web::visits::is_mark;
 use prost::Message as _;
 use tidemark_proto::v1;
 
-/// Returns true if an id makes an event of this kind an order. That holds for all kinds but those that the tracker sends for each page, and
-/// imported totals.
+/// Returns true if an id makes an event of this kind an order. That holds for all kinds but those that measure traffic.
 pub fn may_be_order(kind: &str) -> bool {
-    !matches!(kind.trim(), "" | "view" | "engage" | "link_click" | "imported")
+    !matches!(kind.trim(), "" | "view" | "engage" | "link_click" | "imported" | OTHER_REQUEST)
+        && !is_mark(kind)
 }
 
 /// Turns the block of an event with an id into an order of `producer`, which must still number it. Other blocks stay as they are.

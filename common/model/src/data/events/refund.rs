@@ -5,8 +5,17 @@
 
 use crate::data::schema::REVENUE;
 
-/// Kinds that do not name what they refund. The last one is Segment's.
-pub(crate) const KINDS: [&str; 3] = ["refund", "Refund", "Order Refunded"];
+/// Kinds that do not name what they refund.
+pub(crate) const KINDS: [&str; 8] = [
+    "refund",
+    "Refund",
+    "refunded",
+    "Refunded",
+    "Order Refunded",
+    "OrderRefunded",
+    "order_refunded",
+    "order.refunded",
+];
 /// Start of a kind that names the refunded one: `refund:donate`.
 pub(crate) const PREFIX: &str = "refund:";
 /// Text that all these kinds contain, so that one filter finds them.
