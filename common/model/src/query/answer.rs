@@ -4,10 +4,11 @@
 //! Does not own: which shards answered (the coordinator adds that to the facts).
 
 pub(super) mod bounds;
+mod ranking;
 mod running;
 pub mod size;
 
-pub use running::RunningAnswer;
+pub use running::{Finish, RunningAnswer};
 
 use crate::data::frames::measure::MeasureColumn;
 use crate::data::frames::measure::distribution::{RELATIVE_ERROR, VALUE_MAX};
@@ -17,6 +18,7 @@ use crate::data::time::{EventTime, Granularity};
 use crate::query::partial::Partial;
 use crate::query::statistic::read;
 use crate::query::{Query, QueryMeasure};
+use bounds::Estimates;
 use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -54,8 +56,8 @@ pub fn answer_within<E>(
         partial.fill_steps(query, reserve)?;
     }
     let columns = columns(query);
-    reserve(size::answer_bytes(&partial, columns.len()))?;
     let mut rows: Vec<u32> = (0..partial.len() as u32).collect();
+    reserve(size::answer_bytes(&partial, &rows, columns.len()))?;
     // An estimate that gives way to a bound keeps its error.
     let facts = v1::Facts { truncated, ..facts(&partial, &rows, query, now) };
     bounds::apply(&mut partial, query);
@@ -64,7 +66,11 @@ pub fn answer_within<E>(
     let mut answer_rows = Vec::with_capacity(rows.len());
     for chunk in rows.chunks(ROWS_PER_CHECK) {
         reserve(0)?;
-        answer_rows.extend(chunk.iter().map(|&row| answer_row(&partial, query, row as usize, columns.len())));
+        answer_rows.extend(
+            chunk
+                .iter()
+                .map(|&row| answer_row(&partial, query, row as usize, columns.len(), &Estimates::default())),
+        );
     }
     Ok(v1::Answer { columns, rows: answer_rows, facts: Some(facts) })
 }
@@ -91,14 +97,16 @@ fn columns(query: &Query) -> Vec<String> {
     time.into_iter().chain(groups).chain(measures).chain(versus.into_iter().flatten()).collect()
 }
 
-fn answer_row(partial: &Partial, query: &Query, row: usize, width: usize) -> v1::Row {
+fn answer_row(partial: &Partial, query: &Query, row: usize, width: usize, estimates: &Estimates) -> v1::Row {
     let text = |text: String| v1::Value { kind: Some(Kind::Text(text)) };
     let time = (query.granularity != Granularity::All)
         .then(|| text(query.calendar.format(EventTime::from_unix_ms(i64::from(partial.time[row]) * 1000))));
     let groups = partial.groups.iter().map(|group| text(group.values.get(group.ids[row]).to_owned()));
     let numbers = |offset: usize| {
         let number = move |measure: &QueryMeasure| {
-            read(&partial.measures[measure.column + offset], row, measure.statistic)
+            let column = measure.column + offset;
+            let estimate = estimates.get(column).map(Kind::Integer);
+            estimate.or_else(|| read(&partial.measures[column], row, measure.statistic))
         };
         query.measures.iter().map(move |measure| v1::Value { kind: number(measure) })
     };

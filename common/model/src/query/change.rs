@@ -9,10 +9,14 @@
 //! A token is independent of the coordinator that issued it. It contains digests of the rows, one for each class of row keys. A
 //! coordinator compares them with a newer answer, and sends the rows of all classes that differ.
 
+mod encoded;
+
+pub use encoded::{EncodedAnswer, EncodedRows, decode_change, with_facts};
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use prost::Message as _;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use tidemark_proto::v1;
 use v1::value::Kind;
@@ -21,11 +25,10 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Most classes of rows. A token has 8 bytes for each.
 pub const MAX_CLASSES: u32 = 32;
 
-/// Rows of the old answer among which an equal row is searched without a hash.
-const LOOKAHEAD: usize = 16;
-
 /// Version of the token format. A token of any other version is ignored, and the subscription starts with a full answer.
 const TOKEN_VERSION: u8 = 1;
+/// Bytes of the version, the number of classes, and the fingerprint.
+const TOKEN_HEAD: usize = 10;
 
 /// The change does not fit the answer. Subscribe again without a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,51 +37,8 @@ pub struct ChangeError;
 
 /// Returns the change from `old` to `new`, two answers to the same query.
 pub fn diff(old: &v1::Answer, new: &v1::Answer) -> v1::Change {
-    compare(old, new).0
-}
-
-/// Returns the change, and the rows of `old` that `new` does not have in this form.
-fn compare<'a>(old: &'a v1::Answer, new: &v1::Answer) -> (v1::Change, Vec<&'a v1::Row>) {
-    let mut outdated: Vec<&v1::Row> = Vec::new();
-    let mut placed = Vec::new();
-    // Most rows are equal and in the same order, so only the others are hashed.
-    let mut rest = old.rows.as_slice();
-    for (at, row) in new.rows.iter().enumerate() {
-        // Numbers come last, and are cheaper to compare than texts.
-        let is_equal = |other: &v1::Row| other.values.iter().rev().eq(row.values.iter().rev());
-        if let Some(skipped) = rest.iter().take(LOOKAHEAD).position(is_equal) {
-            outdated.extend(&rest[..skipped]);
-            rest = &rest[skipped + 1..];
-        } else {
-            placed.push((at as u32, row));
-            // After many changed rows, the next equal one would be out of sight.
-            if old.rows.len() - rest.len() + LOOKAHEAD / 2 <= at {
-                outdated.extend(rest.split_off_first());
-            }
-        }
-    }
-    outdated.extend(rest);
-    let mut before: HashMap<Key<'_>, usize> =
-        outdated.iter().enumerate().map(|(at, &row)| (Key::of(row), at)).collect();
-    let mut change = v1::Change { facts: new.facts.clone(), ..v1::Change::default() };
-    let mut replaced = Vec::new();
-    for (at, row) in placed {
-        match before.remove(&Key::of(row)).map(|was| outdated[was]) {
-            None => change.added.push(v1::PlacedRow { at, row: Some(row.clone()) }),
-            Some(was) if was != row => {
-                change.changed.push(v1::PlacedRow { at, row: Some(row.clone()) });
-                replaced.push(was);
-            }
-            Some(_) => {}
-        }
-    }
-    let mut gone: Vec<usize> = before.into_values().collect();
-    gone.sort_unstable();
-    for at in gone {
-        change.gone.push(v1::Row { values: Key::of(outdated[at]).0.to_vec() });
-        replaced.push(outdated[at]);
-    }
-    (change, replaced)
+    let rows = EncodedRows::new(&new.rows).change_from(&EncodedRows::new(&old.rows));
+    v1::Change { facts: new.facts.clone(), ..decode_change(&rows) }
 }
 
 /// Applies a change to `answer`.
@@ -132,93 +92,43 @@ impl QueryFingerprint {
 
 /// Creates the resume token of an answer.
 pub fn token(query: QueryFingerprint, answer: &v1::Answer) -> String {
-    RowDigests::new(answer).token(query)
+    EncodedRows::new(&answer.rows).token(query)
 }
 
 /// Returns the change from the answer of `token` to `new`, or `None` if the token is invalid or belongs to another query.
 pub fn resume(token: &str, query: QueryFingerprint, new: &v1::Answer) -> Option<v1::Change> {
-    let bytes = URL_SAFE_NO_PAD.decode(token).ok()?;
-    let (head, digests_then) = bytes.split_at_checked(10)?;
-    let class_count = u32::from(head[1]);
-    let is_of_query = head[0] == TOKEN_VERSION && head[2..] == query.0.to_le_bytes();
-    if !is_of_query
-        || !MAX_CLASSES.is_multiple_of(class_count)
-        || digests_then.len() != 8 * class_count as usize
-    {
-        return None;
-    }
-    let now = RowDigests::new(new).by_class(class_count);
-    let pairs = digests_then.chunks_exact(8).zip(&now).enumerate();
-    let differing = pairs.filter(|(_, (then, now))| **then != now.to_le_bytes());
-    let classes: Vec<u32> = differing.map(|(class, _)| class as u32).collect();
-    let rows =
-        new.rows.iter().enumerate().filter(|(_, row)| classes.contains(&Key::of(row).class(class_count)));
-    Some(v1::Change {
-        added: rows.map(|(at, row)| v1::PlacedRow { at: at as u32, row: Some(row.clone()) }).collect(),
-        replaced: Some(v1::Replaced { of: class_count, classes }),
-        facts: new.facts.clone(),
-        ..v1::Change::default()
-    })
+    let rows = EncodedRows::new(&new.rows).resume(token, query)?;
+    Some(v1::Change { facts: new.facts.clone(), ..decode_change(&rows) })
 }
 
-/// Digest of the rows of each class, independent of their order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RowDigests {
-    sums: [u64; MAX_CLASSES as usize],
-    rows: usize,
-}
-
-impl RowDigests {
-    /// Digests all rows of an answer.
-    pub fn new(answer: &v1::Answer) -> Self {
-        let mut digests = Self { sums: [0; MAX_CLASSES as usize], rows: answer.rows.len() };
-        digests.count(&answer.rows, u64::wrapping_add);
-        digests
-    }
-
-    /// Turns the digests of `old` into those of `new`, and returns their [`diff`]. Encodes only the rows that differ.
-    pub fn advance(&mut self, old: &v1::Answer, new: &v1::Answer) -> v1::Change {
-        let (change, replaced) = compare(old, new);
-        if 2 * replaced.len() > old.rows.len() {
-            *self = Self::new(new);
-            return change;
-        }
-        self.count(replaced, u64::wrapping_sub);
-        self.count(
-            change.added.iter().chain(&change.changed).flat_map(|placed| &placed.row),
-            u64::wrapping_add,
-        );
-        self.rows = new.rows.len();
-        change
-    }
-
-    /// Creates the resume token of the answer.
+impl EncodedRows {
+    /// Like [`token`].
     pub fn token(&self, query: QueryFingerprint) -> String {
-        let class_count = (self.rows as u32).clamp(1, MAX_CLASSES).next_power_of_two();
-        let mut bytes = vec![TOKEN_VERSION, class_count as u8];
-        bytes.extend(std::iter::once(query.0).chain(self.by_class(class_count)).flat_map(u64::to_le_bytes));
+        let class_count = (self.count() as u32).clamp(1, MAX_CLASSES).next_power_of_two();
+        let mut bytes = Vec::with_capacity(TOKEN_HEAD + 8 * class_count as usize);
+        bytes.extend([TOKEN_VERSION, class_count as u8]);
+        for number in std::iter::once(query.0).chain(self.digests(class_count)) {
+            bytes.extend(number.to_le_bytes());
+        }
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    fn count<'a>(&mut self, rows: impl IntoIterator<Item = &'a v1::Row>, combine: fn(u64, u64) -> u64) {
-        let mut bytes = Vec::with_capacity(256);
-        for row in rows {
-            bytes.clear();
-            // Encoding into a vector cannot fail.
-            let _ = row.encode(&mut bytes);
-            let sum = &mut self.sums[Key::of(row).class(MAX_CLASSES) as usize];
-            *sum = combine(*sum, xxh3_64(&bytes));
+    /// Like [`resume`]. Returns the message `Change`, without facts.
+    pub fn resume(&self, token: &str, query: QueryFingerprint) -> Option<Vec<u8>> {
+        let bytes = URL_SAFE_NO_PAD.decode(token).ok()?;
+        let (head, digests_then) = bytes.split_at_checked(TOKEN_HEAD)?;
+        let class_count = u32::from(head[1]);
+        let is_of_query = head[0] == TOKEN_VERSION && head[2..] == query.0.to_le_bytes();
+        if !is_of_query
+            || !MAX_CLASSES.is_multiple_of(class_count)
+            || digests_then.len() != 8 * class_count as usize
+        {
+            return None;
         }
-    }
-
-    /// Returns the digests for a number of classes that divides [`MAX_CLASSES`].
-    fn by_class(&self, class_count: u32) -> Vec<u64> {
-        let mut digests = vec![0_u64; class_count as usize];
-        for (class, &sum) in self.sums.iter().enumerate() {
-            let digest = &mut digests[class % class_count as usize];
-            *digest = digest.wrapping_add(sum);
-        }
-        digests
+        let pairs = digests_then.chunks_exact(8).zip(self.digests(class_count)).enumerate();
+        let differing = pairs.filter(|(_, (then, now))| **then != now.to_le_bytes());
+        let classes = differing.map(|(class, _)| class as u32).collect();
+        Some(self.replacing(&v1::Replaced { of: class_count, classes }))
     }
 }
 
@@ -300,15 +210,34 @@ mod tests {
         fn all_changes_applied_to_the_first_answer_give_the_last_one(all in prop::collection::vec(rows(), 1..6)) {
             let answers: Vec<v1::Answer> = all.iter().map(|rows| answer(rows)).collect();
             let mut held = answers[0].clone();
-            let mut digests = RowDigests::new(&held);
             for pair in answers.windows(2) {
-                let change = digests.advance(&pair[0], &pair[1]);
+                let change = diff(&pair[0], &pair[1]);
                 let new_rows = pair[1].rows.iter().filter(|row| !pair[0].rows.contains(row)).count();
                 prop_assert_eq!(change.added.len() + change.changed.len(), new_rows);
-                prop_assert_eq!(&digests, &RowDigests::new(&pair[1]));
                 apply(&mut held, change).unwrap();
                 prop_assert_eq!(&held, &pair[1]);
             }
+        }
+
+        #[test]
+        fn an_encoded_answer_has_the_same_rows_and_sums(rows in rows()) {
+            let answer = answer(&rows);
+            let encoded = EncodedAnswer::from(answer.clone());
+            let message = encoded.to_message(encoded.facts.clone());
+            prop_assert_eq!(&v1::Answer::decode(message.as_slice()).unwrap(), &answer);
+            prop_assert_eq!(encoded.decode(), answer);
+            let views: u64 = std::collections::BTreeMap::from_iter(rows).values().sum();
+            prop_assert_eq!(encoded.column_sum("views"), Some(views as f64));
+        }
+
+        #[test]
+        fn a_change_also_moves_equal_rows(rows in rows()) {
+            let mut held = answer(&rows);
+            let mut reversed = held.clone();
+            reversed.rows.reverse();
+            let change = diff(&held, &reversed);
+            apply(&mut held, change).unwrap();
+            prop_assert_eq!(held, reversed);
         }
 
         #[test]

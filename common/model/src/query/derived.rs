@@ -140,10 +140,13 @@ impl Formula {
     }
 
     pub(super) fn order_key(&self, partial: &Partial, query: &Query, row: usize) -> u64 {
-        order_key(self.compute(|name| {
-            let at = query.columns.iter().position(|column| column.name == name)?;
-            Some(partial.measures[at].number(row))
-        }))
+        self.order_key_with(query, |column| partial.measures[column].number(row))
+    }
+
+    pub(super) fn order_key_with(&self, query: &Query, number: impl Fn(usize) -> u64) -> u64 {
+        order_key(
+            self.compute(|name| query.columns.iter().position(|column| column.name == name).map(&number)),
+        )
     }
 
     /// Computes the number from its inputs; `None` without a number, or if the ratio has no denominator.

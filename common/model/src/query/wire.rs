@@ -86,6 +86,19 @@ impl Query {
         })
     }
 
+    /// Moves [`Query::as_of`] to `now`. Returns false if anything else would change: `wire` must then be parsed again.
+    pub fn advance_to(&mut self, wire: &v1::Query, now: EventTime) -> bool {
+        // The first moment of a bucket has no probe.
+        let tick = |query: &Self| (query.last_tick(), query.last_tick() == query.as_of);
+        let before = tick(self);
+        self.as_of = now;
+        tick(self) == before
+            && parse_range(wire, &self.calendar, now).is_ok_and(|range| {
+                steps::whole_steps(&self.calendar, self.granularity, range) == (self.from, self.to)
+                    && self.minutes.as_ref().is_none_or(|known| *known == minutes::whole_minutes(range))
+            })
+    }
+
     /// Encodes the query with absolute times and explicit defaults. [`Query::as_of`] is sent separately.
     pub fn to_wire(&self) -> v1::Query {
         v1::Query {

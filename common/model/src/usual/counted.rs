@@ -13,6 +13,7 @@ use crate::data::calendar::Calendar;
 use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::query::Query;
+use crate::query::change::EncodedAnswer;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use tidemark_proto::v1;
@@ -94,6 +95,34 @@ impl CountedDays {
     }
 }
 
+/// The two columns of a plain `versus` that can raise a [`Doubt`].
+#[derive(Clone, Debug)]
+pub struct ComparedCount {
+    own: String,
+    earlier: String,
+}
+
+impl ComparedCount {
+    /// Returns `None` if no answer to the query raises a doubt.
+    pub fn new(wire: &v1::Query, query: &Query, schema: &Schema) -> Option<Self> {
+        query.versus.filter(|&offset| offset >= DAY)?;
+        let mut measures = JudgedMeasures::new(wire, schema).0.into_iter();
+        let count = measures.find(|measure| measure.scale() == Some(Scale::Count))?;
+        Some(Self { earlier: format!("versus.{}", count.name), own: count.name })
+    }
+
+    /// Returns false if the answer raises no doubt.
+    pub fn is_doubtful(&self, answer: &EncodedAnswer) -> bool {
+        self.has_jumped(|name| answer.column_sum(name))
+    }
+
+    fn has_jumped(&self, sum: impl Fn(&str) -> Option<f64>) -> bool {
+        // A zero gives no factor, and speaks for itself.
+        let Some(earlier) = sum(&self.earlier).filter(|&earlier| earlier != 0.0) else { return false };
+        sum(&self.own).is_some_and(|own| earlier < (1.0 - MAX_UNCOUNTED) * own)
+    }
+}
+
 /// Suspicion that the earlier range of a plain `versus` was hardly counted.
 #[derive(Debug)]
 pub struct Doubt {
@@ -106,15 +135,8 @@ pub struct Doubt {
 impl Doubt {
     /// Returns a doubt if the first count of an answer has grown as it would by uncounted days. Most answers raise none, and cost no query.
     pub fn raise(wire: &v1::Query, query: &Query, schema: &Schema, answer: &v1::Answer) -> Option<Self> {
-        let (start, end) =
-            query.versus_range().filter(|_| query.versus >= Some(DAY) && is_complete(answer))?;
-        let count = JudgedMeasures::new(wire, schema)
-            .0
-            .into_iter()
-            .find(|measure| measure.scale() == Some(Scale::Count))?;
-        let earlier = column_sum(answer, &format!("versus.{}", count.name))?;
-        // A zero gives no factor, and speaks for itself.
-        if earlier == 0.0 || earlier >= (1.0 - MAX_UNCOUNTED) * column_sum(answer, &count.name)? {
+        let (start, end) = query.versus_range().filter(|_| is_complete(answer))?;
+        if !ComparedCount::new(wire, query, schema)?.has_jumped(|name| column_sum(answer, name)) {
             return None;
         }
         // A small site has days without views, so the week before tells if counting had begun.

@@ -16,7 +16,7 @@ pub(in crate::query) fn is_within_error(estimate: u64, number: u64) -> bool {
 }
 
 /// Meaning of an exact number for an estimate of visitors.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum Bound {
     AtLeast,
     AtMost,
@@ -26,29 +26,66 @@ enum Bound {
 
 /// Replaces each estimated set by its number, or by the bound that this is beyond. The partial cannot be merged afterwards.
 pub(super) fn apply(partial: &mut Partial, query: &Query) {
-    let width = query.columns.len();
-    // These stay sketches until the end, because an estimate is no bound for another one.
-    let mut within_bounds = Vec::new();
-    for at in 0..partial.measures.len() {
-        let MeasureColumn::Uniques(sets) = &partial.measures[at] else { continue };
-        let estimated: Vec<usize> = (0..sets.len()).filter(|&row| sets[row].is_estimated()).collect();
-        if estimated.is_empty() {
-            continue;
+    let bounds = Bounds::new(partial, query);
+    for row in 0..partial.len() {
+        for (at, number) in bounds.estimates(partial, row).0 {
+            replace(&mut partial.measures[at], row, number);
         }
-        let visitors = query.definition(&query.columns[at % width]);
-        // The columns of the earlier range follow those of the range.
-        let bounds = visitors.map(|visitors| bounds(visitors, query, at - at % width)).unwrap_or_default();
-        for row in estimated {
-            let estimate = partial.measures[at].number(row);
-            match bounded(partial, estimate, row, &bounds) {
-                Some(number) => replace(&mut partial.measures[at], row, number),
-                None => within_bounds.push((at, row, estimate)),
+    }
+}
+
+/// Each column of sets, with the columns that bound it.
+#[derive(Debug)]
+pub(super) struct Bounds(Vec<(usize, Vec<(usize, Bound)>)>);
+
+/// Numbers of the estimated sets of a row, each with its column.
+#[derive(Default)]
+pub(super) struct Estimates(Vec<(usize, u64)>);
+
+impl Estimates {
+    pub(super) fn get(&self, column: usize) -> Option<u64> {
+        self.0.iter().find(|(at, _)| *at == column).map(|&(_, number)| number)
+    }
+}
+
+impl Bounds {
+    pub(super) fn new(partial: &Partial, query: &Query) -> Self {
+        let width = query.columns.len();
+        let mut columns = Vec::new();
+        for (at, column) in partial.measures.iter().enumerate() {
+            if matches!(column, MeasureColumn::Uniques(_)) {
+                let visitors = query.definition(&query.columns[at % width]);
+                // The columns of the earlier range follow those of the range.
+                let others = visitors.map(|visitors| bounds(visitors, query, at - at % width));
+                columns.push((at, others.unwrap_or_default()));
             }
         }
+        Self(columns)
     }
-    for (at, row, estimate) in within_bounds {
-        replace(&mut partial.measures[at], row, estimate);
+
+    pub(super) fn estimates(&self, partial: &Partial, row: usize) -> Estimates {
+        let mut replaced = Estimates::default();
+        // These stay apart until the end, because an estimate is no bound for another one.
+        let mut within_bounds = Vec::new();
+        for (at, bounds) in self.0.iter().filter(|(at, _)| is_estimated(&partial.measures[*at], row)) {
+            let estimate = partial.measures[*at].number(row);
+            let exact = |other: usize| {
+                let column = &partial.measures[other];
+                if is_estimated(column, row) { replaced.get(other) } else { Some(column.number(row)) }
+            };
+            let bound = bounded(estimate, bounds, exact);
+            match bound {
+                Some(number) => replaced.0.push((*at, number)),
+                None => within_bounds.push((*at, estimate)),
+            }
+        }
+        replaced.0.append(&mut within_bounds);
+        replaced
     }
+}
+
+fn is_estimated(column: &MeasureColumn, row: usize) -> bool {
+    matches!(column, MeasureColumn::Uniques(sets) if sets[row].is_estimated())
 }
 
 fn replace(column: &mut MeasureColumn, row: usize, number: u64) {
@@ -58,13 +95,10 @@ fn replace(column: &mut MeasureColumn, row: usize, number: u64) {
 }
 
 /// Returns the number that replaces an estimate, if one does.
-fn bounded(partial: &Partial, estimate: u64, row: usize, bounds: &[(usize, Bound)]) -> Option<u64> {
+fn bounded(estimate: u64, bounds: &[(usize, Bound)], exact: impl Fn(usize) -> Option<u64>) -> Option<u64> {
     let mut replaced = None;
     for &(other, bound) in bounds {
-        let exact = match &partial.measures[other] {
-            MeasureColumn::Uniques(sets) if sets[row].is_estimated() => continue,
-            numbers => numbers.number(row),
-        };
+        let Some(exact) = exact(other) else { continue };
         let estimate = replaced.unwrap_or(estimate);
         let contradicts = match bound {
             Bound::AtLeast => estimate < exact,

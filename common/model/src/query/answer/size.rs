@@ -89,14 +89,14 @@ pub fn growth_by_merging(partials: &[&Partial]) -> usize {
     samples.div_ceil(SAMPLES_MAX) * HISTOGRAM_BYTES
 }
 
-/// Returns the size of an answer with `width` columns and all rows of the partial, with room for encoding it.
-pub(super) fn answer_bytes(partial: &Partial, width: usize) -> usize {
-    let mut texts = partial.len() * TIME_BYTES;
+/// Returns the size of an answer with `width` columns and these rows of the partial, with room for encoding it.
+pub(super) fn answer_bytes(partial: &Partial, rows: &[u32], width: usize) -> usize {
+    let mut texts = rows.len() * TIME_BYTES;
     for group in &partial.groups {
-        texts += group.ids.iter().map(|&id| group.values.get(id).len()).sum::<usize>();
+        texts += rows.iter().map(|&row| group.values.get(group.ids[row as usize]).len()).sum::<usize>();
     }
     // Encoders copy their output once.
-    partial.len() * (size_of::<v1::Row>() + width * VALUE_BYTES) + 3 * texts
+    rows.len() * (size_of::<v1::Row>() + width * VALUE_BYTES) + 3 * texts
 }
 
 #[cfg(test)]

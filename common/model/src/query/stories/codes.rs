@@ -58,6 +58,11 @@ impl CodeField {
     }
 }
 
+/// Returns true if a query groups by codes.
+pub fn has_codes(query: &v1::Query) -> bool {
+    query.group_by.iter().any(|name| CodeField::parse(name).is_some())
+}
+
 /// Returns true if an answer has a code in an unusual spelling.
 pub fn has_odd_codes(query: &v1::Query, answer: &v1::Answer) -> bool {
     (first_group(query)..).zip(&query.group_by).any(|(column, name)| {

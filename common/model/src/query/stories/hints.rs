@@ -20,7 +20,7 @@ const READING_KINDS: [&str; 7] = ["view", "engage", "share", "link_click", "outb
 /// Returns the hints for an answer, as sentences.
 pub fn hints(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Vec<String> {
     let is_goal = has_goal(query, schema);
-    let selects_conversions = is_goal || query.filters.iter().any(|filter| lists_conversions(filter, schema));
+    let selects_conversions = selects_conversions(query, schema);
     let keys = first_group(query) + query.group_by.len();
     let mut hints = Vec::new();
     for (column, name) in answer.columns.iter().enumerate().skip(keys).take(query.measures.len().max(1)) {
@@ -57,6 +57,17 @@ pub fn hints(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Vec<Str
         }
     }
     hints
+}
+
+/// Returns false if no answer with these measures has hints.
+pub fn may_have_hints(query: &v1::Query, schema: &Schema) -> bool {
+    let first = schema.measures().first().filter(|_| query.measures.is_empty()).map(|measure| &measure.name);
+    selects_conversions(query, schema)
+        || query.measures.iter().chain(first).any(|name| counts_conversions(name, schema))
+}
+
+fn selects_conversions(query: &v1::Query, schema: &Schema) -> bool {
+    has_goal(query, schema) || query.filters.iter().any(|filter| lists_conversions(filter, schema))
 }
 
 /// Returns true if at least half of a measure has no value in a group. A few conversions may happen on a story, at its paywall.
