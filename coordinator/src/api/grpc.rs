@@ -20,8 +20,8 @@ use crate::screen::ScreenService;
 use axum::Router;
 use axum::http;
 use budgeted::{Budgeted, Outbox};
-use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
 use refused::RefusedEventsApi;
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,9 +84,11 @@ impl Analytics for AnalyticsService {
         let caller = Caller::of(request.extensions());
         let connection = request.extensions().get::<RequestConnection>().cloned();
         let outbox = Outbox::for_request(&request);
-        let feeds = self.subscriptions.open(request.get_ref(), &caller, connection.as_ref())?;
-        let moments = stream::select_all(feeds.into_iter().map(updates));
-        Ok(outbox.stream(moments.flat_map(stream::iter)))
+        let feed = self.subscriptions.open(request.get_ref(), &caller, connection.as_ref())?;
+        let batches = outbox.stream(updates(feed)).into_inner();
+        Ok(Response::new(
+            batches.map_ok(|batch| stream::iter(batch).map(Ok::<_, Status>)).try_flatten().boxed(),
+        ))
     }
 
     async fn describe(
@@ -153,13 +155,13 @@ impl Screens for AnalyticsService {
     }
 }
 
-/// Converts a feed to a stream that ends with the first error. Each item has the updates of one moment.
-fn updates(feed: Feed) -> BoxStream<'static, Vec<Result<Held<EncodedUpdate>, Status>>> {
+/// Converts a feed to a stream that ends with the first error.
+fn updates(feed: Feed) -> BoxStream<'static, Result<Held<Vec<EncodedUpdate>>, Status>> {
     let updates = stream::unfold(Some(feed), |feed| async move {
         let mut feed = feed?;
         Some(match feed.next_messages().await {
-            Ok(updates) => (updates.into_iter().map(Ok).collect(), Some(feed)),
-            Err(error) => (vec![Err(error.into())], None),
+            Ok(updates) => (Ok(updates), Some(feed)),
+            Err(error) => (Err(error.into()), None),
         })
     });
     updates.boxed()

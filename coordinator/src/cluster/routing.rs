@@ -3,6 +3,7 @@
 //! Owns: the nodes that can answer for each shard, in the order of preference.
 //! Does not own: the view and connections (`peers`), the choice of the next reader (`query::scheduler`), calls (`fanout`).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use tidemark_model::cluster::member::{Member, NodeId, View};
@@ -42,6 +43,7 @@ pub(crate) struct ReadRouting {
     replication: Replication,
     /// Readers by shard number, in the order of preference.
     readers: Vec<Vec<Arc<Peer>>>,
+    first_readers: Vec<(Arc<Peer>, Vec<u32>)>,
     settled_nodes: Vec<v1::SeenNode>,
 }
 
@@ -55,8 +57,20 @@ impl ReadRouting {
             let positions = placement.readers(shard).filter_map(peer_of);
             positions.map(|at| Arc::clone(&peers[at])).collect()
         });
-        let readers = readers.collect();
-        Self { view: Arc::clone(view), shards, replication, readers, settled_nodes: view.settled_nodes() }
+        let readers: Vec<Vec<Arc<Peer>>> = readers.collect();
+        let mut first_readers: BTreeMap<Arc<Peer>, Vec<u32>> = BTreeMap::new();
+        for (shard, first) in (0..).zip(&readers).filter_map(|(shard, all)| Some((shard, all.first()?))) {
+            first_readers.entry(Arc::clone(first)).or_default().push(shard);
+        }
+        let first_readers = first_readers.into_iter().collect();
+        Self {
+            view: Arc::clone(view),
+            shards,
+            replication,
+            readers,
+            first_readers,
+            settled_nodes: view.settled_nodes(),
+        }
     }
 
     pub(crate) fn view(&self) -> &Arc<View> {
@@ -70,6 +84,11 @@ impl ReadRouting {
     /// Returns the readers of a shard, in the order of preference.
     pub(crate) fn readers(&self, shard: u32) -> &[Arc<Peer>] {
         self.readers.get(shard as usize).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the nodes that are asked first, each with its shards.
+    pub(crate) fn first_readers(&self) -> &[(Arc<Peer>, Vec<u32>)] {
+        &self.first_readers
     }
 
     /// Returns the nodes that are active or leaving, and not suspect. A reader must have reconciled with all of them before it answers.

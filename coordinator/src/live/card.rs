@@ -6,16 +6,16 @@
 use super::fallback;
 use super::pace::Delay;
 use super::version::AnswerVersion;
-use crate::admission::Held;
+use crate::admission::{Held, Job, run_in_place};
 use crate::metrics::CoordinatorMetrics;
-use crate::query::{AnswerError, BUSY_RETRY};
+use crate::query::{AnswerError, BUSY_RETRY, QueryService};
 use crate::screen::{Asker, CheckedQuery, LiveQuery, source_failed};
 use futures::FutureExt as _;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::query::change::QueryFingerprint;
+use tidemark_model::query::change::{EncodedAnswer, QueryFingerprint};
 use tidemark_proto::v1;
 use tokio::time::Instant;
 
@@ -50,6 +50,22 @@ pub(super) enum Health {
     },
 }
 
+/// Outcome of an update.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    Changed,
+    Unchanged,
+}
+
+impl Progress {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Changed => "changed",
+            Self::Unchanged => "unchanged",
+        }
+    }
+}
+
 pub(super) struct Card {
     /// Position in the group.
     pub(super) at: usize,
@@ -57,7 +73,7 @@ pub(super) struct Card {
     pub(super) changes: u64,
     /// Position of a source in the request.
     fallback_for: Option<usize>,
-    pub(super) query: LiveQuery,
+    pub(super) query: Box<LiveQuery>,
     pub(super) health: Health,
     fingerprint: QueryFingerprint,
     /// Outlives a failure, so that the numbers of versions stay consecutive.
@@ -73,7 +89,7 @@ impl Card {
             at,
             changes: 0,
             fallback_for,
-            query: LiveQuery::new(query),
+            query: Box::new(LiveQuery::new(query)),
             health: Health::Settled,
             fingerprint,
             newest: None,
@@ -100,6 +116,15 @@ impl Card {
         }
     }
 
+    pub(super) fn state(&self) -> Option<CardState> {
+        self.newest.clone().map(Ok)
+    }
+
+    /// Returns true if increments alone give the next answer.
+    pub(super) fn is_steady(&mut self) -> bool {
+        self.health == Health::Settled && self.query.followed().is_some()
+    }
+
     /// Repeats the query. Returns the state to publish, if it is new.
     pub(super) async fn update(
         &mut self,
@@ -111,10 +136,10 @@ impl Card {
         // A panic must not leave subscribers with an answer that looks current.
         let updated = AssertUnwindSafe(self.try_update(asker, sources, delay)).catch_unwind().await;
         let error = match updated.unwrap_or(Err(AnswerError::Failed)) {
-            Ok(has_changed) => {
-                metrics.subscription_answers.with([if has_changed { "changed" } else { "unchanged" }]).inc();
+            Ok(progress) => {
+                metrics.subscription_answers.with([progress.name()]).inc();
                 let has_recovered = std::mem::take(&mut self.shows_error);
-                return self.newest.clone().filter(|_| has_changed || has_recovered).map(Ok);
+                return self.state().filter(|_| progress == Progress::Changed || has_recovered);
             }
             Err(error) => error,
         };
@@ -140,62 +165,95 @@ impl Card {
         }
     }
 
-    /// Returns `true` if there is a new version.
     async fn try_update(
         &mut self,
         asker: &Asker,
         states: &SourceStates,
         delay: &Delay,
-    ) -> Result<bool, AnswerError> {
+    ) -> Result<Progress, AnswerError> {
         let started = Instant::now();
-        if let Some(position) = self.fallback_for
-            && !states[&position].as_ref().is_ok_and(|version| fallback::is_needed(&version.answer))
-        {
+        if !self.is_needed(states)? {
             self.query.clear();
             self.health = Health::Settled;
-            let answer = asker.job().hold(fallback::unneeded(), asker.job().empty_lease());
-            return self.advance(answer, QueryFingerprint::of(&v1::Query::default()), started).await;
+            let answer = asker.job().hold(fallback::unneeded().into(), asker.job().empty_lease());
+            return self.advance(answer, QueryFingerprint::of(&v1::Query::default()), started);
+        }
+        if self.is_steady()
+            && let Some(followed) = self.query.advance_to(asker.now(), &asker.peers().routing())
+        {
+            asker.service().follow(&mut [followed], asker.job().snapshot()).await;
+            if let Some(progress) = self.answer_followed(asker.service(), delay.current_ms()) {
+                return Ok(progress);
+            }
         }
         let mut sources = Vec::new();
         for reference in &self.query.checked.references {
-            sources.push(&states[&reference.source].as_ref().map_err(|error| source_failed(error))?.answer);
+            sources
+                .push(states[&reference.source].as_ref().map_err(|error| source_failed(error))?.decoded()?);
         }
-        let Some(mut answer) = self.query.refresh(asker, &sources).await? else {
-            return self.renew_delay(asker, delay.current_ms()).await;
+        let Some(Held { value, lease, job }) = self.query.refresh(asker, &sources).await? else {
+            return self.renew_delay(asker.job(), delay.current_ms());
         };
-        answer.value.facts.get_or_insert_default().delay_ms = delay.current_ms();
-        let needs_polling = self.query.needs_polling(&answer.value);
-        let has_changed = self.advance(answer, self.fingerprint, started).await?;
+        let needs_polling = self.query.needs_polling(&value);
+        let mut answer = run_in_place(lease.bytes(), || EncodedAnswer::from(value));
+        answer.facts.delay_ms = delay.current_ms();
+        self.query.note_answer(&answer);
+        let progress = self.advance(job.hold(answer, lease), self.fingerprint, started)?;
         self.health = if needs_polling { Health::Unsettled } else { Health::Settled };
-        Ok(has_changed)
+        Ok(progress)
+    }
+
+    /// Returns false for a fallback whose source has something to show.
+    fn is_needed(&self, states: &SourceStates) -> Result<bool, AnswerError> {
+        match self.fallback_for.map(|position| &states[&position]) {
+            Some(Ok(version)) => Ok(fallback::is_needed(version.decoded()?)),
+            Some(Err(_)) => Ok(false),
+            None => Ok(true),
+        }
+    }
+
+    /// Answers from the increments that have just arrived. Returns `None` if that needs an [`update`](Self::update), which also reports any error.
+    pub(super) fn answer_followed(&mut self, queries: &QueryService, delay_ms: u32) -> Option<Progress> {
+        let followed = self.query.followed()?;
+        let progress = match queries.followed_answer(followed) {
+            Ok(None) => {
+                let job = followed.job().clone();
+                self.renew_delay(&job, delay_ms)
+            }
+            Ok(Some(mut answer)) => {
+                if !self.query.note_answer(&answer.value) {
+                    self.query.forget_answer();
+                    return None;
+                }
+                answer.value.facts.delay_ms = delay_ms;
+                self.advance(answer, self.fingerprint, Instant::now())
+            }
+            Err(error) => Err(error),
+        };
+        progress.inspect_err(|_| self.query.clear()).ok()
     }
 
     /// Makes a version with the same numbers, if the newest one tells another delay.
-    async fn renew_delay(&mut self, asker: &Asker, delay_ms: u32) -> Result<bool, AnswerError> {
-        let Some(newest) = &self.newest else { return Ok(false) };
-        if newest.answer.facts.as_ref().is_none_or(|facts| facts.delay_ms == delay_ms) {
-            return Ok(false);
-        }
-        let lease = asker.job().lease(newest.answer_bytes)?;
-        let mut answer = newest.answer_now();
-        answer.facts.get_or_insert_default().delay_ms = delay_ms;
-        self.advance(asker.job().hold(answer, lease), self.fingerprint, Instant::now()).await
+    fn renew_delay(&mut self, job: &Job, delay_ms: u32) -> Result<Progress, AnswerError> {
+        let outdated = self.newest.as_ref().filter(|newest| newest.answer.facts.delay_ms != delay_ms);
+        let Some(newest) = outdated else { return Ok(Progress::Unchanged) };
+        let answer =
+            EncodedAnswer { facts: v1::Facts { delay_ms, ..newest.facts_now() }, ..newest.answer.clone() };
+        self.advance(job.hold(answer, job.empty_lease()), self.fingerprint, Instant::now())
     }
 
-    async fn advance(
+    fn advance(
         &mut self,
-        answer: Held<v1::Answer>,
+        answer: Held<EncodedAnswer>,
         fingerprint: QueryFingerprint,
         started: Instant,
-    ) -> Result<bool, AnswerError> {
-        let previous = self.newest.clone();
-        // Comparing is several times faster than the first digest of all rows.
-        let bytes = answer.lease.bytes() / if previous.is_some() { 4 } else { 1 };
-        let job = answer.job.clone();
-        let comparing = job
-            .compute(bytes, move |_| AnswerVersion::after(previous.as_deref(), answer, fingerprint, started));
-        let Some(version) = comparing.await? else { return Ok(false) };
+    ) -> Result<Progress, AnswerError> {
+        let bytes = answer.value.rows.heap_bytes();
+        let version = run_in_place(bytes, || {
+            AnswerVersion::after(self.newest.as_deref(), answer, fingerprint, started)
+        });
+        let Some(version) = version? else { return Ok(Progress::Unchanged) };
         self.newest = Some(Arc::new(version));
-        Ok(true)
+        Ok(Progress::Changed)
     }
 }

@@ -1,29 +1,33 @@
 //! Updates for one subscriber.
 //!
-//! Owns: the answers of a group that the subscriber has, and their difference to the newest ones.
+//! Owns: the answers that the subscriber has, and their difference to the newest ones.
 //! Does not own: the newest answers (`live::upstream`), the form of events (`answer_json`), the streams (`grpc`, `http::watch`).
 
+use super::board::Board;
 use super::card::CardState;
 use super::error::SubscriptionError;
-use super::upstream::{GroupState, Upstream};
-use super::version::{AnswerVersion, JSON_FACTOR, MessageSize};
+use super::upstream::Upstream;
+use super::version::{AnswerVersion, JSON_FACTOR};
 use super::{Seat, retry_while_busy};
 use crate::admission::{Held, Job, Lease, MemoryError};
 use crate::output::answer_json::{answer_event, change_event};
 use crate::query::AnswerError;
 use bytes::Bytes;
 use prost::Message as _;
+use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::query::change::{diff, resume};
+use tidemark_model::query::change::{decode_change, with_facts};
 use tidemark_proto::encoded::EncodedUpdate;
-use tidemark_proto::v1;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 /// Maximum time between two updates. A heartbeat shows the subscriber that the connection is alive.
 const HEARTBEAT: Duration = Duration::from_secs(10);
+/// Size up to which changes share one reservation of memory.
+const BATCH_BYTES: usize = 32 << 10;
 
 /// Update that is due, and not computed yet.
 #[derive(Clone)]
@@ -49,46 +53,62 @@ enum Base {
 impl FeedUpdate {
     /// Returns the size of the rows that the update has to read.
     fn input_bytes(&self) -> usize {
+        let rows = &self.version.answer.rows;
         match &self.base {
-            Base::Resumed(..) => self.version.answer_bytes,
-            Base::Previous => self.version.change_size.heap_bytes,
-            Base::Older(older) => self.version.answer_bytes.max(older.answer_bytes),
+            Base::Resumed(..) => rows.message_bytes(),
+            Base::Previous => self.version.change.len(),
+            Base::Older(older) => rows.message_bytes() + older.answer.rows.message_bytes(),
             Base::Same => 0,
         }
     }
 
-    /// Returns the change for this subscriber; `None` if it needs the whole answer.
-    fn change(&self, lease: &Lease) -> Result<Option<v1::Change>, MemoryError> {
-        if matches!(&self.base, Base::Resumed(token) if token.is_empty()) {
-            return Ok(None);
-        }
-        lease.grow(self.input_bytes())?;
+    /// Returns the message `Change` for this subscriber; `None` if it needs the whole answer.
+    fn change(&self) -> Option<Bytes> {
         let version = &self.version;
-        Ok(match &self.base {
-            Base::Resumed(token) => resume(token, version.fingerprint, &version.answer)
-                .map(|change| v1::Change { facts: version.facts_now(), ..change }),
-            Base::Previous => Some(version.change.clone()),
-            Base::Older(older) => Some(diff(&older.answer, &version.answer)),
-            Base::Same => Some(v1::Change { facts: version.facts_now(), ..v1::Change::default() }),
-        })
+        let rows = match &self.base {
+            Base::Previous => return Some(version.change.clone()),
+            Base::Resumed(token) => version.answer.rows.resume(token, version.fingerprint)?,
+            Base::Older(older) => version.answer.rows.change_from(&older.answer.rows),
+            Base::Same => Vec::new(),
+        };
+        Some(with_facts(&rows, &version.facts_now()).into())
     }
 
     fn to_event(&self, job: &Job) -> Result<Bytes, MemoryError> {
         let version = &self.version;
-        if matches!(self.base, Base::Previous) {
-            return version.encode_change(job);
-        }
-        let lease = job.empty_lease();
-        let Some(change) = self.change(&lease)? else {
-            lease.grow_to(JSON_FACTOR * version.answer.encoded_len())?;
-            return lease.fit(answer_event(&version.answer, version.facts_now(), &version.resume_token));
+        let lease = job.lease(self.input_bytes())?;
+        let Some(change) = self.change() else {
+            lease.grow_to(version.answer.decoded_bytes() + JSON_FACTOR * self.input_bytes())?;
+            return lease.fit(answer_event(
+                &version.answer.decode(),
+                Some(version.facts_now()),
+                &version.resume_token,
+            ));
         };
-        // The memory of the subscription covers its heartbeats.
-        if matches!(self.base, Base::Same) {
-            return Ok(change_event(&change, &version.resume_token));
+        match self.base {
+            // The memory of the subscription covers its heartbeats.
+            Base::Same => Ok(change_event(&decode_change(&change), &version.resume_token)),
+            // The first subscriber to ask pays for it.
+            Base::Previous => {
+                let event = version.event(&change, job)?;
+                Ok(version.change_event.get_or_init(|| event).clone())
+            }
+            Base::Resumed(_) | Base::Older(_) => version.event(&change, job),
         }
-        lease.grow(JSON_FACTOR * MessageSize::for_change(&change).encoded_bytes)?;
-        lease.fit(change_event(&change, &version.resume_token))
+    }
+
+    fn to_message(&self, subscription: u32) -> EncodedUpdate {
+        let version = &self.version;
+        let change = self.change();
+        let answer = change.is_none().then(|| version.answer.to_message(version.facts_now()).into());
+        EncodedUpdate {
+            subscription,
+            answer,
+            change,
+            resume: version.resume_token.clone(),
+            failure: None,
+            more: false,
+        }
     }
 
     fn to_wire(
@@ -97,18 +117,8 @@ impl FeedUpdate {
         job: &Job,
         buffer: &Lease,
     ) -> Result<Held<EncodedUpdate>, MemoryError> {
-        let version = &self.version;
-        let lease = job.empty_lease();
-        let mut update =
-            EncodedUpdate { subscription, resume: version.resume_token.clone(), ..EncodedUpdate::default() };
-        if matches!(self.base, Base::Previous) {
-            update.change = Some(version.change_message(job)?);
-        } else if let Some(change) = self.change(&lease)? {
-            update.change = Some(change.encode_to_vec().into());
-        } else {
-            lease.grow_to(version.answer_bytes + version.answer.encoded_len())?;
-            update.answer = Some(version.answer_now().encode_to_vec().into());
-        }
+        let lease = job.lease(self.input_bytes())?;
+        let update = self.to_message(subscription);
         if !matches!(self.base, Base::Same) {
             lease.grow_to(2 * update.encoded_len())?;
             buffer.grow_to(update.encoded_len())?;
@@ -141,16 +151,16 @@ impl Slot {
     }
 
     /// Returns the update to this state, if one is due.
-    fn advance(&mut self, state: &CardState) -> Option<Result<FeedUpdate, AnswerError>> {
+    fn advance(&mut self, state: &CardState, now: Instant) -> Option<Result<FeedUpdate, AnswerError>> {
         let is_known = match (&self.current, state) {
-            (Some(Ok(current)), Ok(version)) => current.number == version.number,
+            (Some(Ok(current)), Ok(version)) => Arc::ptr_eq(current, version),
             (Some(Err(current)), Err(error)) => Arc::ptr_eq(current, error),
             _ => false,
         };
-        if is_known && self.updated_at.elapsed() < HEARTBEAT {
+        if is_known && now < self.updated_at + HEARTBEAT {
             return None;
         }
-        self.updated_at = Instant::now();
+        self.updated_at = now;
         let current = self.current.replace(state.clone());
         // The token also ends with an error, which a whole answer has to follow.
         let token = std::mem::take(&mut self.resume_token);
@@ -208,47 +218,78 @@ impl Slot {
     }
 }
 
-/// Updates that are due, each with the index of its slot.
-type DueUpdates = Vec<(usize, Result<FeedUpdate, AnswerError>)>;
+/// Update that a slot has yet to send.
+struct Due {
+    slot: usize,
+    update: Result<FeedUpdate, AnswerError>,
+    /// True if the next one is of the same group and moment.
+    has_more: bool,
+}
 
-/// Updates of the subscriptions of one group.
-pub(crate) struct Feed {
+/// Subscriptions that read one board.
+struct FeedGroup {
+    board: Arc<Board>,
+    slots: Range<usize>,
     /// `None` for a query of a screen that is invalid.
-    upstream: Option<Arc<Upstream>>,
-    state: watch::Receiver<GroupState>,
+    _upstream: Option<Arc<Upstream>>,
+}
+
+/// Updates of the subscriptions of one stream.
+pub(crate) struct Feed {
+    groups: Vec<FeedGroup>,
     slots: Vec<Slot>,
-    is_new: bool,
+    /// At most one for each slot.
+    due: VecDeque<Due>,
+    bell: Arc<Notify>,
+    is_screen: bool,
+    /// True if the same site pays for all slots.
+    has_one_site: bool,
     shutdown: CancellationToken,
 }
 
 impl Feed {
-    pub(super) fn new(upstream: Arc<Upstream>, slots: Vec<Slot>, shutdown: &CancellationToken) -> Self {
+    pub(super) fn new(is_screen: bool, shutdown: &CancellationToken) -> Self {
+        let bell = Arc::new(Notify::new());
+        // An existing answer is new to this subscriber.
+        bell.notify_one();
+        let shutdown = shutdown.child_token();
         Self {
-            state: upstream.state.clone(),
-            upstream: Some(upstream),
-            slots,
-            is_new: true,
-            shutdown: shutdown.clone(),
+            groups: Vec::new(),
+            slots: Vec::new(),
+            due: VecDeque::new(),
+            bell,
+            is_screen,
+            has_one_site: true,
+            shutdown,
         }
     }
 
-    /// Creates a feed that repeats an error as its heartbeat.
-    pub(super) fn invalid(
-        position: usize,
-        error: AnswerError,
-        seat: Seat,
-        shutdown: &CancellationToken,
-    ) -> Self {
-        let slot = Slot::new(position, 0, String::new(), seat);
-        let (_, state) = watch::channel(vec![Some(Err(Arc::new(error)))]);
-        Self { upstream: None, state, slots: vec![slot], is_new: true, shutdown: shutdown.clone() }
+    pub(super) fn add(&mut self, upstream: Arc<Upstream>, slots: Vec<Slot>) {
+        self.add_group(Arc::clone(&upstream.board), slots, Some(upstream));
+    }
+
+    /// Adds a subscription that repeats an error as its heartbeat.
+    pub(super) fn add_invalid(&mut self, position: usize, error: AnswerError, seat: Seat) {
+        let board = Board::new(vec![Some(Err(Arc::new(error)))]);
+        self.add_group(board, vec![Slot::new(position, 0, String::new(), seat)], None);
+    }
+
+    fn add_group(&mut self, board: Arc<Board>, slots: Vec<Slot>, upstream: Option<Arc<Upstream>>) {
+        board.ring(&self.bell);
+        let start = self.slots.len();
+        self.slots.extend(slots);
+        self.has_one_site &=
+            self.slots[0].seat.job.reader().site() == self.slots[start].seat.job.reader().site();
+        self.groups.push(FeedGroup { board, slots: start..self.slots.len(), _upstream: upstream });
     }
 
     /// Waits for the first answer of a single query. Returns the error if it has got no memory.
     pub(crate) async fn memory_error(&self) -> Option<MemoryError> {
-        let mut state = self.state.clone();
-        let first = state.wait_for(|group| group[0].is_some()).await.ok()?[0].clone()?;
-        match *first.err()? {
+        let board = &self.groups.first()?.board;
+        let bell = Arc::new(Notify::new());
+        board.ring(&bell);
+        let error = board.wait_for(0, &bell).await?.err()?;
+        match *error {
             AnswerError::Memory(error) => Some(error),
             _ => None,
         }
@@ -257,53 +298,82 @@ impl Feed {
     /// Waits for the next update of a single query, as a server-sent event. After an error the subscription has ended.
     pub(crate) async fn next_event(&mut self) -> Result<Bytes, SubscriptionError> {
         debug_assert_eq!(self.slots.len(), 1);
-        let (at, update) = self.next().await?.swap_remove(0);
-        Ok(self.slots[at].event(update?).await?)
+        let Due { slot, update, .. } = self.next().await?;
+        Ok(self.slots[slot].event(update?).await?)
     }
 
-    /// Waits for the next updates for gRPC. They belong to one moment, and have to be sent without others between them.
-    pub(crate) async fn next_messages(&mut self) -> Result<Vec<Held<EncodedUpdate>>, SubscriptionError> {
-        let is_in_screen = self.upstream.as_ref().is_none_or(|upstream| upstream.is_in_screen);
-        let due = self.next().await?;
-        let count = due.len();
-        let mut messages = Vec::with_capacity(count);
-        for (at, update) in due {
-            let slot = &mut self.slots[at];
-            let mut message = match slot.message(update).await {
-                Ok(message) => message,
-                Err(error) if is_in_screen => slot.fail(error),
-                Err(error) => return Err(error.into()),
-            };
-            message.value.more = messages.len() + 1 < count;
-            messages.push(message);
+    /// Waits for the next updates for gRPC.
+    pub(crate) async fn next_messages(&mut self) -> Result<Held<Vec<EncodedUpdate>>, SubscriptionError> {
+        let first = self.next().await?;
+        if let Some(batch) = self.take_batch(&first) {
+            return Ok(batch);
         }
-        Ok(messages)
+        let slot = &mut self.slots[first.slot];
+        let message = Box::pin(slot.message(first.update)).await;
+        let Held { value, lease, job } = match message {
+            Ok(message) => message,
+            Err(error) if self.is_screen => slot.fail(error),
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Held { value: vec![EncodedUpdate { more: first.has_more, ..value }], lease, job })
     }
 
-    /// Waits for at least one update.
-    async fn next(&mut self) -> Result<DueUpdates, SubscriptionError> {
+    /// Returns `first` and the next updates, as far as they are small and encoded already.
+    fn take_batch(&mut self, first: &Due) -> Option<Held<Vec<EncodedUpdate>>> {
+        let mut messages = Vec::with_capacity(1 + self.due.len());
+        let mut bytes = 0;
+        for due in std::iter::once(first).chain(self.due.iter().take_while(|_| self.has_one_site)) {
+            let Ok(update @ FeedUpdate { version, base: Base::Previous }) = &due.update else { break };
+            let with_it = bytes + version.change.len() + version.resume_token.len();
+            if with_it > BATCH_BYTES {
+                break;
+            }
+            bytes = with_it;
+            let message = update.to_message(self.slots[due.slot].position as u32);
+            messages.push(EncodedUpdate { more: due.has_more, ..message });
+        }
+        let further = messages.len().checked_sub(1)?;
+        let seat = &self.slots[if self.has_one_site { 0 } else { first.slot }].seat;
+        seat.buffer.grow_to(bytes).ok()?;
+        let lease = seat.job.lease(2 * bytes).ok()?;
+        self.due.drain(..further);
+        Some(seat.job.hold(messages, lease))
+    }
+
+    async fn next(&mut self) -> Result<Due, SubscriptionError> {
         loop {
+            if let Some(due) = self.due.pop_front() {
+                return Ok(due);
+            }
             let heartbeat_at = self.slots.iter().filter_map(Slot::heartbeat_at).min();
             tokio::select! {
                 biased;
                 () = self.shutdown.cancelled() => return Err(SubscriptionError::Stopping),
-                // An existing answer is new to this subscriber.
-                () = std::future::ready(()), if std::mem::take(&mut self.is_new) => {}
-                changed = self.state.changed(), if self.upstream.is_some() => {
-                    changed.map_err(|_| SubscriptionError::Stopping)?;
-                }
+                () = self.bell.notified() => {}
                 () = sleep_until(heartbeat_at.unwrap_or_else(Instant::now)), if heartbeat_at.is_some() => {}
             }
-            let due = self.take_due();
-            if !due.is_empty() {
-                return Ok(due);
-            }
+            self.read_boards();
         }
     }
 
-    fn take_due(&mut self) -> DueUpdates {
-        let group = self.state.borrow_and_update();
-        let slots = self.slots.iter_mut().enumerate();
-        slots.filter_map(|(at, slot)| Some((at, slot.advance(group[slot.card].as_ref()?)?))).collect()
+    fn read_boards(&mut self) {
+        let now = Instant::now();
+        for FeedGroup { board, slots, .. } in &self.groups {
+            let posted = board.read();
+            for (at, slot) in slots.clone().zip(&mut self.slots[slots.clone()]) {
+                if let Some(update) =
+                    posted.cards[slot.card].as_ref().and_then(|state| slot.advance(state, now))
+                {
+                    self.due.push_back(Due { slot: at, update, has_more: true });
+                }
+            }
+            if let Some(last) = self.due.back_mut() {
+                last.has_more = false;
+            }
+            if posted.has_ended {
+                // The stream ends after the updates that are due.
+                self.shutdown.cancel();
+            }
+        }
     }
 }

@@ -12,6 +12,7 @@
 //!
 //! Nothing is queued. An upstream keeps only its newest answer, and a feed takes it when the subscriber is ready for more.
 
+mod board;
 mod card;
 mod change_notifier;
 mod error;
@@ -20,6 +21,7 @@ mod fallback;
 mod feed;
 mod group;
 mod pace;
+mod steady;
 mod ticker;
 mod upstream;
 mod version;
@@ -171,17 +173,17 @@ impl Subscriptions {
         })
     }
 
-    /// Opens a feed for each group of subscriptions. `connection` is the one that carries the updates, if the port limits
+    /// Opens the feed of a stream. `connection` is the one that carries the updates, if the port limits
     /// connections.
     ///
     /// # Errors
-    /// If one of the subscriptions is refused. Then none is open. In a screen, an invalid query gets a feed with its error.
+    /// If one of the subscriptions is refused. Then none is open. In a screen, an invalid query gets its error as an update.
     pub(crate) fn open(
         &self,
         request: &v1::SubscribeRequest,
         caller: &Caller,
         connection: Option<&RequestConnection>,
-    ) -> Result<Vec<Feed>, SubscriptionError> {
+    ) -> Result<Feed, SubscriptionError> {
         let opened = self.open_all(request, caller, connection);
         if let Err(
             SubscriptionError::Full { .. }
@@ -200,14 +202,14 @@ impl Subscriptions {
         request: &v1::SubscribeRequest,
         caller: &Caller,
         connection: Option<&RequestConnection>,
-    ) -> Result<Vec<Feed>, SubscriptionError> {
+    ) -> Result<Feed, SubscriptionError> {
         let count = request.subscriptions.len();
         let max = if request.screen { screen::MAX_QUERIES } else { MAX_PER_STREAM };
         if !(1..=max).contains(&count) {
             return Err(SubscriptionError::Count { count, max });
         }
         connection.map_or(Ok(()), RequestConnection::check_room)?;
-        let mut feeds = Vec::new();
+        let mut feed = Feed::new(request.screen, &self.shutdown);
         let mut groups: Vec<(Group, Vec<Slot>)> = Vec::new();
         for (at, query) in self.check_all(request, caller)?.into_iter().enumerate() {
             let subscription = &request.subscriptions[at];
@@ -226,7 +228,7 @@ impl Subscriptions {
             let query = match query {
                 Ok(query) => query,
                 Err(error) => {
-                    feeds.push(Feed::invalid(at, error, seat, &self.shutdown));
+                    feed.add_invalid(at, error, seat);
                     continue;
                 }
             };
@@ -247,8 +249,8 @@ impl Subscriptions {
             let (group, slots) = &mut groups[number];
             slots.push(Slot::new(at, group.add(query), subscription.resume.clone(), seat));
         }
-        feeds.extend(self.follow(groups, caller)?);
-        Ok(feeds)
+        self.follow(groups, caller, &mut feed)?;
+        Ok(feed)
     }
 
     fn check_all(
@@ -275,9 +277,13 @@ impl Subscriptions {
         Ok(checked)
     }
 
-    /// Connects each group to the earlier ones that it refers to, and returns its feed.
-    fn follow(&self, groups: Vec<(Group, Vec<Slot>)>, caller: &Caller) -> Result<Vec<Feed>, MemoryError> {
-        let mut feeds = Vec::new();
+    /// Connects each group to the earlier ones that it refers to, and to the feed.
+    fn follow(
+        &self,
+        groups: Vec<(Group, Vec<Slot>)>,
+        caller: &Caller,
+        feed: &mut Feed,
+    ) -> Result<(), MemoryError> {
         let mut earlier: BTreeMap<usize, Source> = BTreeMap::new();
         for (mut group, slots) in groups {
             let referred = group.queries[0].references.iter().map(|reference| reference.source);
@@ -288,9 +294,9 @@ impl Subscriptions {
             for slot in &slots {
                 earlier.insert(slot.position, Source { upstream: Arc::clone(&upstream), card: slot.card });
             }
-            feeds.push(Feed::new(upstream, slots, &self.shutdown));
+            feed.add(upstream, slots);
         }
-        Ok(feeds)
+        Ok(())
     }
 
     /// Returns the upstream of a group, and starts it if necessary.

@@ -3,11 +3,13 @@
 //! Owns: the times of ticks, what the rounds of a tick share, and the one task in which they run.
 //! Does not own: the rounds (`live::upstream`), putting their queries into one call (`crate::query`).
 //!
-//! Time is divided into slots of four fifths of the interval, so a change that just missed a tick shows within the interval. A slot has at most
-//! one tick. That of a quiet site comes with its first change, and that of a busy one at the start of the slot.
+//! Time is divided into slots of nineteen twentieths of the interval, so a change that just missed a tick shows within the interval. A slot has at most
+//! one tick. That of a quiet site comes with its first change, and that of a busy one at the start of the slot. So all busy sites tick
+//! together, and share one call to each node.
 
 use super::change_notifier::{ChangeListener, ChangeNotifier};
 use super::group::Group;
+use super::steady::Steady;
 use crate::admission::{FairQueue, Reader, Turn};
 use crate::cluster::peers::Peers;
 use crate::query::QueryService;
@@ -24,8 +26,6 @@ use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Number of different starts of slots. Sites that tick together share the wakeups of nodes, but all at once would delay acknowledgements.
-const PHASES: u32 = 8;
 /// Time for which a round may join a tick that has begun. A notification wakes the upstreams one after another.
 const OPEN_FOR: Duration = Duration::from_millis(10);
 
@@ -69,12 +69,11 @@ impl Tickers {
         let running = UnboundedReceiverStream::new(started).for_each_concurrent(None, std::convert::identity);
         tokio::spawn(unconstrained(running));
         let notifier = self.notifier(peers);
-        let slot = group.interval * 4 / 5;
         let ticker = Arc::new(Ticker {
             listener: notifier.listen(site),
             notifier,
-            slot,
-            phase: slot * (self.by_key.len() as u32 % PHASES) / PHASES,
+            slot: group.interval * 19 / 20,
+            steady: Mutex::default(),
             newest: Mutex::new(Tick::start(0, 0)),
             upstreams,
         });
@@ -87,7 +86,7 @@ pub(super) struct Ticker {
     pub(super) listener: Arc<ChangeListener>,
     pub(super) notifier: Arc<ChangeNotifier>,
     slot: Duration,
-    phase: Duration,
+    pub(super) steady: Mutex<Weak<Steady>>,
     newest: Mutex<Arc<Tick>>,
     /// The limit on subscriptions bounds it.
     upstreams: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
@@ -129,7 +128,7 @@ impl Ticker {
     }
 
     fn end_of_slot(&self, time: Instant) -> Instant {
-        let elapsed = (time - self.notifier.started_at + self.phase).as_nanos() % self.slot.as_nanos();
+        let elapsed = (time - self.notifier.started_at).as_nanos() % self.slot.as_nanos();
         time + (self.slot - Duration::from_nanos(elapsed as u64))
     }
 }

@@ -5,11 +5,14 @@
 //!
 //! The queries are repeated when a node reports a change, when an answer that they refer to changes, when time alone changes theirs (a step
 //! begins, or visitors of five minutes ago no longer count as active), and regularly while data is missing or another region answers. The
-//! first round starts at once, and the others with a tick of the site (`live::ticker`).
+//! first round starts at once, and the others with a tick of the site (`live::ticker`). Most of the time a separate query needs no round
+//! of its own: its upstream lends it to the loop of its site (`live::steady`).
 
+use super::board::Board;
 use super::card::{Card, CardState, Health, SourceStates};
 use super::group::{Group, GroupKey, Source};
 use super::pace::{Delay, Pace};
+use super::steady::{Loan, Steady};
 use super::ticker::{Tick, Ticker};
 use crate::admission::{FairQueue, Lease, Reader, Turn};
 use crate::cluster::peers::Peers;
@@ -17,7 +20,7 @@ use crate::metrics::CoordinatorMetrics;
 use crate::query::{BUSY_RETRY, QueryService, link_scope};
 use crate::screen::{Asker, ScreenService};
 use dashmap::DashMap;
-use futures::future::{BoxFuture, select_all};
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use std::collections::BTreeMap;
@@ -25,11 +28,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::data::active::ACTIVE_INTERVAL;
 use tidemark_model::data::schema::{ACTIVE, READING};
-use tidemark_model::data::time::BUCKET_SECONDS;
+use tidemark_model::data::time::{BUCKET_SECONDS, EventTime};
 use tidemark_model::query::MINUTE_STEPS;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
-use tokio::sync::{OnceCell, mpsc, watch};
+use tokio::sync::{Notify, OnceCell, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::DropGuard;
@@ -65,13 +68,10 @@ impl Drop for UpstreamRegistration {
     }
 }
 
-/// State of each query of a group; `None` before its first answer.
-pub(super) type GroupState = Vec<Option<CardState>>;
-
 /// Upstream of one group. It ends when its last subscriber drops it, and outside of a screen with its first error.
 pub(super) struct Upstream {
-    pub(super) state: watch::Receiver<GroupState>,
-    pub(super) is_in_screen: bool,
+    pub(super) board: Arc<Board>,
+    is_in_screen: bool,
     _registration: UpstreamRegistration,
     _sources: BTreeMap<usize, Source>,
     /// Memory of the queries and the task.
@@ -81,7 +81,8 @@ pub(super) struct Upstream {
 
 impl Upstream {
     pub(super) fn has_ended(&self) -> bool {
-        self.state.has_changed().is_err() || (!self.is_in_screen && has_failed(&self.state.borrow()))
+        let posted = self.board.read();
+        posted.has_ended || (!self.is_in_screen && posted.cards.iter().flatten().any(Result::is_err))
     }
 
     /// Starts an upstream. Its memory is charged to `caller`, the first subscriber.
@@ -93,12 +94,16 @@ impl Upstream {
         registration: UpstreamRegistration,
         memory: Lease,
     ) -> Arc<Self> {
-        let (publisher, state) = watch::channel(vec![None; queries.len()]);
+        let board = Board::new(vec![None; queries.len()]);
+        let bell = Arc::new(Notify::new());
+        for source in sources.values() {
+            source.upstream.board.ring(&bell);
+        }
         let (returns, returned) = mpsc::unbounded_channel();
         let followed = sources.iter().map(|(&position, source)| FollowedSource {
             position,
             card: source.card,
-            state: source.upstream.state.clone(),
+            board: Arc::clone(&source.upstream.board),
             version: None,
         });
         let task = UpstreamTask {
@@ -121,11 +126,13 @@ impl Upstream {
             interval,
             is_in_screen,
             context,
-            publisher,
+            board: Arc::clone(&board),
+            bell,
+            steady: None,
             ticker: Arc::clone(ticker),
         };
         Arc::new(Self {
-            state,
+            board,
             is_in_screen,
             _registration: registration,
             _sources: sources,
@@ -133,10 +140,6 @@ impl Upstream {
             _task: ticker.spawn(task.run().boxed()),
         })
     }
-}
-
-fn has_failed(state: &[Option<CardState>]) -> bool {
-    state.iter().flatten().any(Result::is_err)
 }
 
 /// Returns the interval in which an answer changes by time alone.
@@ -172,7 +175,10 @@ struct UpstreamTask {
     interval: Duration,
     is_in_screen: bool,
     context: Arc<UpstreamContext>,
-    publisher: watch::Sender<GroupState>,
+    board: Arc<Board>,
+    /// Rings for the sources.
+    bell: Arc<Notify>,
+    steady: Option<Arc<Steady>>,
     ticker: Arc<Ticker>,
 }
 
@@ -182,7 +188,17 @@ struct FollowedSource {
     card: usize,
     /// Number of the version that the last round has seen.
     version: Option<u64>,
-    state: watch::Receiver<GroupState>,
+    board: Arc<Board>,
+}
+
+impl FollowedSource {
+    fn has_changed(&self) -> bool {
+        self.board.read().cards[self.card].as_ref().and_then(version_number) != self.version
+    }
+}
+
+fn version_number(state: &CardState) -> Option<u64> {
+    state.as_ref().ok().map(|version| version.number)
 }
 
 impl UpstreamTask {
@@ -203,27 +219,56 @@ impl UpstreamTask {
             match self.idle.first().filter(|_| !self.is_in_screen).map(|card| card.health) {
                 Some(Health::Failed { .. }) => return,
                 Some(Health::Refused { .. }) => sleep(BUSY_RETRY).await,
-                _ => tick = Some(self.next_tick().await),
+                _ => {
+                    let Some(next) = self.next_tick().await else { return };
+                    tick = Some(next);
+                }
             }
         }
     }
 
-    async fn next_tick(&mut self) -> Arc<Tick> {
+    /// Waits for the tick of the next round. Returns `None` if the ticker has ended.
+    async fn next_tick(&mut self) -> Option<Arc<Tick>> {
+        if !self.is_in_screen
+            && self.pace.rest().is_none()
+            && let Some(card) = self.idle.pop_if(|card| card.is_steady())
+        {
+            return self.lend(card).await;
+        }
         // The snapshot of an earlier tick may be older than the answers.
         let passed = self.ticker.passed();
         if let Some(rest) = self.pace.rest() {
             sleep(rest).await;
         }
         self.wait_for_work().await;
-        self.ticker.next(passed, &self.context.queries).await
+        Some(self.ticker.next(passed, &self.context.queries).await)
+    }
+
+    async fn lend(&mut self, card: Card) -> Option<Arc<Tick>> {
+        let (lender, returned) = oneshot::channel();
+        let Self { notifications, next_step, period_seconds, interval, .. } = *self;
+        let steady =
+            self.steady.get_or_insert_with(|| Steady::for_ticker(&self.ticker, &self.context, interval));
+        steady.lend(Loan {
+            card,
+            board: Arc::clone(&self.board),
+            notifications,
+            next_step,
+            period_seconds,
+            lender,
+        });
+        let (card, tick) = returned.await.ok()?;
+        self.idle.push(card);
+        self.changes += 1;
+        Some(tick)
     }
 
     /// Waits until each source has a state. Returns `None` if one has ended.
     async fn source_states(&mut self) -> Option<SourceStates> {
         let mut states = SourceStates::new();
-        for FollowedSource { position, card, state, version } in &mut self.sources {
-            let newest = state.wait_for(|group| group[*card].is_some()).await.ok()?[*card].clone()?;
-            let number = newest.as_ref().ok().map(|newest| newest.number);
+        for FollowedSource { position, card, board, version } in &mut self.sources {
+            let newest = board.wait_for(*card, &self.bell).await?;
+            let number = version_number(&newest);
             self.changes += u64::from(std::mem::replace(version, number) != number);
             states.insert(*position, newest);
         }
@@ -240,7 +285,7 @@ impl UpstreamTask {
         if self.next_step <= Instant::now() {
             self.changes += 1;
         }
-        self.next_step = Instant::now() + self.until_next_step();
+        self.next_step = Instant::now() + until_next_step(self.period_seconds, self.context.queries.now());
         // An inner query that several cards ask keeps its partials with the first one.
         self.idle.sort_unstable_by_key(|card| card.at);
         self.idle.extract_if(.., |card| card.is_due(self.changes)).collect()
@@ -282,7 +327,7 @@ impl UpstreamTask {
 
     fn start_round(&self, cards: Vec<Card>, sources: SourceStates, tick: Option<&Tick>) -> Round {
         let queries = &self.context.queries;
-        let has_answers = self.publisher.borrow().iter().flatten().any(Result::is_ok);
+        let has_answers = self.board.read().cards.iter().flatten().any(Result::is_ok);
         let job =
             if has_answers { queries.job(&self.reader) } else { queries.job(&self.reader.subscribing()) };
         if let Some(tick) = tick {
@@ -308,17 +353,17 @@ impl UpstreamTask {
             };
             updating.boxed()
         });
-        Round { running: running.collect(), publisher: self.publisher.clone() }
+        Round { running: running.collect(), board: Arc::clone(&self.board) }
     }
 
     async fn wait_for_work(&mut self) {
-        loop {
+        while !self.sources.iter().any(FollowedSource::has_changed) {
             let retries = self.idle.iter().filter_map(|card| card.retry_at(self.interval));
             let wake_at = retries.fold(self.next_step, Instant::min);
             tokio::select! {
                 biased;
                 () = self.ticker.listener.changed(self.notifications) => return,
-                () = any_changed(&mut self.sources) => return,
+                () = self.bell.notified() => {}
                 () = sleep_until(wake_at) => return,
                 Some(cards) = self.returned.recv() => {
                     let has_missed_a_change = cards.iter().any(|card| card.changes < self.changes);
@@ -330,30 +375,25 @@ impl UpstreamTask {
             }
         }
     }
+}
 
-    fn until_next_step(&self) -> Duration {
-        let period_ms = self.period_seconds * 1000;
-        let now_ms = self.context.queries.now().as_unix_ms().rem_euclid(period_ms as i64) as u64;
-        // At the very start of a period, a range until now and the window of `active` have not moved yet.
-        Duration::from_millis(period_ms - now_ms + 1)
+impl Drop for UpstreamTask {
+    fn drop(&mut self) {
+        self.board.end();
     }
 }
 
-async fn any_changed(sources: &mut [FollowedSource]) {
-    let mut changes = Vec::new();
-    for source in sources {
-        changes.push(source.state.changed().boxed());
-    }
-    // The feed of a source that has ended closes the stream.
-    if changes.is_empty() || select_all(changes).await.0.is_err() {
-        std::future::pending::<()>().await;
-    }
+pub(super) fn until_next_step(period_seconds: u64, now: EventTime) -> Duration {
+    let period_ms = period_seconds * 1000;
+    let now_ms = now.as_unix_ms().rem_euclid(period_ms as i64) as u64;
+    // At the very start of a period, a range until now and the window of `active` have not moved yet.
+    Duration::from_millis(period_ms - now_ms + 1)
 }
 
 /// Queries that have started together.
 struct Round {
     running: FuturesUnordered<BoxFuture<'static, Updated>>,
-    publisher: watch::Sender<GroupState>,
+    board: Arc<Board>,
 }
 
 struct Updated {
@@ -372,11 +412,9 @@ impl Round {
         if done.iter().any(|updated| updated.state.is_some()) {
             // The other rounds of the tick finish meanwhile, so a subscriber gets all updates with one write.
             tokio::task::yield_now().await;
-            self.publisher.send_modify(|group| {
-                for updated in done.iter_mut().filter(|updated| updated.state.is_some()) {
-                    group[updated.card.at] = updated.state.take();
-                }
-            });
+            self.board.publish(
+                done.iter_mut().filter_map(|updated| Some((updated.card.at, updated.state.take()?))),
+            );
         }
         done.into_iter().map(|updated| updated.card).collect()
     }

@@ -22,6 +22,7 @@ mod cardinality;
 mod gathering;
 mod node_call;
 
+pub(super) use cardinality::contested;
 pub(super) use gathering::Gatherings;
 
 use super::error::AnswerError;
@@ -226,9 +227,7 @@ impl PartialCollector<'_> {
 
     /// Returns the dimensions of buckets that may exceed the limit.
     fn contested(&self, partials: &[&NodePartial]) -> Vec<v1::DimensionOfBucket> {
-        let replies: Vec<&v1::PartialReply> = partials.iter().map(|content| &*content.reply).collect();
-        let share = cardinality::shard_share(self.value_limit, self.shard_count);
-        cardinality::contested(&replies, share, self.value_limit)
+        contested(partials.iter().map(|partial| partial.value_counts()), self.shard_count, self.value_limit)
     }
 
     /// Asks the participants for the smallest hashes of their values.

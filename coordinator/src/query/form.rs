@@ -4,12 +4,12 @@
 //! Does not own: collecting and failover, which are the same for both (`query`).
 
 use super::node_partial::CollectedPartials;
-use super::{AnswerError, missing};
+use super::{AnswerError, FollowedQuery, missing};
 use crate::admission::{Job, Lease, rows_bytes};
 use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
-use tidemark_model::query::answer::{RunningAnswer, answer, answer_within, size};
+use tidemark_model::query::answer::{answer, answer_within, size};
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::versus::add_open_bucket;
@@ -54,8 +54,12 @@ pub(crate) trait Form: Send + Sync + Sized + 'static {
     /// Converts the partial of all shards, which has the given memory.
     fn from_partial(partial: Partial, memory: &Lease, merging: &Merging<'_>) -> Result<Self, AnswerError>;
 
-    /// Does the same for rows that stay for the next result.
-    fn from_running(running: &mut RunningAnswer, merging: &Merging<'_>) -> Result<Self, AnswerError>;
+    /// Converts rows that stay for the next result. The result has its probe and its derived measures.
+    fn from_followed(
+        followed: &mut FollowedQuery,
+        now: EventTime,
+        lease: &Lease,
+    ) -> Result<Self, AnswerError>;
 
     fn facts(&mut self) -> &mut v1::Facts;
 
@@ -78,8 +82,14 @@ impl Form for v1::Answer {
         answer_within(partial, merging.query, merging.now, &|bytes| merging.reserve(bytes))
     }
 
-    fn from_running(running: &mut RunningAnswer, merging: &Merging<'_>) -> Result<Self, AnswerError> {
-        running.answer(merging.query, merging.now, &|bytes| merging.reserve(bytes))
+    fn from_followed(
+        followed: &mut FollowedQuery,
+        now: EventTime,
+        lease: &Lease,
+    ) -> Result<Self, AnswerError> {
+        let answer = followed.answer(now, lease)?;
+        lease.grow(answer.decoded_bytes())?;
+        Ok(answer.decode())
     }
 
     fn facts(&mut self) -> &mut v1::Facts {
@@ -118,21 +128,29 @@ pub(crate) struct Merged {
     pub(crate) facts: v1::Facts,
 }
 
-impl Form for Merged {
-    fn from_partial(partial: Partial, memory: &Lease, merging: &Merging<'_>) -> Result<Self, AnswerError> {
-        let &Merging { query, now, lease, .. } = merging;
-        lease.absorb(memory);
+impl Merged {
+    pub(super) fn new(partial: Partial, query: &Arc<Query>, now: EventTime) -> Self {
         let mut without_rows = Partial::new(query);
         without_rows.facts = partial.facts.clone();
         let mut unfilled = Query::clone(query);
         unfilled.fill = false;
         let facts = answer(without_rows, &unfilled, now).facts.unwrap_or_default();
-        Ok(Self { query: Arc::clone(query), partial, probe: None, facts })
+        Self { query: Arc::clone(query), partial, probe: None, facts }
+    }
+}
+
+impl Form for Merged {
+    fn from_partial(partial: Partial, memory: &Lease, merging: &Merging<'_>) -> Result<Self, AnswerError> {
+        merging.lease.absorb(memory);
+        Ok(Self::new(partial, merging.query, merging.now))
     }
 
-    fn from_running(running: &mut RunningAnswer, merging: &Merging<'_>) -> Result<Self, AnswerError> {
-        let memory = merging.job.lease(running.partial().counted_bytes())?;
-        Self::from_partial(running.partial().clone(), &memory, merging)
+    fn from_followed(
+        followed: &mut FollowedQuery,
+        now: EventTime,
+        lease: &Lease,
+    ) -> Result<Self, AnswerError> {
+        followed.merged(now, lease)
     }
 
     fn facts(&mut self) -> &mut v1::Facts {

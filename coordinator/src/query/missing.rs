@@ -26,6 +26,15 @@ pub(super) fn add(facts: &mut v1::Facts, missing: Option<v1::Missing>) {
     }
 }
 
+/// Returns true if the shards that have answered may lack events.
+pub(super) fn has_gaps(collected: &CollectedPartials, query: &Query) -> bool {
+    let mut facts = PartialFacts::default();
+    note_gaps(&mut facts, collected, query);
+    let mut replies = collected.replies.iter().map(|reply| &reply.content);
+    !facts.gaps.is_empty()
+        || replies.any(|own| !own.partial.facts.gaps.is_empty() || !own.reply.missing_nodes.is_empty())
+}
+
 /// Notes the gaps that no single node can see.
 pub(super) fn note_gaps(facts: &mut PartialFacts, collected: &CollectedPartials, query: &Query) {
     if !collected.agree_on_history() && facts.gaps.is_empty() {

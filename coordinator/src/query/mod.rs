@@ -32,6 +32,7 @@ pub(crate) use error::BUSY_RETRY;
 pub(crate) use event_search::{CheckedSearch, EVENT_FACTOR, place_of};
 pub(crate) use form::{Form, Merged};
 pub use partial_cache::RefreshCache;
+pub(crate) use refresh::{FollowedQuery, MAX_FOLLOWED, has_long_range};
 
 use crate::admission::{Held, Job, ReadResources, Reader};
 use crate::cluster::fanout::Deadline;
@@ -48,7 +49,7 @@ use link_scope::LinkScope;
 use node_partial::CollectedPartials;
 use partial_cache::PartialCache;
 use quotas::{QuotaTracker, SiteQuotas};
-pub(crate) use refresh::has_long_range;
+use refresh::FollowCalls;
 use std::borrow::Cow;
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
@@ -106,6 +107,7 @@ pub(crate) struct QueryService {
     resources: Arc<ReadResources>,
     quotas: Arc<QuotaTracker>,
     gatherings: Gatherings,
+    follow_calls: Arc<FollowCalls>,
     latencies: LatencyTracker,
     metrics: CoordinatorMetrics,
     access: Access,
@@ -125,6 +127,7 @@ impl QueryService {
         Self {
             next_name: AtomicU64::new(mix(mix((random >> 64) as u64) ^ random as u64) | 1),
             peers: Arc::clone(&regions.own.peers),
+            follow_calls: FollowCalls::new(Arc::clone(&regions.own.peers), settings.timeout),
             regions,
             clock,
             access,
@@ -246,33 +249,17 @@ impl QueryService {
         job: &Job,
     ) -> Result<Held<F>, AnswerError> {
         let bytes = collected.work_bytes(&query);
-        let concluding = self.conclude(peers, collected, query, job, bytes, |merging| {
-            let (partial, memory) = merging.all_rows()?;
-            Ok((F::from_partial(partial, &memory, merging)?, ()))
-        });
-        Ok(concluding.await?.0)
-    }
-
-    /// Computes an answer from data of this size, and adds the facts about its shards. Passes on the second result of `build`.
-    async fn conclude<F: Form, T: Send + 'static>(
-        &self,
-        peers: &Peers,
-        collected: CollectedPartials,
-        query: Arc<Query>,
-        job: &Job,
-        bytes: usize,
-        build: impl FnOnce(&Merging<'_>) -> Result<(F, T), AnswerError> + Send + 'static,
-    ) -> Result<(Held<F>, T), AnswerError> {
         self.metrics.query_shards_missing.add(collected.missing.len() as u64);
         let routing = peers.routing();
         // Read after the nodes replied, because their newest event may be younger than the query.
         let now = self.clock.now();
         let merging = job.compute(bytes, move |job| {
             let lease = job.lease(FACTS_BYTES)?;
-            let (mut answer, rest) =
-                build(&Merging { collected: &collected, query: &query, now, job, lease: &lease })?;
+            let merging = Merging { collected: &collected, query: &query, now, job, lease: &lease };
+            let (partial, memory) = merging.all_rows()?;
+            let mut answer = F::from_partial(partial, &memory, &merging)?;
             missing::note_shards(answer.facts(), &collected, &routing, query.to, now);
-            Ok::<_, AnswerError>((job.hold(answer, lease), rest))
+            Ok::<_, AnswerError>(job.hold(answer, lease))
         });
         // A panic must not close the connection, which other queries share.
         let merged = AssertUnwindSafe(Step::new("merge the replies").run(merging))

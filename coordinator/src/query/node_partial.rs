@@ -18,6 +18,13 @@ pub(super) struct NodePartial {
     pub(super) reply: Arc<v1::PartialReply>,
 }
 
+impl NodePartial {
+    /// Returns the number of its shards, and the bounds on their distinct values.
+    pub(super) fn value_counts(&self) -> (usize, &[v1::DistinctValues]) {
+        (self.reply.answered.len(), &self.reply.distinct_values)
+    }
+}
+
 /// Partials of all shards that were answered for.
 pub(super) struct CollectedPartials {
     /// Replies for disjoint sets of shards.

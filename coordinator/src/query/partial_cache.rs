@@ -1,13 +1,12 @@
 //! Cache of partials for a query that is repeated.
 //!
-//! Owns: the last partial of each node, adding increments to it, and detecting whether any of them changed since the last answer.
+//! Owns: the last partial of each node, and detecting whether any of them changed since the last answer.
 //! Does not own: the choice of the replies that count (`scheduler`), the time of repetitions (`crate::live`).
 
-use super::QueryService;
 use super::node_partial::{CollectedPartials, NodePartial};
-use super::refresh::{RefreshTimes, Running};
+use super::refresh::{FollowedQuery, RefreshTimes};
 use super::round::NodeReply;
-use crate::admission::{MemoryError, run_in_place};
+use super::{QueryService, missing};
 use crate::cluster::routing::{Peer, ReadRouting};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -19,8 +18,8 @@ use tidemark_model::query::Query;
 pub struct RefreshCache {
     /// Partials of the query itself.
     pub(super) answer: PartialCache,
-    /// Their sum.
-    pub(super) running: Option<Running>,
+    /// Replaces the partials of the query and its probe while nodes send increments.
+    pub(super) followed: Option<Box<FollowedQuery>>,
     /// Partials of its probe (see [`tidemark_model::query::versus`]).
     pub(super) probe: PartialCache,
     /// Partials of the lookups of its URLs.
@@ -40,6 +39,8 @@ pub(super) struct PartialCache {
     pub(super) replies: KnownReplies,
     /// View of the last answer, if `replies` has all of its inputs.
     view: Option<Arc<View>>,
+    /// Routing of the last answer, if that was complete, and all nodes keep the query.
+    complete_with: Option<Arc<ReadRouting>>,
     /// True if all nodes keep the query, so that they answer it again in little time.
     pub(super) is_kept: bool,
     /// Set while the query takes too long. It then asks alone, so that it does not delay each update of its screen.
@@ -63,13 +64,6 @@ impl NodeReply<NodePartial> {
     }
 }
 
-/// Difference between the partials of two answers.
-pub(super) struct Progress {
-    pub(super) can_differ: bool,
-    /// `None` if the rows have changed in another way, too.
-    pub(super) increments: Option<Vec<NodePartial>>,
-}
-
 impl PartialCache {
     /// Returns a cache for one answer. Nodes keep its query by its text, and send whole partials.
     pub(super) fn unnamed() -> Self {
@@ -90,6 +84,19 @@ impl PartialCache {
         self.view = None;
     }
 
+    pub(super) fn has_answer(&self) -> bool {
+        self.view.is_some()
+    }
+
+    pub(super) fn drop_partials(&mut self) {
+        self.replies = KnownReplies::default();
+        self.forget_answer();
+    }
+
+    pub(super) fn is_complete_with(&self, routing: &Arc<ReadRouting>) -> bool {
+        self.complete_with.as_ref().is_some_and(|known| Arc::ptr_eq(known, routing))
+    }
+
     /// Returns true if a bucket or minute has begun since the last answer.
     pub(super) fn has_moved(&self, query: &Query) -> bool {
         self.query.as_ref().is_some_and(|cached| cached.last_tick() != query.last_tick())
@@ -107,53 +114,29 @@ impl PartialCache {
         if self.query.as_ref() != Some(query) {
             self.is_kept &= self.has_moved(query);
             self.query = Some(query.clone());
-            self.replies = KnownReplies::default();
-            self.view = None;
+            self.complete_with = None;
+            self.drop_partials();
         }
     }
 
-    /// Caches the partials of a new answer. Replaces each increment among them by the node's whole partial.
-    pub(super) fn update(
-        &mut self,
-        collected: &mut CollectedPartials,
-        routing: &ReadRouting,
-    ) -> Result<Progress, MemoryError> {
-        let mut earlier = Arc::unwrap_or_clone(std::mem::take(&mut self.replies).0);
-        let view = self.view.take();
-        let mut continues = view.is_some() && earlier.len() == collected.replies.len();
-        let mut can_differ = view.as_ref() != Some(routing.view());
-        let mut increments = Vec::new();
-        for NodeReply { peer, requested, content, .. } in &mut collected.replies {
-            if !content.reply.unchanged && !content.reply.is_increment {
-                continues = false;
-                continue;
-            }
-            let Some(at) = earlier.iter().position(|known| known.is_for(peer, requested)) else {
-                unreachable!("such a reply is decoded only if its base is known")
-            };
-            let known = earlier.swap_remove(at).content;
-            can_differ |= known.reply.missing_nodes != content.reply.missing_nodes;
-            if !content.reply.unchanged {
-                let whole = add_increment(known, content)?;
-                increments.push(std::mem::replace(content, whole));
-            }
-        }
+    /// Caches the partials of a new answer. Returns true if it can differ from the last one.
+    pub(super) fn update(&mut self, collected: &CollectedPartials, routing: &Arc<ReadRouting>) -> bool {
+        let is_known = |NodeReply { peer, requested, content, .. }: &NodeReply<NodePartial>| {
+            let known = self.replies.find(peer, requested).filter(|_| content.reply.unchanged);
+            known.is_some_and(|known| known.reply.missing_nodes == content.reply.missing_nodes)
+        };
+        let is_same = self.view.as_ref() == Some(routing.view())
+            && self.replies.0.len() == collected.replies.len()
+            && collected.replies.iter().all(is_known);
         let versioned = collected.replies.iter().filter(|reply| reply.content.reply.version != 0);
         self.replies = KnownReplies(Arc::new(versioned.cloned().collect()));
         self.is_kept = collected.are_kept();
         self.view = self.is_kept.then(|| Arc::clone(routing.view()));
-        can_differ |= !continues || !increments.is_empty();
-        Ok(Progress { can_differ, increments: continues.then_some(increments) })
+        let is_complete =
+            self.is_kept && self.query.as_ref().is_some_and(|query| !missing::has_gaps(collected, query));
+        self.complete_with = is_complete.then(|| Arc::clone(routing));
+        !is_same
     }
-}
-
-fn add_increment(mut whole: NodePartial, increment: &NodePartial) -> Result<NodePartial, MemoryError> {
-    let before = whole.partial.counted_bytes();
-    run_in_place(increment.memory.bytes(), || {
-        Arc::make_mut(&mut whole.partial).add_increment(&increment.partial);
-    });
-    whole.memory.grow(whole.partial.counted_bytes().saturating_sub(before))?;
-    Ok(NodePartial { reply: Arc::clone(&increment.reply), ..whole })
 }
 
 #[cfg(test)]

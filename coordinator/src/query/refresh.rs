@@ -1,11 +1,13 @@
 //! Answers queries that are repeated, for live answers and alerts.
 //!
 //! Owns: deciding if the answer can have changed, and the time limit.
-//! Does not own: the cached partials (`partial_cache`), the time of repetitions (`live`).
+//! Does not own: the cached partials (`partial_cache`), increments (`followed`), the time of repetitions (`live`).
 
-mod running;
+mod calls;
+mod followed;
 
-pub(super) use running::Running;
+pub(super) use calls::FollowCalls;
+pub(crate) use followed::{FollowedQuery, MAX_FOLLOWED};
 
 use super::collector::{contents, has_spread_urls};
 use super::partial_cache::{PartialCache, RefreshCache};
@@ -41,6 +43,18 @@ pub(super) struct RefreshTimes {
     began_empty: bool,
 }
 
+/// One refresh, after the lookup of its URLs.
+struct Attempt {
+    asked: Arc<Query>,
+    /// With the results of the lookup.
+    query: Arc<Query>,
+    probe: Option<Arc<Query>>,
+    unknown_urls: Option<v1::Missing>,
+    started: Instant,
+    timeout: Duration,
+    deadline: Deadline,
+}
+
 impl RefreshCache {
     /// Returns a cache for one answer to a query that will be asked again.
     pub(crate) fn unnamed() -> Self {
@@ -54,7 +68,7 @@ impl RefreshCache {
 
     /// Drops the partials, so that the next answer is computed in any case.
     pub(crate) fn clear(&mut self) {
-        self.running = None;
+        self.followed = None;
         self.has_spread_urls = false;
         for partials in [&mut self.answer, &mut self.probe].into_iter().chain(&mut self.lookups) {
             partials.clear();
@@ -64,6 +78,15 @@ impl RefreshCache {
     /// Makes the next refresh return an answer, even if no node has a change.
     pub(crate) fn forget_answer(&mut self) {
         self.answer.forget_answer();
+        if let Some(followed) = &mut self.followed {
+            followed.has_news = true;
+        }
+    }
+
+    /// Returns the query if increments alone keep it up to date.
+    pub(crate) fn followed(&mut self) -> Option<&mut FollowedQuery> {
+        let needs_lookups = !self.lookups.is_empty();
+        self.followed.as_deref_mut().filter(|followed| !followed.is_lost() && !needs_lookups)
     }
 
     /// Returns true if the query is treated like a long range. On a busy node, each short attempt would end without any numbers.
@@ -119,7 +142,7 @@ impl QueryService {
         if cache.is_kept() && cache.answer.has_moved(&asked) {
             timeout = timeout.max(MOVING_TIMEOUT);
         }
-        let deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
+        let mut deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
         let (mut query, unknown_urls) =
             self.with_stored_urls(job, &self.peers, &asked, deadline, Some(&mut cache.lookups)).await?;
         if cache.has_spread_urls {
@@ -131,34 +154,59 @@ impl QueryService {
             Some(probe) => cache.probe.set_query(probe),
             None => cache.probe.clear(),
         }
+        if unknown_urls.is_none()
+            && let Some(mut followed) = self.take_followed(job, wire, (&query, probe.as_ref()), cache).await
+        {
+            self.follow(&mut [&mut *followed], job.snapshot()).await;
+            if !followed.is_lost() {
+                let result = self.followed_result(job, &mut followed);
+                cache.followed = Some(followed);
+                return result;
+            }
+            deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
+        }
+        cache.followed = None;
+        let attempt = Attempt { asked, query, probe, unknown_urls, started, timeout, deadline };
+        // Boxed, because its future is large, and seldom needed.
+        let Some(answer) = Box::pin(self.refresh_in_full(job, attempt, cache)).await? else {
+            return Ok(None);
+        };
+        Ok(Some(self.derive(wire, answer).await?))
+    }
+
+    /// Asks for whole partials. Nodes leave out those that the cache has.
+    async fn refresh_in_full<F: Form>(
+        &self,
+        job: &Job,
+        Attempt { asked, query, probe, unknown_urls, started, timeout, deadline }: Attempt,
+        cache: &mut RefreshCache,
+    ) -> Result<Option<Held<F>>, AnswerError> {
+        let routing = self.peers.routing();
         let measures = self.measure_definitions(&query);
         let answering = self.collector(job, &self.peers, &query, &measures, deadline, Some(&cache.answer));
         let probing = probe
             .as_ref()
             .map(|probe| self.collector(job, &self.peers, probe, &measures, deadline, Some(&cache.probe)));
-        let (mut collected, mut probed) = tokio::try_join!(answering.run(), collect_probe(probing))?;
+        let (collected, probed) = tokio::try_join!(answering.run(), collect_probe(probing))?;
         // A live answer has no permits. The further queries of a link's single query have.
         if job.has_permits() {
             self.quotas.charge(query.site.name(), collected.rows_scanned(), self.clock.now());
         }
         cache.times.note(started.elapsed(), collected.missing.is_empty());
         cache.has_spread_urls = has_spread_urls(&asked, &contents(&collected));
-        let progress = cache.answer.update(&mut collected, &self.peers.routing())?;
-        if let Some(probed) = &mut probed {
-            cache.probe.update(probed, &self.peers.routing())?;
+        let can_differ = cache.answer.update(&collected, &routing);
+        if let Some(probed) = &probed {
+            cache.probe.update(probed, &routing);
         }
         if unknown_urls.is_some() {
             // The next answer may be complete with the same partials.
             cache.forget_answer();
         }
         // The earlier numbers of the open bucket grow with time alone.
-        if !progress.can_differ && probed.is_none() && unknown_urls.is_none() {
+        if !can_differ && probed.is_none() && unknown_urls.is_none() {
             return Ok(None);
         }
-        let (mut own, running) = self
-            .merge_progress::<F>(collected, progress, cache.running.take(), Arc::clone(&query), job)
-            .await?;
-        cache.running = running;
+        let mut own = self.merge::<F>(&self.peers, collected, Arc::clone(&query), job).await?;
         missing::add(own.value.facts(), unknown_urls);
         let own = self.with_probe(&self.peers, own, &query, probe.zip(probed)).await?;
         let mut answer = self.most_complete(own, &asked, timeout).await;
@@ -170,7 +218,7 @@ impl QueryService {
             // Unchanged partials of the own nodes say nothing about this answer.
             cache.clear();
         }
-        Ok(Some(self.derive(wire, answer).await?))
+        Ok(Some(answer))
     }
 }
 

@@ -131,9 +131,9 @@ impl QueryService {
         if let Some(cache) = &mut cache {
             cache.set_query(&query);
         }
-        let mut collected = self.collector(job, peers, &query, &[], deadline, cache.as_deref()).run().await?;
+        let collected = self.collector(job, peers, &query, &[], deadline, cache.as_deref()).run().await?;
         if let Some(cache) = cache {
-            cache.update(&mut collected, &peers.routing())?;
+            cache.update(&collected, &peers.routing());
         }
         let replies = || collected.replies.iter().map(|reply| &reply.content);
         let keeps_parameters =

@@ -9,16 +9,22 @@ use super::references::{self, Reference};
 use super::repeats::Repeats;
 use super::{Asker, ScreenService, add_gaps, goals, is_lasting, revenue, usual};
 use crate::admission::{Held, rows_bytes, run_in_place};
+use crate::cluster::routing::ReadRouting;
 use crate::query::link_scope::{LinkQuery, LinkScope, redact_error};
-use crate::query::{AnswerError, RefreshCache, has_long_range, request_bytes, stand_in};
+use crate::query::{AnswerError, FollowedQuery, RefreshCache, has_long_range, request_bytes, stand_in};
 use futures::future::BoxFuture;
 use prost::Message as _;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tidemark_model::data::time::EventTime;
 use tidemark_model::query::SiteSelection;
-use tidemark_model::query::stories::codes::{has_odd_codes, longer_list};
+use tidemark_model::query::change::EncodedAnswer;
+use tidemark_model::query::stories::codes::{has_codes, has_odd_codes, longer_list};
+use tidemark_model::query::stories::hints::may_have_hints;
+use tidemark_model::query::stories::revenue::NetRevenue;
 use tidemark_model::usual::USUAL;
+use tidemark_model::usual::counted::ComparedCount;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 
@@ -33,6 +39,9 @@ pub(crate) struct CheckedQuery {
     pub(crate) is_long: bool,
     /// True if the answer comes straight from the nodes, so that no copy of it is needed.
     is_direct: bool,
+    /// True if [`finish_direct`](Self::finish_direct) also leaves each answer as it is, unless `compared` raises a doubt.
+    is_bare: bool,
+    compared: Option<ComparedCount>,
     is_in_screen: bool,
     link_scope: Option<LinkScope>,
 }
@@ -52,11 +61,21 @@ impl ScreenService {
         self.queries.authorize(&parsed, caller)?;
         let is_plain = stand_in(&wire, self.queries.schema())?.is_none();
         let may_hide_codes = earlier.is_some() && longer_list(&wire).is_some();
+        let is_direct = is_plain && references.is_empty() && !may_hide_codes;
+        let link_scope = LinkScope::for_caller(caller);
+        let schema = self.queries.schema();
+        let is_bare = is_direct
+            && link_scope.is_none()
+            && (earlier.is_none() || !has_codes(&wire))
+            && NetRevenue::for_query(&wire, schema).is_none()
+            && !may_have_hints(&wire, schema);
         Ok(CheckedQuery {
             is_long: has_long_range(&parsed),
-            is_direct: is_plain && references.is_empty() && !may_hide_codes,
+            is_direct,
+            is_bare,
+            compared: is_bare.then(|| ComparedCount::new(&wire, &parsed, schema)).flatten(),
             is_in_screen: earlier.is_some(),
-            link_scope: LinkScope::for_caller(caller),
+            link_scope,
             site: parsed.site,
             wire,
             references,
@@ -161,12 +180,14 @@ pub(crate) struct LiveQuery {
     repeats: Arc<Repeats>,
     /// True until the first answer of a query that needs earlier weeks or other stories.
     is_cold: bool,
+    /// True if the last answer was that of the nodes.
+    was_bare: bool,
 }
 
 impl LiveQuery {
     pub(crate) fn new(checked: CheckedQuery) -> Self {
         let is_cold = checked.wire.versus.starts_with(USUAL);
-        Self { checked, is_cold, cache: RefreshCache::default(), repeats: Arc::default() }
+        Self { checked, is_cold, was_bare: false, cache: RefreshCache::default(), repeats: Arc::default() }
     }
 
     /// Answers again. Returns `None` if the answer is known to be the last one.
@@ -177,9 +198,9 @@ impl LiveQuery {
     ) -> Result<Option<Held<v1::Answer>>, AnswerError> {
         let asker = asker.repeating(&self.repeats);
         let answer = if self.checked.is_direct {
-            self.refresh_directly(&asker).await
+            Box::pin(self.refresh_directly(&asker)).await
         } else {
-            self.checked.compose(&asker, sources).await.map(Some)
+            Box::pin(self.checked.compose(&asker, sources)).await.map(Some)
         };
         self.repeats.drop_unused();
         self.is_cold &= answer.is_err();
@@ -202,6 +223,34 @@ impl LiveQuery {
             self.cache.forget_answer();
         }
         Ok(Some(answer))
+    }
+
+    /// Returns the query if increments alone give its next answer, so that it needs no [`refresh`](Self::refresh).
+    pub(crate) fn followed(&mut self) -> Option<&mut FollowedQuery> {
+        if self.was_bare { self.cache.followed() } else { None }
+    }
+
+    /// Does the same for a later time.
+    pub(crate) fn advance_to(
+        &mut self,
+        now: EventTime,
+        routing: &Arc<ReadRouting>,
+    ) -> Option<&mut FollowedQuery> {
+        self.followed()?;
+        self.cache.followed()?.advance_to(&self.checked.wire, now, routing);
+        self.followed()
+    }
+
+    /// Notes the newest answer. Returns true if such an answer needs nothing but the rows of the nodes.
+    pub(crate) fn note_answer(&mut self, answer: &EncodedAnswer) -> bool {
+        let CheckedQuery { is_bare, compared, .. } = &self.checked;
+        self.was_bare = *is_bare && compared.as_ref().is_none_or(|count| !count.is_doubtful(answer));
+        self.was_bare
+    }
+
+    /// Makes the next refresh return an answer.
+    pub(crate) fn forget_answer(&mut self) {
+        self.cache.forget_answer();
     }
 
     /// Drops all partials, so that the next refresh returns an answer.

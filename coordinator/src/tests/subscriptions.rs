@@ -1,5 +1,7 @@
 //! Subscriptions, with paused time.
 
+mod increments;
+
 use super::support::fake_node::{Behavior, NodeCall};
 use super::support::paused_cluster::PausedCluster;
 use super::support::test_cluster::event;
@@ -150,7 +152,7 @@ async fn a_long_range_that_was_fast_shows_an_outage_at_the_usual_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn under_steady_events_updates_are_four_fifths_of_the_cadence_apart() {
+async fn under_steady_events_updates_are_a_little_less_than_the_interval_apart() {
     let cluster = PausedCluster::of(2).await;
     let mut subscriber = Subscriber::of(&cluster, by_url(10)).await;
     subscriber.settle().await;
@@ -160,7 +162,7 @@ async fn under_steady_events_updates_are_four_fifths_of_the_cadence_apart() {
         cluster.ingest(views([page % 5]));
         let _ = timeout(Duration::from_millis(80), subscriber.next()).await;
     }
-    let periods = start.elapsed().as_secs_f64() / 0.8;
+    let periods = start.elapsed().as_secs_f64() / 0.95;
     let updates = (subscriber.updates - before) as f64;
     assert!((periods - 1.5..=periods + 1.5).contains(&updates), "{updates} updates in {periods} periods");
 }

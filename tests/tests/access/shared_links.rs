@@ -352,7 +352,7 @@ async fn a_link_cannot_ask_for_faster_updates() {
     next_event(&mut stream).await;
     cluster.http.post("/v1/events", json!([{ "site": "example.com", "url": "/" }]).to_string()).await;
     next_event(&mut stream).await;
-    // The pause is four fifths of the interval.
+    // The pause is a little less than the interval.
     assert!(start.elapsed() >= Duration::from_millis(800));
 }
 

@@ -83,13 +83,11 @@ async fn open(
         last.clone_into(&mut subscription.resume);
     }
     let request = v1::SubscribeRequest { subscriptions: vec![subscription], screen: false };
-    let feeds = app.subscriptions.open(&request, caller, connection)?;
-    if let Some(feed) = feeds.first()
-        && let Ok(Some(error)) = timeout(STATUS_WAIT, feed.memory_error()).await
-    {
+    let feed = app.subscriptions.open(&request, caller, connection)?;
+    if let Ok(Some(error)) = timeout(STATUS_WAIT, feed.memory_error()).await {
         return Err(error.into());
     }
-    let events = stream::unfold(feeds.into_iter().next(), |feed| async move {
+    let events = stream::unfold(Some(feed), |feed| async move {
         let mut feed: Feed = feed?;
         Some(match feed.next_event().await {
             Ok(event) => (Ok::<Bytes, Infallible>(event), Some(feed)),

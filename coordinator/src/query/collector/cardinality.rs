@@ -23,22 +23,28 @@ pub(super) fn dimensions_per_census(limit: u32) -> usize {
 }
 
 /// Returns the number of values that a shard can have without reporting a count.
-pub(super) fn shard_share(limit: u32, shard_count: u32) -> u32 {
+fn shard_share(limit: u32, shard_count: u32) -> u32 {
     limit / shard_count
 }
 
-/// Returns the dimensions of buckets that may have more values than the limit, over all nodes.
-pub(super) fn contested(replies: &[&v1::PartialReply], share: u32, limit: u32) -> Vec<v1::DimensionOfBucket> {
-    let all_shards: u64 = replies.iter().map(|reply| reply.answered.len() as u64).sum();
+/// Returns the dimensions of buckets that may have more values than the limit. Each node comes with its number of shards.
+pub(in crate::query) fn contested<'a>(
+    nodes: impl Iterator<Item = (usize, &'a [v1::DistinctValues])>,
+    shard_count: u32,
+    limit: u32,
+) -> Vec<v1::DimensionOfBucket> {
+    let share = shard_share(limit, shard_count);
+    let mut all_shards = 0_u64;
     // Number of values and number of shards that reported them, by dimension of a bucket.
     let mut counted: BTreeMap<(&str, u32, &str), (u64, u64)> = BTreeMap::new();
-    for reply in replies {
-        for distinct in &reply.distinct_values {
+    for (shards, distinct_values) in nodes {
+        all_shards += shards as u64;
+        for distinct in distinct_values {
             let Some(dimension) = &distinct.of else { continue };
             let count =
                 counted.entry((&dimension.site, dimension.bucket_start_s, &dimension.dimension)).or_default();
             count.0 = count.0.saturating_add(distinct.at_most);
-            count.1 += reply.answered.len() as u64;
+            count.1 += shards as u64;
         }
     }
     let over = counted.into_iter().filter(|&(_, (values, shards))| {
@@ -126,17 +132,25 @@ mod tests {
         }
     }
 
+    fn among(replies: &[v1::PartialReply], shard_count: u32) -> Vec<v1::DimensionOfBucket> {
+        contested(
+            replies.iter().map(|reply| (reply.answered.len(), &reply.distinct_values[..])),
+            shard_count,
+            8,
+        )
+    }
+
     #[test]
     fn a_shard_without_a_count_may_have_its_share_of_values() {
         // 4 shards, limit 8: a share of 2.
-        let contested = |counts: &[(&str, u64)]| contested(&[&reply(2, counts), &reply(2, &[])], 2, 8);
+        let contested = |counts: &[(&str, u64)]| among(&[reply(2, counts), reply(2, &[])], 4);
         assert_eq!(contested(&[("country", 4)]), []);
         assert_eq!(contested(&[("country", 5), ("device", 3)]), [of("country")]);
     }
 
     #[test]
     fn dimensions_without_counts_are_never_contested() {
-        assert_eq!(contested(&[&reply(4, &[]), &reply(4, &[])], 1, 8), []);
+        assert_eq!(among(&[reply(4, &[]), reply(4, &[])], 8), []);
     }
 
     #[test]

@@ -206,22 +206,19 @@ impl Question {
         }
     }
 
-    /// An increment stays one until the cache takes it, because its reply may not count.
     fn decode(&self, outcome: v1::PartialOutcome, request: &ShardRequest) -> Result<Outcome, NodeFailure> {
         let mut reply = match outcome.reply {
             Some(reply) => reply,
             None if outcome.over_limit.is_empty() => return Ok(Outcome::Failed),
             None => return Ok(Outcome::OverLimit(outcome.over_limit)),
         };
-        if reply.unchanged || reply.is_increment {
+        if reply.unchanged {
             let known = self
                 .known(request)
                 .filter(|known| known.reply.answered == reply.answered)
                 .ok_or_else(unreadable)?;
-            if reply.unchanged {
-                reply.distinct_values.clone_from(&known.reply.distinct_values);
-                return Ok(Outcome::Answered(NodePartial { reply: Arc::new(reply), ..known.clone() }));
-            }
+            reply.distinct_values.clone_from(&known.reply.distinct_values);
+            return Ok(Outcome::Answered(NodePartial { reply: Arc::new(reply), ..known.clone() }));
         }
         let wire = reply.partial.take().unwrap_or_default();
         let memory = Arc::new(self.job.lease(decoded_bytes(&wire, &self.query) + 4 * reply.encoded_len())?);

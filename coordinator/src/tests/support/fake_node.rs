@@ -1,5 +1,6 @@
 //! Fake node with real shards and the real gRPC interface, but without journal and peers. Its behavior can be changed at any time.
 
+use super::fake_followers::Followers;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, future};
 use prost::Message as _;
@@ -41,6 +42,8 @@ pub(crate) enum NodeCall {
     Partial,
     /// A call for this many partials.
     Partials(usize),
+    /// A call for the increments of this many sites.
+    Follow(usize),
     FoldedPartial,
     Census,
     Rows,
@@ -73,6 +76,8 @@ pub(crate) enum Behavior {
     AnswersSingleQueries,
     /// Gives its partials a version, and does not send a known one again.
     KeepsQueries,
+    /// Also knows `Follow`, which takes this long.
+    SendsIncrements(Duration),
     /// Sends a partial that matches no query.
     SendsGarbage,
     RefusesRows(v1::RefusalReason),
@@ -92,6 +97,7 @@ struct FakeNodeState {
     rules: ShardRules,
     now: EventTime,
     shards: Mutex<Vec<Shard>>,
+    followers: Mutex<Followers>,
     behavior: Mutex<Behavior>,
     calls: Mutex<Vec<NodeCall>>,
     changes: broadcast::Sender<()>,
@@ -108,6 +114,7 @@ impl FakeNode {
             now,
             shards: Mutex::new(shards),
             behavior: Mutex::new(Behavior::Healthy),
+            followers: Mutex::default(),
             calls: Mutex::default(),
             busy_until: Mutex::new(Instant::now()),
             changes: broadcast::Sender::new(1),
@@ -162,6 +169,7 @@ impl FakeNode {
 impl FakeNodeState {
     fn apply(&self, block: &v1::Block) -> tidemark_model::data::shard::ApplyOutcome {
         let applied = self.shards.lock().unwrap()[block.shard as usize].apply(block).unwrap();
+        self.followers.lock().unwrap().blocks.push(block.clone());
         let _ = self.changes.send(());
         applied
     }
@@ -332,6 +340,9 @@ impl Cluster for FakeNodeState {
                     ..reply
                 }
             }
+            Behavior::SendsIncrements(_) if request.live => {
+                self.followers.lock().unwrap().whole(&request, &self.rules)
+            }
             Behavior::LacksHistory => self.partial_without_history(&request),
             Behavior::SeesOldDaysAs(shared, own) => {
                 let mut reply = self.partial(&request, &[]);
@@ -375,6 +386,21 @@ impl Cluster for FakeNodeState {
             outcomes.push(v1::PartialOutcome { reply: Some(reply.into_inner()), over_limit: String::new() });
         }
         Ok(Response::new(v1::PartialsReply { outcomes }))
+    }
+
+    type FollowStream = BoxStream<'static, Result<v1::FollowReply, Status>>;
+
+    async fn follow(
+        &self,
+        request: Request<v1::FollowRequest>,
+    ) -> Result<Response<Self::FollowStream>, Status> {
+        let request = request.into_inner();
+        let Behavior::SendsIncrements(time) = self.enter(NodeCall::Follow(request.sites.len())).await? else {
+            return Err(Status::unimplemented(""));
+        };
+        let replies = self.followers.lock().unwrap().follow(&request, &self.rules);
+        tokio::time::sleep(time).await;
+        Ok(Response::new(futures::stream::iter(replies).map(Ok).boxed()))
     }
 
     async fn stamp_ranges(
