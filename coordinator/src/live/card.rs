@@ -9,7 +9,7 @@ use super::version::AnswerVersion;
 use crate::admission::{Held, Job, run_in_place};
 use crate::metrics::CoordinatorMetrics;
 use crate::query::{AnswerError, BUSY_RETRY, QueryService};
-use crate::screen::{Asker, CheckedQuery, LiveQuery, source_failed};
+use crate::screen::{Asker, CheckedQuery, LiveQuery, is_lasting, source_failed};
 use futures::FutureExt as _;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -40,7 +40,7 @@ pub(super) type SourceStates = BTreeMap<usize, CardState>;
 pub(super) enum Health {
     /// The answer changes only with time, or with a notification from the own nodes.
     Settled,
-    /// Data is missing, or another region has answered.
+    /// Data is missing, another region has answered, or facts of pages await their check.
     Unsettled,
     Refused {
         since: Instant,
@@ -118,6 +118,12 @@ impl Card {
 
     pub(super) fn state(&self) -> Option<CardState> {
         self.newest.clone().map(Ok)
+    }
+
+    /// Returns true if the newest answer may have waited for a failed node.
+    pub(super) fn lacks_nodes(&self) -> bool {
+        self.health == Health::Unsettled
+            && self.newest.as_ref().is_some_and(|newest| !is_lasting(&newest.answer.facts))
     }
 
     /// Returns true if increments alone give the next answer.

@@ -213,7 +213,7 @@ impl UpstreamTask {
             let cards = self.take_due(tick.as_deref());
             self.run_round(cards, sources, tick.as_deref()).await;
             if tick.take().is_some() {
-                let is_settled = self.idle.iter().all(|card| card.health != Health::Unsettled);
+                let is_settled = !self.idle.iter().any(Card::lacks_nodes);
                 self.pace.note_round(started.elapsed(), is_settled);
             }
             match self.idle.first().filter(|_| !self.is_in_screen).map(|card| card.health) {

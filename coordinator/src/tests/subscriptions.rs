@@ -243,6 +243,22 @@ async fn on_a_busy_node_updates_slow_down_and_say_so_until_they_have_caught_up()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_list_with_titles_also_says_that_it_is_delayed() {
+    let cluster = PausedCluster::of(1).await;
+    cluster.ingest(views([1]));
+    cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_millis(900)));
+    let query = v1::Query { group_by: vec!["url".into(), "url.title".into()], ..by_url(10) };
+    let mut subscriber = Subscriber::of(&cluster, query).await;
+    subscriber.next().await;
+    for _ in 0..50 {
+        cluster.ingest(views([1]));
+        tokio::time::sleep(EVERY / 5).await;
+    }
+    subscriber.next().await;
+    assert_eq!(subscriber.json()["facts"]["delayMs"], 4_000);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_subscriber_that_reconnects_to_another_coordinator_gets_only_the_changes() {
     let cluster = PausedCluster::of(2).await;
     cluster.ingest(views(0..100));
