@@ -127,7 +127,8 @@ impl FollowCalls {
         let routing = Arc::downgrade(&sites[0][0].wanted.routing);
         let calling = async {
             let mut client = self.peers.cluster(&address).ok()?;
-            let response = timeout(self.patience, client.follow(request)).await.ok()?;
+            // The head of a response needs no query, so it tells a frozen node early.
+            let response = timeout(self.patience / 2, client.follow(request)).await.ok()?;
             if response.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
                 *lock(&self.unsupported) = routing;
             }

@@ -79,6 +79,7 @@ impl QueryService {
             return None;
         }
         if let Some(mut followed) = followed {
+            followed.is_lost |= query.as_of < followed.own.query.as_of;
             followed.own.query = Arc::clone(query);
             return (!followed.is_lost && followed.probe.is_some() == probe.is_some()).then_some(followed);
         }
@@ -201,10 +202,11 @@ fn wanted(queries: &[&mut FollowedQuery], snapshot: u64) -> Option<Wanted> {
 }
 
 impl FollowedQuery {
-    /// Moves the query to a later time. It is lost if its range or the routing has changed.
+    /// Moves the query to a later time. It is lost if its range or the routing has changed, or the clock has gone back.
     pub(crate) fn advance_to(&mut self, wire: &v1::Query, now: EventTime, routing: &Arc<ReadRouting>) {
-        self.is_lost |=
-            !Arc::ptr_eq(&self.routing, routing) || !Arc::make_mut(&mut self.own.query).advance_to(wire, now);
+        self.is_lost |= now < self.own.query.as_of
+            || !Arc::ptr_eq(&self.routing, routing)
+            || !Arc::make_mut(&mut self.own.query).advance_to(wire, now);
     }
 
     pub(super) fn is_lost(&self) -> bool {
