@@ -15,6 +15,7 @@ mod connection;
 mod handlers;
 mod monitored;
 mod rest_of_body;
+mod self_wakes;
 mod streams;
 mod table;
 #[cfg(test)]

@@ -8,6 +8,7 @@ use super::body::HeldBody;
 use super::handlers::{Handlers, ShortcutFuture};
 use super::monitored::MonitoredStream;
 use super::rest_of_body::{ReadToEnd, RequestBody};
+use super::self_wakes;
 use super::streams::RequestConnection;
 use super::table::{Activity, OpenConnection, RequestInFlight};
 use crate::http_error::ApiError;
@@ -59,7 +60,7 @@ impl ConnectionServer {
         let mut connection = pin!(builder.serve_connection(stream, TowerToHyperService::new(service)));
         let served = tokio::select! {
             biased;
-            served = connection.as_mut() => served,
+            served = self_wakes::absorb(connection.as_mut()) => served,
             // A shutdown arrives this way too, because each poll of its token takes a lock that all connections share.
             () = activity.close_requested() => {
                 connection.as_mut().graceful_shutdown();
