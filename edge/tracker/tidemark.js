@@ -37,7 +37,7 @@ function watchLoad() {
   let paint = 0;
   let hiddenAt = Infinity;
   const noteHidden = () => {
-    if (!isVisible() && !document.prerendering) hiddenAt = Math.min(hiddenAt, performance.now());
+    if (!document.prerendering && !isVisible()) hiddenAt = Math.min(hiddenAt, performance.now());
   };
   // A tag manager may load this script after a background tab has come to the front.
   if (!document.prerendering && !timing().activationStart && (!isVisible() || performance.getEntriesByName("hidden")[0])) hiddenAt = 0;
@@ -66,13 +66,13 @@ export function run(script, honorsRequests, hasSubdomains) {
   const settings = script.dataset;
   nameSite(settings.site);
   const isOff = obeyDashboard(script) || (honorsRequests && asksNotToBeTracked());
-  window.tidemark = Object.assign((kind, details) => (isOff ? undefined : call(kind, details)), { site });
+  window.tidemark = (kind, details) => (isOff ? undefined : call(kind, details));
+  window.tidemark.site = site;
   if (isOff) return;
 
   // Served as s.js, the script posts to a path beside it that filter lists do not block.
   const api = settings.api ? settings.api + "/v1/collect" : new URL(script.src.includes("/s.js") ? "e" : "v1/collect", script.src).href;
-  const hasStorage = "storage" in settings;
-  const send = outbox(api, hasStorage, hasSubdomains, () => flush());
+  const send = outbox(api, "storage" in settings, hasSubdomains, () => flush());
   const loadTime = watchLoad();
 
   /** Dimensions of all events. */
@@ -153,8 +153,8 @@ export function run(script, honorsRequests, hasSubdomains) {
       properties: details.properties,
     };
     // A page that reports an order while it loads is its confirmation.
-    if (details.id && event.values.revenue_cents && waiting.includes(page.view)) page.view.paid = true;
-    if (hasStorage) addSession(event);
+    if (event.id && event.values.revenue_cents && waiting.includes(page.view)) page.view.paid = true;
+    if ("storage" in settings) addSession(event);
     waiting.push(event);
     if (waiting.length >= MAX_WAITING) flush();
     else flushTimer = flushTimer || setTimeout(flushWithTitle, isLoaded ? 1e3 : LOAD_WAIT_MS);
@@ -179,9 +179,8 @@ export function run(script, honorsRequests, hasSubdomains) {
       // The next page of a single-page app has a status of its own.
       delete settings.status;
     }
-    const events = waiting;
+    send(mayCount() && waiting, !wasVisible);
     waiting = [];
-    send(mayCount() && events, !wasVisible);
   }
 
   function describe() {
@@ -202,7 +201,7 @@ export function run(script, honorsRequests, hasSubdomains) {
     page.canonical = href;
     // Single-page apps often keep the canonical link of their first page, and that of an error page does not name the dead link.
     const isValid = href !== page.staleCanonical && href.split("/")[2] === location.host && !isError();
-    return (isValid ? href.split(/[?#]/)[0] : page.path) + page.search;
+    return (isValid ? href.split(/[?#]/)[0] : page.path) + page.query;
   }
 
   /** Corrects the URL of the page in events that are not sent yet. */
@@ -265,7 +264,7 @@ export function run(script, honorsRequests, hasSubdomains) {
     page = {
       key,
       path,
-      search: location.search,
+      query: location.search,
       referrer: (isAgain && !page.isSent ? page.referrer : page.url) || document.referrer,
       staleCanonical: isAgain ? page.staleCanonical : page.canonical,
       // After a reload or Back the referrer stays, but no link was followed.
@@ -279,7 +278,8 @@ export function run(script, honorsRequests, hasSubdomains) {
     noteActivity();
     page.view = add("view", {});
     if (page.view) {
-      Object.assign(page.view, { status: page.status, landing });
+      page.view.status = page.status;
+      page.view.landing = landing;
       landing = undefined;
     } else if (page === firstPage) landing = landing || { url: page.url, referrer: page.referrer };
     keepLanding(landing);
@@ -374,7 +374,7 @@ export function run(script, honorsRequests, hasSubdomains) {
 
   /** @type {any[]} Calls from before this script has loaded. An answer among them holds for the first view. */
   const earlyCalls = before.q || [];
-  for (const [answer] of earlyCalls) if (isAnswer(answer)) noteReader(answer);
+  for (const early of earlyCalls) if (isAnswer(early[0])) noteReader(early[0]);
   on(document, "visibilitychange prerenderingchange", start);
   start();
 }

@@ -85,9 +85,9 @@ export function takeTrail(events, mayChangeHost) {
 }
 
 /** Replaces the steps that a reply covers by its text. */
-export function confirmTrail({ version }, { known, shared }) {
+export function confirmTrail(trail, { known, shared }) {
   changeVisit((visit) => {
-    const steps = visit.steps.filter((step) => step.version > version);
+    const steps = visit.steps.filter((step) => step.version > trail.version);
     if (steps.length < visit.steps.length) Object.assign(visit, { known, shared, steps });
   });
 }
