@@ -16,7 +16,8 @@ static BUILT_IN: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/countries.mmd
 /// Paths of a field in the databases of several providers.
 type FieldPaths = &'static [&'static [PathElement<'static>]];
 
-const COUNTRY: FieldPaths = &[&[Key("country"), Key("iso_code")], &[Key("country_code")], &[Key("country")]];
+/// The path of the built-in database comes first.
+const COUNTRY: FieldPaths = &[&[Key("country_code")], &[Key("country"), Key("iso_code")], &[Key("country")]];
 const SUBDIVISION: FieldPaths = &[&[Key("subdivisions"), Index(0), Key("iso_code")], &[Key("region_code")]];
 const CITY: FieldPaths = &[&[Key("city"), Key("names"), Key("en")], &[Key("city")]];
 

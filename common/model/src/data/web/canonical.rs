@@ -25,6 +25,7 @@ pub use site::{
 
 use crate::data::web::enrich::{LinkTags, Sources};
 use plain::is_plain_path;
+use site::is_international;
 use spelling::{Part, parameters, without_html};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -234,10 +235,10 @@ fn parse(site: &str, raw: &str) -> Result<Url, ParseError> {
 pub fn is_host_of(host: &str, site: &str) -> bool {
     let host = without_www(host);
     let site = without_www(site);
-    let is_plain = |name: &str| name.is_ascii() && !name.contains("xn--");
     let ascii = |name: &str| url::Host::parse(name).map(|host| host.to_string()).ok();
     host.eq_ignore_ascii_case(site)
-        || (!(is_plain(host) && is_plain(site)) && ascii(host).is_some_and(|host| Some(host) == ascii(site)))
+        || ((is_international(host) || is_international(site))
+            && ascii(host).is_some_and(|host| Some(host) == ascii(site)))
 }
 
 fn without_www(host: &str) -> &str {

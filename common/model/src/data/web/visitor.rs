@@ -28,7 +28,7 @@ pub fn parse_address(text: &str) -> Option<IpAddr> {
     let without_brackets = |text: &str| {
         text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text).parse::<IpAddr>().ok()
     };
-    let text = text.trim();
+    let text = Some(text.trim()).filter(|text| !text.is_empty())?;
     let without_port = || {
         let (address, port) = text.rsplit_once(':')?;
         port.parse::<u16>().ok().and_then(|_| without_brackets(address))

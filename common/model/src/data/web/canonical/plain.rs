@@ -2,6 +2,8 @@
 //!
 //! Invariant: the parser accepts every plain text, and changes neither its host nor its path.
 
+use super::site::is_international;
+
 /// Web address with only a host name and a path, both in their canonical spelling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlainAddress<'a> {
@@ -19,7 +21,7 @@ impl<'a> PlainAddress<'a> {
         let (host, path) = rest.split_at(end.unwrap_or(rest.len()));
         // A host that ends in a number is an IP address, and one with `xn--` must be valid Punycode.
         let last_label = host.as_bytes().rsplit(|&byte| byte == b'.').next()?;
-        let is_name = last_label.first()?.is_ascii_lowercase() && !host.contains("xn--");
+        let is_name = last_label.first()?.is_ascii_lowercase() && !is_international(host);
         (is_name && (path.is_empty() || is_plain_path(path))).then_some(Self { host, path })
     }
 }

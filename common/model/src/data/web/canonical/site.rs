@@ -95,8 +95,9 @@ pub fn has_site(stored: &[String], site: &str) -> bool {
     spellings_in(site, || stored.iter().map(String::as_str)).iter().any(|spelling| stored.contains(spelling))
 }
 
-fn is_international(site: &str) -> bool {
-    !site.is_ascii() || site.contains("xn--")
+pub(super) fn is_international(site: &str) -> bool {
+    // On short texts, `contains` calls a function for each position.
+    !site.is_ascii() || site.as_bytes().windows(4).any(|part| matches!(part, b"xn--"))
 }
 
 #[cfg(test)]
