@@ -38,6 +38,8 @@ pub(crate) enum Command {
     Copy { batch: u64, blocks: Vec<v1::Block> },
     /// Reserves further sequence numbers, from `next` on.
     ReserveNumbers { next: u64 },
+    /// Sets the time in which an acknowledgement spares a block its write to disk.
+    SetSpoolGrace(Duration),
     /// Stops at `deadline`, or once all blocks are delivered, and then replies to `done`.
     Close { deadline: Instant, done: oneshot::Sender<()> },
 }
@@ -236,6 +238,7 @@ impl DeliveryTask {
                     self.signals.reserved.store(reserved, Ordering::Release);
                 }
             }
+            Command::SetSpoolGrace(grace) => self.scheduler.spool_grace = grace,
             Command::Close { deadline, done } => self.closing = Some((deadline, done)),
         }
     }

@@ -173,6 +173,14 @@ impl Producer {
         self
     }
 
+    /// Writes no block to disk while nodes acknowledge within `grace`. From a late or refused block until the next prompt one, a shorter
+    /// [`spool_after`](crate::SpoolConfig::spool_after) holds again.
+    #[must_use]
+    pub fn with_spool_grace(self, grace: Duration) -> Self {
+        _ = self.commands.send(Command::SetSpoolGrace(grace));
+        self
+    }
+
     /// Blocks that were in the spool at the start.
     pub fn found(&self) -> &SpoolRecovery {
         &self.recovery

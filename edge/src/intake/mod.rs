@@ -52,6 +52,8 @@ const EVENT_OVERHEAD_BYTES: usize = 256;
 const WAKE_EVERY_BYTES: usize = 128 << 10;
 /// Longest age of a batch that leaves time to store it.
 const MAX_BATCH_AGE: Duration = Duration::from_secs(4);
+/// Time in which nodes must acknowledge a batch to spare it the edge's disk. Longer saves more syncs; shorter replies sooner.
+const SPOOL_GRACE: Duration = Duration::from_millis(5);
 /// Time limit for storing the events of a request.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which a stopping edge waits to publish its last posts.
@@ -232,7 +234,7 @@ fn producer_config(config: &EdgeConfig) -> ProducerConfig {
     let spool = SpoolConfig {
         limit_bytes: config.spool_limit_bytes,
         sync: config.sync,
-        // Every block is written at once: requests are answered when it is on disk, even if the cluster is unavailable.
+        // If the cluster is slow or unavailable, requests wait only for the disk.
         spool_after: Duration::ZERO,
         // The blocks are small.
         window: 256,
@@ -261,7 +263,7 @@ async fn begin(
         let connecting = Producer::connect_with(config.clone(), work.producer, parts);
         let Some(connected) = shutdown.run_until_cancelled(connecting).await else { return Ok(None) };
         match connected {
-            Ok(producer) => return Ok(Some(producer.with_orders())),
+            Ok(producer) => return Ok(Some(producer.with_orders().with_spool_grace(SPOOL_GRACE))),
             Err(error @ (ClientError::Spool(_) | ClientError::Address { .. })) => return Err(error),
             Err(error) => {
                 if !std::mem::replace(&mut is_logged, true) {

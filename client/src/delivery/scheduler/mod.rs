@@ -165,6 +165,10 @@ pub(crate) struct DeliveryScheduler {
     /// Error of the last write to disk that failed.
     write_error: Arc<str>,
     is_blocked: bool,
+    /// Time in which an acknowledgement spares a block its write to disk, while `are_nodes_prompt`.
+    pub(super) spool_grace: Duration,
+    /// True from an acknowledgement within the grace until the next write to disk.
+    are_nodes_prompt: bool,
     last_progress: Instant,
     /// A caller waits for room.
     room_wanted: bool,
@@ -201,6 +205,8 @@ impl DeliveryScheduler {
             unwritten: BTreeSet::new(),
             write_error: Arc::default(),
             is_blocked: false,
+            spool_grace: Duration::ZERO,
+            are_nodes_prompt: false,
             last_progress: now,
             room_wanted: false,
             disk_full_until: None,
@@ -237,7 +243,8 @@ impl DeliveryScheduler {
         self.pending.insert(key, pending);
         self.ready.insert(key);
         if on_disk == OnDisk::No {
-            let check_after = self.config.spool.map_or(self.config.retry_for, |spool| spool.after);
+            let grace = if self.are_nodes_prompt { self.spool_grace } else { Duration::ZERO };
+            let check_after = self.config.spool.map_or(self.config.retry_for, |spool| spool.after.max(grace));
             self.schedule_check(key, now + check_after);
         }
     }
@@ -351,6 +358,7 @@ impl DeliveryScheduler {
             self.room_wanted = false;
             let waited = self.pending.get(&key).map_or(Duration::ZERO, |pending| now - pending.added_at);
             if let Some(PendingBlock { block, .. }) = self.pending.get(&key) {
+                self.are_nodes_prompt = waited < self.spool_grace;
                 let regions = self.routes.for_copies(block, from).into_iter();
                 self.actions.extend(regions.map(|region| Action::Copy { region, block: block.clone() }));
             }
@@ -359,6 +367,12 @@ impl DeliveryScheduler {
             let rejected = ack.rejected;
             return self.complete(key, BlockOutcome::Acknowledged { accepted, duplicate, rejected, waited });
         };
+        // A refused block must be on disk as it would be without the grace.
+        if self.config.spool.is_some_and(|spool| spool.after < self.spool_grace)
+            && !self.unwritten.contains(&key)
+        {
+            self.spool(key, now);
+        }
         // The next producer may deliver a block that reaches the disk, so its sender must not hear that it is lost. It is retried until then.
         let is_writing = self.pending.get(&key).is_some_and(|pending| pending.on_disk == OnDisk::Writing);
         if refusal.retry_after_ms == 0 && !is_writing {

@@ -562,3 +562,23 @@ fn blocks_that_wait_for_a_quota_leave_the_window_to_others_and_stay_on_disk() {
     fixture.scheduler.leave_on_disk();
     assert_eq!(fixture.after(MS), Vec::from_iter((0..11).map(|seq| format!("left on disk {seq}/0"))));
 }
+
+#[test]
+fn blocks_skip_the_disk_only_while_nodes_acknowledge_within_the_grace() {
+    let rules = SpoolRules { after: Duration::ZERO, window: 9 };
+    let mut fixture = Fixture::new(SchedulerConfig { spool: Some(rules), ..config() });
+    fixture.scheduler.spool_grace = 5 * MS;
+    // Wait for the acknowledgement, and the moment of the write.
+    let blocks = [(4, Some(0)), (4, None), (5, Some(5)), (4, Some(0)), (4, None)];
+    for (seq, (wait_ms, expected_ms)) in (0..).zip(blocks) {
+        fixture.add(block(seq, 0));
+        let mut moments = vec![0, wait_ms];
+        moments.retain(|&ms| fixture.after(MS * ms).contains(&format!("spool {seq}/0")));
+        assert_eq!(moments.pop(), expected_ms, "block {seq}");
+        fixture.acknowledge("a:1", seq, 0);
+    }
+    fixture.add(block(5, 0));
+    fixture.after(MS);
+    fixture.refuse("a:1", 5, 0, RefusalReason::SiteNotAllowed, 0);
+    assert_eq!(fixture.after(Duration::ZERO), ["spool 5/0"], "a refused block is kept");
+}

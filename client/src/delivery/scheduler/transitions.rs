@@ -95,6 +95,7 @@ impl DeliveryScheduler {
         if let Some(pending) = self.pending.get_mut(&key).filter(|pending| pending.on_disk == OnDisk::No) {
             pending.on_disk = OnDisk::Writing;
             self.writing += 1;
+            self.are_nodes_prompt = false;
             self.actions.push(Action::Spool { key, block: pending.block.clone() });
             self.cancel_check(key);
         }
