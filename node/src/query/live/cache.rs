@@ -125,7 +125,7 @@ impl CacheEntry {
 
 impl LockedEntry {
     pub(super) fn next_version(&self) -> u64 {
-        self.cache.versions.fetch_add(1, Ordering::Relaxed)
+        self.cache.next_version()
     }
 
     pub(super) fn pause(&self, time: Duration) {
@@ -175,6 +175,10 @@ impl LiveCache {
         // Milliseconds since the epoch, with a million versions in each.
         let first = (now.as_unix_ms().max(1) as u64) << 20;
         Arc::new(Self { entries: Mutex::default(), versions: AtomicU64::new(first), budget })
+    }
+
+    pub(in crate::query) fn next_version(&self) -> u64 {
+        self.versions.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Waits for the current update of a query. Returns `None` if it is not kept now.
