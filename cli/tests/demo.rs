@@ -25,7 +25,11 @@ fn the_demo_shows_traffic_and_its_commands_work() {
         );
     }
     let dashboard = demo.seen().iter().find_map(|line| line.trim().strip_prefix("Dashboard")).unwrap().trim();
-    for (path, expected) in [("v1/goals?site=demo.example", "Subscriptions"), ("demo/", "Most read")] {
+    for (path, expected) in [
+        ("v1/goals?site=demo.example", "Subscriptions"),
+        ("v1/query?site=demo.example&groupBy=plan", "\"rows\""),
+        ("demo/", "Most read"),
+    ] {
         let output = Command::new("curl").args(["-s", &format!("{dashboard}{path}")]).output().unwrap();
         assert!(support::stdout(&output).contains(expected), "{path}: {output:?}");
     }

@@ -127,7 +127,10 @@ pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) ->
     let folder = tempfile::Builder::new().prefix("tidemark-demo-").tempdir();
     let folder = folder.context("cannot create a folder for the demo")?;
     let now = SystemClock.now();
-    let schema = Arc::new(Schema::default());
+    let defaults = Schema::default();
+    // `doctor` warns of a dimension that events have and the schema lacks.
+    let dimensions = [defaults.dimensions(), &["plan".to_owned()]].concat();
+    let schema = Arc::new(Schema::new(dimensions, defaults.measures().to_vec())?);
     let range = DemoRange::new(now, settings.days, settings.rate);
     let mut newspaper = Newspaper::new(settings.seed, SITE, range.from.time(), now, settings.rate);
     if range.has_history() {
