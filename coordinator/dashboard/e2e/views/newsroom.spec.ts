@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { type Page, expect, test } from "@playwright/test";
 import { expectAccessible } from "../support/axe-scan";
-import { SITE, type TestCluster } from "../support/cluster";
+import { SITE, TestCluster } from "../support/cluster";
 import { choose, saveCsv, useAssets } from "../support/dashboard";
 import { startNewsroom } from "../support/newsroom";
 import { localDate } from "../support/noon";
@@ -76,6 +76,18 @@ test("cards offer a dimension that only the events have", async ({ page }) => {
   await open(page, "range=today");
   await choose(page.getByTestId("table-section").getByTestId("more"), "Plan");
   await expect(page.getByTestId("table-more.plan").getByTestId("entry")).toHaveText(["year6", "month1"]);
+});
+
+test("a card still lists the plans of purchases once the schema has that dimension", async ({ page }) => {
+  const shop = await TestCluster.single("--add-dimensions", "plan");
+  try {
+    await shop.send([{ url: "/" }, { url: "/thanks", kind: "purchase", dimensions: { plan: "year" } }]);
+    await useAssets(page);
+    await page.goto(shop.url(`/?site=${SITE}&panel.content=plan`));
+    await expect(page.getByTestId("table-plan").getByTestId("entry")).toHaveText(["year1"]);
+  } finally {
+    await shop.end();
+  }
 });
 
 test("the filter of readers follows to other views, and says if a site does not name them", async ({ page }) => {

@@ -3,12 +3,13 @@
 // Does not own: the presentation of the answers.
 
 import type { Filter, Queries, Query } from "../live";
+import { IS_SHARED_PAGE } from "../live/token";
 import { type Address, type Filters, parseCondition } from "../state/address";
 import type { Range } from "../state/ranges";
-import { type Schema, isAdHoc, mainMeasure, measuresOf, readingMeasure } from "../state/schema";
+import { type Schema, hasKinds, isAdHoc, mainMeasure, measuresOf, readingMeasure } from "../state/schema";
 import { isPerCount } from "../text/measures";
 import { pageColumns } from "./pages";
-import { type PanelChoice, canDivide, isOfLink, substitutes } from "./panels";
+import { type PanelChoice, canDivide, configuredDimensions, isOfLink, isWanted, substitutes } from "./panels";
 import { withReturns } from "./returns";
 import { canHaveUsual, versusUsual } from "./usual";
 
@@ -177,7 +178,8 @@ export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string
       fallbackFor = name;
     }
     // A plan comes with a purchase, and not with views.
-    if (isAdHoc(panel.dimension))
+    const isOwn = isWanted(panel, scope) && configuredDimensions(scope.schema).includes(panel.dimension);
+    if (isAdHoc(panel.dimension) || (isOwn && hasKinds(scope.schema) && !IS_SHARED_PAGE))
       queries[`events.${panel.name}`] = {
         ...valuesQuery(scopeOfEvents(scope, panel.dimension), panel.dimension, limit),
         fallbackFor,
