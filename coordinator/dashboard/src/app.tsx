@@ -144,7 +144,7 @@ export function App() {
           onConnection={setConnection}
         />
       </main>
-      <Help isOpen={isHelping} onClose={() => setHelping(false)} />
+      {isHelping && <Help onClose={() => setHelping(false)} />}
     </>
   );
 }
@@ -206,13 +206,13 @@ function titleOf({ view, url }: Address): string {
   return view === "url" ? readableUrl(url) || "Page" : VIEW_TRAITS[view].title;
 }
 
-/** Handles keyboard shortcuts, except while the user types. */
+/** Handles keyboard shortcuts, except while the user types or fills in a dialog. */
 function useKeys(navigate: Navigate, onTheme: () => void, onHelp: (isOpen: boolean) => void): void {
   useEffect(() => {
     const pressed = (event: KeyboardEvent) => {
       const { target, key } = event;
-      if (event.ctrlKey || event.metaKey || event.altKey) return;
-      if (target instanceof HTMLElement && target.matches("input, select, textarea")) {
+      if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog:not(.help)")) return;
+      if (target instanceof HTMLElement && target.matches("input")) {
         if (key === "Escape") target.blur();
         return;
       }

@@ -2,27 +2,15 @@
 
 import { useState } from "preact/hooks";
 import { signOut, useSession } from "../state/session";
+import { Icon } from "../parts/icon";
 import { Menu } from "../parts/menu";
 
 export function Account() {
   const session = useSession();
   const [hasFailed, setFailed] = useState(false);
   if (session?.state !== "signed_in") return null;
-  const icon = (
-    <svg
-      viewBox="0 0 20 20"
-      fill="none"
-      stroke="currentColor"
-      stroke-width="1.6"
-      stroke-linecap="round"
-      aria-hidden="true"
-    >
-      <circle cx="10" cy="6.5" r="3.2" />
-      <path d="M3.5 17a6.6 6.6 0 0 1 13 0" />
-    </svg>
-  );
   return (
-    <Menu id="account" label="Account" summary={icon}>
+    <Menu id="account" label="Account" summary={<Icon name="account" />}>
       <span class="muted account-name">
         {session.name === null ? (
           "Signed in with a token"

@@ -1,25 +1,19 @@
 // Dialog for the choice of any time range.
 
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
+import { Dialog } from "../parts/dialog";
 import { isRange } from "../state/ranges";
 import { dateOf, zoneTitle } from "../state/zone";
 
 interface Props {
-  isOpen: boolean;
   /** Current range, to begin with. */
   range: string;
   onClose: () => void;
   onRange: (range: string) => void;
 }
 
-export function DatesDialog({ isOpen, range, onClose, onRange }: Props) {
-  const dialog = useRef<HTMLDialogElement>(null);
+export function DatesDialog({ range, onClose, onRange }: Props) {
   const [error, setError] = useState("");
-  useEffect(() => {
-    if (isOpen) dialog.current?.showModal();
-    else dialog.current?.close();
-    setError("");
-  }, [isOpen]);
   const today = dateOf(Date.now() / 1_000);
   const [from = "", to = ""] = range.includes("..") ? range.split("..") : [];
   const [fromDate = "", fromTime = ""] = from.split("T");
@@ -61,26 +55,20 @@ export function DatesDialog({ isOpen, range, onClose, onRange }: Props) {
     </fieldset>
   );
   return (
-    <dialog ref={dialog} aria-labelledby="dates-title" data-testid="dates" onClose={onClose}>
-      <h2 id="dates-title">Choose dates</h2>
-      {isOpen && (
-        <form class="dates" onSubmit={choose}>
-          {date("from", "From", fromDate, fromTime)}
-          {date("to", "To, including this day", toDate, toTime)}
-          <p class="muted">The times are optional, and in {zoneTitle()}.</p>
-          <p class="form-error" role="alert">
-            {error}
-          </p>
-          <p class="form-end">
-            <button type="button" class="quiet-button" onClick={onClose}>
-              Cancel
-            </button>
-            <button type="submit" class="button">
-              Show
-            </button>
-          </p>
-        </form>
-      )}
-    </dialog>
+    <Dialog id="dates" title="Choose dates" onClose={onClose}>
+      <form onSubmit={choose}>
+        {date("from", "From", fromDate, fromTime)}
+        {date("to", "To, including this day", toDate, toTime)}
+        <p class="muted">The times are optional, and in {zoneTitle()}.</p>
+        <p class="form-error" role="alert">
+          {error}
+        </p>
+        <p class="form-end">
+          <button type="submit" class="button">
+            Show
+          </button>
+        </p>
+      </form>
+    </Dialog>
   );
 }

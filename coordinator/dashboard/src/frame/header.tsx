@@ -1,7 +1,7 @@
 // Header of the page: site, views, readers, connection and theme.
 
 import type { Connection } from "../live";
-import { Icon } from "../parts/icon";
+import { IconButton } from "../parts/icon";
 import { linkTo } from "../parts/link";
 import { Menu } from "../parts/menu";
 import { Select } from "../parts/select";
@@ -43,7 +43,6 @@ interface Props {
 
 export function Header({ address, site, sites, hasAll, navigate, theme, onTheme, onHelp, connection, schema }: Props) {
   const { view } = address;
-  const isFlow = view === "flow";
   const link = useSharedLink();
   const hasSites = view === "sites" || (hasAll && listedSites(sites ?? []).length > 1);
   const offered = FOR_EDITORS.filter((name) => (link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites));
@@ -85,38 +84,9 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
               : STATES[connection.state]}
           </span>
           {!link && <Share address={{ ...address, site }} hasTimes={VIEW_TRAITS[view].hasRange ?? false} />}
-          {!isFlow && (
-            <button
-              type="button"
-              class="icon-button wide-only"
-              aria-label="Full-screen board"
-              title="Full-screen board"
-              onClick={() => openBoard(navigate)}
-            >
-              <Icon name="board" />
-            </button>
-          )}
-          <button
-            type="button"
-            class="icon-button"
-            aria-label={theme === "dark" ? "Light colours" : "Dark colours"}
-            title={theme === "dark" ? "Light colours" : "Dark colours"}
-            onClick={onTheme}
-          >
-            <svg viewBox="0 0 20 20" fill="none" stroke="currentColor" stroke-width="1.6" aria-hidden="true">
-              <circle cx="10" cy="10" r="7" />
-              <path d="M10 3a7 7 0 0 1 0 14z" fill="currentColor" />
-            </svg>
-          </button>
-          <button
-            type="button"
-            class="icon-button wide-only"
-            aria-label="Help and keyboard shortcuts"
-            title="Help and keyboard shortcuts"
-            onClick={onHelp}
-          >
-            ?
-          </button>
+          <IconButton name="board" label="Full-screen board" class="wide-only" onClick={() => openBoard(navigate)} />
+          <IconButton name="theme" label={theme === "dark" ? "Light colours" : "Dark colours"} onClick={onTheme} />
+          <IconButton name="help" label="Help and keyboard shortcuts" class="wide-only" onClick={onHelp} />
           <Account />
         </div>
       </div>

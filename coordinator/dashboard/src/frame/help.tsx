@@ -1,7 +1,7 @@
 // Dialog with the keyboard shortcuts.
 
-import { useEffect, useRef } from "preact/hooks";
 import notices from "../gen/notices.txt?url";
+import { Dialog } from "../parts/dialog";
 import { SHORTCUTS } from "./views";
 
 const KEYS = [
@@ -13,16 +13,10 @@ const KEYS = [
   ["Esc", "Leave the board, the search or this help"],
 ] as const;
 
-export function Help({ isOpen, onClose }: { isOpen: boolean; onClose: () => void }) {
-  const dialog = useRef<HTMLDialogElement>(null);
-  useEffect(() => {
-    if (isOpen) dialog.current?.showModal();
-    else dialog.current?.close();
-  }, [isOpen]);
+export function Help({ onClose }: { onClose: () => void }) {
   return (
-    <dialog ref={dialog} aria-labelledby="help-title" onClose={onClose}>
-      <h2 id="help-title">Keyboard shortcuts</h2>
-      <dl class="keys">
+    <Dialog id="help" title="Keyboard shortcuts" onClose={onClose}>
+      <dl class="keys" tabIndex={-1} autofocus>
         {KEYS.map(([key, what]) => (
           <>
             <dt>
@@ -49,14 +43,9 @@ export function Help({ isOpen, onClose }: { isOpen: boolean; onClose: () => void
         The dashed end of a line is still running. It shows the current pace, so the line does not drop whenever a new
         step begins.
       </p>
-      <form method="dialog">
-        <button type="submit" class="button">
-          Close
-        </button>{" "}
-        <a class="button" href={notices} target="_blank" rel="noreferrer">
-          Open source licences
-        </a>
-      </form>
-    </dialog>
+      <a class="link-button" href={notices} target="_blank" rel="noreferrer">
+        Open source licences
+      </a>
+    </Dialog>
   );
 }

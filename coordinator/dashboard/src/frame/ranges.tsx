@@ -37,12 +37,9 @@ export function Ranges({ range, navigate }: { range: string; navigate: Navigate 
           onChoose={(name) => (name === CHOOSE_DATES ? setChoosing(true) : navigate({ range: name }))}
         />
       </div>
-      <DatesDialog
-        isOpen={isChoosing}
-        range={range}
-        onClose={() => setChoosing(false)}
-        onRange={(range) => navigate({ range })}
-      />
+      {isChoosing && (
+        <DatesDialog range={range} onClose={() => setChoosing(false)} onRange={(range) => navigate({ range })} />
+      )}
     </>
   );
 }

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { type Address, formatAddress, isSite } from "../state/address";
 import { fixedRange, todayOf } from "../state/ranges";
 import { lazy } from "../parts/lazy";
+import { Icon } from "../parts/icon";
 import { Menu } from "../parts/menu";
 
 const SharingDialog = lazy(async () => (await import("./sharing")).SharingDialog);
@@ -31,21 +32,9 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
       setUncopied({ link, source });
     }
   };
-  const icon = (
-    <svg
-      viewBox="0 0 20 20"
-      fill="none"
-      stroke="currentColor"
-      stroke-width="1.6"
-      stroke-linecap="round"
-      aria-hidden="true"
-    >
-      <path d="M8 12l4-4M9 5.5l1.5-1.5a3.9 3.9 0 0 1 5.5 5.5L14.5 11M11 14.5L9.5 16A3.9 3.9 0 0 1 4 10.5L5.5 9" />
-    </svg>
-  );
   return (
     <>
-      <Menu id="share" label="Share this view" summary={icon}>
+      <Menu id="share" label="Share this view" summary={<Icon name="link" />}>
         <button type="button" onClick={() => void copy(address)}>
           Copy link
         </button>

@@ -133,7 +133,7 @@ function read(row: Entry | undefined, measure: string, count: string, side = "")
 }
 
 interface FigureProps {
-  id: string;
+  id?: string;
   title: string;
   hint?: string;
   value: string;

@@ -24,10 +24,16 @@ export function useConnectionReport(connection: Connection, onConnection: ViewPr
 }
 
 /** Message of the server about a question that it does not answer. */
-export function Refusal({ reason }: { reason: string }) {
+export function Refusal({
+  title = "There is no answer to this question.",
+  reason,
+}: {
+  title?: string;
+  reason: string;
+}) {
   return (
     <div class="band" data-kind="error" role="alert" data-testid="error">
-      <b>There is no answer to this question.</b>
+      <b>{title}</b>
       <span>{reason}</span>
     </div>
   );

@@ -4,6 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { entries, text } from "../../answers/answer";
 import { client } from "../../live";
 import { answerOf } from "../../live/change";
+import { Field } from "../../parts/field";
 import type { Filters } from "../../state/address";
 import { dateAfter, dateOf } from "../../state/zone";
 import type { NewLink } from "./requests";
@@ -11,6 +12,7 @@ import type { NewLink } from "./requests";
 const DEFAULT_DAYS = 30;
 const MAX_CHARACTERS = 120;
 const MAX_SUGGESTIONS = 500;
+const PARTS = { "": "The whole site", author: "One author", section: "One section" };
 
 interface Props {
   site: string;
@@ -21,20 +23,13 @@ interface Props {
 
 export function LinkForm({ site, where, isBusy, onSubmit }: Props) {
   const today = dateOf(Date.now() / 1_000);
-  const [name, setName] = useState("");
   const [dimension, setDimension] = useState(["author", "section"].find((name) => where[name]?.length) ?? "");
-  const [value, setValue] = useState(where[dimension]?.[0] ?? "");
-  const [lastDay, setLastDay] = useState(dateAfter(today, DEFAULT_DAYS));
-  const [websites, setWebsites] = useState("");
   const suggestions = useRecentValues(site, dimension);
-
-  function choose(chosen: string): void {
-    setDimension(chosen);
-    setValue(where[chosen]?.[0] ?? "");
-  }
 
   function submit(event: Event): void {
     event.preventDefault();
+    const fields = Object.fromEntries(new FormData(event.currentTarget as HTMLFormElement));
+    const { name, value, lastDay, websites } = fields as Record<"name" | "value" | "lastDay" | "websites", string>;
     const origins = (websites.match(/[^\s,]+/g) ?? []).map((website) =>
       website.includes("://") ? website : `https://${website}`,
     );
@@ -43,69 +38,41 @@ export function LinkForm({ site, where, isBusy, onSubmit }: Props) {
 
   return (
     <form onSubmit={submit}>
-      <label>
-        Name
-        <input
-          class="field"
+      <Field label="Name" name="name" required maxLength={MAX_CHARACTERS} placeholder="Who is it for?" />
+      <Field
+        label="Last day"
+        name="lastDay"
+        type="date"
+        required
+        min={today}
+        max="2099-12-31"
+        defaultValue={dateAfter(today, DEFAULT_DAYS)}
+      />
+      <div class="ranges" role="group" aria-label="The link shows">
+        {Object.entries(PARTS).map(([part, title]) => (
+          <button key={part} type="button" aria-pressed={part === dimension} onClick={() => setDimension(part)}>
+            {title}
+          </button>
+        ))}
+      </div>
+      {dimension !== "" && (
+        <Field
+          key={dimension}
+          label={dimension === "author" ? "Author" : "Section"}
+          name="value"
           required
           maxLength={MAX_CHARACTERS}
-          placeholder="Who is it for?"
-          value={name}
-          onInput={(event) => setName(event.currentTarget.value)}
+          list="sharing-values"
+          defaultValue={where[dimension]?.[0]}
         />
-      </label>
-      <label>
-        Last day
-        <input
-          class="field"
-          type="date"
-          required
-          min={today}
-          max="2099-12-31"
-          value={lastDay}
-          onInput={(event) => setLastDay(event.currentTarget.value)}
-        />
-      </label>
-      <label>
-        Shows
-        <select class="field" value={dimension} onChange={(event) => choose(event.currentTarget.value)}>
-          <option value="">The whole site</option>
-          <option value="author">One author</option>
-          <option value="section">One section</option>
-        </select>
-      </label>
-      {dimension !== "" && (
-        <label>
-          {dimension === "author" ? "Author" : "Section"}
-          <input
-            class="field"
-            required
-            maxLength={MAX_CHARACTERS}
-            list="sharing-values"
-            value={value}
-            onInput={(event) => setValue(event.currentTarget.value)}
-          />
-        </label>
       )}
       <datalist id="sharing-values">
         {suggestions.map((suggestion) => (
           <option key={suggestion} value={suggestion} />
         ))}
       </datalist>
-      <label class="sharing-wide">
-        <span>
-          Embed on <span class="muted">(optional)</span>
-        </span>
-        <input
-          class="field"
-          inputMode="url"
-          autocapitalize="off"
-          placeholder="intranet.example.com, wiki.example.com"
-          value={websites}
-          onInput={(event) => setWebsites(event.currentTarget.value)}
-        />
-      </label>
-      <div class="sharing-wide">
+      <Field label="Embed on (optional)" name="websites" placeholder="intranet.example.com, wiki.example.com" />
+      <div>
         <button type="submit" class="button" disabled={isBusy}>
           Make link
         </button>

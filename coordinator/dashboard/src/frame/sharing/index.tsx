@@ -1,6 +1,7 @@
 // Dialog that makes, lists and revokes the links for people without a token.
 
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
+import { Dialog } from "../../parts/dialog";
 import type { Filters } from "../../state/address";
 import { useSession } from "../../state/session";
 import { siteFormat } from "../../state/zone";
@@ -10,7 +11,6 @@ import { type Reply, type SharedLink, exchangeLinks } from "./requests";
 import "./sharing.css";
 
 export function SharingDialog({ site, where, onClose }: { site: string; where: Filters; onClose: () => void }) {
-  const dialog = useRef<HTMLDialogElement>(null);
   const isOpenToAll = useSession()?.state === "open";
   const [links, setLinks] = useState<SharedLink[]>();
   const [made, setMade] = useState<Reply>();
@@ -27,19 +27,10 @@ export function SharingDialog({ site, where, onClose }: { site: string; where: F
     if (reply.path) setMade(reply);
   }
 
-  useLayoutEffect(() => dialog.current?.showModal(), []);
   useEffect(() => void show(exchangeLinks("GET", { site })), [site]);
   const madeLink = links?.find(({ id }) => id === made?.id);
   return (
-    // The shortcuts of the page must not act behind the dialog.
-    <dialog
-      ref={dialog}
-      class="sharing"
-      aria-labelledby="sharing-title"
-      onClose={onClose}
-      onKeyDown={(event) => event.stopPropagation()}
-    >
-      <h2 id="sharing-title">Share {site} with others</h2>
+    <Dialog id="sharing" title={`Share ${site} with others`} onClose={onClose}>
       <p class="muted">
         Anyone with the link sees live traffic without signing in. It shows no goals, revenue, notes or single events.
       </p>
@@ -77,12 +68,7 @@ export function SharingDialog({ site, where, onClose }: { site: string; where: F
           </ul>
         </section>
       )}
-      <button type="button" class="icon-button" aria-label="Close" onClick={() => dialog.current?.close()}>
-        <svg viewBox="0 0 20 20" stroke="currentColor" stroke-width="1.6" stroke-linecap="round" aria-hidden="true">
-          <path d="M5 5l10 10M15 5L5 15" />
-        </svg>
-      </button>
-    </dialog>
+    </Dialog>
   );
 }
 

@@ -56,7 +56,7 @@ function CopyField({ label, value }: { label: string; value: string }) {
 
   return (
     <div class="sharing-copy">
-      <label>
+      <label class="labelled">
         {label}
         <input ref={field} class="field" readOnly value={value} onFocus={(event) => event.currentTarget.select()} />
       </label>

@@ -4,7 +4,9 @@
 // Does not own: the stream (report.ts), the judgement (the coordinator).
 
 import { useState } from "preact/hooks";
-import { exact } from "../../text/format";
+import { Field } from "../../parts/field";
+import { Refusal } from "../../parts/problems";
+import { duration, exact } from "../../text/format";
 import { dimensionTitle, readableList, readableUrl } from "../../text/names";
 import type { Navigate } from "../../state/hooks";
 import "./check.css";
@@ -25,30 +27,9 @@ export function CheckView({ site, navigate }: { site: string; navigate: Navigate
         <h1>Check</h1>
         <span class="muted">Is the site counted right?</span>
       </div>
-      <form class="check-form" key={chosen} onSubmit={submit}>
-        <label>
-          <span>Name of the site</span>
-          <input
-            class="field"
-            name="site"
-            defaultValue={chosen}
-            placeholder="example.com"
-            required
-            spellcheck={false}
-            autocapitalize="none"
-          />
-        </label>
-        <label>
-          <span>Only this page</span>
-          <input
-            class="field"
-            name="url"
-            defaultValue={url}
-            placeholder="all pages"
-            spellcheck={false}
-            autocapitalize="none"
-          />
-        </label>
+      <form class="fields" key={chosen} onSubmit={submit}>
+        <Field label="Name of the site" name="site" defaultValue={chosen} placeholder="example.com" required />
+        <Field label="Only this page" name="url" defaultValue={url} placeholder="all pages" />
         <button type="submit" class="button">
           Check
         </button>
@@ -67,14 +48,7 @@ function Check({ site, url }: Omit<CheckRequest, "since">) {
   const { report, error } = useReport({ site, url, since });
   // The rows stay in place while one is open.
   const [opened, setOpened] = useState<{ id: string; events: EventRow[] }>();
-  if (error !== undefined) {
-    return (
-      <div class="band" data-kind="error" role="alert" data-testid="error">
-        <b>The site cannot be checked.</b>
-        <span>{error}</span>
-      </div>
-    );
-  }
+  if (error !== undefined) return <Refusal title="The site cannot be checked." reason={error} />;
   if (!report) return <p role="status">Loading …</p>;
   const events = opened?.events ?? report.events;
   const restart = () => {
@@ -128,7 +102,7 @@ function Verdict({ report, onRestart }: { report: Report; onRestart: () => void 
       </div>
       <p class="muted">
         {sampled ? "The newest events" : "Events"} since {clock(since)}: views {exact(counts.views)} · other events{" "}
-        {exact(counts.otherEvents)} · not views {requests.join(", ") || 0} · refused {exact(counts.refused)}
+        {exact(counts.otherEvents)} · not views {requests.join(", ") || 0} · rejected {exact(counts.refused)}
       </p>
       {verdict === "waiting" && (
         <>
@@ -175,7 +149,7 @@ function Pages({ pages }: { pages: PageRow[] }) {
       <div class="panel-head">
         <h2>What the tracker sends of each page</h2>
       </div>
-      <div class="table-scroll">
+      <div class="table-scroll" tabIndex={0}>
         <table class="check-pages">
           <thead>
             <tr>
@@ -196,10 +170,8 @@ function Pages({ pages }: { pages: PageRow[] }) {
                 {fact(author, story)}
                 {fact(section, story)}
                 {fact(publishedAt.replace(/T(\d\d:\d\d):00Z$/, " $1 UTC"), story)}
-                <td>
-                  {engagedMs === null ? <span class="muted">not yet</span> : `${(engagedMs / 1_000).toFixed(1)} s`}
-                </td>
-                <td>{loadMs !== null && `${exact(loadMs)} ms`}</td>
+                <td>{engagedMs === null ? <span class="muted">not yet</span> : duration(engagedMs)}</td>
+                <td>{loadMs !== null && duration(loadMs)}</td>
               </tr>
             ))}
           </tbody>
@@ -212,7 +184,7 @@ function Pages({ pages }: { pages: PageRow[] }) {
 function EventEntry({ event, isOpened, onToggle }: { event: EventRow; isOpened: boolean; onToggle: () => void }) {
   const { time, outcome, why, kind, url, visitor, visit, source, measures, dimensions, values } = event;
   const ignored = [...event.ignoredDimensions, ...event.ignoredValues].join(", ");
-  const label = { view: kind, event: kind, request: "no view", refused: "refused" }[outcome];
+  const label = { view: kind, event: kind, request: "no view", refused: "rejected" }[outcome];
   const gist =
     why ||
     [visit && `${visit} a visit`, outcome === "view" && source, ignored && `ignored: ${ignored}`]

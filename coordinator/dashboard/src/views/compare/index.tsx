@@ -4,6 +4,9 @@
 // Does not own: the comparison (comparison.ts).
 
 import { useState } from "preact/hooks";
+import { Field } from "../../parts/field";
+import { Figure } from "../../parts/figures";
+import { Refusal } from "../../parts/problems";
 import { NONE, exact } from "../../text/format";
 import "./compare.css";
 import { type ComparedRow, type Comparison, type Counts, compare } from "./comparison";
@@ -38,54 +41,28 @@ export function CompareView({ site }: { site: string }) {
       {site === "*" ? (
         <p role="status">Choose one site above. Its numbers are compared with an export of the other product.</p>
       ) : (
-        <form class="panel compare-form" onSubmit={start}>
+        <form class="panel fields compare-form" onSubmit={start}>
           <p>
             Export the report on pages from Plausible, Matomo or Google Analytics as CSV, and choose the file here. Any
             table with the columns <code>date, page, views</code> will do.
           </p>
-          <label>
-            <span>Export</span>
-            <input class="field" type="file" name="file" accept=".csv,.tsv,.txt,text/csv" required />
-          </label>
-          <label>
-            <span>First day, if the file has no days</span>
-            <input class="field" type="date" name="first" />
-          </label>
-          <label>
-            <span>Last day</span>
-            <input class="field" type="date" name="last" />
-          </label>
+          <Field label="Export" type="file" name="file" accept=".csv,.tsv,.txt,text/csv" required />
+          <Field label="First day, if the file has no days" type="date" name="first" />
+          <Field label="Last day" type="date" name="last" />
           <button type="submit" class="button" disabled={state.step === "comparing"}>
             {state.step === "comparing" ? "Comparing …" : "Compare"}
           </button>
         </form>
       )}
-      {state.step === "failed" && (
-        <div class="band" data-kind="error" role="alert" data-testid="error">
-          <b>The file cannot be compared.</b>
-          <span>{state.message}</span>
-        </div>
-      )}
+      {state.step === "failed" && <Refusal title="The file cannot be compared." reason={state.message} />}
       {state.step === "done" && <Result comparison={state.comparison} />}
     </div>
   );
 }
 
 function Result({ comparison }: { comparison: Comparison }) {
-  const {
-    firstDay,
-    lastDay,
-    timezone,
-    complete,
-    views,
-    causes,
-    unexplained,
-    days,
-    pages,
-    daysLeftOut,
-    badLines,
-    problems,
-  } = comparison;
+  const { firstDay, lastDay, timezone, complete, views, causes, unexplained } = comparison;
+  const { days, pages, daysLeftOut, badLines, problems } = comparison;
   const product = comparison.product === "CSV" ? "the file" : comparison.product;
   return (
     <>
@@ -95,18 +72,18 @@ function Result({ comparison }: { comparison: Comparison }) {
           <span>A part of the cluster did not answer. Compare again later.</span>
         </div>
       )}
-      <section class="panel" aria-label="Result" data-testid="comparison">
-        <dl class="figures">
+      <section aria-label="Result" data-testid="comparison">
+        <dl class="panel figures">
           <Figure title="Views here" value={exact(views.ours)} />
           <Figure title={`Views in ${product}`} value={exact(views.theirs)} />
-          <Figure title="Difference" value={signed(views.difference)} more={percentOf(views.percent)} />
-          <Figure
-            title="Without a known cause"
-            value={signed(unexplained.views)}
-            more={percentOf(unexplained.percent)}
-          />
+          <Figure title="Difference" value={signed(views.difference)}>
+            {percentOf(views.percent)}
+          </Figure>
+          <Figure title="Unexplained" value={signed(unexplained.views)}>
+            {percentOf(unexplained.percent)}
+          </Figure>
         </dl>
-        <p class="muted">
+        <p class="facts">
           {firstDay} to {lastDay}, days of {zoneTitle(timezone)}.
           {daysLeftOut > 0 &&
             ` ${exact(daysLeftOut)} more days of the file are left out, because the site has no views on them.`}
@@ -147,16 +124,6 @@ function zoneTitle(name: string): string {
   return name.replace(/^Etc\/GMT([+-])/, (_, sign: string) => `UTC${sign === "+" ? "−" : "+"}`);
 }
 
-function Figure({ title, value, more = "" }: { title: string; value: string; more?: string }) {
-  return (
-    <div class="figure">
-      <dt>{title}</dt>
-      <dd class="figure-value">{value}</dd>
-      {more !== "" && <dd class="figure-more">{more}</dd>}
-    </div>
-  );
-}
-
 function Table({ title, product, rows }: { title: string; product: string; rows: ComparedRow[] }) {
   const [isOpened, setOpened] = useState(false);
   const shown = isOpened ? rows : rows.slice(0, FEW_ROWS);
@@ -193,7 +160,7 @@ function Table({ title, product, rows }: { title: string; product: string; rows:
       </div>
       {rows.length > FEW_ROWS && (
         <button type="button" class="small-button" onClick={() => setOpened(!isOpened)}>
-          {isOpened ? "Fewer" : `All ${exact(rows.length)}`}
+          {isOpened ? "Show less" : `Show all ${exact(rows.length)}`}
         </button>
       )}
     </section>
@@ -207,7 +174,7 @@ function differenceOf({ difference, percent }: Counts): string {
 
 function percentOf(percent: number | null): string {
   if (percent === null) return "";
-  return `${percent > 0 ? "+" : percent < 0 ? "−" : ""}${Math.abs(percent)}%`;
+  return `${percent > 0 ? "+" : percent < 0 ? "−" : ""}${Math.abs(percent).toFixed(1)}%`;
 }
 
 /** Formats with a sign. No difference is a dash. */

@@ -11,7 +11,8 @@ import { filtersOf } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { dimensionTitle, readableList, readableUrl } from "../../text/names";
 import { exact } from "../../text/format";
-import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { Field } from "../../parts/field";
+import { Problems, Refusal, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { siteFormat } from "../../state/zone";
 import "./events.css";
 import { type EventsRequest, useEvents } from "./follow";
@@ -57,28 +58,20 @@ export function EventsView({ address, schema, onConnection }: ViewProps) {
         <span class="muted">as they arrive, and the newest of the last hour</span>
       </div>
       <Problems notice={readerNotice(scope, told.answers)} reported={{}} />
-      <form class="event-filters" aria-label="Filter events" onSubmit={(event) => event.preventDefault()}>
+      <form class="fields" aria-label="Filter events" onSubmit={(event) => event.preventDefault()}>
         {(["url", "kind", "visitor"] as const).map((name) => (
-          <label key={name}>
-            <span>{{ url: "Page", kind: "Kind", visitor: "Visitor" }[name]}</span>
-            <input
-              name={name}
-              value={typed[name]}
-              placeholder={{ url: "/pricing", kind: "view", visitor: "as sent, or its hash" }[name]}
-              autocomplete="off"
-              spellcheck={false}
-              onInput={(event) => type(name, event.currentTarget.value)}
-              onChange={(event) => set(name, event.currentTarget.value)}
-            />
-          </label>
+          <Field
+            key={name}
+            label={{ url: "Page", kind: "Kind", visitor: "Visitor" }[name]}
+            name={name}
+            value={typed[name]}
+            placeholder={{ url: "/pricing", kind: "view", visitor: "as sent, or its hash" }[name]}
+            onInput={(event) => type(name, event.currentTarget.value)}
+            onChange={(event) => set(name, event.currentTarget.value)}
+          />
         ))}
       </form>
-      {error !== undefined && (
-        <div class="band" data-kind="error" role="alert" data-testid="error">
-          <b>These events cannot be shown.</b>
-          <span>{error}</span>
-        </div>
-      )}
+      {error !== undefined && <Refusal title="These events cannot be shown." reason={error} />}
       {missing.length > 0 && (
         <div class="band" data-kind="partial" role="status" data-testid="partial">
           <b>Some events are missing.</b>

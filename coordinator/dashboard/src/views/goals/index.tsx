@@ -8,6 +8,7 @@ import { requestList } from "../../live/site-list";
 import { Menu } from "../../parts/menu";
 import type { ViewProps } from "../../parts/problems";
 import { Tabs } from "../../parts/tabs";
+import { withPanel } from "../../state/address";
 import { readableUrl } from "../../text/names";
 import type { Goal, Target } from "./goal";
 import "./goals.css";
@@ -33,7 +34,7 @@ export function GoalsView(props: ViewProps) {
   useEffect(() => {
     if (goals?.length === 0) onConnection({ state: "connected" });
   }, [goals]);
-  const choose = (id: string) => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: id } }));
+  const choose = (id: string) => navigate(withPanel(PANEL, id));
   async function change(method: string, parameters: Record<string, string>, added?: Target) {
     try {
       const all = await requestList<Goal>("goals", method, { site, ...parameters }, added);

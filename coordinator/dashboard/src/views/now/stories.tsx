@@ -4,7 +4,7 @@ import { Export } from "../../export/export";
 import type { Answers } from "../../live";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { Gap } from "../../parts/facts";
-import { Icon } from "../../parts/icon";
+import { Icon, IconButton } from "../../parts/icon";
 import { linkTo } from "../../parts/link";
 import { useOrder } from "../../parts/lists/order";
 import type { ViewProps } from "../../parts/problems";
@@ -58,15 +58,7 @@ export function Stories({ answers, scope, address, navigate }: Props) {
         ) : (
           <Tabs options={LISTS} value={list} onChoose={(name) => navigate(withPanel(PANEL, name))} />
         )}
-        <button
-          type="button"
-          class="icon-button"
-          aria-label="Find a page"
-          title="Find a page  ( / )"
-          onClick={() => void openSearch(navigate)}
-        >
-          <Icon name="search" />
-        </button>
+        <IconButton name="search" label="Find a page" onClick={() => void openSearch(navigate)} />
         {rows.length > 0 && (
           <Export name="Read now" scope={scope} rows={() => rows.map((row) => savedRow(row, count))} />
         )}

@@ -2,13 +2,11 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { client } from "../../live";
-import { type Address, formatAddress } from "../../state/address";
+import type { Address } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
 import { type Schema, mainMeasure } from "../../state/schema";
-import { useSharedLink } from "../../state/shared-link";
-import { lazy } from "../../parts/lazy";
-
-const Setup = lazy(async () => (await import("./index")).Setup);
+import { linkTo } from "../../parts/link";
+import { Setup } from "./index";
 
 interface Props {
   address: Address;
@@ -21,15 +19,6 @@ interface Props {
 export function FirstEvent({ address, schema, isAlone, navigate }: Props) {
   const { site } = address;
   const similar = useSimilarSites(isAlone ? "" : site, schema);
-  const sharedLink = useSharedLink();
-  if (sharedLink) {
-    return (
-      <section class="first" data-testid="empty">
-        <h1>No views of {sharedLink.site} yet</h1>
-        <p>The numbers appear here by themselves.</p>
-      </section>
-    );
-  }
   return (
     <section class="first" data-testid="empty">
       <h1>{isAlone ? "No events yet" : `No events for ${site} yet`}</h1>
@@ -39,16 +28,7 @@ export function FirstEvent({ address, schema, isAlone, navigate }: Props) {
           {similar.map((site, at) => (
             <>
               {at > 0 && " or "}
-              <a
-                href={location.pathname + formatAddress({ ...address, site })}
-                onClick={(event) => {
-                  if (event.metaKey || event.ctrlKey || event.shiftKey) return;
-                  event.preventDefault();
-                  navigate({ site });
-                }}
-              >
-                {site}
-              </a>
+              <a {...linkTo(address, { site }, navigate)}>{site}</a>
             </>
           ))}
           ?
@@ -61,7 +41,7 @@ export function FirstEvent({ address, schema, isAlone, navigate }: Props) {
         </p>
         <p>
           Is the line on your pages, and nothing arrives?{" "}
-          <a href={location.pathname + formatAddress({ ...address, view: "check" })}>Check the site</a>.
+          <a {...linkTo(address, { view: "check" }, navigate)}>Check the site</a>.
         </p>
       </Setup>
     </section>

@@ -6,6 +6,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { SERVER } from "../../live";
+import { Field } from "../../parts/field";
 import { useSession } from "../../state/session";
 import { type EdgeCheck, useEdgeCheck } from "./edge-check";
 import { EXAMPLE_SITE, curlLine, edgeLine, isLoopback, parseEdge, parseSite, trackerLine } from "./lines";
@@ -35,15 +36,20 @@ export function Setup({ givenSite, children }: { givenSite: string; children: Co
   const isUsable = edge !== undefined && problem === undefined && check.state !== "asking";
   return (
     <div class="setup">
-      <div class="setup-fields">
+      <div class="fields">
         {givenSite === "" && (
-          <Field label="Your website" example={EXAMPLE_SITE} value={siteText} onInput={setSiteText} />
+          <Field
+            label="Your website"
+            placeholder={EXAMPLE_SITE}
+            value={siteText}
+            onInput={(event) => setSiteText(event.currentTarget.value)}
+          />
         )}
         <Field
           label="Address of the edge, which collects the views"
-          example="https://stats.example.com/r/"
+          placeholder="https://stats.example.com/r/"
           value={edgeText}
-          onInput={setTypedEdge}
+          onInput={(event) => setTypedEdge(event.currentTarget.value)}
         />
       </div>
       <div aria-live="polite">
@@ -58,7 +64,8 @@ export function Setup({ givenSite, children }: { givenSite: string; children: Co
           <h2>Start an edge in another terminal</h2>
           <Command name="edge-command" line={edgeLine(site)} />
           <p class="setup-hint">
-            If your node listens on another port, change <code>--to</code>.
+            If your node listens on another port, change <code>--to</code>. In a clone of the repository, the program is{" "}
+            <code>target/quick/tidemark</code>.
           </p>
         </>
       )}
@@ -113,33 +120,6 @@ function Hints({ edge, site, check }: { edge: string; site: string; check: EdgeC
         : edge.startsWith("http:") && " Pages with HTTPS need an edge with HTTPS."}
       {asksNotToBeTracked && " This browser asks not to be tracked, so open your page in another one."}
     </p>
-  );
-}
-
-function Field({
-  label,
-  example,
-  value,
-  onInput,
-}: {
-  label: string;
-  example: string;
-  value: string;
-  onInput: (value: string) => void;
-}) {
-  return (
-    <label>
-      {label}
-      <input
-        class="field"
-        inputMode="url"
-        autocapitalize="off"
-        spellcheck={false}
-        placeholder={example}
-        value={value}
-        onInput={(event) => onInput(event.currentTarget.value)}
-      />
-    </label>
   );
 }
 
