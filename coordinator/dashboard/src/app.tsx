@@ -58,8 +58,8 @@ export function App() {
   const [isHelping, setHelping] = useState(false);
   const [isFiltering, setFiltering] = useState(false);
   const busiest = useBusiestSite(address.site ? [] : listedSites(sites ?? []), schema);
-  const site = address.site || busiest;
-  const zone = useSiteZone(address.view === "sites" ? "*" : site, schema);
+  const site = address.site || busiest.site;
+  const zone = useSiteZone(address.view === "sites" ? "*" : site, schema, busiest.zones);
   const hasAll = useAllSites();
   const refusal = asksQueries(address, site) ? (zone?.refusal ?? refusalOfSites) : undefined;
   // The site has no events, so no query is opened. The list lacks sites that the token is not valid for as well.

@@ -27,9 +27,15 @@ test("an address without a site gets the busiest one, and the sites of load test
     ...Array(9).fill({ site: "site-0.r1.example", url: "/" }),
   ]);
   await useAssets(page);
+  const calls: string[] = [];
+  page.on("request", (request) => calls.push(...(/v1[./][\w/]+/.exec(request.url()) ?? [])));
   await page.goto(cluster.url("/?range=today"));
   await expect(page).toHaveURL(cluster.url("/?site=zoo.example&view=traffic&range=today"));
   await expect(offeredSites(page).filter({ hasText: /zoo|site-0/ })).toHaveText(["zoo.example"]);
+  // The choice of the site is one of the five requests. The fifth is the list of notes, which is polled.
+  await expect
+    .poll(() => calls.filter((call) => call !== "v1/notes").sort())
+    .toEqual(["v1.Analytics/Describe", "v1.Analytics/Sites", "v1.Analytics/Subscribe", "v1.Screens/Ask"]);
 });
 
 test("a mistyped site leads to the similar one", async ({ page }) => {

@@ -1,6 +1,6 @@
 // Hooks for the state of the page: address, theme, day, schema and list of sites.
 
-import { useCallback, useEffect, useState } from "preact/hooks";
+import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import { own } from "../data/own";
 import type { Facts } from "../gen/tidemark/v1/query_pb";
 import { client, refusalOf } from "../live";
@@ -162,11 +162,13 @@ interface SiteFacts extends Pick<Facts, "timezone" | "weekStart"> {
   refusal?: string;
 }
 
+export type Zones = Record<string, SiteFacts>;
+
 /** Sets the time zone of a site. Returns undefined until it is known. */
-export function useSiteZone(site: string, schema: Schema | undefined): SiteFacts | undefined {
-  const [zones, setZones] = useState<Record<string, SiteFacts>>({});
+export function useSiteZone(site: string, schema: Schema | undefined, known: Zones): SiteFacts | undefined {
+  const [zones, setZones] = useState<Zones>({});
   const measure = schema && mainMeasure(schema);
-  const zone = own(zones, site);
+  const zone = own(zones, site) ?? own(known, site);
   const isKnown = zone !== undefined;
   useEffect(() => {
     if (site === "" || measure === undefined || isKnown) return undefined;
@@ -210,6 +212,9 @@ export function useSites(wanted: string): Sites {
   const [isUnreachable, setUnreachable] = useState(false);
   const [refusal, setRefusal] = useState<string>();
   const [turn, setTurn] = useState(0);
+  const latest = useRef(wanted);
+  latest.current = wanted;
+  const hasWanted = (listed: string[]) => ["", "*", ...listed].includes(latest.current);
   useEffect(() => {
     return poll(async (signal) => {
       try {
@@ -219,8 +224,7 @@ export function useSites(wanted: string): Sites {
         setComplete(reply.complete);
         // An incomplete reply may lack existing sites, so it is merged with the last list.
         setSites((before) => (reply.complete ? reply.sites : together(before, reply.sites)));
-        const isThere = wanted === "" || wanted === "*" || reply.sites.includes(wanted);
-        return reply.sites.length > 0 && isThere ? SITES_POLL_MS : EMPTY_POLL_MS;
+        return reply.sites.length > 0 && hasWanted(reply.sites) ? SITES_POLL_MS : EMPTY_POLL_MS;
       } catch (error) {
         if (signal.aborted) return DONE;
         const reason = refusalOf(error);
@@ -229,8 +233,11 @@ export function useSites(wanted: string): Sites {
         return reason === undefined ? EMPTY_POLL_MS : SITES_POLL_MS;
       }
     });
-  }, [turn, wanted]);
+  }, [turn]);
   const refresh = useCallback(() => setTurn((turn) => turn + 1), []);
+  useEffect(() => {
+    if (sites && !hasWanted(sites)) refresh();
+  }, [wanted]);
   return { sites, isComplete, isUnreachable, refusal, refresh };
 }
 
