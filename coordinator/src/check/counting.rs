@@ -217,7 +217,7 @@ fn unmeasured_kinds(events: &[CountedEvent]) -> Vec<Finding> {
             Finding::notice(
                 "unknown-kind",
                 format!("No measure counts the kind {}: {count}.", quoted(&kind)),
-                "To count it, start nodes and coordinators with --add-measures 'NAME=count(KIND)'.",
+                "A goal counts it without any setting. For a measure, start nodes and coordinators with --add-measures 'NAME=count(KIND)'.",
             )
         };
         findings.push(finding.on(urls));
