@@ -17,6 +17,7 @@ const ANN = {
   url: "/ann",
   visitor: "a",
   dimensions: { author: "Ann", title: "Harbour opens", country: "DE", published_at: new Date().toISOString() },
+  values: { visit_start: 1, visit_view: 1, visit_ms: 9_000 },
 };
 const BEN = { site: SITE, url: "/ben", visitor: "b", dimensions: { author: "Ben", title: "Bridge closes" } };
 
@@ -101,6 +102,7 @@ test("a guest sees one author, also in a frame of the named website, until the l
     await expect(guest.getByRole("main")).not.toContainText(/Bridge closes|Loading …|Waiting for/);
     // The refusal of one query is no status of the response.
     await expect(guest.getByTestId(/^(error|gap|partial)$/), view).toHaveCount(0);
+    await expect(guest.getByTestId("total-visit_duration_ms"), "an author has only parts of visits").toHaveCount(0);
   }
   await expect(guest.getByTestId("share")).toHaveCount(0);
   expect(refused).toEqual([]);

@@ -75,7 +75,7 @@ export function measureOf(
 }
 
 /** Returns true if the measure has a number for what these filters select. */
-function hasNumber(measure: string, where: Filters): boolean {
+export function hasNumber(measure: string, where: Filters): boolean {
   return filtersOf(where).every(({ dimension }) => canDivide(measure, dimension));
 }
 

@@ -5,11 +5,18 @@ import type { Address, Filters } from "../state/address";
 import { useNow, useToday } from "../state/hooks";
 import { rangeOf, withVersus } from "../state/ranges";
 import type { Schema } from "../state/schema";
-import { type Scope, measureOf } from "./index";
+import { useSharedLink } from "../state/shared-link";
+import { type Scope, hasNumber, measureOf } from "./index";
 
 /** Returns the same object until a setting changes. */
-export function useScope(address: Address, schema: Schema, filters: Filters = address.where): Scope {
+export function useScope(address: Address, whole: Schema, filters: Filters = address.where): Scope {
   const { site, range, audience, panels, measure } = address;
+  const ofLink = useSharedLink()?.where;
+  // The server adds the filter of a shared link, and an author has no time per visit.
+  const schema = useMemo(
+    () => ({ ...whole, measures: new Map([...whole.measures].filter(([name]) => hasNumber(name, ofLink ?? {}))) }),
+    [whole, ofLink],
+  );
   const isPage = address.view === "url";
   const versus = address.view === "traffic" ? address.versus : "";
   const today = useToday(`${site} ${range} ${versus}`);
