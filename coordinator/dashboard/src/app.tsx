@@ -4,7 +4,7 @@
 // Does not own: the content of the views (views), the address (state/address.ts).
 
 import { useEffect, useState } from "preact/hooks";
-import { type Connection, client } from "./live";
+import type { Connection } from "./live";
 import { NowView } from "./views/now";
 import { openSearch } from "./frame/search";
 import { lazy } from "./parts/lazy";
@@ -174,14 +174,7 @@ interface ViewOptions {
 }
 
 function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onConnection }: ViewOptions) {
-  if (address.view === "flow") {
-    return (
-      <>
-        <h1 class="hidden">State of the system</h1>
-        <FlowView client={client} onConnection={onConnection} />
-      </>
-    );
-  }
+  if (address.view === "flow") return <FlowView onConnection={onConnection} />;
   if (address.view === "check") return <CheckView site={address.site} navigate={navigate} />;
   if (refusal !== undefined) return <Refusal reason={refusal} />;
   if (isEmpty)

@@ -37,6 +37,8 @@ test("an export shows the difference, its causes, and the lines that cannot be u
   await expect(page.locator('[data-testid=compared-row][data-name="/news"]')).toContainText("−1 (−33.3%)");
   await expect(page.getByTestId("compare-view")).toContainText("Line 4: views:");
   await expect(page.getByTestId("compare-view").locator("img")).toHaveCount(0);
+  await page.setViewportSize({ width: 390, height: 2_000 });
+  await expect(page.getByTestId("compared-row").first()).toBeInViewport({ ratio: 1 });
 });
 
 test("a file without days needs them, and other files are refused with a remedy", async ({ page }) => {

@@ -41,4 +41,9 @@ test("the overlay shows the clicks of the demo's readers on the demo's homepage"
   await expectAccessible(page);
   await lead.first().click();
   await expect(page.getByRole("heading", { level: 1 })).toContainText("A whale");
+
+  await dashboard.setViewportSize({ width: 1280, height: 720 });
+  await dashboard.keyboard.press("5");
+  await expect(dashboard.getByTestId("board")).toContainText("on other pages");
+  await expect(dashboard.getByTestId("board"), "a wall cannot scroll").toBeInViewport({ ratio: 1 });
 });

@@ -60,7 +60,7 @@ pub(super) fn html(wording: &Wording) -> String {
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>{}</title></head>\n\
          <body style=\"margin:0;background:#ffffff;color:#17212b\">\n\
-         <div style=\"max-width:600px;margin:0 auto;padding:24px 16px;font:15px/1.4 -apple-system,'Segoe UI',Roboto,Helvetica,Arial,sans-serif\">\n\
+         <div role=\"main\" style=\"max-width:600px;margin:0 auto;padding:24px 16px;font:15px/1.4 -apple-system,'Segoe UI',Roboto,Helvetica,Arial,sans-serif\">\n\
          {body}<p style=\"margin:20px 0 0;font-size:13px;{MUTED}\">{}</p>\n</div></body></html>\n",
         escaped(&wording.title),
         escaped(&wording.remarks.join(" ")),

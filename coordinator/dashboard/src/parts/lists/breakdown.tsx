@@ -134,7 +134,7 @@ export const Breakdown = memo((props: Props) => {
       <ul class={isOpened ? "entries opened" : "entries"} {...keys}>
         {shown.length > 0 && (
           <li class="entries-head">
-            <SortButton title={dimensionTitle(tab)} {...head("name")} />
+            <SortButton title={name === "bots" && tab === "browser" ? "Bot" : dimensionTitle(tab)} {...head("name")} />
             <SortButton title={scope.audience === "bots" ? "Requests" : measureTitle(measure)} {...head("size")} />
           </li>
         )}

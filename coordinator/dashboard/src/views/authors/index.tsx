@@ -131,7 +131,8 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
   );
   const order = orderOf(address.panels[ORDER] ?? "", [dimension, ...columns.map(({ name }) => name)], count);
   // A phone has room for two numbers. A menu chooses the second.
-  const second = [dimension, count].includes(order.column) ? "visitors" : order.column;
+  const preferred = columns.some(({ name }) => name === "conversions") ? "conversions" : "visitors";
+  const second = [dimension, count].includes(order.column) ? preferred : order.column;
   const visible = columns.filter(({ name }) => !isNarrow || name === count || name === second);
   const rows = sortRows(
     unsorted,

@@ -7,8 +7,9 @@ import { useState } from "preact/hooks";
 import { Field } from "../../parts/field";
 import { Refusal } from "../../parts/problems";
 import { duration, exact } from "../../text/format";
-import { dimensionTitle, readableList, readableUrl } from "../../text/names";
+import { readableUrl } from "../../text/names";
 import type { Navigate } from "../../state/hooks";
+import { type EventField, EventFields, sentFields } from "../events/fields";
 import "./check.css";
 import { type CheckRequest, type EventRow, type Finding, type PageRow, type Report, useReport } from "./report";
 
@@ -182,7 +183,7 @@ function Pages({ pages }: { pages: PageRow[] }) {
 }
 
 function EventEntry({ event, isOpened, onToggle }: { event: EventRow; isOpened: boolean; onToggle: () => void }) {
-  const { time, outcome, why, kind, url, visitor, visit, source, measures, dimensions, values } = event;
+  const { time, outcome, why, kind, url, visitor, visit, source, measures } = event;
   const ignored = [...event.ignoredDimensions, ...event.ignoredValues].join(", ");
   const label = { view: kind, event: kind, request: "no view", refused: "rejected" }[outcome];
   const gist =
@@ -190,14 +191,13 @@ function EventEntry({ event, isOpened, onToggle }: { event: EventRow; isOpened: 
     [visit && `${visit} a visit`, outcome === "view" && source, ignored && `ignored: ${ignored}`]
       .filter(Boolean)
       .join(" · ");
-  const fields: [string, string | number][] = [
+  const fields: EventField[] = [
     ["Page", readableUrl(url)],
     ["Kind", kind],
     ["Counts in", measures.join(", ") || "nothing"],
     ["Visitor", visitor],
     ["Ignored", ignored],
-    ...Object.entries(dimensions).map(([name, value]): [string, string] => [dimensionTitle(name), readableList(value)]),
-    ...Object.entries(values),
+    ...sentFields(event),
   ];
   return (
     <li data-testid="event" data-outcome={outcome}>
@@ -209,20 +209,7 @@ function EventEntry({ event, isOpened, onToggle }: { event: EventRow; isOpened: 
         <bdi>{readableUrl(url)}</bdi>
         <bdi class="muted">{gist}</bdi>
       </button>
-      {isOpened && (
-        <dl class="check-fields">
-          {fields
-            .filter(([, value]) => value !== "")
-            .map(([name, value]) => (
-              <div key={name}>
-                <dt>{name}</dt>
-                <dd>
-                  <bdi>{value}</bdi>
-                </dd>
-              </div>
-            ))}
-        </dl>
-      )}
+      {isOpened && <EventFields fields={fields} />}
     </li>
   );
 }

@@ -7,7 +7,7 @@ import { useState } from "preact/hooks";
 import { Field } from "../../parts/field";
 import { Figure } from "../../parts/figures";
 import { Refusal } from "../../parts/problems";
-import { NONE, exact } from "../../text/format";
+import { NONE, capital, exact } from "../../text/format";
 import "./compare.css";
 import { type ComparedRow, type Comparison, type Counts, compare } from "./comparison";
 
@@ -94,7 +94,7 @@ function Result({ comparison }: { comparison: Comparison }) {
         <ul class="causes">
           {causes.map(({ name, views, text }) => (
             <li key={name} data-testid="cause" data-name={name}>
-              <b>{signed(views)}</b> <span>{name}</span> <span class="muted">{text}</span>
+              <b>{signed(views)}</b> <span>{capital(name)}</span> <span class="muted">{text}</span>
             </li>
           ))}
         </ul>
@@ -130,34 +130,36 @@ function Table({ title, product, rows }: { title: string; product: string; rows:
   return (
     <section class="panel" aria-label={title}>
       <h2>{title}</h2>
-      <div class="table-scroll" tabIndex={0} role="region" aria-label={`${title}, side by side`}>
-        <table class="data">
-          <thead>
-            <tr>
-              <th scope="col">{title === "Days" ? "Day" : "Page"}</th>
-              <th scope="col">Here</th>
-              <th scope="col">In {product}</th>
-              <th scope="col">Difference</th>
-              <th scope="col">Bots</th>
-              <th scope="col">Unexplained</th>
+      <table class="data side-by-side">
+        <thead>
+          <tr>
+            <th scope="col">{title === "Days" ? "Day" : "Page"}</th>
+            <th scope="col">Here</th>
+            <th scope="col">In {product}</th>
+            <th scope="col" class="wide-only">
+              Difference
+            </th>
+            <th scope="col" class="wide-only">
+              Bots
+            </th>
+            <th scope="col">Unexplained</th>
+          </tr>
+        </thead>
+        <tbody>
+          {shown.map(({ day, url, views, bots, unexplained }) => (
+            <tr key={day ?? url} data-testid="compared-row" data-name={day ?? url}>
+              <th scope="row" class="name">
+                <bdi>{day ?? url}</bdi>
+              </th>
+              <td>{exact(views.ours)}</td>
+              <td>{exact(views.theirs)}</td>
+              <td class="wide-only">{differenceOf(views)}</td>
+              <td class="wide-only">{signed(-bots)}</td>
+              <td>{signed(unexplained)}</td>
             </tr>
-          </thead>
-          <tbody>
-            {shown.map(({ day, url, views, bots, unexplained }) => (
-              <tr key={day ?? url} data-testid="compared-row" data-name={day ?? url}>
-                <th scope="row">
-                  <bdi>{day ?? url}</bdi>
-                </th>
-                <td>{exact(views.ours)}</td>
-                <td>{exact(views.theirs)}</td>
-                <td>{differenceOf(views)}</td>
-                <td>{signed(-bots)}</td>
-                <td>{signed(unexplained)}</td>
-              </tr>
-            ))}
-          </tbody>
-        </table>
-      </div>
+          ))}
+        </tbody>
+      </table>
       {rows.length > FEW_ROWS && (
         <button type="button" class="small-button" onClick={() => setOpened(!isOpened)}>
           {isOpened ? "Show less" : `Show all ${exact(rows.length)}`}

@@ -9,12 +9,12 @@ import { useLive } from "../../live";
 import { readerNotice, readerQueries } from "../../queries/readers";
 import { filtersOf } from "../../queries";
 import { useScope } from "../../queries/scope";
-import { dimensionTitle, readableList, readableUrl } from "../../text/names";
+import { readableUrl } from "../../text/names";
 import { exact } from "../../text/format";
 import { Field } from "../../parts/field";
 import { Problems, Refusal, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { siteFormat } from "../../state/zone";
-import "./events.css";
+import { type EventField, EventFields, sentFields } from "./fields";
 import { type EventsRequest, useEvents } from "./follow";
 
 /** Events that the stream begins with. */
@@ -144,16 +144,7 @@ function EventEntry({ stored, withSite, isOpened, onToggle, onVisitor }: EntryPr
       </button>
       {isOpened && (
         <div class="event-details" id={details}>
-          <dl>
-            {fieldsOf(stored, visitor).map(([name, value]) => (
-              <div key={name}>
-                <dt>{name}</dt>
-                <dd>
-                  <bdi>{value}</bdi>
-                </dd>
-              </div>
-            ))}
-          </dl>
+          <EventFields fields={fieldsOf(stored, visitor)} />
           {visitor !== "" && (
             <button type="button" class="small-button" onClick={() => onVisitor(visitor)}>
               Only this visitor
@@ -166,15 +157,10 @@ function EventEntry({ stored, withSite, isOpened, onToggle, onVisitor }: EntryPr
 }
 
 /** Returns all fields of an event by their title. */
-function fieldsOf(stored: StoredEvent, visitor: string): [title: string, value: string][] {
+function fieldsOf(stored: StoredEvent, visitor: string): EventField[] {
   const { event, sealedAtMs, commit, committedAtMs, handedOn, id } = stored;
   if (!event) return [];
   const moment = (ms: bigint) => siteFormat(MOMENT).format(Number(ms));
-  const dimensions = Object.entries(event.dimensions).map(([name, value]): [string, string] => [
-    dimensionTitle(name),
-    readableList(value),
-  ]);
-  const values = Object.entries(event.values).map(([name, value]): [string, string] => [name, value.toString()]);
   const committed = committedAtMs > 0n ? `commit ${commit}, ${moment(committedAtMs)}` : `commit ${commit}`;
   return [
     ["Site", event.site],
@@ -182,12 +168,11 @@ function fieldsOf(stored: StoredEvent, visitor: string): [title: string, value: 
     ["Kind", event.kind],
     ["Time", moment(event.timeMs)],
     ["Visitor", visitor === "" ? "none" : visitor],
-    ...dimensions.sort(([a], [b]) => a.localeCompare(b)),
-    ...values.sort(([a], [b]) => a.localeCompare(b)),
-    ...(event.properties === "" ? [] : [["Properties", event.properties] satisfies [string, string]]),
+    ...sentFields(event),
+    ["Properties", event.properties],
     ["Sent", moment(sealedAtMs)],
     ["Stored", commit > 0n ? committed : "counted, not committed yet"],
-    ...handedOn.map(({ destination, atMs }): [string, string] => [`Exported to ${destination}`, moment(atMs)]),
+    ...handedOn.map(({ destination, atMs }): EventField => [`Exported to ${destination}`, moment(atMs)]),
     ["Id", id],
   ];
 }

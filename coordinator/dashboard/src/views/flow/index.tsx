@@ -3,12 +3,11 @@
 // Owns: the selected stage and node, and the history of reports.
 // Does not own: the connection (live/keep-open.ts), the conditions and explanations (sent by the coordinator).
 
-import type { Client } from "@connectrpc/connect";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Analytics, Flow } from "../../gen/tidemark/v1/services_pb";
-import type { Connection } from "../../live";
+import type { Flow } from "../../gen/tidemark/v1/services_pb";
+import { client } from "../../live";
 import { keepOpen } from "../../live/keep-open";
-import { Refusal } from "../../parts/problems";
+import { Refusal, type ViewProps } from "../../parts/problems";
 import { conditionOf, worst } from "./condition";
 import { Findings } from "./findings";
 import "./flow.css";
@@ -21,12 +20,7 @@ import { StageDetails, StageList } from "./stages";
 
 const EVERY_MS = 1_000;
 
-interface Props {
-  client: Pick<Client<typeof Analytics>, "watchFlow">;
-  onConnection: (connection: Connection) => void;
-}
-
-export function FlowView({ client, onConnection }: Props) {
+export function FlowView({ onConnection }: Pick<ViewProps, "onConnection">) {
   const [flow, setFlow] = useState<Flow>();
   const [refusal, setRefusal] = useState<string>();
   useEffect(() => {
@@ -43,10 +37,16 @@ export function FlowView({ client, onConnection }: Props) {
       },
       silenceMs: 5 * EVERY_MS,
     });
-  }, [client, onConnection]);
+  }, [onConnection]);
   if (refusal !== undefined) return <Refusal reason={refusal} />;
   return (
-    <div class="flow">{flow ? <FlowContent flow={flow} /> : <p role="status">Asking how the data flows …</p>}</div>
+    <div class="view flow">
+      <div class="url-head">
+        <h1>System</h1>
+        <span class="muted">events on their way, and the servers</span>
+      </div>
+      {flow ? <FlowContent flow={flow} /> : <p role="status">Asking how the data flows …</p>}
+    </div>
   );
 }
 
@@ -61,7 +61,7 @@ function FlowContent({ flow }: { flow: Flow }) {
   const selected = flow.stages.find((stage) => stage.name === chosen) ?? worstStage(flow) ?? flow.stages[0];
   return (
     <>
-      <h2>Data flow</h2>
+      <h2 class="hidden">Data flow</h2>
       <StageList stages={flow.stages} rates={rates.current} selected={selected?.name ?? ""} onSelect={setChosen}>
         {selected && <StageDetails stage={selected} />}
       </StageList>

@@ -3,6 +3,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { entries, groupRows, number, sum, text } from "../../answers/answer";
 import { completenessOf } from "../../answers/completeness";
+import { own } from "../../data/own";
 import { type Answer, type Answers, type Queries, useLive } from "../../live";
 import { type Schema, hasKinds, mainMeasure } from "../../state/schema";
 import { counted } from "../../text/format";
@@ -13,6 +14,8 @@ import { patternFilters, patternOf } from "./patterns";
 
 /** Kinds that the tracker and imports send by themselves. */
 const AUTOMATIC = ["view", "engage", "link_click", "http_request"];
+/** Names that read well above a number. */
+const NAMES = { subscribe: "Subscriptions", purchase: "Purchases", signup: "Sign-ups" };
 const KINDS = 8;
 const PAGES = 5;
 const PATTERNS = 3;
@@ -61,18 +64,7 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
         )
       : undefined;
   const picked = offers?.find(({ target }) => chosen && targetKey(target) === targetKey(chosen.target));
-  const suggestion =
-    picked &&
-    [
-      ...inWords(
-        picked.label
-          .split("/")
-          .map((part) => part.replace(/[?*].*/, ""))
-          .findLast(Boolean) ?? "Homepage",
-      ),
-    ]
-      .slice(0, 60)
-      .join("");
+  const suggestion = picked && suggestName(picked.label);
   function submit(event: SubmitEvent) {
     event.preventDefault();
     if (picked) onAdd({ ...picked.target, name: name.trim() || suggestion || picked.label });
@@ -128,6 +120,11 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
       </div>
     </form>
   );
+}
+
+function suggestName(label: string): string {
+  const parts = label.split("/").map((part) => part.replace(/[?*].*/, ""));
+  return own(NAMES, label) ?? [...inWords(parts.findLast(Boolean) ?? "Homepage")].slice(0, 60).join("");
 }
 
 function offerQueries(site: string, schema: Schema, search: string): Queries {

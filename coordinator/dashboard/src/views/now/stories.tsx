@@ -190,7 +190,7 @@ function Table({
                 </span>
               </td>
             )}
-            {hasTimes && <td>{duration(row.readingMs)}</td>}
+            {hasTimes && <td class={row.readingMs ? "" : "wide-only"}>{duration(row.readingMs)}</td>}
             {hasVerdicts && (
               <td>
                 {row.isOlder ? (
@@ -200,7 +200,7 @@ function Table({
                 ) : row.standing ? (
                   <UsualMark standing={row.standing} isShort />
                 ) : (
-                  <span class="mark" data-tone="plain">
+                  <span class="mark wide-only" data-tone="plain">
                     {NONE}
                   </span>
                 )}
