@@ -73,6 +73,11 @@ const PAGES = [
     { section: "Local", tag: "ferry+harbour" },
   ],
   ["tags in a box of their own", post(`<aside class="tags">${link("tag", "ferry")}</aside>`), { tag: "ferry" }],
+  [
+    "a theme with classes of its own",
+    post(`${time(12)}<p class="post-byline">Ann Lee</p><a class="blog-category">Local</a>`),
+    { author: "Ann Lee", section: "Local" },
+  ],
   ["joined sections", linked({ "@type": "Article", articleSection: "Local, Ferry, Harbour, Tickets" }), { section: "Local" }],
   ["a section with a comma", linked({ "@type": "Article", articleSection: "Food, Drink & Travel" }), { section: "Food, Drink & Travel" }],
   ["a heading outside of main", "<title>Ferry line opens | Harbour Gazette Online</title><h1>Ferry line opens</h1>", TITLED],
@@ -127,7 +132,16 @@ test("the read depth is the mean of the deepest points of views, within the stor
 
 test("a teaser is not read as a whole story", async () => {
   const text = '<div class="entry-content" style="height: 200px">Storm</div>';
-  const pages = { list: `<main>${text.repeat(10)}</main>`, paywall: `<article>${text}</article><p class="paywall">Subscribe</p>`, short: `<article>${text}</article>` };
+  const long = (style) => `<article><div class="entry-content" style="${style}">${"Storm ".repeat(300)}</div><p>Subscribe</p></article>`;
+  const pages = {
+    list: `<main>${text.repeat(10)}</main>`,
+    paywall: `<main><article>${text}</article></main><p class="paywall">Pay</p>`,
+    short: `<main><article>${text}</article></main><footer>Subscribe</footer>`,
+    words: `<article>${text}<p>Only subscribers can read on.</p></article>`,
+    link: `<article>${text}</article><a href="/abonnement">Lire la suite</a>`,
+    clipped: long("height: 50px; overflow: hidden"),
+    whole: long("height: 1000px"),
+  };
   for (const [name, html] of Object.entries(pages)) {
     await open(`/teaser/${name}`, `<body style="margin: 0">${html}`);
     await page.evaluate(async () => {
@@ -138,8 +152,8 @@ test("a teaser is not read as a whole story", async () => {
     await flush();
     await until(`the reading time of ${name}`, () => world.sum(`/teaser/${name}`, "engaged_ms"));
   }
-  await until("both depths", async () => (await world.sum("/teaser", "depth_views")) >= 2);
-  assert.deepEqual(await Promise.all(Object.keys(pages).map((name) => world.sum(`/teaser/${name}`, "depth_gains"))), [25, 0, 100]);
+  await until("all depths", async () => (await world.sum("/teaser", "depth_views")) >= 3);
+  assert.deepEqual(await Promise.all(Object.keys(pages).map((name) => world.sum(`/teaser/${name}`, "depth_gains"))), [25, 0, 100, 0, 0, 0, 50]);
 });
 
 test("clicks on links to other sites and to files count with data-links, and can be goals", async () => {

@@ -13,9 +13,9 @@ const ELEMENTS = {
   time: "time[pubdate],.single time.published,abbr.published",
   date: "time,.published,[class*=date],[class*=time]",
   author: ".author .fn,[rel~=author],[itemprop~=author],[itemprop~=author]>[itemprop~=name]",
-  byline: "[class*=author],.byline",
-  line: "[class*=meta],h1+*",
-  section: ".taxonomy-category a,[rel~=category]",
+  byline: "[class*=author],[class*=byline]",
+  line: "[class*=meta],#meta,h1+*",
+  section: ".taxonomy-category a,[rel~=category],a[class*=-category]",
   // Block themes mark categories as tags.
   tag: ":not(.taxonomy-category)>[rel~=tag]:not([rel~=category]),[class^=tags] a",
 };
@@ -64,7 +64,7 @@ function linkedData(script) {
 /** Returns the element with the name of a property's value. An `affiliation` within has its own name, but a `Role` repeats the property. */
 function nameOf(element, property) {
   const isOwnName = (name) => name.parentNode.closest("[itemscope][itemprop],[itemprop*=" + property + "]").matches("[itemprop*=" + property + "]");
-  return all("[itemprop~=name]", element).find(isOwnName) || element;
+  return all("[itemprop~=name]", element).filter(isOwnName)[0] || element;
 }
 
 /** Returns microdata in the form of JSON-LD. */
@@ -72,7 +72,7 @@ function microdata() {
   const things = new Map();
   for (const element of all("* [itemprop]")) {
     const scope = element.parentNode.closest("[itemtype]");
-    const thing = things.get(scope) || (scope ? { "@type": scope.getAttribute("itemtype") } : {});
+    const thing = things.get(scope) || { "@type": scope ? scope.getAttribute("itemtype") : undefined };
     for (const name of element.getAttribute("itemprop").replace(PREFIX, "$1").split(" ")) {
       if (!STORY_PROPERTIES.test(name) || element.closest("[itemtype*=Comment],[itemprop=review]")) continue;
       thing[name] = [...(thing[name] || []), content(nameOf(element, name))];
@@ -106,11 +106,14 @@ export function hasOwnTitle(page) {
 }
 
 /** Removes the titles or the authors if their attribute is empty, because they may be private. */
-function withoutWithheld(markup, settings) {
+function withoutWithheld(meta, linked, items, settings) {
   const isWithheld = (name) => (settings.title === "" && /-page|title|head/i.test(name)) || (settings.author === "" && /-page|author|creator|byl|:line|^name/i.test(name));
-  markup.meta = markup.meta.filter(([name, text]) => !text || !isWithheld(name));
-  // Like `parsely-page`, a script that could not be parsed may have both.
-  markup.linked = markup.linked.filter((script) => script === Object(script) || !isWithheld("-page"));
+  const markup = {
+    meta: meta.filter(([name, text]) => !text || !isWithheld(name)),
+    // Like `parsely-page`, a script that could not be parsed may have both.
+    linked: linked.filter((script) => script === Object(script) || !isWithheld("-page")),
+    items,
+  };
   return JSON.parse(JSON.stringify(markup), function (name, value) {
     return isWithheld(name === "name" && /Page|Article|Posting/.test(this["@type"]) ? "title" : name) ? undefined : value;
   });
@@ -132,6 +135,6 @@ export function collect(page, settings) {
     ...own("meta", metaElements(META_NAMES)),
     ...own("html", plainElements()),
   ];
-  const linked = all('script[type*="ld+json"]').map(linkedData).filter((script, at) => isOwn(at, script, page));
-  return withoutWithheld({ meta: meta.filter(fits), linked: linked.filter(fits), items: own("items", microdata()).filter(fits) }, settings);
+  const linked = all("[type*='ld+json']").map(linkedData).filter((script, at) => isOwn(at, script, page));
+  return withoutWithheld(meta.filter(fits), linked.filter(fits), own("items", microdata()).filter(fits), settings);
 }

@@ -68,14 +68,8 @@ pub(super) fn visible_authors(byline: &str) -> Vec<String> {
 
 /// Returns the people in a line like `Posted on 12 March 2024 by Ann Lee in Local`. Without a word for "by", the line has none.
 pub(super) fn authors_in_line(line: &str) -> Vec<String> {
-    let opened = ["By ", "by ", "Von ", "von ", "Par ", "par ", "Por "]
-        .into_iter()
-        .find_map(|word| line.strip_prefix(word));
-    let rest = opened.unwrap_or_else(|| without_opening(line));
-    if !line[..line.len() - rest.len()].contains(char::is_alphabetic) {
-        return Vec::new();
-    }
-    let ends = [" in ", " | ", " · ", " • ", " – ", " — ", " - ", " / ", ". "]
+    let Some(rest) = after_by(line) else { return Vec::new() };
+    let ends = [" in ", " IN ", " | ", " · ", " • ", " – ", " — ", " - ", " / ", ". "]
         .into_iter()
         .filter_map(|end| rest.find(end));
     // A period may follow an initial.
@@ -85,6 +79,15 @@ pub(super) fn authors_in_line(line: &str) -> Vec<String> {
     // `By the end of May` names no author.
     people.retain(|name| !name.contains(' ') || is_full_name(name));
     people
+}
+
+/// Returns the rest of a line after its word for "by".
+pub(super) fn after_by(line: &str) -> Option<&str> {
+    let opened = ["By ", "by ", "Von ", "von ", "Par ", "par ", "Por "]
+        .into_iter()
+        .find_map(|word| line.strip_prefix(word));
+    let rest = opened.unwrap_or_else(|| without_opening(line));
+    line[..line.len() - rest.len()].contains(char::is_alphabetic).then_some(rest)
 }
 
 /// Returns true for the name of a company or a desk, like `Harbour Media GmbH`.

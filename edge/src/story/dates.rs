@@ -24,9 +24,14 @@ pub(super) struct Permalink {
 impl Permalink {
     /// Returns `None` for an archive, too: no name follows its date.
     pub(super) fn parse(url: &str) -> Option<Self> {
-        let mut parts = path(url).rsplit('/');
+        let mut parts = path(url).trim_end_matches("/index.html").rsplit('/');
         parts.next().filter(|name| name.contains(char::is_alphabetic) && !name.starts_with("index."))?;
-        let numbers: Vec<u16> = parts.take(3).map_while(|part| part.parse().ok()).collect();
+        // A section may stand before the name, or after the year.
+        let mut folders: Vec<Option<u16>> = parts.take(4).map(|part| part.parse().ok()).collect();
+        if folders.iter().flatten().count() == 3 {
+            folders.retain(Option::is_some);
+        }
+        let numbers: Vec<u16> = folders.into_iter().take(3).map_while(|number| number).collect();
         match numbers[..] {
             [day @ 1..=31, month @ 1..=12, year @ 1990..2100] => Some(Self { year, month, day: Some(day) }),
             [month @ 1..=12, year @ 1990..2100, ..] => Some(Self { year, month, day: None }),

@@ -47,7 +47,7 @@ const SECTION: &[Source] = &[
     Articles("articleSection"),
     Meta("parsely-section article:section og:article:section"),
     Others("articleSection"),
-    Meta("prism.section"),
+    Meta("prism.section section"),
 ];
 const TAG: &[Source] =
     &[Articles("keywords"), Meta("parsely-tags article:tag og:article:tag"), Others("keywords")];
@@ -69,6 +69,8 @@ const ARTICLE_PUBLISHED: &[Source] = &[Meta("date dc.date dcterms.date")];
 
 /// A post has a line with its date and author above or below its text. Further ones are those of other posts.
 const MAX_LINES: usize = 2;
+/// Length of a heading that may name the topic of a list.
+const MAX_TOPIC_WORDS: usize = 3;
 /// Limit for the times of one kind of source that need a search.
 const MAX_TIMES: usize = 16;
 
@@ -384,7 +386,26 @@ impl<'a> OwnMarkup<'a> {
         }
         // An update follows the publication, but a list begins with its latest story.
         let is_of_one_story = times.len() <= 2 && times.is_sorted_by_key(|time| time.time());
-        times.first().copied().filter(|_| is_post || is_of_one_story)
+        times.first().copied().filter(|_| is_post || is_of_one_story).or_else(|| self.signed_time())
+    }
+
+    /// Returns the time in a line like `By Ann Lee on 12 March 2024` or `Published 12 March 2024`. A list has one in each teaser.
+    fn signed_time(&self) -> Option<Publication> {
+        let mut times = Vec::new();
+        for name in ["byline", "line", "date"] {
+            let lines = self.plain(name, true);
+            // The lines after an unsigned one may be those of comments.
+            if !lines.first().is_some_and(|line| is_signed(line)) {
+                continue;
+            }
+            let signed = lines.iter().take(MAX_TIMES).filter(|line| is_signed(line));
+            times.extend(signed.filter_map(|line| self.dates.find(line)));
+        }
+        let heading =
+            self.markup.contents("html:heading").chain(self.markup.contents("loose:heading")).next()?;
+        // A list with a single teaser has a short heading, like `Category: Local`.
+        let is_headline = heading.split_whitespace().count() > MAX_TOPIC_WORDS;
+        times.first().copied().filter(|_| is_headline && times.len() == 1)
     }
 
     fn times_in(&self, name: &str, limit: usize) -> Vec<Publication> {
@@ -454,8 +475,12 @@ impl<'a> OwnMarkup<'a> {
     fn repeated_heading<'t>(&self, title: &'t str, site_names: &SiteNames<'_>) -> Option<&'t str> {
         let is_other = |heading: &String| !site_names.contains(heading);
         if let Some(heading) = self.markup.texts("html:heading").into_iter().find(is_other) {
+            // A heading may end with a label like `Premium`.
+            let unlabelled =
+                heading.rsplit_once(' ').filter(|(_, last)| !folded(title).contains(&folded(last)));
             return as_heading(title, &heading)
-                .or_else(|| as_last_heading(title, &heading).filter(|_| !self.is_home));
+                .or_else(|| as_last_heading(title, &heading).filter(|_| !self.is_home))
+                .or_else(|| as_heading(title, unlabelled?.0));
         }
         // Outside of the article, a heading may be the site's name, which is mostly the short end of a title.
         let heading = self.markup.texts("loose:heading").into_iter().find(is_other)?;
@@ -484,7 +509,18 @@ fn is_sentence(line: &str) -> bool {
     const OPENINGS: [&str; 4] = ["Posted", "Published", "This entry", "Dieser "];
     line.ends_with(['.', '!', '?'])
         && !line.ends_with(".m.")
+        && (!line.starts_with(char::is_numeric) || byline::after_by(line).is_none())
         && !OPENINGS.into_iter().any(|opening| line.starts_with(opening))
+}
+
+/// Returns true for a line that tells of a publication. Manuals sign their updates in the same way.
+fn is_signed(line: &str) -> bool {
+    let words = folded(line);
+    let is_publication =
+        ["posted", "published", "veröffentlicht"].into_iter().any(|word| words.starts_with(word));
+    let is_update =
+        ["updated", "modified", "edited", "aktualisiert"].into_iter().any(|word| words.contains(word));
+    !is_update && !is_sentence(line) && (is_publication || byline::after_by(line).is_some())
 }
 
 fn has_full_name(names: &[String]) -> bool {

@@ -216,6 +216,9 @@ fn the_address_or_the_language_tells_the_order_of_day_and_month() {
 fn a_permalink_dates_a_post_but_no_archive_or_error() {
     for (url, title, time) in [
         ("/blog/2024/03/12/ferry/", "Ferry", "||||2024-03-12T00:00:00Z"),
+        ("/2024/03/12/local/ferry/index.html", "Ferry", "||||2024-03-12T00:00:00Z"),
+        ("/2024/local/03/12/ferry", "Ferry", "||||2024-03-12T00:00:00Z"),
+        ("/2024/03/12/index.html", "March", ""),
         ("/2024/03/12/", "March", ""),
         ("/2024/03/12/page/2", "March", ""),
         ("/2024/03/12/fery", "Page not found", ""),
@@ -230,12 +233,43 @@ fn the_line_below_a_headline_has_the_day_and_the_author() {
     for (line, author) in [
         ("Posted on March 12, 2024 by Ann Lee in Local | 3 comments", "Ann Lee"),
         ("Von Ann Lee am 12.03.2024 · 3 Kommentare", "Ann Lee"),
+        ("12 March 2024 by Ann Lee IN Ferries etc.", "Ann Lee"),
         ("12 March 2024 by Julia Fox", "Julia Fox"),
         ("12 March 2024 | Local News | 3 comments", ""),
     ] {
         let markup = json!({"meta": [["html:kind", "post"], ["loose:line", line]]});
         assert_eq!(story(&markup), format!("|{author}|||2024-03-12T00:00:00Z"));
     }
+}
+
+#[test]
+fn a_single_signed_line_below_a_headline_makes_a_story() {
+    let signed = "By Ann Lee on March 12, 2024";
+    for (heading, lines, expected) in [
+        ("Ferry line opens today", [signed, ""], "|Ann Lee|||2024-03-12T00:00:00Z"),
+        ("Ferry line opens today", ["Published 12 March 2024", ""], "||||2024-03-12T00:00:00Z"),
+        ("All about our ferries", [signed, "By Bo Chen on March 11, 2024"], ""),
+        ("Category: Local News", [signed, ""], ""),
+        ("How to book tickets", ["Last updated on March 12, 2024 by Ann Lee", ""], ""),
+    ] {
+        let meta = [
+            ["html:kind", ""],
+            ["loose:heading", heading],
+            ["loose:line", lines[0]],
+            ["loose:line", lines[1]],
+        ];
+        assert_eq!(story(&json!({"meta": meta})), expected, "{heading}");
+    }
+}
+
+#[test]
+fn a_labelled_heading_and_a_plain_section_are_read() {
+    let meta = [
+        ["og:title", "Ferry opens | Columns"],
+        ["html:heading", "Ferry opens Premium"],
+        ["SECTION", "Local"],
+    ];
+    assert_eq!(story(&json!({"meta": meta})), "Ferry opens||Local");
 }
 
 #[test]
