@@ -92,11 +92,15 @@ export class Reader {
   }
 
   give({ gift }) {
+    return this.browser.run(`tidemark("donate", { id: "${gift}" })`);
+  }
+
+  giveInGerman({ gift }) {
     return this.browser.run(`tidemark("Spende", { id: "${gift}" })`);
   }
 
   postGift({ gift, at }) {
-    return this.cluster.post({ site: this.site, kind: "Spende", url: "/gift", id: gift, time: at, dimensions: { seed: `${this.walk.seed}` } });
+    return this.cluster.post({ site: this.site, kind: "donate", url: "/gift", id: gift, time: at, dimensions: { seed: `${this.walk.seed}` } });
   }
 
   askForText() {

@@ -109,8 +109,8 @@ for (const { site, walks, end = Infinity } of [...COUNTED, CHECKED[0]].filter(({
   test(`each view, visitor and gift counts once at ${site}`, async () => {
     const { rows } = await cluster.ask("/v1/query", { site, from: "-40d", groupBy: "seed,kind", measures: "count(),visitors", limit: 10_000 });
     for (const walk of walks) {
-      const [view, gift] = ["view", "Spende"].map((kind) => rows.find((row) => row[0] === `${walk.seed}` && row[1] === kind));
-      const counted = { views: view?.[2], visitors: view?.[3], gifts: gift?.[2] ?? 0 };
+      const [view, gift, german] = ["view", "donate", "Spende"].map((kind) => rows.find((row) => row[0] === `${walk.seed}` && row[1] === kind));
+      const counted = { views: view?.[2], visitors: view?.[3], gifts: (gift?.[2] ?? 0) + (german?.[2] ?? 0) };
       const expected = expectedTotals(walk.steps.filter(({ at }) => at < end));
       assert.deepEqual(counted, expected, `${walk}\n${differences(expected, counted)}`);
     }

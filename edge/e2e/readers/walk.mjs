@@ -166,7 +166,7 @@ export class Walk {
         this.#add("buy", { sale });
       }
     }
-    if (this.#oneIn(3)) for (const act of this.#pick([["give", "postGift"], ["postGift", "give"]])) this.#add(act, { gift: sale.id });
+    if (this.#oneIn(3)) for (const act of this.#pick([["give", "postGift"], ["postGift", "give"], ["giveInGerman", "giveInGerman"]])) this.#add(act, { gift: sale.id });
     this.#add("leave", clean);
     this.#at += this.#pick([0, 45]) * MINUTE;
     if (hasText) this.#add("postByText", { order: sale, ...clean });

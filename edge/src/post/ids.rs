@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, Once, PoisonError};
 use tidemark_model::cluster::rates::{Rate, RateLimiter};
 use tidemark_model::data::json::shortened;
-use tidemark_model::data::order::may_be_order;
+use tidemark_model::data::order::is_order;
 use tidemark_model::data::time::EventTime;
 use tidemark_server::log_throttle::LogThrottle;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
@@ -67,8 +67,12 @@ impl PostedEvent<'_> {
         }
     }
 
+    fn is_order(&self) -> bool {
+        is_order(&self.kind, self.values.keys().any(|name| name.trim() == "revenue_cents"))
+    }
+
     fn may_convert(&self) -> bool {
-        may_be_order(&self.kind)
+        !self.is_view() && !matches!(self.kind.trim(), "engage" | "link_click")
     }
 }
 
@@ -98,17 +102,17 @@ impl Default for ConversionIds {
 }
 
 impl ConversionIds {
-    /// Removes the ids that are placeholders, and returns true if there was one. Warns of an order whose id seems to name a product.
-    pub(crate) fn remove_placeholders(&self, post: &mut Post<'_>, address: IpAddr) -> bool {
+    /// Removes the ids of events that are not orders, and returns true if there was one. Warns of an order whose id seems to name a product.
+    pub(crate) fn keep_only_orders(&self, post: &mut Post<'_>, address: IpAddr) -> bool {
         let mut has_removed = false;
         for event in
             post.events.iter_mut().flatten().filter(|event| !event.id.is_empty() && event.may_convert())
         {
-            if event.order_id().is_none() {
+            if event.order_id().is_none() || !event.is_order() {
                 event.id.clear();
                 has_removed = true;
                 self.ignored_id.call_once(|| {
-                    let remedy = "the id is a placeholder; send that of the order";
+                    let remedy = "if it is an order, give it a real id and a kind like purchase";
                     let kind = shortened(&event.kind);
                     tracing::info!(?kind, remedy, "an event's id is ignored");
                 });
@@ -164,7 +168,7 @@ mod tests {
     fn ids(post_id: &str, events: &str) -> Vec<String> {
         let body = format!(r#"{{"site":"a","id":"{post_id}","events":[{events}]}}"#);
         let mut post = from_body(body.as_bytes()).unwrap();
-        ConversionIds::default().remove_placeholders(&mut post, IpAddr::from([192, 0, 2, 1]));
+        ConversionIds::default().keep_only_orders(&mut post, IpAddr::from([192, 0, 2, 1]));
         ConversionIds::default().assign(&mut post, EventTime::EPOCH);
         post.events.iter().filter_map(|event| event.as_ref().unwrap().order_id()).map(str::to_owned).collect()
     }
@@ -198,9 +202,22 @@ mod tests {
     }
 
     #[test]
-    fn an_id_makes_an_order_in_any_language_and_without_revenue() {
-        for kind in ["Kauf", "購入", "checkout", "add_subscription", "pay_per_view", "signup"] {
-            assert_eq!(ids("", &format!(r#"{{"kind":"{kind}","id":"7"}}"#)), ["7"], "{kind}");
+    fn the_id_of_a_product_does_not_make_an_order() {
+        let price = r#""revenue_cents":990"#;
+        for (kind, values, orders) in [
+            ("add_to_cart", "", 0),
+            ("AddToCart", price, 0),
+            ("video_play", "", 0),
+            ("bookmark", "", 0),
+            ("view_item", price, 0),
+            ("video_rental", price, 1),
+            ("product_purchase", "", 1),
+            ("signup", "", 1),
+            ("Kauf", "", 1),
+            ("購入", "", 1),
+        ] {
+            let event = format!(r#"{{"kind":"{kind}","id":"7","values":{{{values}}}}}"#);
+            assert_eq!(ids("", &event).len(), orders, "{kind}");
         }
     }
 }

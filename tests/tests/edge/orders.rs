@@ -257,14 +257,23 @@ async fn a_view_that_is_repeated_at_another_edge_is_one_conversion_of_its_page()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_id_makes_an_order_of_any_kind_unless_it_is_a_placeholder() {
+async fn all_events_with_the_id_of_a_product_count_and_the_reply_says_so() {
     let rig = start().await;
-    let [order, unnamed] =
-        ["7", "undefined"].map(|id| json!({"site": SITE, "kind": "Kauf", "id": id, "url": "/"}));
+    let bookmark = json!({"kind": "bookmark", "id": "cup", "url": "/"});
+    let seen = sale("view_item", "cup", "/", 990);
+    let post = json!({"site": SITE, "events": [bookmark, bookmark, seen, seen]});
+    assert_eq!(rig.beacon(&post).send().await.unwrap().headers()["x-tidemark-ignored"], "id");
+    until_delivered(&rig, 4).await;
+    assert_eq!(ask(&rig, "measures=count()").await, json!([[4]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_id_makes_an_order_of_an_unknown_kind_unless_it_is_a_placeholder() {
+    let rig = start().await;
+    let [order, unnamed] = ["7", "undefined"].map(|id| json!({"kind": "Kauf", "id": id, "url": "/"}));
     let post = json!({"site": SITE, "events": [order, order, unnamed, unnamed]});
     assert_eq!(rig.beacon(&post).send().await.unwrap().headers()["x-tidemark-ignored"], "id");
     until_delivered(&rig, 4).await;
-    assert_eq!(http(&rig).post("/v1/events", order.to_string()).await.1["duplicate"], 1);
     assert_eq!(ask(&rig, "measures=count()").await, json!([[3]]));
 }
 

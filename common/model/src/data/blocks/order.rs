@@ -9,17 +9,50 @@
 use crate::data::blocks::block::{BlockId, ColumnsRef, DecodedBlock, ProducerId};
 use crate::data::blocks::derived_id::DerivedId;
 use crate::data::blocks::sharding::ShardCount;
-use crate::data::events::event::OTHER_REQUEST;
+use crate::data::schema::REVENUE;
 use crate::data::time::EventTime;
 use crate::data::web::canonical;
-use crate::data::web::visits::is_mark;
 use prost::Message as _;
 use tidemark_proto::v1;
 
-/// Returns true if an id makes an event of this kind an order. That holds for all kinds but those that measure traffic.
-pub fn may_be_order(kind: &str) -> bool {
-    !matches!(kind.trim(), "" | "view" | "engage" | "link_click" | "imported" | OTHER_REQUEST)
-        && !is_mark(kind)
+/// Words of kinds that name an order.
+const ORDER_WORDS: &str = "purchase purchases purchased order orders ordered membership upgrade buy bought sale payment paid transaction conversion refund refunded \
+    subscribe subscribed subscription renewal trial donate donated donation booking booked reservation signup signedup register registered registration lead";
+/// Words of kinds that name an interaction, or a step before an order. The id and the price of such an event are those of a product or a story.
+const STEP_WORDS: &str = "cart addtocart basket bag wishlist add added remove removed view viewed click clicked select selected sort button impression begin initiate detail details \
+    play played pause paused progress watch watched listen read scroll open opened share shared like liked favorite favourite bookmark bookmarked save saved \
+    follow rate rated vote comment search download outbound warenkorb panier carrito";
+
+/// Returns true if the id of an event at an edge names an order. Pages also send the ids of products and stories, whose events must all count.
+pub fn is_order(kind: &str, has_revenue: bool) -> bool {
+    verdict(kind, has_revenue).unwrap_or(true)
+}
+
+/// Returns true for an order, false for an interaction, and `None` for an unknown kind without revenue.
+fn verdict(kind: &str, has_revenue: bool) -> Option<bool> {
+    let words = spaced_words(kind).replace(" up ", "up ");
+    // Only the end of a checkout is an order.
+    let words = words
+        .replace("checkout complete", "order ")
+        .replace("checkout success", "order ")
+        .replace("checkout start", "begin ");
+    let [names_order, names_step] = [ORDER_WORDS, STEP_WORDS]
+        .map(|list| words.split_whitespace().any(|word| list.split(' ').any(|listed| listed == word)));
+    if names_step { Some(names_order && has_revenue) } else { (names_order || has_revenue).then_some(true) }
+}
+
+/// Turns `AddToCart` and `add_to_cart` into words in lower case, each followed by a space.
+fn spaced_words(kind: &str) -> String {
+    let mut words = String::new();
+    let mut previous = ' ';
+    for letter in kind.chars() {
+        if letter.is_uppercase() && previous.is_lowercase() {
+            words.push(' ');
+        }
+        words.push(if letter.is_alphabetic() { letter.to_ascii_lowercase() } else { ' ' });
+        previous = letter;
+    }
+    words + " "
 }
 
 /// Turns the block of an event with an id into an order of `producer`, which must still number it. Other blocks stay as they are.
@@ -38,7 +71,8 @@ pub fn order_hash(block: &v1::Block) -> Option<u64> {
     if block.event_count != 1 {
         return None;
     }
-    let columns = ColumnsRef::decode_unnamed(&block.columns)?;
+    let mut columns = ColumnsRef::default();
+    columns.merge(&block.columns)?;
     (columns.order_hash != 0).then_some(columns.order_hash)
 }
 
@@ -95,7 +129,11 @@ impl RowOrder {
         }
         decoded.read(block, shards).ok()?;
         let event = decoded.event(0);
-        let kind = str::from_utf8(&event.kind).ok().filter(|kind| may_be_order(kind))?;
+        let kind = str::from_utf8(&event.kind).ok().filter(|kind| !matches!(*kind, "" | "view"))?;
+        // Many senders give each row an id. They must not pay for a lookup in all shards.
+        if verdict(kind, event.values.iter().any(|entry| entry.key == REVENUE)) != Some(true) {
+            return None;
+        }
         let site = str::from_utf8(&event.site).ok()?;
         let DerivedId { producer, seq } =
             DerivedId::for_order(&canonical::site_name(site), kind, block.seq.max(1));
@@ -107,4 +145,29 @@ impl RowOrder {
 /// Returns the identity of the record of a [`RowOrder`] in the same shard.
 pub const fn record_id(order: BlockId) -> BlockId {
     BlockId { producer: DerivedId::for_order_record(order.seq).producer, ..order }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whole_words_and_the_revenue_tell_orders_from_interactions() {
+        for (kinds, expected) in [
+            (
+                "purchase,Order Completed,sign_up,SignUp,refund:donate,generate_lead,checkout_completed,product_purchase",
+                [Some(true); 2],
+            ),
+            ("border,reorder_list,sign_in,video_rental,interview,Kauf", [None, Some(true)]),
+            ("one_click_purchase,subscribe_click", [Some(false), Some(true)]),
+            (
+                "favorite,rate,share,add_to_cart,AddToCart,view_item,Product Added,product_detail,begin_checkout,Checkout Started",
+                [Some(false); 2],
+            ),
+        ] {
+            for kind in kinds.split(',') {
+                assert_eq!([verdict(kind, false), verdict(kind, true)], expected, "{kind}");
+            }
+        }
+    }
 }
