@@ -66,6 +66,7 @@ test.describe("with two owners for each shard", () => {
     await expect(page.locator('.flow-arc[data-owner="n2"]')).toHaveCount(0, within);
     await expect(page.locator('[data-finding="node-missing"]')).toContainText("n2 failed", within);
     await expect(page.locator(".flow-ring-state")).toContainText("all owners ready", within);
+    await expect(node, "its shards have a second owner").not.toContainText("no other node");
     expect(await arcs.count()).toBe(2 * 16);
 
     await cluster.start("n2");

@@ -12,7 +12,7 @@ const SHARE = new Intl.NumberFormat("en", { style: "percent", maximumFractionDig
 export const NONE = "–";
 
 /** Formats with all digits. */
-export function exact(number: number | null | undefined): string {
+export function exact(number: number | bigint | null | undefined): string {
   return number === null || number === undefined ? NONE : WHOLE.format(number);
 }
 

@@ -50,7 +50,7 @@ const STATES: Record<NodeState, [Condition, string]> = {
   joining: ["questionable", "It stores events, and answers queries once it has a copy of the other nodes' data."],
   leaving: ["questionable", "It still answers queries, and copies its data to other nodes before it stops."],
   doubtful: ["questionable", "It does not answer. Other nodes take over its shards in a moment."],
-  missing: ["fire", "It stopped without a shutdown. It may have data that no other node has: start it again."],
+  missing: ["fire", "It stopped without a shutdown. Start it again. The findings say if any data is at risk."],
   silent: ["questionable", "It is a member, but its status did not arrive in time."],
 };
 

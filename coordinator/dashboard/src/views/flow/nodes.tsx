@@ -2,7 +2,7 @@
 
 import { Badge } from "./badge";
 import type { Membership, Node } from "./members";
-import { exact } from "./format";
+import { exact } from "../../text/format";
 import { PALETTE } from "./ring";
 import type { Shard } from "./ring-layout";
 

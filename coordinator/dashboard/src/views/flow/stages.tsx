@@ -2,9 +2,10 @@
 
 import { type ComponentChildren, Fragment } from "preact";
 import type { Stage } from "../../gen/tidemark/v1/flow_pb";
+import { exact } from "../../text/format";
 import { Badge } from "./badge";
 import { conditionOf } from "./condition";
-import { compact, exact, lag, rate } from "./format";
+import { compact, lag, rate } from "./format";
 import { RateLine, type RateHistory } from "./rates";
 
 /**
