@@ -152,8 +152,8 @@ export function run(script, honorsRequests, hasSubdomains) {
       values: Object.assign({}, details.values),
       properties: details.properties,
     };
-    // A page that reports an order while it loads is its confirmation.
-    if (event.id && event.values.revenue_cents && waiting.includes(page.view)) page.view.paid = true;
+    // A page that reports an order while it loads is its confirmation. The edge knows the kinds of orders.
+    if (event.id && event.values.revenue_cents && waiting.includes(page.view)) page.view.paid = kind;
     if ("storage" in settings) addSession(event);
     waiting.push(event);
     if (waiting.length >= MAX_WAITING) flush();

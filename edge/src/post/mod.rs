@@ -25,6 +25,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::json;
+use tidemark_model::data::order::is_order;
 use tidemark_model::data::post::{BodyError, JsonEvent, JsonPost};
 use tidemark_model::data::sender_clock::SenderClock;
 use trail::{Landing, PostedSession, PostedTrail};
@@ -218,7 +219,10 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
             markup: markup.map(|markup| markup.get().to_owned().into()).unwrap_or_default(),
             story: None,
             is_from_page: false,
-            confirms_order: json.take("paid").is_some_and(|paid| paid.get() == "true") && markup.is_some(),
+            confirms_order: json
+                .take("paid")
+                .is_some_and(|kind| kind.get().starts_with('"') && is_order(kind.get(), true))
+                && markup.is_some(),
             device_hash: None,
             referrer: json.take_text("referrer")?.into(),
             user_agent: json.take_text("userAgent")?.into(),

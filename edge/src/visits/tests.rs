@@ -450,8 +450,9 @@ fn a_site_that_sends_the_buyer_to_the_confirmation_is_no_source() {
         ("/tack", GOOGLE, "Google,,/tack,"),
         ("/tack?utm_source=letter", "https://acs.bank.example/", "letter,,/tack,"),
     ] {
-        check(&[with(view(page, referrer), "paid", true)], 1, expected);
+        check(&[with(view(page, referrer), "paid", "köp")], 1, expected);
     }
+    check(&[with(view("/cup", "https://blog.example/"), "paid", "view_item")], 1, "blog.example,,/cup,");
 }
 
 #[test]

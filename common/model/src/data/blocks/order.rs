@@ -71,8 +71,7 @@ pub fn order_hash(block: &v1::Block) -> Option<u64> {
     if block.event_count != 1 {
         return None;
     }
-    let mut columns = ColumnsRef::default();
-    columns.merge(&block.columns)?;
+    let columns = ColumnsRef::decode_unnamed(&block.columns)?;
     (columns.order_hash != 0).then_some(columns.order_hash)
 }
 
