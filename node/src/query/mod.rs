@@ -33,6 +33,7 @@ use crate::shard::{ShardReader, ShardResources};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use job::{Job, QueryBudgets, SiteTurns};
+use live::batches::Batches;
 use live::cache::LiveCache;
 use pass::ReadPass;
 use plan::{Attempt, LARGE_SEGMENT_ROWS, MANY_ROWS, Ranking, ShardScope, Snapshot, Strategy, can_rank, plan};
@@ -116,6 +117,7 @@ pub(crate) struct QueryExecutor {
     history: Arc<NodeHistory>,
     resources: Arc<ShardResources>,
     live_cache: Arc<LiveCache>,
+    batches: Arc<Batches>,
     /// Lets live queries run on half of the cores, so that the others are left to events.
     tick_turns: Semaphore,
     watermarks: Arc<KeptWatermarks>,
@@ -147,6 +149,7 @@ impl QueryExecutor {
             history,
             resources,
             live_cache: LiveCache::new(now, budgets.cached.clone()),
+            batches: Arc::default(),
             tick_turns: Semaphore::new(budgets.cores.div_ceil(2)),
             budgets,
             watermarks: Arc::default(),

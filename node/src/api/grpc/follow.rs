@@ -1,6 +1,6 @@
 //! The call of `Cluster` for the changes of live queries.
 //!
-//! Owns: the checks that all its sites share, a task for each site, and the messages.
+//! Owns: the checks that all its sites share, a task for each batch of them, and the messages.
 //! Does not own: the changes (`query::live`), first answers (`partials`).
 
 use super::Inner;
@@ -43,44 +43,52 @@ pub(super) async fn follow(node: Arc<Inner>, request: v1::FollowRequest) -> Resu
     let as_of =
         if request.as_of_ms > 0 { EventTime::from_unix_ms(request.as_of_ms) } else { node.clock.now() };
     let call = Arc::new(FollowCall { node, routing, shards: shards.into(), as_of });
-    let replies = FuturesUnordered::new();
-    for (at, site) in (0..).zip(request.sites) {
+    let sites = (0..).zip(request.sites).map(|(at, site)| call.read_site(at, site)).collect();
+    let tasks = FuturesUnordered::new();
+    for batch in call.node.queries.divide_sites(sites) {
         // In a task, so that a caller who does not read holds no turn.
-        let task = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&call).reply(at, site)));
-        replies.push(async move { task.await.ok().flatten().map_or_else(|| lost(at), |(reply, _)| reply) });
+        tasks.push(AbortOnDropHandle::new(tokio::spawn(Arc::clone(&call).replies(batch))));
     }
-    Ok(replies.map(Ok).boxed())
+    // After a panic, the call ends without the replies of that batch.
+    let replies = tasks.flat_map(|replies| stream::iter(replies.unwrap_or_default()));
+    Ok(replies.map(|(reply, _)| Ok(reply)).boxed())
 }
 
 impl FollowCall {
-    /// The memory of the reply stays reserved until the connection takes it.
-    async fn reply(
-        self: Arc<Self>,
-        at: u32,
-        wire: v1::FollowedSite,
-    ) -> Option<(v1::FollowReply, Reservation)> {
-        let node = &self.node;
+    fn read_site(&self, at: u32, wire: v1::FollowedSite) -> FollowedSite {
         let site = (wire.site != "*").then(|| site_name(&wire.site).into_owned());
-        let job = node.queries.budgets.start_for(JobOwner::new(site.as_deref(), wire.is_for_link));
-        let followed = FollowedSite {
-            site: site.clone(),
-            shards: Arc::clone(&self.shards),
+        FollowedSite {
+            at,
+            job: self.node.queries.budgets.start_for(JobOwner::new(site.as_deref(), wire.is_for_link)),
+            site,
             snapshot: SnapshotName { number: wire.snapshot, routing: Arc::clone(&self.routing) },
-            as_of: self.as_of,
             queries: wire.followers.into_iter().zip(wire.known_versions).collect(),
-        };
-        let has_gaps = |ranges: &[(EventTime, EventTime)]| {
-            let shards: Vec<ShardId> = self.shards.iter().map(ShardReader::id).collect();
-            !node.gaps(&self.routing, site.as_deref(), &shards, ranges).is_empty()
-        };
-        let all = node.queries.follow(&job, followed, has_gaps).await?;
-        let reply = v1::FollowReply { site: at, queries: all.into_iter().map(write_progress).collect() };
-        let bytes = reply.encoded_len();
-        // A rebuild may have left out blocks meanwhile.
-        if bytes > MAX_MEMBER_MESSAGE_BYTES || node.resources.unreadable.has_any() {
-            return None;
         }
-        Some((reply, job.reserve_reply(bytes).ok()?))
+    }
+
+    /// The memory of each reply stays reserved until the connection takes it.
+    async fn replies(
+        self: Arc<Self>,
+        batch: Vec<FollowedSite>,
+    ) -> Vec<(v1::FollowReply, Option<Reservation>)> {
+        let node = &self.node;
+        let shards: Vec<ShardId> = self.shards.iter().map(ShardReader::id).collect();
+        let has_gaps = |site: Option<&str>, ranges: &[(EventTime, EventTime)]| {
+            !node.gaps(&self.routing, site, &shards, ranges).is_empty()
+        };
+        let by_site = node.queries.follow(&batch, &self.shards, self.as_of, has_gaps).await;
+        // A rebuild may have left out blocks meanwhile.
+        let mut by_site = by_site.filter(|_| !node.resources.unreadable.has_any()).unwrap_or_default();
+        by_site.resize_with(batch.len(), Vec::new);
+        let mut replies = Vec::new();
+        for (site, queries) in batch.iter().zip(by_site) {
+            let reply =
+                v1::FollowReply { site: site.at, queries: queries.into_iter().map(write_progress).collect() };
+            let bytes = reply.encoded_len();
+            let memory = site.job.reserve_reply(bytes).ok().filter(|_| bytes <= MAX_MEMBER_MESSAGE_BYTES);
+            replies.push((if memory.is_some() { reply } else { lost(site.at) }, memory));
+        }
+        replies
     }
 }
 

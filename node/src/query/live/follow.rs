@@ -1,14 +1,15 @@
-//! The usual update of live queries: all of a site in one computation, which reads only memory.
+//! The usual update of live queries: those of some sites in one computation, which reads only memory.
 //!
 //! Owns: its turn, and the choice between no change, an increment, and giving up.
-//! Does not own: the checks of the call (`crate::api`), first answers and moved ranges (`live`).
+//! Does not own: the checks of the call (`crate::api`), the choice of the sites (`batches`), first answers and moved ranges (`live`).
 
+use super::batches::Batches;
 use super::cache::LockedEntry;
 use super::kept::KeptQuery;
-use super::moment::{Sources, Tick};
+use super::moment::{Sources, Tick, Visit, visit_shards};
 use crate::query::QueryExecutor;
-use crate::query::job::Job;
-use crate::query::watermark::{SnapshotName, Watermark};
+use crate::query::job::{Job, JobGuard};
+use crate::query::watermark::{KeptWatermarks, SnapshotName, Watermark};
 use crate::shard::ShardReader;
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,18 +17,19 @@ use std::time::Duration;
 use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::scan::{DimensionOfBucket, ranges_of};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-/// Time after which the next site begins beside a slow one.
-const TURN: Duration = Duration::from_millis(20);
+/// Time after which the next batch begins beside a slow one.
+const TURN: Duration = Duration::from_millis(50);
 
 /// Queries of one site that a caller has asked before.
 pub(crate) struct FollowedSite {
+    /// Position in the call.
+    pub(crate) at: u32,
+    pub(crate) job: JobGuard,
     /// Not set for all sites.
     pub(crate) site: Option<String>,
-    pub(crate) shards: Arc<[ShardReader]>,
     pub(crate) snapshot: SnapshotName,
-    pub(crate) as_of: EventTime,
     /// The name of each, and the version that the caller has.
     pub(crate) queries: Vec<(u64, u64)>,
 }
@@ -41,95 +43,135 @@ pub(crate) struct Progress {
     pub(crate) values: Vec<(DimensionOfBucket, u64)>,
 }
 
+/// A site in its computation.
+struct LockedSite {
+    job: Job,
+    site: Option<String>,
+    snapshot: SnapshotName,
+    /// Empty if no query can follow.
+    entries: Vec<Option<LockedEntry>>,
+}
+
 impl QueryExecutor {
-    /// Returns the progress of each query; `None` if all must be asked in full. The caller has had the backlogs counted.
+    /// Returns the batches for [`follow`](Self::follow).
+    pub(crate) fn divide_sites(&self, sites: Vec<FollowedSite>) -> Vec<Vec<FollowedSite>> {
+        self.batches.divide(sites, |site| site.job.owner().name.as_str())
+    }
+
+    /// Returns the progress of each query, by site. Those without one must be asked in full. The caller has had the backlogs counted.
     pub(crate) async fn follow(
         &self,
-        job: &Job,
-        followed: FollowedSite,
-        has_gaps: impl FnOnce(&[(EventTime, EventTime)]) -> bool + Send,
-    ) -> Option<Vec<Progress>> {
+        batch: &[FollowedSite],
+        shards: &Arc<[ShardReader]>,
+        as_of: EventTime,
+        has_gaps: impl Fn(Option<&str>, &[(EventTime, EventTime)]) -> bool + Send,
+    ) -> Option<Vec<Vec<Progress>>> {
         let turn = self.tick_turns.acquire().await.ok();
-        let mut entries = self.live_cache.lock_followed(&followed.queries, &followed.shards, job.owner());
-        for entry in &mut entries {
-            entry.take_if(|entry| {
-                !entry.state.kept.as_mut().is_some_and(|kept| kept.pass_time(followed.as_of))
-            });
+        let mut sites = Vec::new();
+        for followed in batch {
+            let mut locked = self.lock_site(followed, shards, as_of);
+            let ranges: Vec<_> = locked.kept().flat_map(|kept| ranges_of(&kept.query)).collect();
+            if ranges.is_empty() || has_gaps(locked.site.as_deref(), &ranges) {
+                locked.entries.clear();
+            }
+            sites.push(locked);
         }
-        let ranges: Vec<_> = kept_queries(&entries).flat_map(|kept| ranges_of(&kept.query)).collect();
-        if ranges.is_empty() || has_gaps(&ranges) {
-            return None;
-        }
-        let mut work = pin!(self.follow_locked(job, &followed, entries));
+        let mut work = pin!(self.follow_locked(sites, shards));
         let in_turn = timeout(TURN, &mut work).await;
         drop(turn);
         let all = match in_turn {
             Ok(all) => all?,
             Err(_) => work.await?,
         };
-        let answered = all.iter().filter(|progress| progress.version != 0).count() as u64;
-        let changed = all.iter().filter(|progress| !progress.increment.is_empty()).count() as u64;
+        let answered = all.iter().flatten().filter(|progress| progress.version != 0).count() as u64;
+        let changed = all.iter().flatten().filter(|progress| !progress.increment.is_empty()).count() as u64;
         self.metrics.partial_queries.add(answered);
         self.metrics.live_queries.with(["since"]).add(changed);
         self.metrics.live_queries.with(["nothing"]).add(answered - changed);
         Some(all)
     }
 
+    fn lock_site(&self, followed: &FollowedSite, shards: &[ShardReader], as_of: EventTime) -> LockedSite {
+        let job = Job::clone(&followed.job);
+        let mut entries = self.live_cache.lock_followed(&followed.queries, shards, job.owner());
+        for entry in &mut entries {
+            entry.take_if(|entry| !entry.state.kept.as_mut().is_some_and(|kept| kept.pass_time(as_of)));
+        }
+        LockedSite { job, site: followed.site.clone(), snapshot: followed.snapshot.clone(), entries }
+    }
+
     async fn follow_locked(
         &self,
-        job: &Job,
-        followed: &FollowedSite,
-        mut entries: Vec<Option<LockedEntry>>,
-    ) -> Option<Vec<Progress>> {
+        mut sites: Vec<LockedSite>,
+        shards: &Arc<[ShardReader]>,
+    ) -> Option<Vec<Vec<Progress>>> {
+        // It goes on if a site exceeds its memory.
+        let job = self.budgets.start_for(sites.first()?.job.owner().clone());
         for is_retry in [false, true] {
             if is_retry {
                 // Shards are mostly unreadable because they are just handing over a commit.
                 drop(self.history.hand_over.pause().await);
             }
-            let sources = self.sources(&followed.shards, followed.site.as_deref());
-            let snapshot = followed.snapshot.clone();
+            let sources = self.sources(shards, None);
             let watermarks = Arc::clone(&self.watermarks);
-            let allowance = job.allowance.clone();
-            let attempt = job.run(move || {
-                let marks = match sources.site.as_deref().filter(|_| snapshot.number != 0) {
-                    Some(site) => watermarks.snapshot(snapshot, site, &sources.shards),
-                    None => Watermark::default(),
-                };
-                follow_all(sources, &marks, &mut entries, &allowance).ok_or(entries)
-            });
+            let batches = Arc::clone(&self.batches);
+            let attempt =
+                job.run(move || follow_sites(&mut sites, &sources, &watermarks, &batches).ok_or(sites));
             match attempt.await.ok()? {
                 Ok(all) => return Some(all),
-                Err(untouched) => entries = untouched,
+                Err(untouched) => sites = untouched,
             }
         }
         None
     }
 }
 
-fn kept_queries(entries: &[Option<LockedEntry>]) -> impl Iterator<Item = &KeptQuery> {
-    entries.iter().flatten().filter_map(|entry| entry.state.kept.as_ref())
+/// Returns `None` if the actor of a shard must do work first.
+fn follow_sites(
+    sites: &mut [LockedSite],
+    sources: &Sources,
+    watermarks: &KeptWatermarks,
+    batches: &Batches,
+) -> Option<Vec<Vec<Progress>>> {
+    let visits: Option<Vec<Visit>> = sites.iter().map(|site| site.begin_visit(sources, watermarks)).collect();
+    let mut all = Vec::new();
+    for (site, tick) in sites.iter_mut().zip(visit_shards(visits?)?) {
+        let started = Instant::now();
+        all.push(site.follow(&tick));
+        batches.note_work(&site.job.owner().name, tick.copied_events(), started.elapsed());
+    }
+    Some(all)
 }
 
-/// Returns `None` if the actor of a shard must do work first.
-fn follow_all(
-    sources: Sources,
-    marks: &Watermark,
-    entries: &mut [Option<LockedEntry>],
-    allowance: &Allowance,
-) -> Option<Vec<Progress>> {
-    let readers: Vec<_> = kept_queries(entries).map(|kept| (&kept.query, &kept.moment)).collect();
-    let changes = sources.wanted_changes(&readers, allowance);
-    let tick = sources.visit(marks, changes)?;
-    // If the copies were refused, each query would take their buckets for unknown.
-    let follow = |entry: Option<LockedEntry>| {
-        let mut entry = entry.filter(|_| !allowance.is_stopped())?;
-        // A panic leaves no state behind.
-        let mut kept = entry.state.kept.take()?;
-        let progress = follow_one(&mut kept, &tick, entry.next_version(), allowance);
-        entry.state.kept = Some(kept);
-        progress
-    };
-    Some(entries.iter_mut().map(|entry| follow(entry.take()).unwrap_or_default()).collect())
+impl LockedSite {
+    fn kept(&self) -> impl Iterator<Item = &KeptQuery> {
+        self.entries.iter().flatten().filter_map(|entry| entry.state.kept.as_ref())
+    }
+
+    fn begin_visit(&self, common: &Sources, watermarks: &KeptWatermarks) -> Option<Visit> {
+        let marks = match self.site.as_deref().filter(|_| self.snapshot.number != 0) {
+            Some(site) => watermarks.snapshot(self.snapshot.clone(), site, &common.shards),
+            None => Watermark::default(),
+        };
+        let readers: Vec<_> = self.kept().map(|kept| (&kept.query, &kept.moment)).collect();
+        let changes = common.wanted_changes(&readers, &self.job.allowance);
+        Sources { site: self.site.clone(), ..common.clone() }.begin_visit(Arc::new(marks), changes)
+    }
+
+    /// Unlocks each entry after its update.
+    fn follow(&mut self, tick: &Tick) -> Vec<Progress> {
+        let allowance = &self.job.allowance;
+        let follow = |entry: Option<LockedEntry>| {
+            // If the copies were refused, the query would take their buckets for unknown.
+            let mut entry = entry.filter(|_| !allowance.is_stopped())?;
+            // A panic leaves no state behind.
+            let mut kept = entry.state.kept.take()?;
+            let progress = follow_one(&mut kept, tick, entry.next_version(), allowance);
+            entry.state.kept = Some(kept);
+            progress
+        };
+        self.entries.drain(..).map(|entry| follow(entry).unwrap_or_default()).collect()
+    }
 }
 
 fn follow_one(kept: &mut KeptQuery, tick: &Tick, version: u64, allowance: &Allowance) -> Option<Progress> {
@@ -138,7 +180,6 @@ fn follow_one(kept: &mut KeptQuery, tick: &Tick, version: u64, allowance: &Allow
         return Some(Progress { version: kept.version, ..Progress::default() });
     }
     let increment = kept.total.as_mut()?.partial.increment(&growth, &kept.query)?;
-    kept.count_values(&tick.sources, allowance);
     kept.version = version;
-    Some(Progress { version, increment, values: kept.large_values().collect() })
+    Some(Progress { version, increment, values: kept.large_values(&tick.sources, allowance) })
 }

@@ -9,9 +9,9 @@ use super::moment::{Changes, Moment, Sources, Tick};
 use super::spans::{
     ALL_TIME, Span, active_span, moved_spans, overlap, reads, span_of_bucket, span_of_day, with_days_beside,
 };
-use crate::query::query_context::QueryContext;
+use super::values::ValueBounds;
 use crate::query::segment_selection::whole_days;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::{DayForm, History};
 use tidemark_history::day::DayStart;
@@ -48,8 +48,7 @@ pub(super) struct KeptQuery {
 
 pub(super) struct Total {
     pub(super) partial: KeptPartial,
-    /// Upper bounds on the values of dimensions. One without an entry has at most a share for each shard, and one for history.
-    pub(super) values: BTreeMap<DimensionOfBucket, u64>,
+    values: ValueBounds,
     /// Times that the range has gained.
     pub(super) unread: Vec<Span>,
 }
@@ -63,17 +62,16 @@ pub(super) struct Piece {
 
 impl Total {
     pub(super) fn new(read: ScanResult, shards: u32, share: u32) -> Self {
-        let values =
-            read.distinct.bounds(shards, share).map(|(key, at_most)| (key.clone(), at_most)).collect();
+        let mut values = ValueBounds::new(shards, share);
+        values.add_read(&read.distinct);
         Self { partial: KeptPartial::new(read.partial), values, unread: Vec::new() }
     }
 
     /// Adds the read of the last unread span.
-    pub(super) fn complete(&mut self, read: ScanResult, shards: u32, ctx: &QueryContext) {
+    pub(super) fn complete(&mut self, read: &ScanResult, query: &Query) {
         self.unread.pop();
-        let bounds = read.distinct.bounds(shards, ctx.scan_context.share);
-        self.values.extend(bounds.map(|(key, at_most)| (key.clone(), at_most)));
-        self.partial.add(&read.partial, &ctx.query);
+        self.values.add_read(&read.distinct);
+        self.partial.add(&read.partial, query);
     }
 }
 
@@ -125,33 +123,25 @@ impl KeptQuery {
 
     /// Returns the size without the query and the pieces.
     pub(super) fn bytes(&self) -> usize {
-        let bytes =
-            |total: &Total| total.partial.bytes() + total.values.len() * 3 * size_of::<DimensionOfBucket>();
+        let bytes = |total: &Total| total.partial.bytes() + total.values.bytes();
         self.total.as_ref().map_or(0, bytes) + self.shards() as usize * SHARD_BYTES
     }
 
-    /// Returns the bounds above the one that a coordinator assumes without a report.
-    pub(super) fn large_values(&self) -> impl Iterator<Item = (DimensionOfBucket, u64)> {
-        let assumed = 2 * u64::from(self.context.share) * u64::from(self.shards());
-        let values = self.total.iter().flat_map(|total| &total.values);
-        values.filter(move |(_, at_most)| **at_most > assumed).map(|(of, &at_most)| (of.clone(), at_most))
+    pub(super) fn has_doubtful_values(&self) -> bool {
+        self.total.as_ref().is_some_and(|total| !total.values.doubtful(&self.moment.uncommitted).is_empty())
     }
 
-    /// Returns the bounds that could cause a needless census. Each update adds its values to them, even those that are not new.
-    pub(super) fn doubtful_values(&self) -> Vec<DimensionOfBucket> {
-        self.large_values()
-            .map(|(of, _)| of)
-            .filter(|of| self.moment.uncommitted.contains(&of.bucket))
-            .collect()
-    }
-
-    /// Replaces these bounds by exact numbers.
-    pub(super) fn count_values(&mut self, sources: &Sources, allowance: &Allowance) {
-        for of in self.doubtful_values().into_iter().take_while(|_| !allowance.is_stopped()) {
-            if let Some((total, values)) = self.total.as_mut().zip(sources.count_values(&of)) {
-                total.values.insert(of, values);
-            }
-        }
+    /// Returns the bounds on values for a reply. Doubtful ones take a read of memory.
+    pub(super) fn large_values(
+        &mut self,
+        sources: &Sources,
+        allowance: &Allowance,
+    ) -> Vec<(DimensionOfBucket, u64)> {
+        let Some(Total { values, .. }) = &mut self.total else { return Vec::new() };
+        values.tighten(&self.moment.uncommitted, |of| {
+            if allowance.is_stopped() { None } else { sources.value_hashes(of) }
+        });
+        values.large().map(|(of, at_most)| (of.clone(), at_most)).collect()
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -299,7 +289,6 @@ impl KeptQuery {
             }
             frames.push(frame);
         }
-        let uncounted = u64::from(self.shards() + 1) * u64::from(self.context.share);
         let total = self.total.as_mut()?;
         frames.retain(|frame| !total.unread.iter().any(|span| span.contains(&frame.start().time())));
         if frames.is_empty() {
@@ -307,9 +296,7 @@ impl KeptQuery {
         }
         self.version = 0;
         let (growth, distinct) = total.partial.scan(&frames, &self.query, &self.context, allowance);
-        for (key, values) in distinct.bounds(0, 0) {
-            *total.values.entry(key.clone()).or_insert(uncounted) += values;
-        }
+        total.values.add_events(&frames, &distinct);
         Some(growth)
     }
 }

@@ -11,12 +11,14 @@
 //!
 //! A query that cannot be kept, such as the top URLs of many large days, is answered like any other.
 
+pub(super) mod batches;
 pub(crate) mod cache;
 pub(crate) mod follow;
 mod kept;
 mod moment;
 mod refill;
 pub(crate) mod spans;
+mod values;
 
 use super::call::{NodeAnswer, NodeQuery};
 use super::job::Job;
@@ -26,8 +28,8 @@ use super::{QueryExecutor, QueryRefused};
 use crate::shard::ShardReader;
 use cache::LockedEntry;
 use kept::KeptQuery;
-use moment::Sources;
 pub(super) use moment::Tick;
+use moment::{Sources, visit_shards};
 use refill::Refill;
 use std::sync::Arc;
 use tidemark_model::data::frame::Frame;
@@ -93,8 +95,8 @@ impl QueryExecutor {
             let _turn = if is_retry { None } else { self.tick_turns.acquire().await.ok() };
             let sources = self.sources(&first.shards, first.query.site.only());
             let changes = sources.wanted_changes(&readers, &copying.allowance);
-            let marks = Arc::clone(&marks);
-            if let Some(tick) = call.run(move || sources.visit(&marks, changes)).await.ok()? {
+            let visit = sources.begin_visit(Arc::clone(&marks), changes)?;
+            if let Some(tick) = call.run(move || visit_shards(vec![visit])?.pop()).await.ok()? {
                 return Some(Arc::new(tick));
             }
         }
@@ -164,17 +166,16 @@ impl QueryExecutor {
         // Callers without increments share an entry, and one must not outdate the version of another.
         let keeps_version = kept.version != 0 && update.entry.repetition.follower == 0;
         let version = if keeps_version { kept.version } else { update.entry.next_version() };
-        let bytes = if kept.doubtful_values().is_empty() { kept.row_bytes() } else { usize::MAX };
+        let bytes = if kept.has_doubtful_values() { usize::MAX } else { kept.row_bytes() };
         let sources = self.sources(&update.shards, kept.query.site.only());
         let rows = update.change(bytes, move |kept, ctx| {
-            kept.count_values(&sources, &ctx.job.allowance);
+            let values = kept.large_values(&sources, &ctx.job.allowance);
             kept.version = version;
             let Some(total) = &mut kept.total else { unreachable!("the total is complete") };
-            ctx.job.allowed(total.partial.whole(&ctx.query, &ctx.job.allowance))
+            (ctx.job.allowed(total.partial.whole(&ctx.query, &ctx.job.allowance)), values)
         });
-        let (update, partial) = rows.await?;
+        let (update, (partial, values)) = rows.await?;
         let partial = Some(partial?.checked()?);
-        let values = update.kept().large_values().collect();
         let answered = update.shards.iter().map(ShardReader::id).collect();
         Ok(NodeAnswer { partial, values, answered, version })
     }

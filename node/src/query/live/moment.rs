@@ -15,7 +15,7 @@ use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::segment_selection::may_have_site;
 use crate::query::watermark::{ShardMark, Watermark};
 use crate::shard::{ShardFrames, ShardReader, ShardResources};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use tidemark_history::catalog::{DayHistory, History};
 use tidemark_history::reader::ShardSet;
@@ -52,6 +52,7 @@ pub(super) struct Changes {
 }
 
 /// The shards of a call, with the commits that they must agree with.
+#[derive(Clone)]
 pub(super) struct Sources {
     pub(super) shards: Arc<[ShardReader]>,
     pub(super) committed: Arc<CommitSnapshot>,
@@ -67,7 +68,62 @@ pub(in crate::query) struct Tick {
     changes: Vec<Changes>,
 }
 
+/// A tick while the shards are visited.
+pub(super) struct Visit {
+    sources: Sources,
+    marks: Arc<Watermark>,
+    changes: Vec<Changes>,
+    now: Moment,
+    reached: Watermark,
+}
+
+/// Visits each shard once for several sites, which have the same shards and commits. Returns `None` if an actor must do work first.
+pub(super) fn visit_shards(mut visits: Vec<Visit>) -> Option<Vec<Tick>> {
+    let Sources { shards, committed, .. } = visits.first()?.sources.clone();
+    for shard in &*shards {
+        shard.try_frames(committed.version(), |frames| {
+            for visit in &mut visits {
+                visit.add_shard(shard.id(), &frames);
+            }
+        })?;
+    }
+    Some(visits.into_iter().map(Visit::finish).collect())
+}
+
+impl Visit {
+    fn add_shard(&mut self, id: ShardId, frames: &ShardFrames) {
+        let Self { sources, marks, changes, now, reached } = self;
+        let last = changes.first().map(|changes| &*changes.since);
+        let mark = sources.mark(id, frames, marks.shards.get(&id).map(Arc::as_ref), last, now);
+        for changes in changes {
+            sources.compare_shard(id, frames, &mark, changes);
+        }
+        reached.shards.insert(id, Arc::new(mark));
+    }
+
+    fn finish(self) -> Tick {
+        let Self { sources, mut changes, mut now, reached, .. } = self;
+        now.watermark = Arc::new(reached);
+        now.uncommitted.extend(now.unreadable.keys().map(|&(_, start)| start));
+        for changes in &mut changes {
+            changes.frames = changes.events.take_frames();
+            sources.compare_commits(&now, changes);
+            let then = &changes.since.unreadable;
+            for (key, blocks) in then.iter().chain(&now.unreadable) {
+                if blocks.is_none() || then.get(key) != now.unreadable.get(key) {
+                    changes.unknown.push(span_of_bucket(key.1));
+                }
+            }
+        }
+        Tick { sources, moment: Arc::new(now), changes }
+    }
+}
+
 impl Tick {
+    pub(super) fn copied_events(&self) -> usize {
+        self.changes.iter().flat_map(|changes| &changes.frames).map(Frame::row_count).sum()
+    }
+
     pub(in crate::query) fn watermark(&self) -> Arc<Watermark> {
         Arc::clone(&self.moment.watermark)
     }
@@ -120,40 +176,16 @@ impl Sources {
         all
     }
 
-    /// Goes to the current moment, or to that of the marks, and fills in the changes. Returns `None` if the actor of a shard must do work first.
-    pub(super) fn visit(self, marks: &Watermark, mut changes: Vec<Changes>) -> Option<Tick> {
-        let mut now = Moment {
+    /// Prepares the way to the current moment, or to that of the marks. Returns `None` until the commits are known.
+    pub(super) fn begin_visit(self, marks: Arc<Watermark>, changes: Vec<Changes>) -> Option<Visit> {
+        let now = Moment {
             history: Arc::clone(self.committed.history()?),
             watermark: Arc::default(),
             uncommitted: BTreeSet::new(),
             in_tables: BTreeMap::new(),
             unreadable: BTreeMap::new(),
         };
-        let mut watermark = Watermark::default();
-        for shard in &*self.shards {
-            let id = shard.id();
-            shard.try_frames(self.committed.version(), |frames| {
-                let last = changes.first().map(|changes| &*changes.since);
-                let mark = self.mark(id, &frames, marks.shards.get(&id).map(Arc::as_ref), last, &mut now);
-                for changes in &mut changes {
-                    self.compare_shard(id, &frames, &mark, changes);
-                }
-                watermark.shards.insert(id, Arc::new(mark));
-            })?;
-        }
-        now.watermark = Arc::new(watermark);
-        now.uncommitted.extend(now.unreadable.keys().map(|&(_, start)| start));
-        for changes in &mut changes {
-            changes.frames = changes.events.take_frames();
-            self.compare_commits(&now, changes);
-            let then = &changes.since.unreadable;
-            for (key, blocks) in then.iter().chain(&now.unreadable) {
-                if blocks.is_none() || then.get(key) != now.unreadable.get(key) {
-                    changes.unknown.push(span_of_bucket(key.1));
-                }
-            }
-        }
-        Some(Tick { sources: self, moment: Arc::new(now), changes })
+        Some(Visit { sources: self, marks, changes, now, reached: Watermark::default() })
     }
 
     /// Returns the positions of a shard's frames, and notes its other state in the moment.
@@ -261,16 +293,17 @@ impl Sources {
         has_all.then(|| tables.map_or(0, |tables| tables.count_events(id, self.site())))
     }
 
-    /// Returns the number of values that the shards have together; `None` if memory cannot tell.
-    pub(super) fn count_values(&self, of: &DimensionOfBucket) -> Option<u64> {
+    /// Returns the hashes of the values that the shards have together; `None` if memory cannot tell.
+    pub(super) fn value_hashes(&self, of: &DimensionOfBucket) -> Option<HashSet<u64>> {
         let mut by_frame = Vec::new();
         self.read_bucket(of.bucket, Some(&of.site), &Watermark::default(), |frame| {
             by_frame.push(frame.value_hashes(&of.site, &of.dimension));
         })?;
         let mut hashes = by_frame.into_iter().collect::<Option<Vec<Vec<u64>>>>()?.concat();
+        // The set would otherwise make room for the repetitions.
         hashes.sort_unstable();
         hashes.dedup();
-        Some(hashes.len() as u64)
+        Some(hashes.into_iter().collect())
     }
 
     /// Reads a bucket in the shards, up to the marks, and in the tables. Returns `None` if memory lacks a part of it.

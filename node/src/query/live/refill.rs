@@ -62,9 +62,8 @@ impl QueryExecutor {
             let Some(read) = self.read_piece(&update, span).await? else { break };
             let bytes = update.kept().row_bytes() + read.partial.counted_bytes();
             let added = update.change(bytes, move |kept, ctx| {
-                let shards = kept.shards();
                 if let Some(total) = &mut kept.total {
-                    total.complete(read, shards, ctx);
+                    total.complete(&read, &ctx.query);
                 }
             });
             update = added.await?.0;

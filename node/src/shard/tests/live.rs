@@ -36,6 +36,16 @@ struct Known {
     rows: FollowedRows,
 }
 
+fn once(query: &Query) -> v1::PartialRequest {
+    v1::PartialRequest {
+        query: Some(query.to_node_wire()),
+        shards: (0..8).collect(),
+        shard_count: 8,
+        as_of_ms: query.as_of.as_unix_ms(),
+        ..Default::default()
+    }
+}
+
 fn follow_request(sites: Vec<v1::FollowedSite>, as_of_ms: i64) -> v1::FollowRequest {
     v1::FollowRequest { shards: (0..8).collect(), shard_count: 8, nodes: Vec::new(), as_of_ms, sites }
 }
@@ -138,13 +148,6 @@ impl Follower {
         let now = EventTime::from_unix_ms(as_of_ms);
         let queries: Vec<Query> =
             self.queries.iter().map(|wire| Query::parse(wire, &Schema::default(), now).unwrap()).collect();
-        let once = |query: &Query| v1::PartialRequest {
-            query: Some(query.to_node_wire()),
-            shards: (0..8).collect(),
-            shard_count: 8,
-            as_of_ms,
-            ..Default::default()
-        };
         self.follow(&queries, as_of_ms).await;
         // Those that were followed are unchanged, unless a commit has come between.
         let requests =
@@ -257,6 +260,44 @@ async fn a_lost_increment_is_made_up_for_by_a_whole_without_a_read() {
     assert!(!follower.changes(follower.site(), NOW_MS).await[0].increment.is_empty());
     follower.check(NOW_MS).await;
     assert_eq!((follower.wholes, follower.full_reads()), (2, 1));
+}
+
+#[tokio::test]
+async fn each_site_of_several_batches_gets_its_own_events() {
+    let mut follower = Follower::new(Vec::new(), 100).await;
+    let now = EventTime::from_unix_ms(NOW_MS);
+    let name = |site: usize| format!("site{site}.example");
+    let view = |site: usize, page: usize| v1::Event { site: name(site).into(), ..event(&format!("/{page}")) };
+    let events: Vec<v1::Event> =
+        (0..20).flat_map(|site| (0..=site).map(move |page| view(site, page))).collect();
+    follower.cluster.rows(0, vec![batch(1, events.clone())]).await;
+    let mut sites = Vec::new();
+    let mut wholes = Vec::new();
+    for site in 0..20 {
+        let wire = v1::Query { site: name(site), ..query("-1h", "all", "", "views") };
+        let query = Query::parse(&wire, &Schema::default(), now).unwrap();
+        let number = site as u64 + 1;
+        let request = v1::PartialRequest { live: true, follower: number, ..once(&query) };
+        let reply = follower.client.query_partial(request).await.unwrap().into_inner();
+        sites.push(v1::FollowedSite {
+            site: name(site),
+            followers: vec![number],
+            known_versions: vec![reply.version],
+            ..Default::default()
+        });
+        wholes.push((Partial::from_wire(reply.partial.unwrap(), &query).unwrap(), query));
+    }
+    follower.cluster.rows(0, vec![batch(2, events)]).await;
+    let mut replies = follower.client.follow(follow_request(sites, NOW_MS)).await.unwrap().into_inner();
+    for _ in 0..wholes.len() {
+        let reply = replies.message().await.unwrap().unwrap();
+        let (whole, query) = &wholes[reply.site as usize];
+        let mut sum = Partial::new(query);
+        let mut rows = sum.merge_followed(whole);
+        sum.add_increments(query, [(&mut rows, &reply.queries[0].increment[..])]).unwrap();
+        let views = v1::value::Kind::Integer(2 * (u64::from(reply.site) + 1));
+        assert_eq!(answer(sum, query, now).rows[0].values[0].kind, Some(views));
+    }
 }
 
 #[tokio::test]
