@@ -130,7 +130,8 @@ impl EventBuilder {
         let client = if posted.user_agent.is_empty() { client_of(client, context) } else { client };
         let mut dimensions = Vec::with_capacity(DIMENSIONS + visits::DIMENSIONS + posted.dimensions.len());
         let mut set = |name: &'static str, value: Option<Bytes>| {
-            if let Some(value) = value.filter(|_| !posted.dimensions.contains_key(name)) {
+            // Unlike a lookup, this compares the lengths first.
+            if let Some(value) = value.filter(|_| posted.dimensions.keys().all(|key| *key != name)) {
                 dimensions.push(DimensionsEntry { key: Bytes::from_static(name.as_bytes()), value });
             }
         };

@@ -53,7 +53,7 @@ const WAKE_EVERY_BYTES: usize = 128 << 10;
 /// Longest age of a batch that leaves time to store it.
 const MAX_BATCH_AGE: Duration = Duration::from_secs(4);
 /// Time in which nodes must acknowledge a batch to spare it the edge's disk. Longer saves more syncs; shorter replies sooner.
-const SPOOL_GRACE: Duration = Duration::from_millis(5);
+const MAX_SPOOL_GRACE: Duration = Duration::from_millis(20);
 /// Time limit for storing the events of a request.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which a stopping edge waits to publish its last posts.
@@ -155,6 +155,8 @@ impl Intake {
         let held_folder = config.spool.join("held");
         let task = async move {
             let Some(producer) = begin(&producer_config, &work, &shutdown).await? else { return Ok(()) };
+            // A short age asks for early replies.
+            let producer = producer.with_spool_grace(MAX_SPOOL_GRACE.min(2 * age));
             let spooled = producer.found();
             tracing::info!(
                 events = spooled.events,
@@ -263,7 +265,7 @@ async fn begin(
         let connecting = Producer::connect_with(config.clone(), work.producer, parts);
         let Some(connected) = shutdown.run_until_cancelled(connecting).await else { return Ok(None) };
         match connected {
-            Ok(producer) => return Ok(Some(producer.with_orders().with_spool_grace(SPOOL_GRACE))),
+            Ok(producer) => return Ok(Some(producer.with_orders())),
             Err(error @ (ClientError::Spool(_) | ClientError::Address { .. })) => return Err(error),
             Err(error) => {
                 if !std::mem::replace(&mut is_logged, true) {

@@ -72,7 +72,8 @@ impl BlockBuilder {
         }
         let lengths: Vec<u64> =
             self.block_texts.iter().map(|&text| batch.texts.get(text).len() as u64).collect();
-        let dictionary: String = self.block_texts.iter().map(|&text| batch.texts.get(text)).collect();
+        let mut dictionary = String::with_capacity(lengths.iter().sum::<u64>() as usize);
+        dictionary.extend(self.block_texts.iter().map(|&text| batch.texts.get(text)));
         let (properties, property_lengths) = properties.to_wire(len);
         v1::Columns {
             dictionary: dictionary.into(),
@@ -167,9 +168,12 @@ fn named_columns<T>(
     columns: &[Vec<T>],
     encode: impl Fn(&[T]) -> Bytes,
 ) -> Vec<v1::Column> {
-    let columns = names.iter().zip(columns).map(|(name, column)| (name, encode(column)));
-    columns
-        .filter(|(_, data)| !data.is_empty())
-        .map(|(name, data)| v1::Column { name: name.to_owned(), data })
-        .collect()
+    let mut named = Vec::with_capacity(columns.len());
+    for (name, column) in names.iter().zip(columns).filter(|(_, column)| !column.is_empty()) {
+        let data = encode(column);
+        if !data.is_empty() {
+            named.push(v1::Column { name: name.to_owned(), data });
+        }
+    }
+    named
 }

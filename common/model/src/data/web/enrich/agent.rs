@@ -253,7 +253,7 @@ impl UserAgent {
     /// Returns the properties with those from the browser's Client Hints, which take precedence.
     #[must_use]
     pub fn with_hints(mut self, hints: ClientHints<'_>) -> Self {
-        if self.device == "bot" {
+        if self.device == "bot" || (hints.brands.is_empty() && hints.platform.is_empty()) {
             return self;
         }
         if hints.brands.contains("HeadlessChrome") {
