@@ -3,7 +3,7 @@
 import { DAY, MINUTE } from "./walk.mjs";
 
 /** Returns the sales of a walk by their ids. */
-export function expectedSales({ steps }, hasStorage) {
+export function expectedSales({ steps }, site, hasStorage) {
   const sales = {};
   let visit;
   let lastStory;
@@ -12,7 +12,7 @@ export function expectedSales({ steps }, hasStorage) {
     const isNewCampaign = link?.campaign && link.campaign !== visit?.campaign;
     if (!visit || at - visit.at > 30 * MINUTE || isNewCampaign) visit = { source: "", campaign: "", entry: "", story: "", ...link };
     visit.at = at;
-    if (seen && !seen.isError) visit.entry ||= seen.path;
+    if (seen && !seen.isError) visit.entry ||= seen.subdomain ? `http://${seen.subdomain}${site}${seen.path}` : seen.path;
     if (seen?.isStory) {
       visit.story = seen.path;
       lastStory = { at, path: seen.path };

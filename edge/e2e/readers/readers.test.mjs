@@ -98,9 +98,9 @@ function differences(expected, counted = {}) {
 for (const { site, walks, hasStorage } of COUNTED.filter(({ walks }) => walks.length > 0)) {
   test(`each sale has the credit of the model at ${site}`, async (context) => {
     const counted = await countedSales(site);
-    const wrong = walks.filter((walk) => !isDeepStrictEqual(counted[walk.seed], expectedSales(walk, hasStorage)));
+    const wrong = walks.filter((walk) => !isDeepStrictEqual(counted[walk.seed], expectedSales(walk, site, hasStorage)));
     context.diagnostic(`${walks.length} seeds, ${Object.values(counted).flatMap(Object.keys).length} sales`);
-    const reports = wrong.slice(0, 5).map((walk) => `${walk}\n${differences(expectedSales(walk, hasStorage), counted[walk.seed])}`);
+    const reports = wrong.slice(0, 5).map((walk) => `${walk}\n${differences(expectedSales(walk, site, hasStorage), counted[walk.seed])}`);
     assert.ok(wrong.length === 0, `wrong seeds: ${wrong.map(({ seed }) => seed)}\n${reports.join("\n\n")}`);
   });
 }

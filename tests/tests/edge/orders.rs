@@ -132,9 +132,13 @@ async fn a_goal_can_be_a_pattern_of_pages() {
     ];
     collect(&rig, json!(urls.map(|url| json!({"url": url})))).await;
     rig.rows(7, &["views"], &[]).await;
-    for (pattern, conversions) in
-        [("/checkout/order-received/*", 3), ("*/order-received/*", 4), ("/c/*/thanks", 1)]
-    {
+    for (pattern, conversions) in [
+        ("/checkout/order-received/*", 3),
+        ("*/order-received/*", 4),
+        ("/c/*/thanks", 1),
+        ("www.shop.example/de/*", 1),
+        ("/c/.*", 2),
+    ] {
         add_goal(&rig, "url", pattern).await;
         assert_eq!(ask(&rig, &format!("filter=goal={pattern}")).await, json!([[conversions]]), "{pattern}");
     }

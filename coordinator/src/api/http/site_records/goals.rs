@@ -74,10 +74,19 @@ fn check_kind(kind: &str) -> Result<String, ApiError> {
 
 /// Keeps the parameters, because a filter on the URL drops those that the site's events lose.
 fn canonical_url(site: &str, url: &str) -> Result<String, ApiError> {
-    match canonical::url(site, url, &KeepParams::all()) {
+    let url = if url.contains('*') { plain_pattern(site, url) } else { url.to_owned() };
+    match canonical::url(site, &url, &KeepParams::all()) {
         Ok(canonical) => Ok(canonical.url.into_owned()),
         Err(_) => Err(ApiError::invalid_field("url", "is not a page, or is too long: give one like /thanks")),
     }
+}
+
+/// Reads a pattern that was copied from an address bar without its scheme, or from a regular expression.
+fn plain_pattern(site: &str, pattern: &str) -> String {
+    let pattern = pattern.trim().trim_start_matches('^').trim_end_matches('$').replace("/.*", "/*");
+    let host = pattern.split('/').next().unwrap_or_default();
+    let has_host = host == site || (host.ends_with(&format!(".{site}")) && !host.contains('*'));
+    if has_host && host.contains('.') { format!("https://{pattern}") } else { pattern }
 }
 
 fn to_json(goal: &v1::Goal) -> Value {
