@@ -111,7 +111,9 @@ impl QueryExecutor {
         let span = span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read shards", shards = shards.len()));
         let read = async {
             let mut views = ShardViews::default();
-            let unread = if self.count_backlogs(shards).await {
+            // The marks would hide the blocks that wait now.
+            let has_marks = shards.iter().all(|shard| ctx.watermark.shards.contains_key(&shard.id()));
+            let unread = if has_marks || self.count_backlogs(shards).await {
                 let direct = shards.iter().map(|shard| (shard.clone(), None)).collect();
                 self.scan_shards(direct, ctx, pass, &mut views).await?
             } else {

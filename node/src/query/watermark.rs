@@ -73,6 +73,7 @@ pub(super) struct KeptWatermarks(Mutex<KeptList>);
 struct KeptList {
     routing: Option<Arc<ShardRouting>>,
     entries: VecDeque<KeptWatermark>,
+    marks_by_site: BTreeMap<String, usize>,
 }
 
 struct KeptWatermark {
@@ -90,58 +91,82 @@ impl KeptWatermarks {
         let current = Watermark::current(shards, Some(site), EventTime::EPOCH);
         let mut list = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !list.routing.as_ref().is_some_and(|routing| routing.is_as_complete_as(&name.routing)) {
-            *list = KeptList { routing: Some(name.routing), entries: VecDeque::new() };
+            *list = KeptList { routing: Some(name.routing), ..KeptList::default() };
         }
         list.first_marks(name.number, site, current)
     }
 }
 
 impl KeptList {
-    fn first_marks(&mut self, number: u64, site: &str, mut watermark: Watermark) -> Watermark {
+    /// Drops the snapshots that have ended, and returns the position of this one.
+    fn find(&mut self, number: u64, site: &str) -> Option<usize> {
         let now = Instant::now();
-        let entries = &mut self.entries;
-        entries.retain(|kept| now < kept.since + KEPT_FOR);
-        let at = entries
-            .iter()
-            .position(|kept| kept.number == number && kept.site == site)
-            .unwrap_or(entries.len());
-        if at == entries.len() {
-            let site = site.to_owned();
-            entries.push_back(KeptWatermark {
+        while self.entries.front().is_some_and(|kept| now >= kept.since + KEPT_FOR) {
+            self.remove(0);
+        }
+        self.entries.iter().rposition(|kept| kept.number == number && kept.site == site)
+    }
+
+    fn first_marks(&mut self, number: u64, site: &str, mut watermark: Watermark) -> Watermark {
+        let at = self.find(number, site).unwrap_or(self.entries.len());
+        if at == self.entries.len() {
+            self.entries.push_back(KeptWatermark {
                 number,
-                site,
-                since: now,
+                site: site.to_owned(),
+                since: Instant::now(),
                 watermark: Watermark::default(),
                 marks: 0,
             });
         }
-        let kept = &mut entries[at];
+        let kept = &mut self.entries[at];
         for (shard, mark) in &mut watermark.shards {
             *mark = Arc::clone(kept.watermark.shards.entry(*shard).or_insert_with(|| Arc::clone(mark)));
         }
-        kept.marks = kept.watermark.shards.values().map(|mark| 1 + mark.len()).sum::<usize>().max(1);
-        let mut marks: usize = entries.iter().map(|kept| kept.marks).sum();
-        while marks > MAX_KEPT_MARKS
-            && let Some(oldest) = evict(entries)
-        {
-            marks -= oldest.marks;
+        let marks = kept.watermark.shards.values().map(|mark| 1 + mark.len()).sum::<usize>().max(1);
+        *self.marks_by_site.entry(site.to_owned()).or_default() += marks - kept.marks;
+        kept.marks = marks;
+        while let Some(at) = self.next_to_evict() {
+            self.remove(at);
         }
         watermark
     }
-}
 
-/// Removes the oldest watermark of the site with the most marks, so that a busy site does not end the snapshots of others.
-fn evict(entries: &mut VecDeque<KeptWatermark>) -> Option<KeptWatermark> {
-    let mut by_site: BTreeMap<&str, usize> = BTreeMap::new();
-    for kept in &*entries {
-        *by_site.entry(&kept.site).or_default() += kept.marks;
+    /// Returns the oldest watermark of the site with the most marks, so that a busy site does not end the snapshots of others.
+    fn next_to_evict(&self) -> Option<usize> {
+        if self.marks_by_site.values().sum::<usize>() <= MAX_KEPT_MARKS {
+            return None;
+        }
+        let most = *self.marks_by_site.values().max()?;
+        self.entries.iter().position(|kept| self.marks_by_site[&kept.site] == most)
     }
-    let most = *by_site.values().max()?;
-    let oldest = entries.iter().position(|kept| by_site[kept.site.as_str()] == most)?;
-    entries.remove(oldest)
+
+    fn remove(&mut self, at: usize) {
+        let Some(KeptWatermark { site, marks, .. }) = self.entries.remove(at) else { return };
+        if let Some(all) = self.marks_by_site.remove(&site).filter(|&all| all > marks) {
+            self.marks_by_site.insert(site, all - marks);
+        }
+    }
 }
 
 impl QueryExecutor {
+    /// Returns the marks of a snapshot, if earlier calls have left one for each shard. Later blocks need not be counted then.
+    pub(crate) fn known_watermark(
+        &self,
+        name: &SnapshotName,
+        site: Option<&str>,
+        shards: &[ShardReader],
+    ) -> Option<Watermark> {
+        let site = site.filter(|_| name.number != 0)?;
+        let mut list = self.watermarks.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !list.routing.as_ref()?.is_as_complete_as(&name.routing) {
+            return None;
+        }
+        let at = list.find(name.number, site)?;
+        let kept = &list.entries[at].watermark.shards;
+        let marks = shards.iter().map(|shard| Some((shard.id(), Arc::clone(kept.get(&shard.id())?))));
+        Some(Watermark { shards: marks.collect::<Option<_>>()? })
+    }
+
     /// Returns the marks of a snapshot. New ones include all acknowledged blocks. Those of all sites are too large to keep, so they hold for one call.
     pub(super) async fn watermark(
         &self,
@@ -151,6 +176,9 @@ impl QueryExecutor {
         site: Option<&str>,
         from: EventTime,
     ) -> Result<Watermark, QueryRefused> {
+        if let Some(known) = self.known_watermark(&name, site, shards) {
+            return Ok(known);
+        }
         if !self.count_backlogs(shards).await {
             return Err(QueryRefused::Unavailable("a shard does not respond".to_owned()));
         }

@@ -104,7 +104,7 @@ pub(crate) fn offer(
     }
     waiting.blocks.add(id, &incoming.block);
     if resources.changes.has_subscribers() {
-        resources.changes.mark(head.sites());
+        resources.changes.mark(head.sites(), &applied.buckets);
     }
     incoming.journal(AcceptedBlock { id, applied, space }, &resources.journal, outcomes);
     None

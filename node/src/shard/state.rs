@@ -100,7 +100,7 @@ impl ShardState {
             Err(error) => return incoming.reply.send(Err(error)),
         };
         if self.resources.changes.has_subscribers() {
-            self.resources.changes.mark(self.shard.last_sites());
+            self.resources.changes.mark(self.shard.last_sites(), &accepted.applied.buckets);
         }
         // Repeated blocks as well: the first copy may still be in the queue, or have failed.
         incoming.journal(accepted, &self.resources.journal, &self.outcomes);

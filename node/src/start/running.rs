@@ -13,6 +13,7 @@ use crate::config::NodeConfig;
 use crate::ingest::admission::Admission;
 use crate::ingest::quotas::QuotaTracker;
 use crate::query::QueryExecutor;
+use crate::query::change_notifier::ChangeNotifier;
 use crate::query::job::QueryBudgets;
 use crate::query::stored_events::EventFinder;
 use crate::regions::{Exchange, ExchangeParts};
@@ -70,7 +71,8 @@ impl RunningParts {
         let routing =
             ShardRouting::of(config.id.clone(), first, expects_others, config.shards, config.replication);
         let routing = watch::Sender::new(Arc::new(routing));
-        let resources = Arc::new(shard_resources(&config, &storage, routing.subscribe()));
+        let changes = ChangeNotifier::new(Arc::clone(&parts.clock));
+        let resources = Arc::new(shard_resources(&config, &storage, routing.subscribe(), changes));
         // Actors for all shards, even if others own them: an actor without blocks costs little, and owners change.
         let all = config.shards.shards().collect();
         let (supervisor, shards) =
@@ -254,6 +256,7 @@ fn shard_resources(
     config: &NodeConfig,
     storage: &Storage,
     routing: watch::Receiver<Arc<ShardRouting>>,
+    changes: ChangeNotifier,
 ) -> ShardResources {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     ShardResources {
@@ -275,7 +278,7 @@ fn shard_resources(
         unreadable: UnreadableBlocks::default(),
         unreadable_log: LogThrottle::default(),
         rebuild_log: LogThrottle::default(),
-        changes: Arc::default(),
+        changes: Arc::new(changes),
         metrics: storage.meter.clone(),
     }
 }

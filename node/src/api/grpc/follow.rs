@@ -37,13 +37,14 @@ pub(super) async fn follow(node: Arc<Inner>, request: v1::FollowRequest) -> Resu
     let routing = Arc::clone(&node.router.routing.borrow());
     let (shards, not_ready) = node.shards(&routing, &request.shards, request.shard_count, &request.nodes)?;
     let is_ready = not_ready.is_empty() && !node.resources.unreadable.has_any();
-    if !is_ready || !node.queries.count_backlogs(&shards).await {
-        return Ok(stream::iter(0..request.sites.len() as u32).map(lost).map(Ok).boxed());
-    }
     let as_of =
         if request.as_of_ms > 0 { EventTime::from_unix_ms(request.as_of_ms) } else { node.clock.now() };
     let call = Arc::new(FollowCall { node, routing, shards: shards.into(), as_of });
-    let sites = (0..).zip(request.sites).map(|(at, site)| call.read_site(at, site)).collect();
+    let sites: Vec<_> = (0..).zip(request.sites).map(|(at, site)| call.read_site(at, site)).collect();
+    let lacks_marks = sites.iter().any(|site| site.marks.is_none());
+    if !is_ready || (lacks_marks && !call.node.queries.count_backlogs(&call.shards).await) {
+        return Ok(stream::iter(0..sites.len() as u32).map(lost).map(Ok).boxed());
+    }
     let tasks = FuturesUnordered::new();
     for batch in call.node.queries.divide_sites(sites) {
         // In a task, so that a caller who does not read holds no turn.
@@ -57,11 +58,13 @@ pub(super) async fn follow(node: Arc<Inner>, request: v1::FollowRequest) -> Resu
 impl FollowCall {
     fn read_site(&self, at: u32, wire: v1::FollowedSite) -> FollowedSite {
         let site = (wire.site != "*").then(|| site_name(&wire.site).into_owned());
+        let snapshot = SnapshotName { number: wire.snapshot, routing: Arc::clone(&self.routing) };
         FollowedSite {
             at,
             job: self.node.queries.budgets.start_for(JobOwner::new(site.as_deref(), wire.is_for_link)),
+            marks: self.node.queries.known_watermark(&snapshot, site.as_deref(), &self.shards).map(Arc::new),
             site,
-            snapshot: SnapshotName { number: wire.snapshot, routing: Arc::clone(&self.routing) },
+            snapshot,
             queries: wire.followers.into_iter().zip(wire.known_versions).collect(),
         }
     }

@@ -30,6 +30,8 @@ pub(crate) struct FollowedSite {
     /// Not set for all sites.
     pub(crate) site: Option<String>,
     pub(crate) snapshot: SnapshotName,
+    /// Set if the snapshot is known. Otherwise the caller has the backlogs counted.
+    pub(crate) marks: Option<Arc<Watermark>>,
     /// The name of each, and the version that the caller has.
     pub(crate) queries: Vec<(u64, u64)>,
 }
@@ -48,6 +50,7 @@ struct LockedSite {
     job: Job,
     site: Option<String>,
     snapshot: SnapshotName,
+    marks: Option<Arc<Watermark>>,
     /// Empty if no query can follow.
     entries: Vec<Option<LockedEntry>>,
 }
@@ -58,7 +61,7 @@ impl QueryExecutor {
         self.batches.divide(sites, |site| site.job.owner().name.as_str())
     }
 
-    /// Returns the progress of each query, by site. Those without one must be asked in full. The caller has had the backlogs counted.
+    /// Returns the progress of each query, by site. Those without one must be asked in full.
     pub(crate) async fn follow(
         &self,
         batch: &[FollowedSite],
@@ -97,7 +100,13 @@ impl QueryExecutor {
         for entry in &mut entries {
             entry.take_if(|entry| !entry.state.kept.as_mut().is_some_and(|kept| kept.pass_time(as_of)));
         }
-        LockedSite { job, site: followed.site.clone(), snapshot: followed.snapshot.clone(), entries }
+        LockedSite {
+            job,
+            site: followed.site.clone(),
+            snapshot: followed.snapshot.clone(),
+            marks: followed.marks.clone(),
+            entries,
+        }
     }
 
     async fn follow_locked(
@@ -149,13 +158,14 @@ impl LockedSite {
     }
 
     fn begin_visit(&self, common: &Sources, watermarks: &KeptWatermarks) -> Option<Visit> {
-        let marks = match self.site.as_deref().filter(|_| self.snapshot.number != 0) {
-            Some(site) => watermarks.snapshot(self.snapshot.clone(), site, &common.shards),
-            None => Watermark::default(),
+        let marks = match (&self.marks, self.site.as_deref().filter(|_| self.snapshot.number != 0)) {
+            (Some(known), _) => Arc::clone(known),
+            (None, Some(site)) => Arc::new(watermarks.snapshot(self.snapshot.clone(), site, &common.shards)),
+            (None, None) => Arc::default(),
         };
         let readers: Vec<_> = self.kept().map(|kept| (&kept.query, &kept.moment)).collect();
         let changes = common.wanted_changes(&readers, &self.job.allowance);
-        Sources { site: self.site.clone(), ..common.clone() }.begin_visit(Arc::new(marks), changes)
+        Sources { site: self.site.clone(), ..common.clone() }.begin_visit(marks, changes)
     }
 
     /// Unlocks each entry after its update.
