@@ -1,12 +1,13 @@
 //! One query, search or update: its permits, its memory, and its computations.
 
-use super::{FairQueue, Lease, MemoryError, Reader};
+use super::{FairQueue, Lease, MemoryError, Reader, SharedTurns, Turn};
 use bytes::Bytes;
 use std::num::NonZeroUsize;
 use std::panic::resume_unwind;
 use std::sync::{Arc, OnceLock};
 use tidemark_server::work;
 use tidemark_server::work::budget::{Budget, Reservation};
+use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -49,6 +50,7 @@ impl ReadResources {
             permits,
             snapshot: OnceLock::new(),
             tick: OnceLock::new(),
+            turns: OnceLock::new(),
         };
         Job { state: Arc::new(state), abandoned: None }
     }
@@ -69,6 +71,7 @@ struct JobState {
     permits: Option<Permits>,
     snapshot: OnceLock<u64>,
     tick: OnceLock<u64>,
+    turns: OnceLock<Arc<SharedTurns>>,
 }
 
 impl Job {
@@ -105,6 +108,16 @@ impl Job {
 
     pub(crate) fn join_tick(&self, name: u64) {
         _ = self.state.tick.set(name);
+    }
+
+    /// Makes the job wait for a turn whenever it needs more of the nodes than increments.
+    pub(crate) fn take_turns(&self, turns: &Arc<SharedTurns>) {
+        _ = self.state.turns.set(Arc::clone(turns));
+    }
+
+    /// Waits for such a turn. Its holder must wait for nothing but the nodes.
+    pub(crate) async fn turn(&self) -> Option<Arc<OnceCell<Turn>>> {
+        Some(self.state.turns.get()?.turn(self.reader()).await)
     }
 
     /// Starts another job for the same reader, without permits.

@@ -21,6 +21,6 @@ pub(crate) use lease::Lease;
 pub use lease::MemoryError;
 pub(crate) use metered::{metered_link, metered_request};
 pub(crate) use permit::Permit;
-pub(crate) use queue::{FairQueue, Turn};
+pub(crate) use queue::{FairQueue, SharedTurns, Turn};
 pub(crate) use reader::Reader;
 pub(crate) use size::rows_bytes;

@@ -5,7 +5,8 @@
 use super::Reader;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tidemark_proto::MAX_QUERIES_PER_CALL;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
 pub(crate) struct FairQueue {
     editors: Lane,
@@ -36,6 +37,30 @@ impl FairQueue {
         let own = lane.site_turns(&reader.site).acquire_owned().await.ok();
         let common = Arc::clone(&lane.common).acquire_owned().await.ok();
         Turn { _permits: [own, common] }
+    }
+}
+
+/// Turns that as many queries share as fit into a call.
+pub(crate) struct SharedTurns {
+    queue: Arc<FairQueue>,
+    newest: Mutex<Weak<OnceCell<Turn>>>,
+}
+
+impl SharedTurns {
+    pub(crate) fn new(queue: &Arc<FairQueue>) -> Arc<Self> {
+        Arc::new(Self { queue: Arc::clone(queue), newest: Mutex::default() })
+    }
+
+    pub(super) async fn turn(&self, reader: &Reader) -> Arc<OnceCell<Turn>> {
+        let turn = {
+            let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+            let has_room = newest.strong_count() < MAX_QUERIES_PER_CALL;
+            let turn = newest.upgrade().filter(|_| has_room).unwrap_or_default();
+            *newest = Arc::downgrade(&turn);
+            turn
+        };
+        turn.get_or_init(|| self.queue.turn(reader)).await;
+        turn
     }
 }
 

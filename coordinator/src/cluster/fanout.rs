@@ -42,6 +42,10 @@ impl Deadline {
         Self::after(self.remaining() / 2)
     }
 
+    pub(crate) fn postponed(self, by: Duration) -> Self {
+        Self { start: self.start + by, ..self }
+    }
+
     pub(crate) fn remaining(self) -> Duration {
         self.at().saturating_duration_since(Instant::now())
     }

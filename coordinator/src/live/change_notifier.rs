@@ -5,13 +5,15 @@
 //!
 //! A missed change is recovered: all listeners are notified whenever a stream breaks or the view changes.
 
+use super::ticker::lock;
 use crate::cluster::peers::Peers;
+use crate::screen::PastStamps;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tidemark_model::cluster::site_mask::SiteMask;
 use tidemark_model::data::canonical::site_spellings;
@@ -46,19 +48,19 @@ impl ChangeNotifier {
 
     /// Registers a listener for changes of these sites.
     pub(super) fn listen(&self, sites: &SiteSelection) -> Arc<ChangeListener> {
-        let spellings = sites.only().map(site_spellings);
-        let listener =
-            Arc::new(ChangeListener { spellings, changes: AtomicU64::new(0), notify: Notify::new() });
-        let mut listeners = self.listeners.0.lock().unwrap_or_else(PoisonError::into_inner);
-        listeners.retain(|listener| listener.strong_count() > 0);
-        listeners.push(Arc::downgrade(&listener));
+        let mask = sites.only().map_or(SiteMask::ALL, |site| SiteMask::for_sites(&site_spellings(site)));
+        let listener = Arc::new(ChangeListener::default());
+        let mut listeners = lock(&self.listeners.0);
+        listeners.retain(|(_, listener)| listener.strong_count() > 0);
+        listeners.push((mask, Arc::downgrade(&listener)));
         listener
     }
 }
 
+#[derive(Default)]
 pub(super) struct ChangeListener {
-    /// `None` listens to all sites.
-    spellings: Option<Vec<String>>,
+    /// Replaced after each change of the past.
+    past_stamps: Mutex<Arc<PastStamps>>,
     changes: AtomicU64,
     notify: Notify,
 }
@@ -67,6 +69,10 @@ impl ChangeListener {
     /// Returns the number of notifications so far.
     pub(super) fn changes(&self) -> u64 {
         self.changes.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn past_stamps(&self) -> Arc<PastStamps> {
+        Arc::clone(&lock(&self.past_stamps))
     }
 
     /// Waits until there are more than `seen`.
@@ -79,13 +85,24 @@ impl ChangeListener {
 }
 
 #[derive(Default)]
-struct ChangeListeners(Mutex<Vec<Weak<ChangeListener>>>);
+struct ChangeListeners(Mutex<Vec<(SiteMask, Weak<ChangeListener>)>>);
 
 impl ChangeListeners {
-    fn notify(&self, sites: &SiteMask) {
-        let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        for listener in listeners.iter().filter_map(Weak::upgrade) {
-            if listener.spellings.as_ref().is_none_or(|own| own.iter().any(|site| sites.may_hold(site))) {
+    fn notify_all(&self) {
+        self.notify(&v1::ChangesReply::default());
+    }
+
+    fn notify(&self, change: &v1::ChangesReply) {
+        let sites = SiteMask::from_wire(&change.sites);
+        let late_sites = change.late_sites.as_deref().map_or(sites, SiteMask::from_wire);
+        for (mask, listener) in &*lock(&self.0) {
+            let is_late = mask.overlaps(&late_sites);
+            if (is_late || mask.overlaps(&sites))
+                && let Some(listener) = listener.upgrade()
+            {
+                if is_late {
+                    *lock(&listener.past_stamps) = Arc::default();
+                }
                 listener.changes.fetch_add(1, Ordering::SeqCst);
                 listener.notify.notify_waiters();
             }
@@ -110,7 +127,7 @@ async fn follow(peers: Arc<Peers>, listeners: Arc<ChangeListeners>) {
         }
         tokio::select! {
             biased;
-            () = view_changes.next() => listeners.notify(&SiteMask::ALL),
+            () = view_changes.next() => listeners.notify_all(),
             // The stream broke. The next iteration opens it again if the node is still in the view.
             Some(address) = streams.next() => {
                 followed.remove(&address);
@@ -124,10 +141,10 @@ async fn follow_node(peers: Arc<Peers>, address: String, listeners: Arc<ChangeLi
     let error = match open(&peers, &address).await {
         Ok(mut stream) => {
             // Changes before the stream was open are not reported.
-            listeners.notify(&SiteMask::ALL);
+            listeners.notify_all();
             loop {
                 match stream.message().await {
-                    Ok(Some(change)) => listeners.notify(&SiteMask::from_wire(&change.sites)),
+                    Ok(Some(change)) => listeners.notify(&change),
                     Ok(None) => break None,
                     Err(status) => break Some(status),
                 }
@@ -139,7 +156,7 @@ async fn follow_node(peers: Arc<Peers>, address: String, listeners: Arc<ChangeLi
         tracing::debug!(%address, %error, "stream of changes broke");
     }
     sleep(RECONNECT_PAUSE).await;
-    listeners.notify(&SiteMask::ALL);
+    listeners.notify_all();
     address
 }
 

@@ -97,7 +97,7 @@ impl Subscriptions {
         metrics: CoordinatorMetrics,
         shutdown: CancellationToken,
     ) -> Self {
-        let short_ranges = FairQueue::new(MAX_CONCURRENT_ANSWERS, MAX_CONCURRENT_LINK_ANSWERS);
+        let short_ranges = Arc::new(FairQueue::new(MAX_CONCURRENT_ANSWERS, MAX_CONCURRENT_LINK_ANSWERS));
         let long_ranges = FairQueue::new(MAX_CONCURRENT_ANSWERS, MAX_CONCURRENT_LINK_ANSWERS);
         Self {
             context: Arc::new(UpstreamContext {
@@ -316,7 +316,7 @@ impl Subscriptions {
         let bytes = group.queries.iter().map(|query| request_bytes(&query.wire, &query.wire.filters)).sum();
         let memory = self.context.queries.job(&reader).lease(bytes)?;
         let registration = UpstreamRegistration { key, registry: Arc::clone(&self.upstreams) };
-        let ticker = lock(&self.tickers).for_group(&group, caller, &self.context.peers);
+        let ticker = lock(&self.tickers).for_group(&group, caller, &self.context);
         let upstream =
             Upstream::start(group, caller, Arc::clone(&self.context), &ticker, registration, memory);
         entry.insert(Arc::downgrade(&upstream));

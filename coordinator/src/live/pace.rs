@@ -9,8 +9,11 @@ use super::DEFAULT_INTERVAL;
 use super::change_notifier::ChangeListener;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 const MAX_REST: Duration = Duration::from_secs(10);
+/// Time after which a single answer tells its delay.
+const LATE_ANSWER: Duration = Duration::from_secs(3);
 
 pub(super) struct Pace {
     interval: Duration,
@@ -38,13 +41,17 @@ impl Pace {
     pub(super) fn delay_ms(&self) -> u32 {
         let Some((round, rest)) = self.slow_round().zip(self.rest()) else { return 0 };
         // An event that just misses a round waits for its end, the rest, a tick, and the next round.
-        (2 * round + rest + self.interval).as_millis().next_multiple_of(1000) as u32
+        whole_seconds_ms(2 * round + rest + self.interval)
     }
 
     fn slow_round(&self) -> Option<Duration> {
         let shorter = self.rounds[0].min(self.rounds[1]);
         (shorter > self.interval.max(DEFAULT_INTERVAL) / 2).then_some(shorter)
     }
+}
+
+fn whole_seconds_ms(time: Duration) -> u32 {
+    time.as_millis().next_multiple_of(1000) as u32
 }
 
 /// Delay of the answers of one round.
@@ -54,12 +61,18 @@ pub(super) struct Delay {
     pub(super) listener: Arc<ChangeListener>,
     /// Changes that the round covers.
     pub(super) changes: u64,
+    /// Start of the round, if one of its answers can be later than the others.
+    pub(super) started: Option<Instant>,
 }
 
 impl Delay {
     /// Returns 0 if the answer has all changes. So a delay is always followed by another round, which can end it.
     pub(super) fn current_ms(&self) -> u32 {
-        if self.listener.changes() == self.changes { 0 } else { self.ms }
+        if self.listener.changes() == self.changes {
+            return 0;
+        }
+        let own = self.started.map(|started| started.elapsed()).filter(|&own| own > LATE_ANSWER);
+        self.ms.max(whole_seconds_ms(own.unwrap_or_default()))
     }
 }
 

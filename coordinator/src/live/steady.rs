@@ -83,7 +83,7 @@ impl SteadyTask {
                 sleep(rest).await;
             }
             let passed = self.wait_for_work().await;
-            let tick = self.ticker.next(passed, &self.context.queries).await;
+            let tick = self.ticker.next(passed, &self.context).await;
             let started = Instant::now();
             self.advance(&tick);
             self.follow().await;
@@ -148,7 +148,8 @@ impl SteadyTask {
     fn publish(&mut self, tick: &Arc<Tick>) {
         let context = Arc::clone(&self.context);
         let listener = Arc::clone(&self.ticker.listener);
-        let delay_ms = Delay { ms: self.pace.delay_ms(), listener, changes: tick.changes }.current_ms();
+        let delay_ms =
+            Delay { ms: self.pace.delay_ms(), listener, changes: tick.changes, started: None }.current_ms();
         let mut updates = Vec::with_capacity(self.loans.len());
         self.keep(tick, |loan| {
             let progress = loan.card.answer_followed(&context.queries, delay_ms);

@@ -10,17 +10,17 @@
 use super::change_notifier::{ChangeListener, ChangeNotifier};
 use super::group::Group;
 use super::steady::Steady;
-use crate::admission::{FairQueue, Reader, Turn};
+use super::upstream::UpstreamContext;
+use crate::admission::SharedTurns;
 use crate::cluster::peers::Peers;
-use crate::query::QueryService;
+use crate::screen::PastStamps;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
-use tidemark_proto::MAX_QUERIES_PER_CALL;
 use tidemark_server::access::Caller;
-use tokio::sync::{OnceCell, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -52,7 +52,12 @@ impl Tickers {
         notifier
     }
 
-    pub(super) fn for_group(&mut self, group: &Group, caller: &Caller, peers: &Arc<Peers>) -> Arc<Ticker> {
+    pub(super) fn for_group(
+        &mut self,
+        group: &Group,
+        caller: &Caller,
+        context: &UpstreamContext,
+    ) -> Arc<Ticker> {
         let site = &group.queries[0].site;
         let key = TickerKey {
             site: site.name().to_owned(),
@@ -65,16 +70,17 @@ impl Tickers {
         }
         self.by_key.retain(|_, ticker| ticker.strong_count() > 0);
         let (upstreams, started) = mpsc::unbounded_channel::<BoxFuture<'static, ()>>();
-        // A forced pause between two upstreams would divide their call. Turns bound the work of one poll.
+        // A forced pause between two upstreams would divide their call.
         let running = UnboundedReceiverStream::new(started).for_each_concurrent(None, std::convert::identity);
         tokio::spawn(unconstrained(running));
-        let notifier = self.notifier(peers);
+        let notifier = self.notifier(&context.peers);
+        let listener = notifier.listen(site);
         let ticker = Arc::new(Ticker {
-            listener: notifier.listen(site),
+            newest: Mutex::new(Tick::start(0, &listener, context)),
+            listener,
             notifier,
             slot: group.interval * 19 / 20,
             steady: Mutex::default(),
-            newest: Mutex::new(Tick::start(0, 0)),
             upstreams,
         });
         self.by_key.insert(key, Arc::downgrade(&ticker));
@@ -108,7 +114,7 @@ impl Ticker {
     }
 
     /// Waits for a tick after the one that has `passed`.
-    pub(super) async fn next(&self, passed: u64, queries: &QueryService) -> Arc<Tick> {
+    pub(super) async fn next(&self, passed: u64, context: &UpstreamContext) -> Arc<Tick> {
         let asked_at = Instant::now();
         loop {
             let due = {
@@ -118,7 +124,7 @@ impl Ticker {
                 }
                 let due = self.end_of_slot(newest.started);
                 if due <= Instant::now() {
-                    *newest = Tick::start(queries.unique_name(), self.listener.changes());
+                    *newest = Tick::start(context.queries.unique_name(), &self.listener, context);
                     return Arc::clone(&newest);
                 }
                 due
@@ -139,39 +145,17 @@ pub(super) struct Tick {
     /// Changes of the site that its snapshot is sure to have.
     pub(super) changes: u64,
     started: Instant,
-    turn: Mutex<SharedTurn>,
-}
-
-#[derive(Default)]
-struct SharedTurn {
-    turn: Weak<OnceCell<Turn>>,
-    queries: usize,
+    pub(super) stamps: Arc<PastStamps>,
+    pub(super) turns: Arc<SharedTurns>,
 }
 
 impl Tick {
-    fn start(name: u64, changes: u64) -> Arc<Self> {
-        Arc::new(Self { name, changes, started: Instant::now(), turn: Mutex::default() })
-    }
-
-    /// Waits for a turn that as many queries share as fit into a call.
-    pub(super) async fn turn(
-        &self,
-        queries: usize,
-        queue: &FairQueue,
-        reader: &Reader,
-    ) -> Arc<OnceCell<Turn>> {
-        let turn: Arc<OnceCell<Turn>> = {
-            let mut shared = lock(&self.turn);
-            if shared.queries + queries > MAX_QUERIES_PER_CALL {
-                *shared = SharedTurn::default();
-            }
-            let turn = shared.turn.upgrade().unwrap_or_default();
-            shared.turn = Arc::downgrade(&turn);
-            shared.queries += queries;
-            turn
-        };
-        turn.get_or_init(|| queue.turn(reader)).await;
-        turn
+    fn start(name: u64, listener: &ChangeListener, context: &UpstreamContext) -> Arc<Self> {
+        // In this order, because a change that the stamps lack must cause another tick.
+        let changes = listener.changes();
+        let stamps = listener.past_stamps();
+        let turns = SharedTurns::new(&context.short_ranges);
+        Arc::new(Self { name, changes, started: Instant::now(), stamps, turns })
     }
 }
 

@@ -32,7 +32,7 @@ use tidemark_model::data::time::{BUCKET_SECONDS, EventTime};
 use tidemark_model::query::MINUTE_STEPS;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
-use tokio::sync::{Notify, OnceCell, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::DropGuard;
@@ -47,7 +47,7 @@ pub(super) struct UpstreamContext {
     pub(super) screens: Arc<ScreenService>,
     pub(super) peers: Arc<Peers>,
     /// Limits the number of upstreams that query the nodes at the same time.
-    pub(super) short_ranges: FairQueue,
+    pub(super) short_ranges: Arc<FairQueue>,
     /// Separate, so that the view of a year does not keep all others waiting.
     pub(super) long_ranges: FairQueue,
     pub(super) metrics: CoordinatorMetrics,
@@ -241,7 +241,7 @@ impl UpstreamTask {
             sleep(rest).await;
         }
         self.wait_for_work().await;
-        Some(self.ticker.next(passed, &self.context.queries).await)
+        Some(self.ticker.next(passed, &self.context).await)
     }
 
     async fn lend(&mut self, card: Card) -> Option<Arc<Tick>> {
@@ -297,7 +297,7 @@ impl UpstreamTask {
             return;
         }
         let turn = self.turn(&cards, tick).await;
-        let mut round = self.start_round(cards, sources, tick);
+        let mut round = self.start_round(cards, sources, tick, turn);
         // Cards that are not in this round must not wait for its first answer. Failed ones can, and the pace needs the round's length.
         let may_wait = self.idle.iter().all(|card| matches!(card.health, Health::Failed { .. }));
         if may_wait && self.late_rounds.is_empty() {
@@ -308,7 +308,6 @@ impl UpstreamTask {
         }
         let returns = self.returns.clone();
         self.late_rounds.spawn(async move {
-            let _turn = turn;
             while !round.running.is_empty() {
                 // The receiver outlives this task.
                 let _ = returns.send(round.publish_next().await);
@@ -316,22 +315,33 @@ impl UpstreamTask {
         });
     }
 
-    async fn turn(&self, cards: &[Card], tick: Option<&Tick>) -> Arc<OnceCell<Turn>> {
-        let is_slow = cards.iter().any(|card| card.query.is_slow());
-        let queue = if is_slow { &self.context.long_ranges } else { &self.context.short_ranges };
-        match tick.filter(|_| !is_slow && (self.is_in_screen || cards[0].query.is_kept())) {
-            Some(tick) => tick.turn(cards.len(), queue, &self.reader).await,
-            None => Arc::new(OnceCell::from(queue.turn(&self.reader).await)),
+    /// Returns `None` if the queries take the turns of their tick. Most need none, so that all sites can share a call for increments.
+    async fn turn(&self, cards: &[Card], tick: Option<&Tick>) -> Option<Turn> {
+        if cards.iter().any(|card| card.query.is_slow()) {
+            return Some(self.context.long_ranges.turn(&self.reader).await);
         }
+        if tick.is_some() && (self.is_in_screen || cards[0].query.is_kept()) {
+            return None;
+        }
+        Some(self.context.short_ranges.turn(&self.reader).await)
     }
 
-    fn start_round(&self, cards: Vec<Card>, sources: SourceStates, tick: Option<&Tick>) -> Round {
+    fn start_round(
+        &self,
+        cards: Vec<Card>,
+        sources: SourceStates,
+        tick: Option<&Tick>,
+        turn: Option<Turn>,
+    ) -> Round {
         let queries = &self.context.queries;
         let has_answers = self.board.read().cards.iter().flatten().any(Result::is_ok);
         let job =
             if has_answers { queries.job(&self.reader) } else { queries.job(&self.reader.subscribing()) };
         if let Some(tick) = tick {
             job.join_tick(tick.name);
+            if turn.is_none() {
+                job.take_turns(&tick.turns);
+            }
             if self.is_in_screen {
                 job.name_snapshot(tick.name);
             }
@@ -339,8 +349,16 @@ impl UpstreamTask {
             self.context.screens.share_snapshot(&job);
         }
         let listener = Arc::clone(&self.ticker.listener);
-        let delay = Delay { ms: self.pace.delay_ms(), listener, changes: self.notifications };
+        let delay = Delay {
+            ms: self.pace.delay_ms(),
+            listener,
+            changes: self.notifications,
+            started: tick.map(|_| Instant::now()),
+        };
         let asker = Asker::new(&self.context.screens, job, self.scope.clone(), None);
+        if let Some(tick) = tick {
+            asker.reuse_stamps(&tick.stamps);
+        }
         let running = cards.into_iter().map(|mut card| {
             card.changes = self.changes;
             let asker = asker.clone();
@@ -353,7 +371,7 @@ impl UpstreamTask {
             };
             updating.boxed()
         });
-        Round { running: running.collect(), board: Arc::clone(&self.board) }
+        Round { running: running.collect(), board: Arc::clone(&self.board), _turn: turn }
     }
 
     async fn wait_for_work(&mut self) {
@@ -393,6 +411,7 @@ pub(super) fn until_next_step(period_seconds: u64, now: EventTime) -> Duration {
 /// Queries that have started together.
 struct Round {
     running: FuturesUnordered<BoxFuture<'static, Updated>>,
+    _turn: Option<Turn>,
     board: Arc<Board>,
 }
 

@@ -152,6 +152,7 @@ impl QueryService {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Held<F>, AnswerError>> {
         Box::pin(async move {
+            let _turn = job.turn().await;
             let own =
                 self.answer_from(&self.peers, &query, self.own_timeout(&query.site, timeout), job).await?;
             self.derive(wire, self.most_complete(own, &query, timeout).await).await

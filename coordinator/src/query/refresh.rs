@@ -142,9 +142,10 @@ impl QueryService {
         if cache.is_kept() && cache.answer.has_moved(&asked) {
             timeout = timeout.max(MOVING_TIMEOUT);
         }
-        let mut deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
+        let deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
         let (mut query, unknown_urls) =
             self.with_stored_urls(job, &self.peers, &asked, deadline, Some(&mut cache.lookups)).await?;
+        let looked_up = Instant::now();
         if cache.has_spread_urls {
             Arc::make_mut(&mut query).has_spread_urls = true;
         }
@@ -163,10 +164,20 @@ impl QueryService {
                 cache.followed = Some(followed);
                 return result;
             }
-            deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
         }
         cache.followed = None;
-        let attempt = Attempt { asked, query, probe, unknown_urls, started, timeout, deadline };
+        let _turn = job.turn().await;
+        // Failed increments and the turn take no time from the nodes.
+        let waited = looked_up.elapsed();
+        let attempt = Attempt {
+            asked,
+            query,
+            probe,
+            unknown_urls,
+            started: started + waited,
+            timeout,
+            deadline: deadline.postponed(waited),
+        };
         // Boxed, because its future is large, and seldom needed.
         let Some(answer) = Box::pin(self.refresh_in_full(job, attempt, cache)).await? else {
             return Ok(None);

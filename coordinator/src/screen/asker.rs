@@ -5,7 +5,7 @@
 
 use super::past::{self, AnyValue, Key, Loaded, Owner};
 use super::repeats::Repeats;
-use super::stamps::Stamps;
+use super::stamps::{PAST_AGE, PastStamps, Stamps};
 use super::{ScreenService, is_lasting, lock};
 use crate::admission::{Held, Job, Lease, Turn, rows_bytes, run_in_place};
 use crate::cluster::fanout::Deadline;
@@ -21,7 +21,7 @@ use std::any::TypeId;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::canonical;
@@ -55,6 +55,7 @@ struct Evaluation {
     memory: Lease,
     results: Mutex<Results>,
     stamps: Stamps,
+    past_stamps: OnceLock<Arc<PastStamps>>,
     /// Turns for past ranges, by their start.
     turns: Mutex<HashMap<EventTime, Weak<OnceCell<Turn>>>>,
 }
@@ -100,6 +101,7 @@ impl Asker {
             scope,
             results: Mutex::default(),
             stamps: Stamps::default(),
+            past_stamps: OnceLock::new(),
             turns: Mutex::default(),
         };
         Self { evaluation: Arc::new(evaluation), repeats: None }
@@ -301,12 +303,22 @@ impl Asker {
 
     /// Returns a number that stays the same as long as the events of a range; `None` if a node is old or silent.
     pub(crate) async fn stamp(&self, site: &str, from: EventTime, to: EventTime) -> Option<u64> {
+        let site = site_key(site);
+        let past = self.evaluation.past_stamps.get().filter(|_| to <= self.now().minus(PAST_AGE));
+        if let Some(stamp) = past.and_then(|past| past.get(&site, (from, to))) {
+            return Some(stamp);
+        }
         // Without its stamps, a live query would read all past ranges again, just when the nodes are busy.
         let deadline = if self.is_live() { Deadline::after(self.long_timeout()) } else { self.deadline() };
-        self.evaluation
-            .stamps
-            .get(self.peers(), self.job().snapshot(), &site_key(site), (from, to), deadline)
-            .await
+        let stamp = self.evaluation.stamps.get(self.peers(), self.job(), &site, (from, to), deadline).await?;
+        if let Some(past) = past {
+            past.insert(site, (from, to), stamp);
+        }
+        Some(stamp)
+    }
+
+    pub(crate) fn reuse_stamps(&self, stamps: &Arc<PastStamps>) {
+        _ = self.evaluation.past_stamps.set(Arc::clone(stamps));
     }
 
     fn within_scope(&self, query: &v1::Query) -> v1::Query {

@@ -253,7 +253,11 @@ impl<'a> Lookup<'a> {
         }
         let stamps = if is_exact { stamps } else { Stamps::default() };
         let cost = if is_exact { started.elapsed() } else { Duration::ZERO };
-        let reused_until = Instant::now() + reuse_time(cost);
+        let reused_until = if is_exact && urls.len() <= FEW_PAGES {
+            self.cache.next_check(&self.key, cost)
+        } else {
+            Instant::now() + reuse_time(cost)
+        };
         let entries = findings.into_iter().flatten().zip(pasts).zip(olders);
         Ok(entries
             .map(|((finding, past), older)| Entry {

@@ -30,6 +30,7 @@ pub(crate) use asker::Asker;
 pub(crate) use checked::{CheckedQuery, LiveQuery};
 pub(crate) use past::{Loaded, is_lasting};
 pub(crate) use references::{Reference, source_failed};
+pub(crate) use stamps::PastStamps;
 
 use crate::admission::Job;
 use crate::query::QueryService;

@@ -1,20 +1,44 @@
-//! The stamps of one evaluation.
+//! The stamps of one evaluation, and those that live answers keep.
 //!
 //! Owns: asking for each range once, and for those that are needed at the same moment in one call.
 //! Does not own: the call (`crate::cluster::stamps`).
 
 use super::lock;
+use crate::admission::Job;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::cluster::stamps;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::MAX_STAMPED_RANGES;
 use tokio::sync::OnceCell;
 
 type Range = (EventTime, EventTime);
 type Reply = Arc<OnceCell<Option<Vec<u64>>>>;
+
+/// Twice the age from which nodes report an event as late, because clocks differ.
+pub(super) const PAST_AGE: Duration = Duration::from_secs(20 * 60);
+const MAX_PAST_STAMPS: usize = 1_024;
+
+/// Stamps of ranges that ended [`PAST_AGE`] ago. They hold until a node reports a late event or a commit.
+#[derive(Default)]
+pub(crate) struct PastStamps(Mutex<BTreeMap<(String, Range), u64>>);
+
+impl PastStamps {
+    pub(super) fn get(&self, site: &str, range: Range) -> Option<u64> {
+        lock(&self.0).get(&(site.to_owned(), range)).copied()
+    }
+
+    pub(super) fn insert(&self, site: String, range: Range, stamp: u64) {
+        let mut stamps = lock(&self.0);
+        if stamps.len() == MAX_PAST_STAMPS {
+            stamps.clear();
+        }
+        stamps.insert((site, range), stamp);
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Stamps(Mutex<Calls>);
@@ -39,7 +63,7 @@ impl Stamps {
     pub(super) async fn get(
         &self,
         peers: &Peers,
-        snapshot: u64,
+        job: &Job,
         site: &str,
         range: Range,
         deadline: Deadline,
@@ -47,10 +71,11 @@ impl Stamps {
         let (call, at) = lock(&self.0).place(site, range);
         let reply = Arc::clone(&lock(&self.0).calls[call].reply);
         let asking = reply.get_or_init(|| async move {
+            let _turn = job.turn().await;
             // The other queries of the screen add their ranges meanwhile.
             tokio::task::yield_now().await;
             let ranges = lock(&self.0).calls[call].close();
-            stamps::ask(peers, snapshot, site, &ranges, deadline).await
+            stamps::ask(peers, job.snapshot(), site, &ranges, deadline).await
         });
         asking.await.as_ref()?.get(at).copied()
     }

@@ -23,6 +23,20 @@ impl SiteMask {
         Self(words)
     }
 
+    /// Mask of these sites.
+    pub fn for_sites(sites: &[String]) -> Self {
+        let mut words = [0; WORDS];
+        for (word, bit) in sites.iter().map(|site| Self::position(site)) {
+            words[word] |= bit;
+        }
+        Self(words)
+    }
+
+    /// Returns whether a site may be in both sets.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.0.iter().zip(&other.0).any(|(ours, theirs)| ours & theirs != 0)
+    }
+
     /// Position of a site in a mask: the word, and the bit in it.
     pub fn position(site: &str) -> (usize, u64) {
         let bit = xxh3_64(site.as_bytes()) % BITS;

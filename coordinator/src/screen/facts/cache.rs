@@ -5,10 +5,12 @@
 //!
 //! A full cache evicts from its largest site, so no site displaces a smaller one.
 
+use crate::screen::asker::reuse_time;
 use crate::screen::lock;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 use tidemark_model::pages::{Fact, Finding};
 use tidemark_proto::v1;
 use tokio::time::Instant;
@@ -94,6 +96,7 @@ struct SitePages {
     bytes: u64,
     /// Number of reads and writes, which orders the slots by their last use.
     uses: u64,
+    next_check: Option<Instant>,
 }
 
 struct Slot {
@@ -121,6 +124,20 @@ impl FactsCache {
             largest.evict_oldest_quarter();
         }
         sites.retain(|_, site| !site.slots.is_empty());
+    }
+
+    /// Returns the end of the reuse of a short search that took this long. The pages of a site expire together, so that one search renews
+    /// them. All sites share the time for that.
+    pub(super) fn next_check(&self, key: &SiteKey, cost: Duration) -> Instant {
+        let now = Instant::now();
+        let mut sites = lock(&self.sites);
+        let others = sites
+            .iter()
+            .filter(|(other, pages)| other.site != key.site && pages.next_check > Some(now))
+            .count();
+        let next_check = &mut sites.entry(key.clone()).or_default().next_check;
+        next_check.take_if(|at| *at <= now);
+        *next_check.get_or_insert(now + reuse_time(cost * (1 + others as u32)))
     }
 
     /// Returns the queue for a search of this many pages.
@@ -229,6 +246,17 @@ mod tests {
                 entry.current_older(now).is_some(),
             ];
             assert_eq!(usable, expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_pages_of_a_site_expire_together_and_later_beside_other_sites() {
+        let cache = FactsCache::default();
+        let start = Instant::now();
+        for (site, second) in [("a.example", 3), ("a.example", 3), ("b.example", 8), ("a.example", 9)] {
+            let check = cache.next_check(&SiteKey::new(site, None, &Fact::ALL), Duration::from_millis(60));
+            assert_eq!((check - start).as_secs(), second);
+            tokio::time::advance(Duration::from_secs(1)).await;
         }
     }
 
