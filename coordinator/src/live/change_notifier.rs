@@ -164,3 +164,22 @@ async fn open(peers: &Peers, address: &str) -> Result<Streaming<v1::ChangesReply
     let mut client = peers.cluster(address).map_err(|error| Status::unavailable(error.to_string()))?;
     Ok(client.watch_changes(v1::ChangesRequest {}).await?.into_inner())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stamps_of_the_past_end_with_a_late_event_of_their_site_and_with_any_event_of_an_old_node() {
+        let [own, other] = ["a.example", "b.example"].map(|site| SiteMask::for_sites(&[site.to_owned()]));
+        let listener = Arc::new(ChangeListener::default());
+        let listeners = ChangeListeners(Mutex::new(vec![(own, Arc::downgrade(&listener))]));
+        for (late, are_kept) in [(Some(other), true), (Some(own), false), (None, false)] {
+            let before = listener.past_stamps();
+            let late_sites = late.map(|late| late.to_wire().into());
+            listeners.notify(&v1::ChangesReply { sites: own.to_wire().into(), late_sites });
+            assert_eq!(Arc::ptr_eq(&before, &listener.past_stamps()), are_kept);
+        }
+        assert_eq!(listener.changes(), 3);
+    }
+}

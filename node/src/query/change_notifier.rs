@@ -25,7 +25,7 @@ use tonic::Status;
 /// Time for which changes are collected before a notification.
 const GATHER_FOR: Duration = Duration::from_millis(10);
 /// Time after a notification in which no other one begins. Each wakes all coordinators.
-const QUIET_FOR: Duration = Duration::from_millis(30);
+const QUIET_FOR: Duration = Duration::from_millis(70);
 /// Notifications that a subscriber may lag behind. Beyond this it is notified that all sites may have changed.
 const MAX_LAG: usize = 16;
 /// Age of a bucket from which coordinators expect no changes.
