@@ -19,6 +19,7 @@ use crate::data::events::event::OTHER_REQUEST;
 use crate::data::frames::dictionary::id_index::IdIndex;
 use crate::data::frames::dictionary::mix;
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY, is_mark};
+use crate::data::wire::is_same_text;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
@@ -193,7 +194,7 @@ impl Schema {
     /// The same for the bytes of a name.
     #[inline]
     pub(crate) fn find_dimension(&self, name: &[u8]) -> Option<usize> {
-        let is_same = |at: u32| self.dimensions[at as usize].as_bytes() == name;
+        let is_same = |at: u32| is_same_text(self.dimensions[at as usize].as_bytes(), name);
         self.dimension_ids.find(hash_name(name), is_same).map(|at| at as usize)
     }
 

@@ -47,7 +47,7 @@ impl<D: Deref<Target = [u8]>> UintColumn<D> {
     }
 
     /// Appends the `len` converted entries. There is one loop per width, so that each compiles to vector instructions.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn append_to<T>(&self, len: usize, out: &mut Vec<T>, convert: impl Fn(u64) -> T) {
         match self.width {
             0 => out.resize_with(out.len() + len, || convert(0)),
@@ -107,6 +107,25 @@ fn encode<T: Copy + Into<u64>, const WIDTH: usize>(values: &[T]) -> Bytes {
         entry.copy_from_slice(&value.into().to_le_bytes()[..WIDTH]);
     }
     data.into()
+}
+
+/// Compares short texts without a call of `memcmp`, which would take longer than the comparison.
+#[inline(always)]
+pub(crate) fn is_same_text(one: &[u8], other: &[u8]) -> bool {
+    one.len() == other.len()
+        && match one.len() {
+            2..=3 => both_ends::<2>(one) == both_ends(other),
+            4..=8 => both_ends::<4>(one) == both_ends(other),
+            9..=16 => both_ends::<8>(one) == both_ends(other),
+            17..=32 => both_ends::<16>(one) == both_ends(other),
+            _ => one == other,
+        }
+}
+
+/// Returns the first and the last `N` bytes; `None` unless they cover the text.
+#[inline(always)]
+pub(crate) fn both_ends<const N: usize>(text: &[u8]) -> Option<([u8; N], [u8; N])> {
+    (text.len() <= 2 * N).then_some((*text.first_chunk()?, *text.last_chunk()?))
 }
 
 /// Appends a varint, as protobuf encodes it.
@@ -171,6 +190,19 @@ mod tests {
             column.read_into(values.len(), &mut decoded);
             prop_assert_eq!(Some(column.highest()), values.iter().copied().max());
             prop_assert_eq!(decoded, values);
+        }
+    }
+
+    #[test]
+    fn texts_differ_by_any_byte_and_by_their_length() {
+        let text = [b'a'; 40];
+        for len in 0..text.len() {
+            assert!(is_same_text(&text[..len], &text[1..=len]) && !is_same_text(&text[..len], &text[..=len]));
+            for at in 0..len {
+                let mut other = text;
+                other[at] = b'b';
+                assert!(!is_same_text(&text[..len], &other[..len]), "{at} of {len}");
+            }
         }
     }
 

@@ -216,7 +216,8 @@ impl DecodedBlock {
     /// Returns these buckets, ascending.
     pub fn buckets(&self) -> Vec<BucketStart> {
         let of_events = (0..self.len()).map(|at| self.bucket_of(at));
-        let mut buckets: Vec<BucketStart> = self.rejected.iter().map(|rejected| rejected.bucket).collect();
+        let mut buckets: Vec<BucketStart> = Vec::with_capacity(self.rejected.len() + 1);
+        buckets.extend(self.rejected.iter().map(|rejected| rejected.bucket));
         // Most events have the bucket of the previous one.
         for bucket in of_events {
             if buckets.last() != Some(&bucket) {
@@ -517,15 +518,17 @@ pub(crate) fn read_lengths(data: &[u8]) -> Option<impl ExactSizeIterator<Item = 
     if !matches!(width, 1 | 2 | 4 | 8) || len << shift != data.len() {
         return None;
     }
-    Some((0..len).map(move |at| {
-        match width {
-            1 => u64::from(data[at]),
-            2 => u16::from_le_bytes([data[2 * at], data[2 * at + 1]]).into(),
-            _ => data[at << shift..][..usize::from(width)]
-                .iter()
-                .rfold(0, |value, &byte| value << 8 | u64::from(byte)),
-        }
-    }))
+    Some((0..len).map(move |at| if width == 1 { data[at].into() } else { read_wide(data, at, width.into()) }))
+}
+
+/// Not inlined, so that loops over the usual entries of one byte stay small.
+#[inline(never)]
+fn read_wide(data: &[u8], at: usize, width: usize) -> u64 {
+    let entry = &data[at * width..][..width];
+    match *entry {
+        [low, high] => u16::from_le_bytes([low, high]).into(),
+        _ => entry.iter().rfold(0, |value, &byte| value << 8 | u64::from(byte)),
+    }
 }
 
 /// Writes a column that contains its own number of entries.

@@ -407,7 +407,8 @@ impl Shard {
             applied.counted += range.len() as u32;
             events.clear();
             events.extend(placed[range].iter().map(|&(_, event)| event));
-            bucket.count(block, events, Timeliness::new(start, block.sealed_at_ms), limit, count);
+            let timeliness = Timeliness::new(start, block.sealed_at_ms);
+            bucket.count(block, events, move |_| timeliness, limit, count);
             for missed in &missed_columns {
                 let events =
                     miss_name(bucket, block, missed, |event| block.bucket_of(event as usize) == start);

@@ -4,7 +4,7 @@
 //! takes longer than counting the events of a small block.
 //! Does not own: the contents of the columns (`super`).
 
-use crate::data::wire::{key, skip, take_bytes, take_varint};
+use crate::data::wire::{both_ends, key, skip, take_bytes, take_varint};
 use prost::Message as _;
 use prost::encoding::WireType;
 use std::borrow::Cow;
@@ -108,8 +108,8 @@ impl<'a> ColumnsRef<'a> {
                 PROPERTY_LENGTHS => self.property_lengths = take_bytes(input)?,
                 BASE_TIME_MS => self.base_time_ms = take_varint(input)? as i64,
                 DIMENSIONS | VALUES if !WITH_NAMED => _ = take_bytes(input)?,
-                DIMENSIONS => NamedColumn::decode_into(take_bytes(input)?, &mut self.dimensions)?,
-                VALUES => NamedColumn::decode_into(take_bytes(input)?, &mut self.values)?,
+                DIMENSIONS => *input = NamedColumn::decode_run(DIMENSIONS, input, &mut self.dimensions)?,
+                VALUES => *input = NamedColumn::decode_run(VALUES, input, &mut self.values)?,
                 REJECTED => self.rejected.push(v1::Rejected::decode(take_bytes(input)?).ok()?),
                 IS_REDUCED => self.is_reduced = take_varint(input)? != 0,
                 IS_TIMED_BY_RECEIVER => self.is_timed_by_receiver = take_varint(input)? != 0,
@@ -133,22 +133,32 @@ impl<'a> NamedColumn<'a> {
         }
     }
 
-    /// Decodes a column. That of a small block is a name and data, each with a length of one byte.
-    ///
-    /// Each branch pushes its own result. A shared one would pass through the stack, which stalls the CPU.
+    /// Decodes the column whose key was read, and the short ones with that key which follow. Returns the rest of the input.
+    fn decode_run(key: u64, mut input: &'a [u8], columns: &mut NamedColumns<'a>) -> Option<&'a [u8]> {
+        while let Some((column, rest)) = Self::split_short(input) {
+            columns.push(column);
+            match rest.split_first() {
+                Some((&next_key, next)) if u64::from(next_key) == key => input = next,
+                _ => return Some(rest),
+            }
+        }
+        Self::decode_fields(take_bytes(&mut input)?, columns)?;
+        Some(input)
+    }
+
+    /// Decodes a column of a small block: a name and data, and each length has one byte.
     #[inline(always)]
-    fn decode_into(input: &'a [u8], columns: &mut NamedColumns<'a>) -> Option<()> {
-        if let &[name_key, name_bytes @ ..0x80, ref rest @ ..] = input
-            && let Some((name, &[data_key, data_bytes @ ..0x80, ref data @ ..])) =
-                rest.split_at_checked(name_bytes.into())
+    fn split_short(input: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let (&bytes, input) = input.split_first()?;
+        let (fields, rest) = input.split_at_checked(bytes.into())?;
+        let (&[name_key, name_bytes], fields) = fields.split_first_chunk::<2>()?;
+        let (name, fields) = fields.split_at_checked(name_bytes.into())?;
+        let (&[data_key, data_bytes], data) = fields.split_first_chunk::<2>()?;
+        let is_short = bytes < 0x80
             && (u64::from(name_key), u64::from(data_key)) == (NAME, DATA)
             && data.len() == usize::from(data_bytes)
-            && is_ascii(name)
-        {
-            columns.push(Self { name, data });
-            return Some(());
-        }
-        Self::decode_fields(input, columns)
+            && is_ascii(name);
+        is_short.then_some((Self { name, data }, rest))
     }
 
     #[inline(never)]
@@ -169,14 +179,11 @@ impl<'a> NamedColumn<'a> {
 }
 
 /// Same as `is_ascii` of slices, which takes a step for each byte of a short text.
-#[inline]
+#[inline(always)]
 fn is_ascii(name: &[u8]) -> bool {
-    fn both_ends<const N: usize>(name: &[u8]) -> Option<[[u8; N]; 2]> {
-        Some([*name.first_chunk()?, *name.last_chunk()?]).filter(|_| name.len() <= 2 * N)
-    }
-    if let Some([first, last]) = both_ends::<4>(name) {
+    if let Some((first, last)) = both_ends::<4>(name) {
         (u32::from_ne_bytes(first) | u32::from_ne_bytes(last)) & u32::from_ne_bytes([0x80; 4]) == 0
-    } else if let Some([first, last]) = both_ends::<8>(name) {
+    } else if let Some((first, last)) = both_ends::<8>(name) {
         (u64::from_ne_bytes(first) | u64::from_ne_bytes(last)) & u64::from_ne_bytes([0x80; 8]) == 0
     } else {
         name.is_ascii()
@@ -232,7 +239,9 @@ mod tests {
             property_lengths: vec![14].into(),
             base_time_ms: -6,
             dimensions: vec![v1::Column { name: "é".to_owned(), data: vec![10].into() }; dimensions],
-            values: vec![v1::Column { name: "v".to_owned(), data: vec![11].into() }],
+            values: [1, 1, 200, 1]
+                .map(|len| v1::Column { name: "v".to_owned(), data: vec![11; len].into() })
+                .into(),
             rejected: vec![v1::Rejected { site: "s".to_owned(), bucket_start_s: 300, reason: 1, events: 12 }],
             is_reduced: dimensions.is_multiple_of(2),
             is_timed_by_receiver: true,

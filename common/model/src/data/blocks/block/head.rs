@@ -9,7 +9,7 @@ use super::columns_ref::NamedColumn;
 use super::{ColumnsRef, DecodedBlock, MAX_BLOCK_COLUMNS, MAX_NAME_BYTES, is_too_large};
 use crate::data::blocks::sharding::ShardCount;
 use crate::data::frames::shard::{ApplyOutcome, ShardRules};
-use crate::data::wire::UintColumn;
+use crate::data::wire::{UintColumn, is_same_text};
 use tidemark_proto::v1;
 use tidemark_proto::v1::IgnoredWhy;
 
@@ -35,7 +35,7 @@ impl BlockHead {
             }
         }
         for column in &columns.values {
-            let is_read = schema.values().iter().any(|name| name.as_bytes() == column.name);
+            let is_read = schema.values().iter().any(|name| is_same_text(name.as_bytes(), column.name));
             if !is_read && schema.misses_value(&column.text_name()) {
                 ignore(column, IgnoredWhy::UnknownValue, &mut outcome)?;
             }

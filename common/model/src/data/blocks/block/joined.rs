@@ -11,11 +11,11 @@ use crate::data::blocks::slice::is_all_in_bucket;
 use crate::data::events::properties::PropertiesColumn;
 use crate::data::frames::dictionary::{hash_bytes, hash_text};
 use crate::data::time::BucketStart;
-use crate::data::wire::UintColumn;
+use crate::data::wire::{UintColumn, is_same_text};
 use std::ops::Range;
 use tidemark_proto::v1;
 
-/// Events, and bytes of texts, from which the blocks are full. So many stay in the caches of a core.
+/// Events or pages, and bytes of texts, from which the blocks are full. So many stay in the caches of a core.
 const FULL_EVENTS: usize = 1_024;
 const FULL_BYTES: usize = 128 << 10;
 /// Size of the cache of texts.
@@ -31,6 +31,8 @@ pub struct JoinedBlocks {
     slots: Vec<u16>,
     /// By text: the latest page that has it as its URL, or any other number.
     page_by_url: Vec<u32>,
+    /// Hash and position of each text of the current block.
+    hashed_texts: Vec<(u64, Range<usize>)>,
     /// By text and by page of the current block: the id in `all`.
     text_ids: Vec<u32>,
     page_ids: Vec<u32>,
@@ -72,7 +74,7 @@ impl JoinedBlocks {
     /// Returns true if the blocks must be used before further ones are added.
     pub fn is_full(&self) -> bool {
         let all = &self.all;
-        all.len() >= FULL_EVENTS
+        all.len().max(all.pages.len()) >= FULL_EVENTS
             || all.text.len() + all.properties.text_bytes() >= FULL_BYTES
             || all.dimensions.len().max(all.values.len()) > MAX_BLOCK_COLUMNS
     }
@@ -156,26 +158,33 @@ impl JoinedBlocks {
     }
 
     fn append_texts(&mut self, columns: &ColumnsRef<'_>) -> Option<()> {
-        let Self { all, slots, text_ids, .. } = self;
+        let Self { all, slots, hashed_texts, text_ids, .. } = self;
         if slots.is_empty() {
             slots.resize(SLOTS, 0);
             all.add_text("");
             all.text_hashes.push(hash_text(""));
         }
         let slots = &mut slots[..SLOTS];
-        let mut rest = columns.dictionary;
-        let mut lengths = read_lengths(columns.dictionary_lengths)?;
+        let dictionary = str::from_utf8(columns.dictionary).ok()?;
+        // Hashing comes first, so that the CPU learns sooner where it has mispredicted a lookup.
+        hashed_texts.clear();
+        let mut end = 0_usize;
+        for length in read_lengths(columns.dictionary_lengths)? {
+            let bytes = end..end + length as usize;
+            end = bytes.end;
+            hashed_texts.push((hash_bytes(&columns.dictionary[bytes.clone()]), bytes));
+        }
         text_ids.clear();
-        text_ids.resize(lengths.len(), 0);
+        text_ids.resize(hashed_texts.len(), 0);
         // Id 0 means "not set" in all blocks, and no other text may become it.
-        lengths.next()?;
-        for (id, length) in text_ids[1..].iter_mut().zip(lengths) {
-            let text = rest.split_off(..length as usize)?;
-            let hash = hash_bytes(text);
+        for (id, (hash, bytes)) in text_ids[1..].iter_mut().zip(hashed_texts[1..].iter().cloned()) {
             let slot = &mut slots[hash as usize % SLOTS];
             *id = u32::from(*slot);
-            if all.text_hashes[*id as usize] != hash || *id == 0 || all.text_bytes(*id) != text {
-                *id = all.add_text(str::from_utf8(text).ok()?);
+            let is_known = *id != 0
+                && all.text_hashes[*id as usize] == hash
+                && is_same_text(all.text_bytes(*id), &columns.dictionary[bytes.clone()]);
+            if !is_known {
+                *id = all.add_text(dictionary.get(bytes)?);
                 all.text_hashes.push(hash);
                 *slot = u16::try_from(*id).unwrap_or(0);
             }
@@ -214,8 +223,12 @@ fn append_named<C: Default, T: Copy + Default>(
     let mut next = 0;
     for column in encoded {
         let count = columns.len();
-        let mut positions = (next..count).chain(0..next);
-        let at = positions.find(|&at| fields(&mut columns[at]).0.as_bytes() == column.name).unwrap_or(count);
+        let mut has_name = |at: usize| is_same_text(fields(&mut columns[at]).0.as_bytes(), column.name);
+        let at = if next < count && has_name(next) {
+            next
+        } else {
+            (next..count).chain(0..next).find(|&at| has_name(at)).unwrap_or(count)
+        };
         if at == count {
             columns.push(C::default());
             column.copy_name(fields(&mut columns[at]).0);

@@ -44,7 +44,7 @@ pub(crate) struct CountScratch {
 }
 
 /// Effect of the time of sealing on events of a bucket. The time of counting has no part, so that the result is a function of the blocks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeliness {
     /// Time since the bucket had closed, or 0.
     lateness_ms: u64,
@@ -60,11 +60,6 @@ impl Timeliness {
         }
     }
 
-    /// Returns a value with the same effect on one event, which events of other blocks can share.
-    pub(crate) fn for_event(self, time_ms: i64) -> Self {
-        Self { active_from_ms: if self.is_active(time_ms) { i64::MIN } else { i64::MAX }, ..self }
-    }
-
     fn is_active(self, time_ms: i64) -> bool {
         time_ms >= self.active_from_ms
     }
@@ -78,18 +73,18 @@ struct BlockDimension<'a> {
 }
 
 impl Frame {
-    /// Counts these events of `block`.
+    /// Counts these events of `block`. Those of joined blocks differ in their timeliness.
     pub(crate) fn count(
         &mut self,
         block: &DecodedBlock,
         events: &[u32],
-        timeliness: Timeliness,
+        timeliness: impl Fn(u32) -> Timeliness + Copy,
         limit: u32,
         scratch: &mut CountScratch,
     ) {
         self.resolve_pages(block, events, scratch);
         // The limit on values depends on the facts.
-        self.add_event_facts(block, events, timeliness.lateness_ms > 0, scratch);
+        self.add_event_facts(block, events, |event| timeliness(event).lateness_ms > 0, scratch);
         self.resolve_kinds(block, events, scratch);
         scratch.dimensions.resize_with(self.dictionaries.len(), Vec::new);
         for ids in &mut scratch.dimensions {
@@ -241,7 +236,7 @@ impl Frame {
         &mut self,
         block: &DecodedBlock,
         events: &[u32],
-        timeliness: Timeliness,
+        timeliness: impl Fn(u32) -> Timeliness + Copy,
         scratch: &CountScratch,
     ) {
         let page_of = |&event: &u32| scratch.pages[block.page[event as usize] as usize];
@@ -258,10 +253,7 @@ impl Frame {
         let Cells::Events(columns) = &mut rows.cells else { return };
         columns.kind.extend(scratch.kinds.iter().map(|&kind| u64::from(kind)));
         columns.visitor.extend(events.iter().map(|&event| block.visitor[event as usize]));
-        match timeliness.lateness_ms {
-            0 => columns.lateness.extend_zeros(events.len()),
-            lateness_ms => columns.lateness.extend(std::iter::repeat_n(lateness_ms, events.len())),
-        }
+        columns.lateness.extend(events.iter().map(|&event| timeliness(event).lateness_ms));
         // Events of one kind are mostly adjacent.
         let mut last_kind = UNKNOWN;
         let mut is_person = false;
@@ -274,12 +266,12 @@ impl Frame {
                 last_kind = kind;
                 is_person = is_of_person(kinds.get(kind));
             }
-            let is_active = visitor != 0 && is_person && timeliness.is_active(time_ms);
+            let is_active = visitor != 0 && is_person && timeliness(event).is_active(time_ms);
             u64::from(interval_of(start, time_ms)) + u64::from(if is_active { ACTIVE_FLAG } else { 0 })
         }));
         columns.millis.extend(events.iter().map(|&event| {
             let time_ms = block.time_ms[event as usize];
-            let has_reader = block.visitor[event as usize] != 0 && timeliness.is_active(time_ms);
+            let has_reader = block.visitor[event as usize] != 0 && timeliness(event).is_active(time_ms);
             if has_reader { time_ms.rem_euclid(INTERVAL_MS) as u64 } else { 0 }
         }));
         let mut used_values = 0;
@@ -303,13 +295,19 @@ impl Frame {
         }
     }
 
-    fn add_event_facts(&mut self, block: &DecodedBlock, events: &[u32], late: bool, scratch: &CountScratch) {
+    fn add_event_facts(
+        &mut self,
+        block: &DecodedBlock,
+        events: &[u32],
+        is_late: impl Fn(u32) -> bool,
+        scratch: &CountScratch,
+    ) {
         let sites = Arc::make_mut(&mut self.sites);
         for &event in events {
             let (site, _) = scratch.pages[block.page[event as usize] as usize];
             let facts = &mut sites[site as usize].facts;
             facts.counted += 1;
-            facts.late += u64::from(late);
+            facts.late += u64::from(is_late(event));
             facts.newest_event_ms = facts.newest_event_ms.max(Some(block.time_ms[event as usize]));
         }
     }

@@ -59,30 +59,19 @@ impl Shard {
             }
             let bucket = self.bucket_mut(start);
             members.retain(|(member, _)| bucket.coverage.insert(member.id.producer, member.id.seq));
-            for (timeliness, events) in
-                events_in_bucket(block, members.iter().map(|&(member, _)| member), start)
-            {
-                bucket.count(block, &events, timeliness, limit, scratch);
-                for missed in &missed_columns {
-                    super::miss_name(bucket, block, missed, |event| events.binary_search(&event).is_ok());
+            let mut events: Vec<u32> = Vec::with_capacity(block.len());
+            let mut timeliness = vec![Timeliness::new(start, 0); block.len()];
+            for (member, _) in members {
+                let of_member = Timeliness::new(start, member.sealed_at_ms);
+                for event in member.events.clone().filter(|&event| block.bucket_of(event as usize) == start) {
+                    events.push(event);
+                    timeliness[event as usize] = of_member;
                 }
+            }
+            bucket.count(block, &events, |event| timeliness[event as usize], limit, scratch);
+            for missed in &missed_columns {
+                super::miss_name(bucket, block, missed, |event| events.binary_search(&event).is_ok());
             }
         }
     }
-}
-
-/// Returns the events that these members have in a bucket, ascending.
-fn events_in_bucket<'a>(
-    block: &DecodedBlock,
-    members: impl Iterator<Item = &'a JoinedMember>,
-    start: BucketStart,
-) -> BTreeMap<Timeliness, Vec<u32>> {
-    let mut events: BTreeMap<Timeliness, Vec<u32>> = BTreeMap::new();
-    for member in members {
-        let timeliness = Timeliness::new(start, member.sealed_at_ms);
-        for event in member.events.clone().filter(|&event| block.bucket_of(event as usize) == start) {
-            events.entry(timeliness.for_event(block.time_ms[event as usize])).or_default().push(event);
-        }
-    }
-    events
 }
