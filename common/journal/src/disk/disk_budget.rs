@@ -107,6 +107,12 @@ impl DiskBudget {
         Some(self.lock().free).filter(|&free| free < u64::MAX)
     }
 
+    /// Returns true if the journal can take this many bytes in advance, without coming near any limit.
+    pub(crate) fn can_spare(&self, bytes: u64) -> bool {
+        let usable_bytes = self.free_bytes().unwrap_or(0).saturating_sub(self.min_free_bytes);
+        self.limit_bytes.is_none() && bytes <= usable_bytes / 16
+    }
+
     /// Reserves space for a record, if it [fits](Self::check).
     pub(crate) fn reserve(&self, bytes: u64, load: DiskLoad) -> Result<(), Full> {
         let mut free_space = self.lock();

@@ -72,6 +72,8 @@ pub trait DiskFile: Send + Sync {
     fn read_exact_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
     /// Writes at `offset`. Returns the number of bytes written, which may be less than `bytes` has.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
+    /// Asks for disk space for this many bytes, without changing the length. It is only a hint.
+    fn preallocate(&self, _bytes: u64) {}
     /// Truncates the file.
     fn truncate(&self, len: u64) -> io::Result<()>;
     /// Syncs content and length.
@@ -137,6 +139,11 @@ impl DiskFile for File {
         std::os::unix::fs::FileExt::write_at(self, bytes, offset)
     }
 
+    #[cfg(target_os = "linux")]
+    fn preallocate(&self, bytes: u64) {
+        _ = rustix::fs::fallocate(self, rustix::fs::FallocateFlags::KEEP_SIZE, 0, bytes);
+    }
+
     fn truncate(&self, len: u64) -> io::Result<()> {
         self.set_len(len)
     }
@@ -159,6 +166,16 @@ impl DiskFile for File {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Recovery would take zeros at the end for a torn write.
+    #[test]
+    fn preallocation_keeps_the_length_of_a_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = RealDisk.create(&file_path(dir.path(), 1)).unwrap();
+        write_all_at(&*file, b"header", 0).unwrap();
+        file.preallocate(1 << 20);
+        assert_eq!(file.len().unwrap(), 6);
+    }
 
     #[test]
     fn only_exact_names_are_journal_files() {

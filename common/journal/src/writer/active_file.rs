@@ -45,6 +45,10 @@ impl ActiveFile {
         self.settled
     }
 
+    pub(crate) fn preallocate(&self, bytes: u64) {
+        self.file.preallocate(bytes);
+    }
+
     pub(crate) fn write(&mut self, records: &[u8]) -> io::Result<()> {
         write_all_at(&*self.file, records, self.written)?;
         self.written += records.len() as u64;

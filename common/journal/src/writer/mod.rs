@@ -164,8 +164,17 @@ impl Writer {
             self.commit()?;
             self.sync_reported();
             self.close_file();
+            return self.create_file().inspect(|_| self.preallocate());
         }
         self.create_file()
+    }
+
+    /// Gives the successor of a full file its space in one piece, so that each sync has less metadata to write.
+    fn preallocate(&self) {
+        let bytes = self.inner.config.segment_bytes;
+        if let Some(active) = self.active.as_ref().filter(|_| self.inner.budget.can_spare(bytes)) {
+            active.preallocate(bytes);
+        }
     }
 
     fn create_file(&mut self) -> Result<Salt, AppendError> {
