@@ -12,6 +12,7 @@
 //! * No two commits of a bucket cover the same block.
 
 mod block_reader;
+mod checksums;
 mod commit;
 mod repetitions;
 mod rows_and_raw;
@@ -28,6 +29,7 @@ use crate::metrics::NodeMeter;
 use crate::replication::anti_entropy::AntiEntropy;
 use crate::shard::{ShardHandle, ShardResources};
 use crate::upkeep::Rollback;
+use checksums::FlushChecksums;
 use futures::StreamExt as _;
 use schedule::FlushSchedule;
 use std::collections::BTreeMap;
@@ -98,7 +100,7 @@ impl Flusher {
 
     /// Flushes due buckets until `shutdown`: at once if this node is their first owner, and later if the first owner has not done so.
     async fn flush_due_buckets(&self, shutdown: &CancellationToken) {
-        let mut due = FlushSchedule::new(self.settle);
+        let mut due = FlushSchedule::for_first_owner(self.settle);
         let mut overdue = FlushSchedule::new(self.settle + self.backup_delay);
         let mut failed_rounds = 0_u32;
         // Time since which the journal is full although the store answers.
@@ -271,6 +273,7 @@ impl Flusher {
     /// Commits the journal's blocks of a bucket, in as many commits as necessary.
     async fn flush(&self, bucket: BucketStart, shards: &[ShardId]) -> Result<(), FlushError> {
         self.anti_entropy.compare_before_flush(shards, CATCH_UP_WITHIN).await;
+        let checksums = FlushChecksums::default();
         loop {
             let committed = self.history.load_day(DayStart::of(bucket)).await?;
             for &shard in shards {
@@ -281,7 +284,7 @@ impl Flusher {
             if uncommitted.is_empty() {
                 return Ok(());
             }
-            let (draft, duplicates) = self.write(bucket, uncommitted).await?;
+            let (draft, duplicates) = self.write(bucket, uncommitted, &checksums).await?;
             match self.commit(bucket, committed, draft).await {
                 Ok(CommitOutcome::Committed(record)) => {
                     self.metrics.flushed(&record);

@@ -18,6 +18,10 @@ use tokio::time::Instant;
 /// Time after which a bucket is flushed even if it does not settle.
 const SETTLE_AT_MOST: Duration = Duration::from_secs(300);
 
+/// Number of blocks from which a bucket takes several commits anyway. Its flush waits only this long for stragglers, which go into the last ones.
+const LARGE_BUCKET_BLOCKS: usize = 100_000;
+const LARGE_BUCKET_GRACE: Duration = Duration::from_secs(10);
+
 /// Start of the far future, from now. Much more than events may be ahead, and than the clocks of members differ.
 const FAR_AHEAD: Duration = Duration::from_secs(3600);
 
@@ -25,6 +29,8 @@ const FAR_AHEAD: Duration = Duration::from_secs(3600);
 #[derive(Debug)]
 pub(super) struct FlushSchedule {
     settle: Duration,
+    /// Only first owners begin large buckets early, so that they finish before the others step in.
+    is_first_owner: bool,
     seen: BTreeMap<BucketStart, BucketProgress>,
 }
 
@@ -39,7 +45,11 @@ struct BucketProgress {
 
 impl FlushSchedule {
     pub(super) fn new(settle: Duration) -> Self {
-        Self { settle, seen: BTreeMap::new() }
+        Self { settle, is_first_owner: false, seen: BTreeMap::new() }
+    }
+
+    pub(super) fn for_first_owner(settle: Duration) -> Self {
+        Self { is_first_owner: true, ..Self::new(settle) }
     }
 
     /// Updates the buckets with uncommitted blocks. Returns those that are due.
@@ -65,7 +75,10 @@ impl FlushSchedule {
             }
             let settled = instant >= seen.changed + self.settle
                 || instant >= seen.first + self.settle.max(SETTLE_AT_MOST);
-            if is_closed && (seen.on_time || settled) {
+            let begins_early = self.is_first_owner
+                && count >= LARGE_BUCKET_BLOCKS
+                && bucket.end().plus(LARGE_BUCKET_GRACE) <= now;
+            if (is_closed || begins_early) && (seen.on_time || settled) {
                 due.push(bucket);
             }
         }
@@ -112,6 +125,23 @@ mod tests {
         assert!(due.update(&blocks(1), at(400), start).is_empty());
         assert!(due.update(&blocks(2), at(629), start).is_empty());
         assert_eq!(due.update(&blocks(3), at(630), start).len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_large_bucket_begins_early_and_its_stragglers_wait_until_it_closes() {
+        let mut due = FlushSchedule::for_first_owner(Duration::from_secs(10));
+        let start = Instant::now();
+        assert!(
+            FlushSchedule::new(Duration::ZERO)
+                .update(&blocks(LARGE_BUCKET_BLOCKS), at(629), start)
+                .is_empty()
+        );
+        assert!(due.update(&blocks(LARGE_BUCKET_BLOCKS), at(609), start).is_empty());
+        assert!(due.update(&blocks(LARGE_BUCKET_BLOCKS - 1), at(610), start).is_empty());
+        assert_eq!(due.update(&blocks(LARGE_BUCKET_BLOCKS), at(610), start).len(), 1);
+        due.flushed(blocks(1)[0].0);
+        assert!(due.update(&blocks(1), at(629), start).is_empty());
+        assert_eq!(due.update(&blocks(1), at(630), start).len(), 1);
     }
 
     #[tokio::test]

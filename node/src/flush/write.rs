@@ -3,6 +3,7 @@
 //! The events come from the journal: only that has their properties, and their values beyond the limit.
 
 use super::block_reader::{BlockReader, BlockSink};
+use super::checksums::FlushChecksums;
 use super::commit::DraftCommit;
 use super::rows_and_raw::write_rows_and_raw;
 use super::uncommitted::UncommittedShard;
@@ -48,10 +49,11 @@ impl Flusher {
         &self,
         bucket: BucketStart,
         uncommitted: Vec<UncommittedShard>,
+        checksums: &FlushChecksums,
     ) -> Result<(DraftCommit, Duplicates), FlushError> {
         let duplicates: Duplicates =
             uncommitted.iter().map(|part| (part.shard, part.duplicates.clone())).collect();
-        match self.upload(bucket, uncommitted).await {
+        match self.upload(bucket, uncommitted, checksums).await {
             Ok(commit) => Ok((commit, duplicates)),
             Err(error) => {
                 self.return_duplicates(bucket, duplicates);
@@ -64,15 +66,19 @@ impl Flusher {
         &self,
         bucket: BucketStart,
         uncommitted: Vec<UncommittedShard>,
+        checksums: &FlushChecksums,
     ) -> Result<DraftCommit, FlushError> {
         let attempt = self.history.new_attempt();
         let name = BucketSegment { bucket, writer: self.id.clone(), attempt };
         let format = self.update_format();
         let schema = self.rollback.file_schema().await;
         let resources = Arc::clone(&self.resources);
+        let checksums = checksums.clone();
         let mut reader = Arc::clone(&self.reader).lock_owned().await;
         let written = tidemark_server::work::run_on_own_thread(move || match format {
-            CommitFormat::Table => write_table(&resources, &schema, &mut reader, name, uncommitted),
+            CommitFormat::Table => {
+                write_table(&resources, &schema, &mut reader, name, uncommitted, &checksums)
+            }
             CommitFormat::RowsAndRaw => write_rows_and_raw(&resources, &mut reader, name, uncommitted),
         })
         .await?;
@@ -99,6 +105,7 @@ fn write_table(
     reader: &mut BlockReader,
     name: BucketSegment,
     uncommitted: Vec<UncommittedShard>,
+    checksums: &FlushChecksums,
 ) -> Result<WrittenBucket, FlushError> {
     let rules = &resources.rules;
     let mut duplicates: BTreeMap<String, u64> = BTreeMap::new();
@@ -108,6 +115,7 @@ fn write_table(
     let mut writer = TableWriter::of_flush(schema, rules.shards, (name.bucket, name.attempt), duplicates);
     let frames = uncommitted.iter().filter_map(|part| part.bucket.as_ref());
     writer.reserve(frames.map(|frame| frame.row_count()).sum::<usize>().min(TABLE_EVENTS + MAX_BLOCK_EVENTS));
+    resources.journal.read_ahead(uncommitted.iter().flat_map(|part| &part.entries));
     let mut coverage = Vec::new();
     for part in uncommitted {
         let room = TABLE_EVENTS.saturating_sub(writer.event_count());
@@ -122,7 +130,9 @@ fn write_table(
         reader.read(resources, name.bucket, &part.entries, room, &mut sink)?;
         sink.write_joined();
         let ShardSink { blocks, checksum, .. } = sink;
-        if part.bucket.is_some_and(|counted| *counted.coverage() == blocks && counted.checksum() != checksum)
+        checksums.add(part.shard, &blocks, checksum);
+        if !blocks.is_empty()
+            && part.counted.is_some_and(|counted| checksums.contradict(part.shard, &counted))
         {
             // The journal has what was acknowledged, so the flush goes on.
             resources.metrics.flow().verified(name.bucket, false, std::time::Duration::ZERO);

@@ -134,6 +134,23 @@ impl Index {
         list.iter().map(|&slot| self.slots.entry(shard, slot)).collect()
     }
 
+    /// Returns the live blocks of a bucket in the first file that has some in these shards, from the file `first` on.
+    pub(crate) fn blocks_in_next_file(
+        &self,
+        shards: &[ShardId],
+        bucket: BucketStart,
+        first: FileNumber,
+    ) -> Vec<Entry> {
+        let from_first = |&shard: &ShardId| {
+            let list = self.lists.get(&(shard, bucket)).map(Vec::as_slice).unwrap_or_default();
+            let start = list.partition_point(|&slot| self.slots.entry(shard, slot).at.file < first);
+            list[start..].iter().map(move |&slot| self.slots.entry(shard, slot))
+        };
+        let lists = shards.iter().map(from_first);
+        let file = lists.clone().filter_map(|mut list| list.next()).map(|entry| entry.at.file).min();
+        lists.flat_map(|list| list.take_while(move |entry| Some(entry.at.file) == file)).collect()
+    }
+
     /// Returns each live block of a shard once, in append order.
     pub(crate) fn blocks(&self, shard: ShardId) -> Vec<Entry> {
         let lists = self.lists_of(shard).flat_map(|(_, list)| list);
@@ -201,10 +218,16 @@ impl Index {
         let mut trimmed = Trimmed::default();
         let Some(list) = self.lists.get_mut(&(shard, bucket)) else { return trimmed };
         let mut emptied = Vec::new();
+        // Each commit of a large bucket covers the oldest of its blocks, and the others need no look.
+        let mut unseen = covered.intersection(&self.live[shard.index()]).len();
         list.retain(|&number| {
+            if unseen == 0 {
+                return true;
+            }
             let entry = self.slots.entry(shard, number);
             let keep = !covered.contains(entry.id.producer, entry.id.seq);
             if !keep {
+                unseen -= 1;
                 self.last_trimmed_place = self.last_trimmed_place.max(Some(entry.place()));
             }
             if !keep && self.slots.cover(number) {
@@ -335,6 +358,16 @@ mod tests {
         assert_eq!(seqs(&index.blocks_after(shard(2), (1, 32))), [2, 3]);
         assert!(index.blocks_after(shard(2), (2, 32)).is_empty());
         assert!(index.blocks_after(shard(3), (0, 0)).is_empty());
+    }
+
+    #[test]
+    fn the_blocks_of_some_shards_come_file_by_file() {
+        let mut index = Index::default();
+        for (seq, shard, file) in [(1, 4, 1), (2, 3, 2), (3, 2, 2), (4, 2, 2), (5, 3, 5), (6, 2, 6)] {
+            assert!(index.insert(id(1, shard, seq), at(file, seq * 10), &[bucket(1)]));
+        }
+        let from = |file| seqs(&index.blocks_in_next_file(&[shard(1), shard(2), shard(3)], bucket(1), file));
+        assert_eq!([0, 3, 6, 7].map(from), [vec![3_u64, 4, 2], vec![5], vec![6], vec![]]);
     }
 
     #[test]
