@@ -61,6 +61,7 @@ const PAGES = [
   ["the time of an order in an article", `<article><h1>Thank you for your order</h1>${time(12)}</article>`, NO_STORY],
   ["a form for a card in an article", `<article><h1>Maksu</h1>${time(12)}<input autocomplete="cc-number"></article>`, NO_STORY],
   ["a hidden page with older Yoast", YOAST + meta("robots", "noindex, follow"), NO_STORY],
+  ["a date with an id", post('<p id="datum">12.03.2024 10:15</p>'), DATED],
   ["a British date", `<html lang="en-GB">${post('<p class="date">12/03/2024</p>')}`, { published_at: "2024-03-12T00:00:00Z" }],
   ["a line about a post", `<body class="single">${post('<p class="post-meta">March 12, 2024 by Ann Lee | 3 comments</p>')}`, { author: "Ann Lee", published_at: "2024-03-12T00:00:00Z" }],
   ["an accent as a character of its own", post(link("author", "Rene&#x301;e Lee")), { author: "Renée Lee" }],

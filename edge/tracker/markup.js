@@ -11,7 +11,7 @@ const PREFIX = /(^|")(schema:|https?:..schema.org.)\b/g;
 /** Plain elements, for themes without other markup. */
 const ELEMENTS = {
   time: "time[pubdate],.single time.published,abbr.published",
-  date: "time,.published,[class*=date],[class*=time]",
+  date: "time,.published,[id*=dat],[class*=date],[class*=time]",
   author: ".author .fn,[rel~=author],[itemprop~=author],[itemprop~=author]>[itemprop~=name]",
   byline: "[class*=author],[class*=byline]",
   line: "[class*=meta],#meta,h1+*",

@@ -125,13 +125,16 @@ impl Markup {
         let says_not_found = SiteNames::new(site, url).says_not_found(&title);
         let published = page.published(says_not_found);
         let is_story = published.is_some();
+        let mut tags = page.tags(&site_names, is_story);
+        // Some templates fill the keywords with the headline.
+        tags.retain(|tag| *tag != title || is_topic(tag));
         Story {
             title,
             says_not_found,
             has_ambiguous_time: !is_story && page.has_ambiguous_time(),
             author: names::join(ListDimension::Author, &page.authors(&site_names, is_story)),
             section: shortened(&page.section(is_story).unwrap_or_default()).to_owned(),
-            tag: names::join(ListDimension::Tag, &page.tags(&site_names, is_story)),
+            tag: names::join(ListDimension::Tag, &tags),
             published_at: published.map(|time| time.to_string()).unwrap_or_default(),
         }
     }
@@ -404,8 +407,7 @@ impl<'a> OwnMarkup<'a> {
         let heading =
             self.markup.contents("html:heading").chain(self.markup.contents("loose:heading")).next()?;
         // A list with a single teaser has a short heading, like `Category: Local`.
-        let is_headline = heading.split_whitespace().count() > MAX_TOPIC_WORDS;
-        times.first().copied().filter(|_| is_headline && times.len() == 1)
+        times.first().copied().filter(|_| !is_topic(heading) && times.len() == 1)
     }
 
     fn times_in(&self, name: &str, limit: usize) -> Vec<Publication> {
@@ -521,6 +523,10 @@ fn is_signed(line: &str) -> bool {
     let is_update =
         ["updated", "modified", "edited", "aktualisiert"].into_iter().any(|word| words.contains(word));
     !is_update && !is_sentence(line) && (is_publication || byline::after_by(line).is_some())
+}
+
+fn is_topic(heading: &str) -> bool {
+    heading.split_whitespace().count() <= MAX_TOPIC_WORDS
 }
 
 fn has_full_name(names: &[String]) -> bool {

@@ -263,6 +263,14 @@ fn a_single_signed_line_below_a_headline_makes_a_story() {
 }
 
 #[test]
+fn a_headline_is_a_tag_only_if_it_is_short() {
+    for (title, tags) in [("New ferry line", "New ferry line+sea"), ("New ferry line opens", "sea")] {
+        let meta = [["og:title", title], ["article:tag", title], ["article:tag", "sea"]];
+        assert_eq!(story(&json!({"meta": meta})), format!("{title}|||{tags}"));
+    }
+}
+
+#[test]
 fn a_labelled_heading_and_a_plain_section_are_read() {
     let meta = [
         ["og:title", "Ferry opens | Columns"],
