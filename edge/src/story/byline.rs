@@ -54,7 +54,7 @@ pub(super) fn visible_authors(byline: &str) -> Vec<String> {
     let mut people = Vec::new();
     for text in authors(byline) {
         let text = ["von ", "durch "].into_iter().find_map(|word| text.strip_prefix(word)).unwrap_or(&text);
-        let start = text.split([',', '|', '·', '•', '(']).next().filter(|start| is_full_name(start));
+        let start = text.split([',', '|', '·', '•', '(', '@']).next().filter(|start| is_full_name(start));
         let name = start.unwrap_or(text).trim();
         let word = folded(name);
         let is_label =
@@ -222,6 +222,7 @@ mod tests {
 
     #[test]
     fn jobs_labels_and_biographies_on_a_page_are_not_authors() {
+        assert_eq!(visible_authors("Ann Lee @annlee"), ["Ann Lee"]);
         assert_eq!(visible_authors("Ann Lee, Staff Writer"), ["Ann Lee"]);
         for text in
             ["About the Author", "Posted by", "Posted on 12 March 2024", "She has sailed for many years"]

@@ -322,6 +322,7 @@ impl<'a> OwnMarkup<'a> {
         lists.push(
             links
                 .iter()
+                .filter(|link| !link.ends_with(" »") || link.contains('«'))
                 .map(|link| link.trim_start_matches('#').trim_matches([',', ' ']).to_owned())
                 .collect(),
         );
@@ -453,7 +454,8 @@ impl<'a> OwnMarkup<'a> {
         let headings = self.markup.texts("html:heading");
         let heading = headings.first().filter(|_| !self.is_home && !all.is_empty());
         let Some(title) = first_whole(&titles).or(heading).or(all.first()) else { return String::new() };
-        let headline = site_names.remove_from(title);
+        // Old themes of WordPress have these words between the blog's name and the headline.
+        let headline = site_names.remove_from(title.rsplit(" » Blog Archive » ").next().unwrap_or(title));
         let signed =
             headline.rsplit_once(" | ").filter(|(_, name)| !self.is_home && site_names.resembles(name));
         let heading = heading.filter(|heading| !site_names.contains(heading));

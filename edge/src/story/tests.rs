@@ -271,6 +271,13 @@ fn a_headline_is_a_tag_only_if_it_is_short() {
 }
 
 #[test]
+fn the_words_of_a_theme_are_neither_headline_nor_tag() {
+    let meta =
+        [["html:title", "Tides » Blog Archive » Ferry"], ["html:tag", "sea"], ["html:tag", "All topics »"]];
+    assert_eq!(story(&json!({"meta": meta})), "Ferry|||sea");
+}
+
+#[test]
 fn a_labelled_heading_and_a_plain_section_are_read() {
     let meta = [
         ["og:title", "Ferry opens | Columns"],
