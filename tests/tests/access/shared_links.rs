@@ -407,7 +407,7 @@ async fn live_answers_of_a_link_leave_memory_to_editors_and_other_links() {
             break;
         }
         streams.push(stream);
-        assert!(streams.len() < 6);
+        assert!(streams.len() < 11, "each keeps about 120 KB of the 1,280 KB of its link");
     }
     assert!(!streams.is_empty());
     let (other_link, _) = share(&cluster, json!({ "author": "Ann" })).await;
