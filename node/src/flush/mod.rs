@@ -284,11 +284,16 @@ impl Flusher {
             if uncommitted.is_empty() {
                 return Ok(());
             }
+            let is_full = uncommitted::fills_commit(&uncommitted);
             let (draft, duplicates) = self.write(bucket, uncommitted, &checksums).await?;
             match self.commit(bucket, committed, draft).await {
                 Ok(CommitOutcome::Committed(record)) => {
                     self.metrics.flushed(&record);
                     tracing::info!(node = %self.id, bucket = %bucket.time(), number = record.number(), rows = record.rows(), blocks = record.blocks(), "committed a bucket");
+                    // The flush has begun early, and each straggler would get a commit of its own.
+                    if !is_full && !schedule::is_closed(bucket, self.clock.now()) {
+                        return Ok(());
+                    }
                 }
                 Ok(CommitOutcome::Taken(theirs)) => {
                     tracing::info!(bucket = %bucket.time(), number = theirs.number(), writer = theirs.message().writer, "another node committed first; flushing the rest");

@@ -100,7 +100,7 @@ pub(super) fn closed_buckets(buckets: &[(BucketStart, ShardId, usize)], now: Eve
 }
 
 /// Returns whether a bucket is closed: it has ended and waited for stragglers, or is far ahead.
-fn is_closed(bucket: BucketStart, now: EventTime) -> bool {
+pub(super) fn is_closed(bucket: BucketStart, now: EventTime) -> bool {
     bucket.end().plus(GRACE) <= now || bucket.time() > now.plus(FAR_AHEAD)
 }
 

@@ -48,7 +48,7 @@ impl Flusher {
             }
             covered.insert(shard, blocks);
         }
-        let uncommitted = fill_commit(in_commit_order(journal, bucket, shards), &covered);
+        let uncommitted = select_for_commit(in_commit_order(journal, bucket, shards), &covered);
         let asked = futures::stream::iter(uncommitted).map(|mut part| async move {
             let handle = self.shards.get(part.shard.index());
             if let Some(Ok(flushing)) = futures::future::OptionFuture::from(
@@ -96,7 +96,7 @@ fn in_commit_order<'a>(
 }
 
 /// Takes as many uncovered blocks as fit into one commit, and groups them by shard.
-fn fill_commit(
+fn select_for_commit(
     entries: impl Iterator<Item = Entry>,
     covered: &BTreeMap<ShardId, Coverage>,
 ) -> Vec<UncommittedShard> {
@@ -122,4 +122,10 @@ fn fill_commit(
         }
     }
     parts.into_values().collect()
+}
+
+/// Returns true if these blocks reach the size limit of a commit.
+pub(super) fn fills_commit(parts: &[UncommittedShard]) -> bool {
+    let entries = parts.iter().flat_map(|part| &part.entries);
+    entries.map(|entry| u64::from(entry.record_bytes())).sum::<u64>() >= COMMIT_BYTES
 }
