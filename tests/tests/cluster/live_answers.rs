@@ -75,6 +75,7 @@ async fn live_answers_equal_single_ones_across_buckets_commits_late_events_and_m
     for (time, late, is_commit_due, when) in [
         ("10T23:52:01", true, false, "the first events"),
         ("10T23:52:01", false, false, "an open bucket grows"),
+        ("10T23:52:14", false, false, "the window of readers has moved"),
         ("10T23:55:05", false, false, "a bucket has closed"),
         ("10T23:56:01", false, true, "the bucket is committed"),
         ("10T23:56:01", true, false, "committed buckets get late events"),
@@ -82,6 +83,7 @@ async fn live_answers_equal_single_ones_across_buckets_commits_late_events_and_m
         ("11T00:01:01", true, true, "yesterday is committed, and gets late events"),
         ("11T01:01:01", false, true, "the events have moved to the earlier range"),
         ("11T01:01:01", false, false, "the new range grows"),
+        ("11T01:03:40", true, false, "the earlier numbers of the open bucket grow"),
     ] {
         let commits = watched.cluster.metric("tidemark_commits_total");
         watched.clock.set(in_march(time));
@@ -97,7 +99,10 @@ async fn live_answers_equal_single_ones_across_buckets_commits_late_events_and_m
 async fn live_answers_equal_single_ones_across_a_failover_and_the_return_of_the_node() {
     let mut watched = Watched::start("10T12:02:01").await;
     watched.post_and_compare(true, "the first events").await;
-    watched.post_and_compare(false, "before the failure").await;
+    // The second update is the first that needs nothing but increments.
+    for _ in 0..2 {
+        watched.post_and_compare(false, "before the failure").await;
+    }
     watched.cluster.lose_node(1).await;
     for node in [0, 2] {
         watched.cluster.until_active(node, 2).await;
