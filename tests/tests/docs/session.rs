@@ -180,7 +180,11 @@ impl Session {
         let arguments = line.strip_prefix(PROGRAM).or(line.strip_prefix(RUN)).unwrap_or_default();
         let server = SERVERS.iter().find(|(name, _)| arguments.starts_with(name));
         match server {
-            Some((_, words)) => format!("serve '{words}' {}", line.trim_end_matches('&').trim_end()),
+            Some((_, words)) => {
+                let default_port = self.port(if arguments.starts_with(" edge ") { 8200 } else { 7100 });
+                let command = line.trim_end_matches('&').trim_end();
+                format!("TIDEMARK_LISTEN=127.0.0.1:{default_port} serve '{words}' {command}")
+            }
             None if arguments.starts_with(" watch ") => format!("look {line}"),
             None => line,
         }
