@@ -7,8 +7,8 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Interval of rounds as a multiple of their duration. With fast disks and idle cores, batches therefore hardly wait.
-const INTERVAL_FACTOR: u32 = 4;
+/// Interval of rounds as a multiple of their duration. The faster the disks and the fewer the events, the shorter a batch waits.
+const INTERVAL_FACTOR: u32 = 10;
 /// Longest interval of rounds: half the default age of a batch.
 pub(super) const MAX_INTERVAL: Duration = Duration::from_millis(25);
 /// Size from which a round begins at once, because its fixed costs no longer matter.
@@ -38,11 +38,9 @@ impl Pacing {
         let (Some(previous), Some(last_round)) = (sender.0.replace(now), self.last_round) else { return now };
         // A sender that waits for each acknowledgement, and then sends at once, has no such pause.
         let pause = (now - previous).saturating_sub(self.round_duration);
-        if is_alone || round_bytes >= ROUND_BYTES {
-            now
-        } else {
-            (last_round + interval).clamp(now, now + pause * 2 / 3)
-        }
+        let due = last_round + interval;
+        let is_last = now + self.mean_gap > due;
+        if is_alone || is_last || round_bytes >= ROUND_BYTES { now } else { due.min(now + pause * 2 / 3) }
     }
 
     pub(super) fn begin_round(&mut self, now: Instant) {
@@ -81,15 +79,15 @@ mod tests {
 
     #[test]
     fn a_batch_waits_in_proportion_to_the_last_round_up_to_the_limit() {
-        assert_eq!(wait(50 * MS, MS / 4, 20), Duration::ZERO);
-        assert_eq!(wait(50 * MS, 2 * MS, 20), 7 * MS);
+        assert_eq!(wait(50 * MS, MS / 10, 20), Duration::ZERO);
+        assert_eq!(wait(50 * MS, 2 * MS, 20), 19 * MS);
         assert_eq!(wait(1_000 * MS, 500 * MS, 20), MAX_INTERVAL - MS);
     }
 
     #[test]
     fn a_large_round_begins_at_once() {
         let waits = [ROUND_BYTES - 1, ROUND_BYTES].map(|bytes| wait_with_bytes(50 * MS, 2 * MS, 20, bytes));
-        assert_eq!(waits, [7 * MS, Duration::ZERO]);
+        assert_eq!(waits, [19 * MS, Duration::ZERO]);
     }
 
     #[test]
@@ -109,6 +107,18 @@ mod tests {
             pacing.end_round(10 * MS);
             now += 20 * MS;
         }
+    }
+
+    #[test]
+    fn a_round_begins_with_the_last_batch_that_is_expected_in_time() {
+        let earlier = Instant::now();
+        let now = earlier + 50 * MS;
+        let mut pacing = Pacing { mean_gap: 10 * MS, last_arrival: Some(now), ..Pacing::default() };
+        pacing.begin_round(now);
+        pacing.end_round(3 * MS);
+        let dues =
+            [10_u32, 20].map(|ms| pacing.arrive(&mut SenderPace(Some(earlier)), 0, now + ms * MS) - now);
+        assert_eq!(dues, [MAX_INTERVAL, 20 * MS]);
     }
 
     #[test]
