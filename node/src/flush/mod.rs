@@ -28,7 +28,7 @@ use crate::committed::history::{HistoryError, NodeHistory};
 use crate::metrics::NodeMeter;
 use crate::replication::anti_entropy::AntiEntropy;
 use crate::shard::{ShardHandle, ShardResources};
-use crate::upkeep::Rollback;
+use crate::upkeep::{Rollback, TaskContext};
 use checksums::FlushChecksums;
 use futures::StreamExt as _;
 use schedule::FlushSchedule;
@@ -93,6 +93,24 @@ struct RoundResult {
 type Unflushed = (BucketStart, ShardId, usize);
 
 impl Flusher {
+    pub(crate) fn new(context: &TaskContext) -> Self {
+        let TaskContext { config, clock, resources, shards, anti_entropy, history, meter, .. } = context;
+        Self {
+            id: config.id.clone(),
+            resources: Arc::clone(resources),
+            history: Arc::clone(history),
+            anti_entropy: Arc::clone(anti_entropy),
+            shards: shards.clone(),
+            clock: Arc::clone(clock),
+            settle: config.settle,
+            backup_delay: config.backup_flush,
+            metrics: meter.clone(),
+            reader: Arc::default(),
+            format: FormatChoice::new(config.keep_rollback).into(),
+            rollback: Arc::clone(&context.job_contexts.rollback),
+        }
+    }
+
     /// Flushes and trims until `shutdown`. Trimming does not wait for flushes, which can take as long as an outage of the store.
     pub(crate) async fn run(&self, shutdown: CancellationToken) {
         tokio::join!(self.flush_due_buckets(&shutdown), self.trim_journal(&shutdown));
@@ -271,7 +289,7 @@ impl Flusher {
     }
 
     /// Commits the journal's blocks of a bucket, in as many commits as necessary.
-    async fn flush(&self, bucket: BucketStart, shards: &[ShardId]) -> Result<(), FlushError> {
+    pub(crate) async fn flush(&self, bucket: BucketStart, shards: &[ShardId]) -> Result<(), FlushError> {
         self.anti_entropy.compare_before_flush(shards, CATCH_UP_WITHIN).await;
         let checksums = FlushChecksums::default();
         loop {

@@ -9,6 +9,7 @@ mod live;
 mod owners;
 mod passes;
 mod priority;
+mod stragglers;
 mod test_cluster;
 
 use crate::shard::quarantine::Quarantine;

@@ -21,7 +21,6 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tidemark_history::legacy::commit_format::FormatChoice;
 use tidemark_model::cluster::member::NodeId;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -44,21 +43,8 @@ pub(crate) struct BackgroundTasks {
 impl BackgroundTasks {
     /// Starts the tasks. They end with `stop`. `recovered` is set once the shards have counted the journal.
     pub(crate) fn start(context: &TaskContext, recovered: Arc<AtomicBool>, stop: &CancellationToken) -> Self {
-        let TaskContext { config, clock, resources, shards, anti_entropy, history, meter, .. } = context;
-        let flusher = Arc::new(Flusher {
-            id: config.id.clone(),
-            resources: Arc::clone(resources),
-            history: Arc::clone(history),
-            anti_entropy: Arc::clone(anti_entropy),
-            shards: shards.clone(),
-            clock: Arc::clone(clock),
-            settle: config.settle,
-            backup_delay: config.backup_flush,
-            metrics: meter.clone(),
-            reader: Arc::default(),
-            format: FormatChoice::new(config.keep_rollback).into(),
-            rollback: Arc::clone(&context.job_contexts.rollback),
-        });
+        let TaskContext { config, clock, resources, shards, anti_entropy, history, .. } = context;
+        let flusher = Arc::new(Flusher::new(context));
         let flushing = tokio::spawn({
             let flusher = Arc::clone(&flusher);
             let stop = stop.clone();

@@ -1,0 +1,59 @@
+//! Blocks that arrive while their bucket is flushed.
+
+use super::priority::block;
+use super::test_cluster::{NOW_MS, PATIENCE, TestCluster};
+use crate::flush::Flusher;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_model::data::event::GRACE;
+use tidemark_model::data::time::{BucketStart, Clock, EventTime};
+
+struct StoppedClock(EventTime);
+
+impl Clock for StoppedClock {
+    fn now(&self) -> EventTime {
+        self.0
+    }
+}
+
+async fn until(is_done: impl Fn() -> bool) {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    while !is_done() {
+        assert!(tokio::time::Instant::now() < deadline, "the condition never held");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+/// Returns the commits of a flush that meets one straggler, this long after the bucket's end. The node's own clock stays within the bucket.
+async fn commits_of_flush(after_end: Duration) -> Option<u64> {
+    let cluster = TestCluster::of(&["a"], |_| {}).await;
+    let node = &cluster.nodes[0].context;
+    until(|| node.history.committed().is_loaded()).await;
+    let bucket = BucketStart::containing(EventTime::from_unix_ms(NOW_MS));
+    let shards: Vec<_> = node.resources.rules.shards.shards().collect();
+    let clock = Arc::new(StoppedClock(bucket.end().plus(after_end)));
+    let flusher = Flusher { clock, ..Flusher::new(node) };
+    cluster.blocks(0, vec![block(1)]).await;
+
+    let reader = flusher.reader.lock().await;
+    let straggle = async {
+        // The flush has chosen its blocks when it waits for the reader.
+        until(|| Arc::strong_count(&flusher.reader) > 1).await;
+        cluster.blocks(0, vec![block(2)]).await;
+        drop(reader);
+    };
+    let (flushed, ()) = tokio::join!(Box::pin(flusher.flush(bucket, &shards)), Box::pin(straggle));
+    flushed.unwrap();
+    let commits = cluster.metric("tidemark_commits_total");
+    assert_eq!(cluster.views().await, 2);
+
+    Box::pin(flusher.flush(bucket, &shards)).await.unwrap();
+    assert_eq!((cluster.metric("tidemark_committed_blocks_total"), cluster.views().await), (Some(2), 2));
+    commits
+}
+
+#[tokio::test]
+async fn a_flush_leaves_stragglers_to_the_next_one_until_its_bucket_closes() {
+    assert_eq!(commits_of_flush(GRACE.saturating_sub(Duration::from_millis(1))).await, Some(1));
+    assert_eq!(commits_of_flush(GRACE).await, Some(2));
+}
