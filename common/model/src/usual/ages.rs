@@ -9,6 +9,7 @@
 
 use super::columns::{integer_cell, is_truncated, number, text, text_cell, time};
 use super::measures::{JudgedMeasures, traffic_measure};
+use super::rule::{SumPoint, remove_falls};
 use super::sample::{MAX_AGE, Sample, Story};
 use super::weeks::MAX_WEEKS;
 use super::{
@@ -301,15 +302,21 @@ impl<'a> Ages<'a> {
             ages.sort_unstable();
             ages.dedup();
         }
-        let standings = ages.into_iter().map(|age| {
+        let mut points = Vec::new();
+        for &age in &ages {
             let judgement = yardstick.judge(age);
-            Standing {
+            points.push(SumPoint {
+                value: (age <= current).then(|| story.views_at(age)),
                 judgement: if age > current { judgement.without_verdict(Reason::Running) } else { judgement },
-                views: (age <= current).then(|| story.views_at(age)),
-                age: Some(age),
-                time: Some(story.published.plus(age)),
-                section: Some(yardstick.section.to_owned()),
-            }
+            });
+        }
+        remove_falls(&mut points);
+        let standings = ages.into_iter().zip(points).map(|(age, point)| Standing {
+            judgement: point.judgement,
+            views: point.value,
+            age: Some(age),
+            time: Some(story.published.plus(age)),
+            section: Some(yardstick.section.to_owned()),
         });
         standings.collect()
     }

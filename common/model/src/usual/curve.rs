@@ -29,6 +29,11 @@ impl Curve {
         }
     }
 
+    /// Returns true if no step is negative.
+    pub(super) fn never_falls(&self) -> bool {
+        (0..=self.steps.len()).map(|step| self.sum_before(step)).is_sorted()
+    }
+
     fn sum_before(&self, step: usize) -> f64 {
         step.checked_sub(1).map_or(0.0, |previous| self.steps[previous].1)
     }
@@ -50,5 +55,8 @@ mod tests {
         curve.push(at(10)..at(20), 4.0);
         curve.push(at(40)..at(60), 8.0);
         assert_eq!([9, 10, 15, 30, 45, 99].map(|ms| curve.until(at(ms))), [0.0, 1.0, 3.0, 5.0, 7.0, 13.0]);
+        assert!(curve.never_falls());
+        curve.push(at(60)..at(70), -1.0);
+        assert!(!curve.never_falls());
     }
 }

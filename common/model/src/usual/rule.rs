@@ -91,14 +91,16 @@ impl UsualRange {
     }
 
     fn verdict(&self, value: f64, events: f64) -> Result<Verdict, Reason> {
-        if events < MIN_EVENTS {
-            Err(Reason::TooFewEvents)
-        } else if value > self.high {
-            Ok(Verdict::Better)
+        if events < MIN_EVENTS { Err(Reason::TooFewEvents) } else { Ok(self.compare(value)) }
+    }
+
+    fn compare(&self, value: f64) -> Verdict {
+        if value > self.high {
+            Verdict::Better
         } else if value < self.low {
-            Ok(Verdict::Weaker)
+            Verdict::Weaker
         } else {
-            Ok(Verdict::Usual)
+            Verdict::Usual
         }
     }
 }
@@ -237,6 +239,42 @@ pub(super) fn against_stories(views: f64, mut others: Vec<f64>) -> Judgement {
 pub(super) fn against_share(count: f64, earlier: f64, growth: f64) -> Judgement {
     let chance = Chance { unit: 1.0, tolerance: STORIES };
     Judgement::for_count(count, chance.range(earlier * growth, (1.0 + growth).sqrt()), 1)
+}
+
+/// Point of a running sum.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SumPoint {
+    /// `None` if the point lies ahead.
+    pub(super) value: Option<f64>,
+    pub(super) judgement: Judgement,
+}
+
+/// Keeps the usual range of a running sum from falling, as it would whenever the samples move apart or together.
+///
+/// The latest point with a value keeps its range, so that a curve has the same verdict as its total.
+pub(super) fn remove_falls(points: &mut [SumPoint]) {
+    let latest = points.iter().rposition(|point| point.value.is_some()).unwrap_or(0);
+    clamp_ranges(points.iter_mut().take(latest + 1).rev(), f64::min);
+    clamp_ranges(points.iter_mut().skip(latest), f64::max);
+}
+
+/// Clamps each range by the one before it in `points`.
+fn clamp_ranges<'a>(points: impl Iterator<Item = &'a mut SumPoint>, clamp: fn(f64, f64) -> f64) {
+    let mut previous: Option<UsualRange> = None;
+    for SumPoint { value, judgement } in points {
+        let Some(own) = judgement.range else { continue };
+        let bound = previous.unwrap_or(own);
+        let range = UsualRange {
+            low: clamp(own.low, bound.low),
+            median: clamp(own.median, bound.median),
+            high: clamp(own.high, bound.high),
+        };
+        previous = Some(range);
+        judgement.range = Some(range);
+        if let Some(value) = *value {
+            judgement.verdict = judgement.verdict.and(Ok(range.compare(value.round())));
+        }
+    }
 }
 
 fn median_spread(samples: usize) -> f64 {

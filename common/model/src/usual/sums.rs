@@ -5,7 +5,7 @@
 use super::columns::{integer_cell, number, text_cell, time};
 use super::counted::CountedDays;
 use super::period::Period;
-use super::rule::Observed;
+use super::rule::{Observed, SumPoint, remove_falls};
 use super::weeks::EarlierWeeks;
 use super::{Curve, DAY, Judgement, Reason};
 use crate::data::time::{BucketStart, EventTime, Granularity};
@@ -47,36 +47,54 @@ impl Period<'_> {
         counted: &CountedDays,
         obstacle: Option<Reason>,
     ) -> Vec<v1::Row> {
-        let now = self.query.as_of;
-        let measures = &self.measures.0;
-        let own_rows: BTreeMap<EventTime, &v1::Row> =
-            own.rows.iter().filter_map(|row| Some((time(row)?, row))).collect();
-        let mut sums = vec![Observed::default(); measures.len()];
-        let mut earlier_sums: Vec<_> = (0..measures.len()).map(|at| self.earlier_sums(earlier, at)).collect();
+        let curves: Vec<Vec<SumPoint>> = (0..self.measures.0.len())
+            .map(|at| self.judge_sums(at, own, earlier, counted, obstacle))
+            .collect();
         let mut rows = Vec::new();
-        for start in self.steps() {
-            let has_begun = start <= now;
-            let end = if has_begun { self.step_end(start).min(now) } else { self.step_end(start) };
+        for (step, start) in self.steps().enumerate() {
             let mut row = v1::Row { values: vec![text_cell(Some(&self.query.calendar.format(start)))] };
-            let mut judgements = Vec::new();
-            for (at, (measure, sum)) in measures.iter().zip(&mut sums).enumerate() {
-                if let Some(step) = own_rows.get(&start) {
-                    sum.value += number(step, 1 + at).unwrap_or_default();
-                    sum.events += measure.read(&own.columns, step).unwrap_or_default().events;
-                }
-                row.values.push(integer_cell(has_begun.then_some(sum.value)));
-                let weeks: Vec<Observed> =
-                    earlier_sums[at].iter_mut().map(|week| self.advance(week, end)).collect();
-                judgements.push(match obstacle {
-                    Some(reason) => Judgement::none(reason),
-                    None if has_begun => self.judge(at, Some(*sum), &weeks, counted),
-                    None => self.judge(at, None, &weeks, counted).without_verdict(Reason::Running),
-                });
-            }
-            self.measures.set_cells(&mut row, 1, judgements);
+            row.values.extend(curves.iter().map(|points| integer_cell(points[step].value)));
+            self.measures.set_cells(&mut row, 1, curves.iter().map(|points| points[step].judgement));
             rows.push(row);
         }
         rows
+    }
+
+    /// Returns a point for each step of the measure at a position.
+    fn judge_sums(
+        &self,
+        at: usize,
+        own: &v1::Answer,
+        earlier: &EarlierWeeks,
+        counted: &CountedDays,
+        obstacle: Option<Reason>,
+    ) -> Vec<SumPoint> {
+        let now = self.query.as_of;
+        let own_rows: BTreeMap<EventTime, &v1::Row> =
+            own.rows.iter().filter_map(|row| Some((time(row)?, row))).collect();
+        let mut sum = Observed::default();
+        let mut earlier_sums = self.earlier_sums(earlier, at);
+        let mut points = Vec::new();
+        for start in self.steps() {
+            let has_begun = start <= now;
+            let end = if has_begun { self.step_end(start).min(now) } else { self.step_end(start) };
+            if let Some(step) = own_rows.get(&start) {
+                sum.value += number(step, 1 + at).unwrap_or_default();
+                sum.events += self.measures.0[at].read(&own.columns, step).unwrap_or_default().events;
+            }
+            let weeks: Vec<Observed> = earlier_sums.iter_mut().map(|week| self.advance(week, end)).collect();
+            let judgement = match obstacle {
+                Some(reason) => Judgement::none(reason),
+                None if has_begun => self.judge(at, Some(sum), &weeks, counted),
+                None => self.judge(at, None, &weeks, counted).without_verdict(Reason::Running),
+            };
+            points.push(SumPoint { value: has_begun.then_some(sum.value), judgement });
+        }
+        // A revenue with refunds does fall.
+        if earlier_sums.iter().all(|week| week.values.never_falls()) {
+            remove_falls(&mut points);
+        }
+        points
     }
 
     fn earlier_sums(&self, earlier: &EarlierWeeks, at: usize) -> Vec<EarlierSum> {

@@ -151,6 +151,27 @@ async fn a_running_day_is_compared_until_now() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_range_of_a_running_sum_never_falls() {
+    let mut past = Past::default();
+    past.daily(0..=22, "01:00", 30);
+    // The weeks move apart and together, before and after the present.
+    for (apart, together, count) in [("03:00", "07:00", 50), ("14:00", "18:00", 200)] {
+        past.daily([7, 7, 14], apart, count);
+        past.daily([14, 21, 21], together, count);
+    }
+    past.daily([0], "05:00", 160);
+    let site = past.serve().await;
+    let sums = json!({"to": "2026-11-23", "granularity": "1h", "versus": "usual:sum"});
+    for column in ["low.", "usual.", "high."] {
+        let cells = site.rows(sums.clone(), column).await;
+        assert!(cells.iter().map(|cell| cell.parse::<u32>().unwrap()).is_sorted(), "{column} {cells:?}");
+    }
+    assert_eq!(site.rows(sums.clone(), "views verdict.").await[5], "190 better");
+    let columns = "low. usual. high. verdict.";
+    assert_eq!(site.rows(sums, columns).await[12], site.rows(json!({}), columns).await[0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn weeks_are_compared_by_the_clocks_of_the_site() {
     let mut past = Past::default();
     past.daily(0..=28, "09:00", 20);
