@@ -49,9 +49,9 @@ pub fn hints(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Vec<Str
             hints.push(format!("views counts only page views. For these events, use the measure {better}."));
         }
         if goal_measures(name, schema).any(|measure| measure == GoalMeasure::Rate)
-            && let Some(field) = field_names(query).find(|field| field.starts_with(MORE_PREFIX))
             && !rows.is_empty()
             && rows.iter().all(|row| row.values[column].kind == Some(Kind::Number(1.0)))
+            && let Some(field) = field_names(query).find(|field| is_custom(field, schema))
         {
             hints.push(format!("Only converting visitors have {field}. For a rate, send it with views too."));
         }
@@ -78,6 +78,12 @@ fn is_mostly_unset(rows: &[&v1::Row], group: usize, measure: usize) -> bool {
         lead += if text(row, group).is_empty() { amount } else { -amount };
     }
     lead >= 0.0
+}
+
+/// Returns true for a dimension that only the site's own code can send.
+fn is_custom(field: &str, schema: &Schema) -> bool {
+    field.starts_with(MORE_PREFIX)
+        || (schema.dimension_index(field).is_some() && Schema::default().dimension_index(field).is_none())
 }
 
 fn is_conversion(kind: &str) -> bool {
@@ -117,6 +123,27 @@ fn field_of_visit(name: &str, schema: &Schema) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rate_by_a_dimension_that_only_conversions_have_gets_a_hint() {
+        let dimensions = vec!["device".to_owned(), "plan".to_owned()];
+        let schema = Schema::new(dimensions, Schema::default().measures().to_vec()).unwrap();
+        for (field, rate, count) in
+            [("plan", 1.0, 1), ("more.offer", 1.0, 1), ("plan", 0.5, 0), ("device", 1.0, 0)]
+        {
+            let columns = vec![field.to_owned(), "conversion_rate".to_owned()];
+            let query = v1::Query {
+                group_by: columns[..1].to_vec(),
+                measures: columns[1..].to_vec(),
+                filters: vec![super::super::one_of("goal", ["Sales"])],
+                ..v1::Query::default()
+            };
+            let values =
+                [Kind::Text("a".to_owned()), Kind::Number(rate)].map(|kind| v1::Value { kind: Some(kind) });
+            let answer = v1::Answer { columns, rows: vec![v1::Row { values: values.into() }], facts: None };
+            assert_eq!(hints(&query, &schema, &answer).len(), count, "{field} {rate}");
+        }
+    }
 
     #[test]
     fn a_few_conversions_on_stories_do_not_hide_the_hint() {
