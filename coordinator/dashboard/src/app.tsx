@@ -52,14 +52,14 @@ export function App() {
     ? { ...wanted, site: link.site, view: VIEW_TRAITS[wanted.view].isShared ? wanted.view : "now" }
     : wanted;
   const [theme, toggleTheme] = useTheme();
-  const { sites, isComplete, isUnreachable, refusal: refusalOfSites, refresh } = useSites(address.site);
+  const { sites, calendars, isComplete, isUnreachable, refusal: refusalOfSites, refresh } = useSites(address.site);
   const schema = useSchema();
   const [streamed, setConnection] = useState<Connection>(CONNECTING);
   const [isHelping, setHelping] = useState(false);
   const [isFiltering, setFiltering] = useState(false);
   const busiest = useBusiestSite(address.site ? [] : listedSites(sites ?? []), schema);
-  const site = address.site || busiest.site;
-  const zone = useSiteZone(address.view === "sites" ? "*" : site, schema, busiest.zones);
+  const site = address.site || busiest;
+  const zone = useSiteZone(address.view === "sites" ? "*" : site, schema, address.site ? [] : calendars);
   const hasAll = useAllSites();
   const refusal = asksQueries(address, site) ? (zone?.refusal ?? refusalOfSites) : undefined;
   // The site has no events, so no query is opened. The list lacks sites that the token is not valid for as well.

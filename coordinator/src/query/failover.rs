@@ -14,6 +14,7 @@ use std::time::Duration;
 use tidemark_model::query::{Query, SiteSelection};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
+use tidemark_server::access::token::Scope;
 use tidemark_server::explain::Step;
 
 /// Returns a key that is greater for a more complete answer. Counts decide between two partial ones: after an outage, each region lacks
@@ -76,7 +77,26 @@ impl QueryService {
         }
         reply.sites.sort_unstable();
         reply.sites.dedup();
+        if reply.sites.iter().all(|site| caller.may(Scope::Query, site).is_ok()) {
+            reply.calendars = self.list_calendars(&reply.sites);
+        }
         reply
+    }
+
+    fn list_calendars(&self, sites: &[String]) -> Vec<v1::SiteCalendar> {
+        let mut calendars = Vec::new();
+        let common = self.calendar("*");
+        for site in sites.iter().map(String::as_str).chain(["*"]) {
+            let calendar = self.calendar(site);
+            if calendar != common || site == "*" {
+                calendars.push(v1::SiteCalendar {
+                    site: site.to_owned(),
+                    timezone: calendar.timezone.to_string(),
+                    week_start: calendar.week_start.to_string(),
+                });
+            }
+        }
+        calendars
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) async fn list_sites(peers: &Peers, caller: &Caller, deadline: Deadlin
     let sites: BTreeSet<String> = spellings.map(|site| site_name(&site).into_owned()).collect();
     let may_see =
         |site: &String| caller.may(Scope::Query, site).is_ok() || caller.may(Scope::Events, site).is_ok();
-    v1::SitesReply { sites: sites.into_iter().filter(may_see).collect(), complete }
+    v1::SitesReply { sites: sites.into_iter().filter(may_see).collect(), complete, calendars: Vec::new() }
 }
 
 /// Returns `true` if each shard has a reader with a complete reply.

@@ -38,6 +38,26 @@ test("an address without a site gets the busiest one, and the sites of load test
     .toEqual(["v1.Analytics/Describe", "v1.Analytics/Sites", "v1.Analytics/Subscribe", "v1.Screens/Ask"]);
 });
 
+test("the busiest of more sites than a screen has queries needs no request for its zone", async ({ page }) => {
+  const many = await TestCluster.single("--site-timezone", "64.example=Asia/Tokyo");
+  try {
+    await many.send(Array.from({ length: 66 }, (_, n) => ({ site: `${Math.min(n, 64)}.example`, url: "/" })));
+    await useAssets(page);
+    const calls: string[] = [];
+    page.on("request", (request) => calls.push(...(/v1\.[\w/]+/.exec(request.url()) ?? [])));
+    await page.goto(many.url("/?view=now"));
+    await expect(page).toHaveURL(/site=64\.example/);
+    const clock = new Intl.DateTimeFormat("en-GB", { timeZone: "Asia/Tokyo", timeStyle: "short" });
+    const minutes = [-60_000, 0, 60_000].map((ms) => clock.format(Date.now() + ms));
+    await expect(page.getByTestId("standing")).toContainText(new RegExp(minutes.join("|")));
+    await expect
+      .poll(() => calls.sort())
+      .toEqual(["v1.Analytics/Describe", "v1.Analytics/Sites", "v1.Analytics/Subscribe", "v1.Screens/Ask"]);
+  } finally {
+    await many.end();
+  }
+});
+
 test("a mistyped site leads to the similar one", async ({ page }) => {
   const dashboard = await Dashboard.openSite(page, cluster, "exampel.com");
   await page.getByTestId("similar").getByRole("link", { name: SITE }).click();

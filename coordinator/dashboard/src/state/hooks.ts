@@ -2,7 +2,7 @@
 
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import { own } from "../data/own";
-import type { Facts } from "../gen/tidemark/v1/query_pb";
+import type { SiteCalendar } from "../gen/tidemark/v1/services_pb";
 import { client, refusalOf } from "../live";
 import { DONE, poll } from "../live/poll";
 import { type Address, formatAddress, parseAddress } from "./address";
@@ -158,21 +158,21 @@ export function useAllSites(): boolean {
 const ZONE_RETRY_MS = 5_000;
 
 /** Clocks of a site, or the reason why the server does not answer for it. */
-interface SiteFacts extends Pick<Facts, "timezone" | "weekStart"> {
+interface SiteFacts extends Pick<SiteCalendar, "timezone" | "weekStart"> {
   refusal?: string;
 }
 
-export type Zones = Record<string, SiteFacts>;
-
-/** Sets the time zone of a site. Returns undefined until it is known. */
-export function useSiteZone(site: string, schema: Schema | undefined, known: Zones): SiteFacts | undefined {
-  const [zones, setZones] = useState<Zones>({});
+/** Sets the time zone of a site. Returns undefined until it is known. A `listed` one spares the request. */
+export function useSiteZone(site: string, schema: Schema | undefined, listed: SiteCalendar[]): SiteFacts | undefined {
+  const [zones, setZones] = useState<Record<string, SiteFacts>>({});
   const measure = schema && mainMeasure(schema);
-  const zone = own(zones, site) ?? own(known, site);
+  const zone = own(zones, site);
   const isKnown = zone !== undefined;
   useEffect(() => {
     if (site === "" || measure === undefined || isKnown) return undefined;
     const remember = (zone: SiteFacts) => setZones((zones) => ({ ...zones, [site]: zone }));
+    const calendar = listed.find((calendar) => [site, "*"].includes(calendar.site));
+    if (calendar) return remember(calendar);
     return poll(async (signal) => {
       try {
         const { facts } = await client.query({ site, measures: [measure], from: "-5m", limit: 1 }, { signal });
@@ -192,6 +192,7 @@ export function useSiteZone(site: string, schema: Schema | undefined, known: Zon
 export interface Sites {
   /** Undefined until a reply arrives. */
   sites: string[] | undefined;
+  calendars: SiteCalendar[];
   /** True if the list is complete, so that all other sites have no events. */
   isComplete: boolean;
   /** True if the last request failed. */
@@ -208,7 +209,7 @@ export interface Sites {
  */
 export function useSites(wanted: string): Sites {
   const [sites, setSites] = useState<string[]>();
-  const [isComplete, setComplete] = useState(false);
+  const [{ complete, calendars }, setReply] = useState({ complete: false, calendars: [] as SiteCalendar[] });
   const [isUnreachable, setUnreachable] = useState(false);
   const [refusal, setRefusal] = useState<string>();
   const [turn, setTurn] = useState(0);
@@ -221,7 +222,7 @@ export function useSites(wanted: string): Sites {
         const reply = await client.sites({}, { signal });
         setUnreachable(false);
         setRefusal(undefined);
-        setComplete(reply.complete);
+        setReply(reply);
         // An incomplete reply may lack existing sites, so it is merged with the last list.
         setSites((before) => (reply.complete ? reply.sites : together(before, reply.sites)));
         return reply.sites.length > 0 && hasWanted(reply.sites) ? SITES_POLL_MS : EMPTY_POLL_MS;
@@ -238,7 +239,7 @@ export function useSites(wanted: string): Sites {
   useEffect(() => {
     if (sites && !hasWanted(sites)) refresh();
   }, [wanted]);
-  return { sites, isComplete, isUnreachable, refusal, refresh };
+  return { sites, calendars, isComplete: complete, isUnreachable, refusal, refresh };
 }
 
 /** Merges two lists. Returns undefined for an empty result. */

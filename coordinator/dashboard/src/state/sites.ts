@@ -1,9 +1,8 @@
 // The sites that people choose from, and the dimensions that only the events of a site have.
 
 import { useEffect, useState } from "preact/hooks";
-import { type Answers, askOnce } from "../live";
+import { askOnce } from "../live";
 import { requestList } from "../live/site-list";
-import type { Zones } from "./hooks";
 import { type Schema, mainMeasure } from "./schema";
 import { useSharedLink } from "./shared-link";
 
@@ -18,12 +17,9 @@ export function listedSites(sites: readonly string[]): readonly string[] {
   return real.length > 0 ? real : sites;
 }
 
-/**
- * Returns the site with the most views in 24 hours, or the first one if there is no answer. It is empty meanwhile.
- * The zones of the answers spare a request.
- */
-export function useBusiestSite(sites: readonly string[], schema: Schema | undefined) {
-  const [busiest, setBusiest] = useState({ site: "", zones: {} as Zones });
+/** Returns the site with the most views in 24 hours, or the first one if there is no answer. Empty meanwhile. */
+export function useBusiestSite(sites: readonly string[], schema: Schema | undefined): string {
+  const [busiest, setBusiest] = useState("");
   const [first = ""] = sites;
   useEffect(() => {
     if (sites.length < 2 || !schema) return;
@@ -31,16 +27,14 @@ export function useBusiestSite(sites: readonly string[], schema: Schema | undefi
     const asked = sites.length > MAX_ASKED ? ["*"] : sites;
     const day = { from: "-24h", groupBy: ["site"], limit: 10_000, measures: [mainMeasure(schema)] };
     void askOnce(Object.fromEntries(asked.map((site) => [site, { ...day, site }])), TIMEOUT_MS)
-      .catch((): Answers => ({}))
-      .then((answers) => {
-        const rows = Object.values(answers).flatMap((answer) => answer?.rows ?? []);
+      .then((answers) => Object.values(answers).flatMap((answer) => answer?.rows ?? []))
+      .catch(() => [])
+      .then((rows) => {
         const ranked = rows.sort((a, b) => Number(b[1]) - Number(a[1])).map(([site]) => String(site));
-        const site = ranked.find((site) => sites.includes(site)) ?? first;
-        const facts = answers[site]?.facts;
-        setBusiest({ site, zones: facts?.timezone ? { [site]: facts } : {} });
+        setBusiest(ranked.find((site) => sites.includes(site)) ?? first);
       });
   }, [sites.join(), schema]);
-  return sites.length === 1 ? { site: first, zones: {} } : busiest;
+  return sites.length === 1 ? first : busiest;
 }
 
 /** Returns names like `more.plan`, and a function that loads them. They take a scan, so a menu asks when it opens. */

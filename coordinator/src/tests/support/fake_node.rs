@@ -472,7 +472,11 @@ impl Cluster for FakeNodeState {
         let buckets = shards.flat_map(|shard| self.buckets(shard));
         let sites: BTreeSet<String> =
             buckets.flat_map(|bucket| bucket.sites().map(str::to_owned).collect::<Vec<_>>()).collect();
-        Ok(Response::new(v1::SitesReply { sites: sites.into_iter().collect(), complete: true }))
+        Ok(Response::new(v1::SitesReply {
+            sites: sites.into_iter().collect(),
+            complete: true,
+            calendars: Vec::new(),
+        }))
     }
 }
 

@@ -116,7 +116,7 @@ impl Inner {
         let committed = self.history.sites().await;
         let names: BTreeSet<_> = sites.iter().chain(&committed.named).map(|site| site_name(site)).collect();
         let sites = names.into_iter().map(String::from).collect();
-        Ok(v1::SitesReply { sites, complete: complete && committed.complete })
+        Ok(v1::SitesReply { sites, complete: complete && committed.complete, calendars: Vec::new() })
     }
 }
 
