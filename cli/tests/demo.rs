@@ -33,6 +33,17 @@ fn the_demo_shows_traffic_and_its_commands_work() {
         let output = Command::new("curl").args(["-s", &format!("{dashboard}{path}")]).output().unwrap();
         assert!(support::stdout(&output).contains(expected), "{path}: {output:?}");
     }
+    let winners = [
+        "query",
+        "--where",
+        "goal=Subscriptions",
+        "--by",
+        "visit_story.author",
+        "--at",
+        dashboard.trim_end_matches('/'),
+    ];
+    let output = support::run(&winners);
+    assert!(output.status.success(), "the only site needs no name: {output:?}");
     demo.signal("INT");
     assert_eq!(demo.exit_code(), 0);
 }

@@ -54,9 +54,9 @@ pub(crate) struct QueryCommand {
 /// Options that `tidemark query` and `tidemark watch` share.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct QueryOptions {
-    /// Site to query; * for all sites
+    /// Site to query; * for all sites [default: the only site]
     #[arg(long, value_name = "SITE")]
-    site: String,
+    site: Option<String>,
 
     /// Group the answer by url, site, kind or dimensions, separated by commas [default: one row for everything]
     ///
@@ -156,6 +156,7 @@ fn versus(text: &str) -> Result<String, String> {
 
 /// Runs the query and prints the answer.
 pub(crate) async fn run(QueryCommand { options, explain }: &QueryCommand) -> anyhow::Result<()> {
+    let options = &options.with_site().await?;
     if *explain {
         return print_explanation(options).await;
     }
@@ -345,11 +346,32 @@ fn name_flags(message: &str) -> String {
     format!("{flag}: {rest}")
 }
 
+/// Returns the site for a query that names none. A choice among several could change the numbers of a script unnoticed.
+fn only_site(listing: &v1::SitesReply) -> Result<String, UsageError> {
+    let reason = match listing.sites.as_slice() {
+        _ if !listing.complete => "the list of sites is incomplete",
+        [site] => return Ok(site.clone()),
+        [] => "no site has events",
+        _ => "there are several sites",
+    };
+    Err(UsageError::new(format!("--site: {reason}: give one, like --site example.com")))
+}
+
 impl QueryOptions {
+    /// Returns the options with a site. Asks the coordinator if `--site` is missing.
+    pub(crate) async fn with_site(&self) -> anyhow::Result<Self> {
+        if self.site.is_some() {
+            return Ok(self.clone());
+        }
+        let (client, at) = connect(self).await?;
+        let listing = client.sites().await.map_err(|error| name_remedy(error, at))?;
+        Ok(Self { site: Some(only_site(&listing)?), ..self.clone() })
+    }
+
     pub(crate) fn query(&self) -> v1::Query {
         let text = |option: &Option<String>| option.clone().unwrap_or_default();
         v1::Query {
-            site: self.site.clone(),
+            site: text(&self.site),
             from: self.since.clone().unwrap_or_else(|| text(&self.from)),
             to: text(&self.to),
             granularity: self.granularity.clone(),
@@ -424,6 +446,17 @@ mod tests {
             assert_eq!(versus(form).unwrap(), form);
         }
         assert!(versus("usually").unwrap_err().contains("usual:sum"));
+    }
+
+    #[test]
+    fn only_a_single_site_is_a_default() {
+        for (count, complete, expected) in
+            [(1, true, Some("0.de")), (1, false, None), (0, true, None), (2, true, None)]
+        {
+            let sites = (0..count).map(|number| format!("{number}.de")).collect();
+            let listing = v1::SitesReply { sites, complete, calendars: Vec::new() };
+            assert_eq!(only_site(&listing).ok().as_deref(), expected);
+        }
     }
 
     #[test]

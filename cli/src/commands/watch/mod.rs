@@ -56,6 +56,7 @@ pub(crate) async fn run(options: &WatchOptions) -> anyhow::Result<()> {
     if options.query.all {
         return Err(UsageError::new("--all: is only possible with tidemark query".to_owned()).into());
     }
+    let options = &WatchOptions { query: options.query.with_site().await?, every: options.every };
     let on_screen = output::terminal_size().is_some() && !options.query.json && !options.query.csv;
     let watching = WatchSession { options, shape: options.query.shape() };
     if on_screen { watching.on_screen().await } else { watching.to_pipe().await }
