@@ -23,12 +23,13 @@ const FADES_MS: f64 = 16.0 * HOUR_MS as f64;
 const UPDATE_MS: i64 = 300_000;
 
 /// Time from the publication of a story until it goes viral.
-const UNNOTICED_MS: i64 = 20 * 60_000;
+const UNNOTICED_MS: i64 = 5 * 60_000;
 /// Time in which a viral story reaches most of its visits.
-const RISE_MS: f64 = 25.0 * 60_000.0;
+const RISE_MS: f64 = 5.0 * 60_000.0;
 /// Time in which the interest in a viral story halves.
-const HALVES_MS: f64 = 5.0 * HOUR_MS as f64;
-const MAX_VIRAL_SHARE: f64 = 0.36;
+const HALVES_MS: f64 = 2.5 * HOUR_MS as f64;
+/// Gives a viral story about three times the views of an ordinary one. A verdict needs about twice as many.
+const MAX_VIRAL_SHARE: f64 = 0.85;
 
 pub(super) struct Article {
     published_ms: i64,
@@ -83,7 +84,7 @@ impl Stories {
             let page = Page::story(&story.headline, since_ms - UNNOTICED_MS, &mut random);
             ViralArticle {
                 since_ms,
-                page: Arc::new(Page { median_engaged_ms: 58_000.0, appeal: 1.5, ..page }),
+                page: Arc::new(Page { median_engaged_ms: 58_000.0, appeal: 8.0, ..page }),
             }
         });
         Self {

@@ -301,7 +301,7 @@ fn stories_and_traffic(from: EventTime, now: EventTime) -> (Vec<Story>, BTreeMap
 }
 
 #[test]
-fn the_top_story_is_no_weaker_than_usual_at_whatever_hour_the_demo_starts() {
+fn the_top_story_is_better_than_usual_at_whatever_hour_the_demo_starts() {
     let (stories, traffic) = stories_and_traffic(NOW.minus(7 * DAY), NOW);
     let sample = Sample::new(stories, &traffic, NOW);
     let hour = DAY / 24;
@@ -317,7 +317,7 @@ fn the_top_story_is_no_weaker_than_usual_at_whatever_hour_the_demo_starts() {
         for story in [top.unwrap(), lead.unwrap()] {
             let age = now.since(story.published);
             let judgement = sample.yardstick(story, age).judge(age);
-            if !matches!(judgement.verdict, Ok(Verdict::Better | Verdict::Usual)) {
+            if !matches!(judgement.verdict, Ok(Verdict::Better)) {
                 others.push(format!("{now}: {} has {} views, {judgement:?}", story.url, story.views_at(age)));
             }
         }
