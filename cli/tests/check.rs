@@ -111,6 +111,18 @@ fn a_check_shows_events_as_they_arrive_and_ends_in_a_verdict() {
 }
 
 #[test]
+fn a_kind_that_a_goal_counts_gets_no_notice() {
+    let world = World::start("example.com");
+    let event = json!({ "site": "example.com", "url": "/", "kind": "subscribe", "visitor": "ann" });
+    request(&world.node.coordinator, "POST /v1/events", "", &event.to_string());
+    assert_eq!(world.check(&["example.com"]).2, ["unknown-kind"]);
+
+    let goal = json!({ "name": "Subscriptions", "kind": "subscribe" });
+    let reply = request(&world.node.coordinator, "POST /v1/goals?site=example.com", "", &goal.to_string());
+    assert!(world.check(&["example.com"]).2.is_empty(), "{reply}");
+}
+
+#[test]
 fn the_edge_of_a_page_tells_what_it_would_turn_away() {
     let pages = TcpListener::bind("127.0.0.1:0").unwrap();
     let origin = format!("http://{}", pages.local_addr().unwrap());

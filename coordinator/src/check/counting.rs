@@ -33,7 +33,7 @@ pub(super) fn findings(events: &[CountedEvent], subject: &Subject) -> Vec<Findin
     findings.extend(only_headless(events));
     findings.extend(foreign_hosts(events, &subject.site));
     findings.extend(split_pages(events));
-    findings.extend(unmeasured_kinds(events));
+    findings.extend(unmeasured_kinds(events, &subject.goal_kinds));
     findings.extend(ignored_fields(events, subject));
     findings
 }
@@ -194,13 +194,14 @@ fn split_pages(events: &[CountedEvent]) -> Option<Finding> {
     })
 }
 
-fn unmeasured_kinds(events: &[CountedEvent]) -> Vec<Finding> {
+fn unmeasured_kinds(events: &[CountedEvent], goal_kinds: &[String]) -> Vec<Finding> {
     let is_meant_as_view = |kind: &str| {
         matches!(&*kind.to_lowercase().replace(['_', '-', ' '], ""), "view" | "views" | "pageview")
     };
     let kind = |event: &CountedEvent| {
         let kind = event.row.kind.as_str();
-        let is_unmeasured = !event.is_measured && !AUTOMATIC_KINDS.contains(&kind);
+        let is_unmeasured =
+            !event.is_measured && !AUTOMATIC_KINDS.contains(&kind) && !goal_kinds.contains(&event.row.kind);
         (event.row.outcome == Outcome::Event && (is_unmeasured || is_meant_as_view(kind)))
             .then(|| kind.to_owned())
     };

@@ -7,6 +7,7 @@ use super::event::{CountedEvent, without_query};
 use super::{MAX_EVENTS, Report, Sample, Subject};
 use crate::admission::Reader;
 use crate::cluster::fanout::Deadline;
+use crate::cluster::notes::exchange_goals;
 use crate::cluster::peers::Peers;
 use crate::events::refused_events::RefusedEventService;
 use crate::live::event_feed::EventFeed;
@@ -26,14 +27,15 @@ use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::listener::RequestConnection;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Pause between requests for arrivals. So a check gets at most [`MAX_EVENTS`] a second, however busy the site is.
 const EVENTS_PAUSE: Duration = Duration::from_secs(1);
 /// Pause between lists of refused events. Each makes a report, so clients can detect a broken connection.
 const REFUSALS_PAUSE: Duration = Duration::from_secs(2);
 const MAX_REFUSALS: u32 = 200;
-const SITES_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout of the lists of sites and goals. They only affect notices, so a check can start without them.
+const LISTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CheckRequest {
@@ -73,10 +75,12 @@ pub(crate) async fn reports(
     let checked = sources.queries.check_search(&search(&request, path.clone()), &caller)?;
     let site = checked.search.site.name().to_owned();
     let mut feed = sources.subscriptions.follow_events(checked, connection)?;
-    let sites = list_sites(&sources.peers, &caller, Deadline::after(SITES_TIMEOUT)).await.sites;
+    let sites = list_sites(&sources.peers, &caller, Deadline::after(LISTS_TIMEOUT)).await.sites;
+    let goal_kinds = list_goal_kinds(&sources.peers, &site).await;
     let other_sites = sites.iter().map(String::as_str).filter(|name| *name != site);
     let subject = Subject {
         similar_sites: similar(&site, other_sites).into_iter().map(str::to_owned).collect(),
+        goal_kinds,
         path: path.as_deref().map(|path| without_query(path).to_owned()),
         schema: Arc::clone(&sources.schema),
         field_access: sources.queries.field_access().clone(),
@@ -112,6 +116,14 @@ pub(crate) async fn reports(
         Ok::<Report, ApiError>(sample.judge(sources.queries.now()))
     });
     Ok((first, later.boxed()))
+}
+
+async fn list_goal_kinds(peers: &Peers, site: &str) -> Vec<String> {
+    let request = v1::GoalsRequest { site: site.to_owned(), ..v1::GoalsRequest::default() };
+    let Ok(Ok(goals)) = timeout(LISTS_TIMEOUT, exchange_goals(peers, request)).await else {
+        return Vec::new();
+    };
+    goals.into_iter().map(|goal| goal.kind).filter(|kind| !kind.is_empty()).collect()
 }
 
 /// Estimates the memory of the counted events of a sample.

@@ -51,6 +51,8 @@ struct Subject {
     calendar: Calendar,
     /// Other sites with events, whose names are similar.
     similar_sites: Vec<String>,
+    /// Kinds that the goals of the site count, as of the start of the check.
+    goal_kinds: Vec<String>,
     /// The request for the check had `DNT` or `Sec-GPC`, so its browser sends no events.
     is_browser_untracked: bool,
     /// The caller may read the copies of posts that an edge turned away.

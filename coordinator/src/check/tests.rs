@@ -81,6 +81,7 @@ fn subject() -> Subject {
         field_access: FieldAccess::default(),
         calendar: Calendar::default(),
         similar_sites: Vec::new(),
+        goal_kinds: Vec::new(),
         is_browser_untracked: false,
         sees_posts: true,
     }

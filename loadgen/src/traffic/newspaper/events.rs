@@ -16,6 +16,8 @@ use tidemark_proto::v1::{self, event::DimensionsEntry};
 
 /// Kind of the event for a new subscription.
 pub const SUBSCRIBE: &str = "subscribe";
+/// Kind of the event for a new reader of the newsletter.
+pub const NEWSLETTER_SIGNUP: &str = "newsletter_signup";
 /// Room for the dimensions of any event.
 const DIMENSIONS: usize = 29;
 
@@ -37,7 +39,7 @@ impl Newspaper {
                 event
             }
             Action::Share(step) => self.page_event("share", hit, step),
-            Action::NewsletterSignup(step) => self.page_event("newsletter_signup", hit, step),
+            Action::NewsletterSignup(step) => self.page_event(NEWSLETTER_SIGNUP, hit, step),
             Action::Subscribe { step, revenue_cents } => {
                 let mut event = self.page_event(SUBSCRIBE, hit, step);
                 let plan = if *revenue_cents == YEARLY_CENTS { "Yearly" } else { "Monthly" };

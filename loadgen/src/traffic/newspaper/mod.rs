@@ -18,7 +18,7 @@ mod rhythm;
 mod stories;
 mod visit;
 
-pub use events::SUBSCRIBE;
+pub use events::{NEWSLETTER_SIGNUP, SUBSCRIBE};
 pub use front_page::{Area, FrontPage, Teaser};
 
 use super::audience::Audience;
