@@ -9,19 +9,17 @@ use super::sent::SentRows;
 use super::window::{RecentVisitors, visitors_column};
 use crate::data::allowance::{Allowance, Stopped};
 use crate::data::frames::active::window_start;
-use crate::data::frames::dictionary::{hash_text, mix, prefetch};
+use crate::data::frames::dictionary::mix;
 use crate::data::frames::frame::Frame;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW};
 use crate::data::time::{EventTime, Granularity};
+use crate::query::Query;
 use crate::query::scan::{DistinctCounts, RowScan, ScanContext, ScanKind};
-use crate::query::{Field, Query};
 use hashbrown::HashTable;
 use std::mem::{replace, take};
 
 /// Rows for which a growth makes room at once.
 const USUAL_ROWS: usize = 224;
-/// Values of a group from which their lookups are prefetched.
-const MANY_VALUES: usize = 64;
 
 /// All rows of a node's part of a live answer.
 #[derive(Debug)]
@@ -127,9 +125,6 @@ impl KeptPartial {
         context: &ScanContext,
         allowance: &Allowance,
     ) -> (Growth, DistinctCounts) {
-        for frame in frames {
-            self.prefetch_values(frame, query);
-        }
         let known_frames = take(&mut self.rows.facts.rollups_from_memory);
         self.rows.readers.moved = Some(Vec::new());
         let (mut growth, values) = self.run(RowScan::new(ScanKind::All, query, context, allowance), frames);
@@ -142,22 +137,6 @@ impl KeptPartial {
         // The new events are in frames that have mostly been counted.
         self.rows.facts.rollups_from_memory = self.rows.facts.rollups_from_memory.max(known_frames);
         (growth, values)
-    }
-
-    /// The rows have left the CPU caches since the last update, and a scan would wait for each value in turn.
-    fn prefetch_values(&self, frame: &Frame, query: &Query) {
-        let groups = query.group_by.iter().zip(&self.rows.groups);
-        for (field, group) in groups.filter(|(_, group)| group.values.len() >= MANY_VALUES) {
-            let texts = field.dimension().and_then(|name| frame.texts(frame.schema.dimension_source(name)));
-            let hashes: Vec<u64> = match texts {
-                Some(texts) => (0..texts.len() as u32).take(USUAL_ROWS).map(|id| texts.hash_of(id)).collect(),
-                None if *field == Field::Url => {
-                    frame.pages.of_site(0).iter().take(USUAL_ROWS).map(hash_text).collect()
-                }
-                None => continue,
-            };
-            prefetch(hashes.iter().map(|&hash| (&group.values, hash)), &mut Vec::new());
-        }
     }
 
     /// Lets a scan find and add rows, within its allowance. Their gains are only in the result.
