@@ -278,6 +278,30 @@ impl Followed {
     }
 }
 
+#[test]
+fn one_row_past_the_surplus_of_a_cut_list_starts_the_receiver_again() {
+    const MOST_ROWS: usize = 4 * (1 + 8);
+    // Each page wins the tie with all earlier ones, and fills a block.
+    let event = |number: usize| TestEvent {
+        site: "site0.com".to_owned(),
+        url: format!("/{}", 999 - number / 5),
+        time_ms: now().as_unix_ms() - 1,
+        kind: "view".to_owned(),
+        visitor: None,
+        dimensions: BTreeMap::new(),
+        values: BTreeMap::new(),
+    };
+    let events: Vec<TestEvent> = (0..5 * (MOST_ROWS + 2)).map(event).collect();
+    let mut followed = Followed::new(&v1::Query { limit: 1, ..query(site(1)) });
+    let mut received = Vec::new();
+    for block in blocks(&events) {
+        let growth = followed.count(&block);
+        followed.check(&growth);
+        received.push(followed.received.len());
+    }
+    assert_eq!(received, Vec::from_iter((1..=MOST_ROWS).chain([1, 2])));
+}
+
 proptest! {
     #[test]
     fn a_receiver_of_increments_has_the_first_rows_in_any_order(
