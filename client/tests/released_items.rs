@@ -19,6 +19,7 @@ use tidemark_rollup::time::{BucketStart, EventTime};
 const _: fn(Backoff) = |Backoff { first: _, most: _ }| ();
 const _: fn(Dialer) = |Dialer { tls: _, credential: _ }| ();
 const _: fn(Damage) = |Damage { file: _, offset: _, bytes: _, set_aside: _ }| ();
+const _: fn(ScanContext) = |ScanContext { cutoffs: _, share: _, shares_totals: _ }| ();
 const _: fn(SyncPolicy) = |(SyncPolicy::Always | SyncPolicy::Interval(_))| ();
 const _: fn(ProducerConfig) = |config| {
     let ProducerConfig {

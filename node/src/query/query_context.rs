@@ -70,7 +70,7 @@ impl QueryContext {
         shards: impl Iterator<Item = (ShardId, &'a [BucketStart])>,
     ) -> ShardFilter {
         let mut filter =
-            ShardFilter { divides_flushes: self.scan_context.divides_flushes, ..ShardFilter::default() };
+            ShardFilter { divides_flushes: self.query.divides_flushes, ..ShardFilter::default() };
         for (shard, complete) in shards {
             filter.shards.insert(shard);
             for &start in complete {

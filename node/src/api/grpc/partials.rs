@@ -184,6 +184,7 @@ impl Inner {
         let mut query = Query::parse(&wire, &self.rules.schema, as_of)
             .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
         query.has_spread_urls = request.has_spread_urls;
+        query.divides_flushes = request.divides_flushes;
         query.packs_pages = request.packs_pages && query.can_pack_pages();
         query.sought_pages = request.sought_pages;
         let ranges: Vec<_> = ranges_of(&query).collect();
@@ -204,7 +205,6 @@ impl Inner {
             cutoffs: read_folds(request.folds)?,
             share: self.share_of_values(),
             shares_totals: request.shares_totals,
-            divides_flushes: request.divides_flushes,
         };
         // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
         let lacks_blocks = self.resources.unreadable.has_any();

@@ -15,8 +15,6 @@ pub struct ScanContext {
     pub share: u32,
     /// The reader of the first shard adds totals that have no shards, and all other readers leave their events out.
     pub shares_totals: bool,
-    /// The late and rejected events of a stored flush count for their own shards, instead of its first one.
-    pub divides_flushes: bool,
 }
 
 /// Result of a scan.
