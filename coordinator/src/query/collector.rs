@@ -1,4 +1,4 @@
-//! Collects the partials of a query from the nodes, in one to three rounds.
+//! Collects the partials of a query from the nodes, mostly in one round.
 //!
 //! Owns: the rounds and their time limits.
 //! Does not own: failover between nodes (`scheduler`, `round`), the need for a census and its result (`cardinality`), merging
@@ -10,7 +10,7 @@
 //! 3. If there are more values, the nodes are asked for partials again, with the cutoffs that follow from the census.
 //!
 //! In the first round, the node with the first shard adds totals of old days for all shards. If nodes see different states of these days, the round
-//! is repeated, and each node reads the events of its own shards.
+//! is repeated, and each node reads the events of its own shards. Before that, a node that has missed a compaction gets a moment to read it.
 //!
 //! If the first round shows that a site may be stored in several spellings, the rounds of a list of URLs start again, and nodes drop no rows.
 //!
@@ -87,11 +87,18 @@ impl PartialCollector<'_> {
             let again = PartialCollector { query: &query, cache: None, follower: 0, ..*self };
             return Step::new("start again: the site has several spellings").run(Box::pin(again.run())).await;
         }
+        if let Some(replacement) = collected.disputed_replacement()
+            && !self.peers.routing().has_node_before_0_5()
+        {
+            Step::new("ask again: a day has just been compacted")
+                .run(Box::pin(self.catch_up(&mut collected, replacement)))
+                .await;
+        }
         if self.shares_totals() && !collected.agree_on_history() {
             let participants = readers_of(&std::mem::take(&mut collected.replies));
             let CollectedPartials { replies, missing } =
                 Step::new("ask again: nodes disagree about old days")
-                    .run(self.last_round(&[], &participants))
+                    .run(self.ask_again(self.question(&[], false), &participants))
                     .await?;
             collected.replies = replies;
             collected.missing.extend(missing);
@@ -123,7 +130,7 @@ impl PartialCollector<'_> {
         if !cutoffs.is_empty() || participants.len() < before {
             collected.replies.clear();
             let CollectedPartials { replies, missing } = Step::new("ask again with the limit on values")
-                .run(self.last_round(&cutoffs, &participants))
+                .run(self.ask_again(self.question(&cutoffs, false), &participants))
                 .await?;
             collected.replies = replies;
             collected.missing.extend(missing);
@@ -147,7 +154,7 @@ impl PartialCollector<'_> {
 
     /// Asks for partials of all shards, together with the job's other queries of this moment.
     async fn first_round(&self) -> Result<CollectedPartials, AnswerError> {
-        let question = self.question(&[], self.shares_totals());
+        let question = Arc::new(self.question(&[], self.shares_totals()));
         let is_overdue = self.cache.is_some_and(|cache| cache.is_overdue.load(Ordering::Relaxed));
         let half = self.deadline.half();
         if !is_overdue && let Some(result) = self.ask_with_others(Arc::clone(&question)).await {
@@ -266,15 +273,30 @@ impl PartialCollector<'_> {
             .await
     }
 
-    /// Asks the participants for partials with these cutoffs.
-    async fn last_round(
+    /// Lets all nodes read a replacement. A cold table gives all late and rejected events to the first shard, and commits do not.
+    async fn catch_up(&self, collected: &mut CollectedPartials, replacement: u64) {
+        let mut question = self.question(&[], self.shares_totals());
+        question.request.replacement = replacement;
+        let participants = readers_of(&collected.replies);
+        // The rows are right already, so this round must not cost the answer a shard, or all its time.
+        let hurried = PartialCollector { deadline: self.deadline.half(), ..*self };
+        let again = hurried.ask_again(question, &participants).await;
+        if let Ok(CollectedPartials { replies, missing }) = again
+            && missing.is_empty()
+        {
+            collected.replies = replies;
+        }
+    }
+
+    /// Asks the participants for further partials.
+    async fn ask_again(
         &self,
-        cutoffs: &[v1::Fold],
+        question: Question,
         participants: &BTreeMap<u32, Arc<Peer>>,
     ) -> Result<CollectedPartials, AnswerError> {
         let timing = self.timing(self.deadline);
         let scheduler = |routing: &ReadRouting| FanoutScheduler::for_shards(routing, participants, timing);
-        let questions = [self.question(cutoffs, false)];
+        let questions = [Arc::new(question)];
         let send = |request: &ShardRequest| self.call_node(request, &questions);
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
         round.run_until(self.deadline.at()).await;

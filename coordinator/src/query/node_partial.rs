@@ -36,22 +36,26 @@ pub(super) struct CollectedPartials {
 impl CollectedPartials {
     /// Returns whether all nodes have seen old days in the same form.
     pub(super) fn agree_on_history(&self) -> bool {
-        let digest = |reply: &NodeReply<NodePartial>| reply.content.partial.facts.history_digest;
-        let mut digests = self.replies.iter().filter(|reply| !reply.answered.is_empty()).map(digest);
+        let mut digests = self.answering().map(|content| content.partial.facts.history_digest);
         digests.next().is_none_or(|first| digests.all(|other| other == first))
     }
 
     /// Returns whether all nodes have applied the limit on values alike. A compacted day has it applied for all shards, so a node that reads
     /// it reports no values. Another node that still reads the commits would then keep names that the first one has folded.
     pub(super) fn agree_on_folded_values(&self) -> bool {
-        let replies =
-            || self.replies.iter().filter(|reply| !reply.answered.is_empty()).map(|reply| &reply.content);
-        if replies().count() < 2 || replies().all(|content| content.partial.facts.capped.is_empty()) {
-            return true;
-        }
-        let days = replies().filter_map(|content| content.reply.replaced_days);
-        let mut numbers = days.flat_map(|days| [days.before, days.after]);
-        numbers.next().is_none_or(|first| numbers.all(|other| other == first))
+        self.answering().all(|content| content.partial.facts.capped.is_empty())
+            || self.disputed_replacement().is_none()
+    }
+
+    /// Returns the newest replacement in the range, if some nodes may have read its days in their earlier form.
+    pub(super) fn disputed_replacement(&self) -> Option<u64> {
+        let days = || self.answering().filter_map(|content| content.reply.replaced_days);
+        let newest = days().map(|days| days.after).max()?;
+        (self.answering().count() > 1 && days().any(|days| days.before != newest)).then_some(newest)
+    }
+
+    fn answering(&self) -> impl Iterator<Item = &NodePartial> {
+        self.replies.iter().filter(|reply| !reply.answered.is_empty()).map(|reply| &reply.content)
     }
 
     /// Returns true if the nodes keep the partials of all shards, and can tell their changes.

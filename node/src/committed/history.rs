@@ -39,8 +39,8 @@ use tidemark_journal::Journal;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, Clock, EventTime};
 use tidemark_proto::v1;
-use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 /// Interval of looking for commits of the last days. Every [`LOOK_AT_ALL`]th time, all days are included.
@@ -48,6 +48,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 const LOOK_AT_ALL: u32 = 30;
 /// Number of these last days.
 const RECENT_DAYS: u32 = 3;
+/// Time for which queries wait for a replacement that another node has read.
+const REPLACEMENT_PATIENCE: Duration = Duration::from_millis(500);
 /// Shortest pause between two writes of the known records, and the pause as a multiple of the time that a write takes.
 const MIN_SAVE_PAUSE: Duration = Duration::from_millis(500);
 const SAVE_PAUSE_FACTOR: u32 = 50;
@@ -115,6 +117,9 @@ pub(crate) struct NodeHistory {
     /// Name of the store in the known records.
     timeline: OnceLock<StoreIdentity>,
     unlisted_sites: Mutex<UnlistedSites>,
+    /// Newest replacement that queries have missed, and the end of their wait.
+    missed_replacement: Mutex<(u64, Instant)>,
+    look_now: Notify,
     metrics: NodeMeter,
     shutdown: CancellationToken,
 }
@@ -156,6 +161,8 @@ impl NodeHistory {
             identity: OnceLock::new(),
             timeline: OnceLock::new(),
             unlisted_sites: Mutex::default(),
+            missed_replacement: Mutex::new((0, Instant::now())),
+            look_now: Notify::new(),
             metrics,
             shutdown,
         }
@@ -378,6 +385,7 @@ impl NodeHistory {
                 biased;
                 () = self.shutdown.cancelled() => return,
                 () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = self.look_now.notified() => {}
             }
             let Some(catalog) = self.catalog.get() else { continue };
             let today = DayStart::containing(clock.now());
@@ -396,6 +404,30 @@ impl NodeHistory {
             // The next round reads the days that fail.
             _ = self.read_unread_days(now.minus(window)).await;
         }
+    }
+
+    /// Waits until these ranges have a replacement. Each number causes one look and one short wait, because the store may be down.
+    pub(crate) async fn wait_for_replacement(&self, number: u64, ranges: &[(EventTime, EventTime)]) {
+        let mut changes = self.watch();
+        while self.newest_replacement(ranges) < number {
+            let until = self.look_for_replacement(number);
+            let Ok(Ok(())) = timeout_at(until, changes.changed()).await else { return };
+        }
+    }
+
+    /// Returns the end of the wait for it.
+    fn look_for_replacement(&self, number: u64) -> Instant {
+        let mut missed = self.missed_replacement.lock().unwrap_or_else(PoisonError::into_inner);
+        if missed.0 < number {
+            *missed = (number, Instant::now() + REPLACEMENT_PATIENCE);
+            self.look_now.notify_one();
+        }
+        missed.1
+    }
+
+    /// Returns the highest known number of a replacement in these ranges, or 0.
+    pub(crate) fn newest_replacement(&self, ranges: &[(EventTime, EventTime)]) -> u64 {
+        self.committed().history().map_or(0, |history| history.newest_replacement(ranges))
     }
 
     /// Looks for new commits. Returns whether all of them are known.

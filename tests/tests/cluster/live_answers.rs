@@ -8,7 +8,7 @@ use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_proto::v1;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
-use tidemark_tests::traffic::history_support::quick;
+use tidemark_tests::traffic::history_support::{DAY, quick};
 use tidemark_tests::traffic::watching::{Random, SITE, Subscriber, lines, questions};
 
 /// Cluster with separate subscriptions to all queries, and a screen of them.
@@ -33,6 +33,7 @@ fn queries() -> Vec<v1::Query> {
         json!({"from": "-1h", "measures": ["views", "visitors"], "versus": "1h"}),
         json!({"from": "-1h", "to": "-5m", "groupBy": ["country"], "versus": "1h"}),
         json!({"from": "-5m", "measures": ["reading"], "groupBy": ["url"], "limit": 4}),
+        json!({"from": "-30m", "groupBy": ["url", "url.title"], "limit": 3}),
         // New events can move a row of these two lists down.
         json!({"from": "-30m", "measures": ["load_ms.p50"], "groupBy": ["url"], "limit": 1}),
         json!({"from": "-30m", "measures": ["visitors/views"], "groupBy": ["url"], "limit": 1}),
@@ -114,4 +115,28 @@ async fn live_answers_equal_single_ones_across_a_failover_and_the_return_of_the_
     for late in [true, false] {
         watched.post_and_compare(late, "the node is back").await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_events_count_once_while_only_one_node_knows_that_their_day_is_compacted() {
+    let clock = TestClock::at(in_march("10T12:02:01"));
+    let cluster = Cluster::start(3, 8, Arc::clone(&clock) as _, |node, coordinator| {
+        quick(node, coordinator);
+        node.compact_after = DAY;
+    })
+    .await;
+    let events = lines(&mut Random(7), 100, false, in_march("10T10:02:01"));
+    assert_eq!(cluster.http.post("/v1/events", events).await.0, 200);
+    clock.set(in_march("10T13:02:01"));
+    cluster.until_committed().await;
+    let client = QueryClient::connect(&format!("http://{}", cluster.http_address)).await.unwrap();
+    let day = json!({"site": "*", "from": "2026-03-10", "to": "2026-03-11"});
+    let queries: [v1::Query; 1] = [serde_json::from_value(day).unwrap()];
+    let mut subscriber = Subscriber::open(&cluster.http_address, &queries, false).await;
+    subscriber.until_fresh(&client, &queries, "the day has commits").await;
+
+    clock.set(in_march("12T01:02:01"));
+    cluster.until("the day is compacted", |cluster| cluster.metric("tidemark_replaced_days_total") > 0).await;
+    assert_eq!(client.query(queries[0].clone()).await.unwrap().facts.unwrap().late, 100);
+    subscriber.until_fresh(&client, &queries, "the day is compacted").await;
 }

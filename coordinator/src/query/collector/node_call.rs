@@ -58,7 +58,7 @@ impl Outcome {
 }
 
 impl PartialCollector<'_> {
-    pub(super) fn question(&self, cutoffs: &[v1::Fold], shares_totals: bool) -> Arc<Question> {
+    pub(super) fn question(&self, cutoffs: &[v1::Fold], shares_totals: bool) -> Question {
         let request = v1::PartialRequest {
             query: Some(self.query.to_node_wire()),
             shard_count: self.shard_count,
@@ -81,7 +81,7 @@ impl PartialCollector<'_> {
         };
         // Cutoffs are determined again for each answer, so partials with cutoffs are not cached.
         let known = self.cache.filter(|_| cutoffs.is_empty()).map(|cache| cache.replies.clone());
-        Arc::new(Question { query: Arc::clone(self.query), request, known, job: self.job.clone() })
+        Question { query: Arc::clone(self.query), request, known, job: self.job.clone() }
     }
 
     /// Asks a node. The reply has an outcome for each question.

@@ -177,6 +177,7 @@ impl Inner {
     ) -> Result<(NodeQuery, PendingReply), Status> {
         let AskedShards { routing, ready: shards, not_ready, .. } =
             self.asked_shards(&mut request, last_shards)?;
+        let replacement = take(&mut request.replacement);
         let repetition = request.live.then(|| repetition(&mut request));
         let wire = request.query.ok_or_else(|| Status::invalid_argument("query: is missing"))?;
         // All nodes answer for the caller's time. The clock that closes buckets decides which of them are open.
@@ -209,13 +210,17 @@ impl Inner {
         // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
         let lacks_blocks = self.resources.unreadable.has_any();
         let is_kept = scan_context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
-        let replaced_days = (!query.dimensions().is_empty())
-            .then(|| v1::ReplacedDays { before: self.newest_replacement(&ranges), after: 0 });
+        if replacement > 0 {
+            self.history.wait_for_replacement(replacement, &ranges).await;
+        }
         let reply = v1::PartialReply {
             not_ready: not_ready.clone(),
             removes_parameters,
             has_derived_order: query.derived_order.is_some(),
-            replaced_days,
+            replaced_days: Some(v1::ReplacedDays {
+                before: self.history.newest_replacement(&ranges),
+                after: 0,
+            }),
             ..v1::PartialReply::default()
         };
         let steps = if request.explain { Step::root() } else { Step::default() };
@@ -237,7 +242,7 @@ impl Inner {
     ) -> Result<v1::PartialReply, Status> {
         reply.distinct_values = write_values(values);
         if let Some(days) = &mut reply.replaced_days {
-            days.after = self.newest_replacement(&ranges);
+            days.after = self.history.newest_replacement(&ranges);
         }
         reply.answered = answered.iter().map(|shard| shard.get()).collect();
         reply.unchanged = partial.is_none();
@@ -256,10 +261,6 @@ impl Inner {
     /// Half of the limit on values is for the shards' memory, half for the node's history.
     fn share_of_values(&self) -> u32 {
         self.rules.dimension_values / (2 * self.rules.shards.get())
-    }
-
-    fn newest_replacement(&self, ranges: &[(EventTime, EventTime)]) -> u64 {
-        self.history.committed().history().map_or(0, |history| history.newest_replacement(ranges))
     }
 }
 
