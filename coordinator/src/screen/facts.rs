@@ -47,6 +47,12 @@ impl Pages {
         }
     }
 
+    fn add_all(&mut self, urls: &[&str], entries: &[Entry]) {
+        for (url, entry) in urls.iter().zip(entries) {
+            self.add(url, entry);
+        }
+    }
+
     fn add(&mut self, url: &str, entry: &Entry) {
         self.by_url.insert(url.to_owned(), Arc::clone(&entry.finding.facts));
         if self.gaps.is_empty() {
@@ -154,15 +160,19 @@ impl<'a> Lookup<'a> {
         let _turn = timeout(self.asker.long_timeout() / 2, queue.lock()).await;
         self.move_cached(&mut urls, stamps, pages);
         self.move_agreed(&mut urls, stamps, pages).await?;
-        let entries = self.search(&urls, stamps).await?;
-        self.keep(&urls, entries, pages);
+        if urls.is_empty() {
+            return Ok(());
+        }
+        let former =
+            if self.asker.is_live() { self.cache.former_pages(&self.key, &urls, stamps) } else { Vec::new() };
+        let searched: Vec<&str> = urls.iter().copied().chain(former.iter().map(String::as_str)).collect();
+        let entries = self.search(&searched, stamps).await?;
+        pages.add_all(&urls, &entries);
+        self.keep(&searched, entries);
         Ok(())
     }
 
-    fn keep(&self, urls: &[&str], entries: Vec<Entry>, pages: &mut Pages) {
-        for (url, entry) in urls.iter().zip(&entries) {
-            pages.add(url, entry);
-        }
+    fn keep(&self, urls: &[&str], entries: Vec<Entry>) {
         self.cache.insert(&self.key, urls, entries, self.asker.service().memory().total());
     }
 
@@ -179,8 +189,15 @@ impl<'a> Lookup<'a> {
 
     /// Moves the pages with usable entries from `urls` to `pages`.
     fn move_cached(&self, urls: &mut Vec<&str>, stamps: Stamps, pages: &mut Pages) {
+        // Verdicts need a part of the facts that their list shows.
+        for key in self.cache.keys_including(&self.key) {
+            self.move_entries(&key, urls, stamps, pages);
+        }
+    }
+
+    fn move_entries(&self, key: &SiteKey, urls: &mut Vec<&str>, stamps: Stamps, pages: &mut Pages) {
         let now = Instant::now();
-        let entries = self.cache.get(&self.key, urls);
+        let entries = self.cache.get(key, urls);
         for (url, entry) in std::mem::take(urls).into_iter().zip(entries) {
             match entry {
                 Some(entry) if entry.is_current(stamps) => pages.add(url, &entry),
@@ -217,7 +234,8 @@ impl<'a> Lookup<'a> {
             agreed.push(url);
             entries.push(Entry { finding, past: None, older: None, stamps, gap: None, reused_until });
         }
-        self.keep(&agreed, entries, pages);
+        pages.add_all(&agreed, &entries);
+        self.keep(&agreed, entries);
         Ok(())
     }
 

@@ -8,6 +8,7 @@
 use crate::screen::asker::reuse_time;
 use crate::screen::lock;
 use prost::Message as _;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -19,6 +20,8 @@ use tokio::time::Instant;
 const BUDGET_DIVISOR: u64 = 16;
 /// Searches for up to this many pages have a queue of their own, so that a top list does not wait for the stories of a year.
 pub(super) const FEW_PAGES: usize = 500;
+/// Former pages that a live list renews for each of its present ones.
+const FORMER_PER_PAGE: usize = 2;
 
 /// Some facts, and the views that they come from: those of a site, within the scope of a shared link.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +38,11 @@ impl SiteKey {
             scope: scope.map(v1::Filter::encode_to_vec).unwrap_or_default(),
             facts: facts.iter().copied().collect(),
         }
+    }
+
+    /// Returns the first of all keys for the same views.
+    fn without_facts(&self) -> Self {
+        Self { site: self.site.clone(), scope: self.scope.clone(), facts: BTreeSet::new() }
     }
 }
 
@@ -112,6 +120,36 @@ impl FactsCache {
         }
     }
 
+    /// Returns the keys whose entries have all facts of this one, from the same views.
+    pub(super) fn keys_including(&self, key: &SiteKey) -> Vec<SiteKey> {
+        let sites = lock(&self.sites);
+        let later = sites.range(key.without_facts()..).map(|(other, _)| other);
+        let same_views = later.take_while(|other| other.site == key.site && other.scope == key.scope);
+        same_views.filter(|other| other.facts.is_superset(&key.facts)).cloned().collect()
+    }
+
+    /// Returns further pages for the search that renews a live list, whose URLs ascend. Pages keep leaving and entering the end of a list,
+    /// and each return would otherwise take a search of its own.
+    pub(super) fn former_pages(&self, key: &SiteKey, urls: &[&str], stamps: Stamps) -> Vec<String> {
+        debug_assert!(urls.is_sorted());
+        let now = Instant::now();
+        let sites = lock(&self.sites);
+        let Some(site) = sites.get(key).filter(|site| site.next_check.is_some_and(|at| at <= now)) else {
+            return Vec::new();
+        };
+        let mut former = Vec::new();
+        for (url, Slot { entry, last_use }) in &site.slots {
+            let needs_only_today = entry.past.is_none() || entry.stamps.past == stamps.past;
+            if needs_only_today && urls.binary_search(&url.as_str()).is_err() {
+                former.push((Reverse(*last_use), url));
+            }
+        }
+        former.sort_unstable();
+        former.truncate((FORMER_PER_PAGE * urls.len()).min(FEW_PAGES.saturating_sub(urls.len())));
+        // The insertion keeps their order of use.
+        former.into_iter().rev().map(|(_, url)| url.clone()).collect()
+    }
+
     pub(super) fn insert(&self, key: &SiteKey, urls: &[&str], entries: Vec<Entry>, budget_bytes: u64) {
         let mut sites = lock(&self.sites);
         let site = sites.entry(key.clone()).or_default();
@@ -144,8 +182,7 @@ impl FactsCache {
     pub(super) fn queue(&self, key: &SiteKey, pages: usize) -> Arc<Queue> {
         let mut queues = lock(&self.queues);
         queues.retain(|_, queue| queue.strong_count() > 0);
-        let for_any_facts = SiteKey { facts: BTreeSet::new(), ..key.clone() };
-        let shared = queues.entry((for_any_facts, pages > FEW_PAGES)).or_default();
+        let shared = queues.entry((key.without_facts(), pages > FEW_PAGES)).or_default();
         let queue = shared.upgrade().unwrap_or_default();
         *shared = Arc::downgrade(&queue);
         queue
@@ -258,6 +295,37 @@ mod tests {
             assert_eq!((check - start).as_secs(), second);
             tokio::time::advance(Duration::from_secs(1)).await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_includes_the_latest_former_pages_that_need_no_earlier_days() {
+        let cache = FactsCache::default();
+        let key = SiteKey::new("a.example", None, &Fact::ALL);
+        let stamps = Stamps { older: Some(0), past: Some(1), today: Some(2) };
+        cache.insert(&key, &["/a", "/b", "/c", "/d"], vec![entry(stamps); 4], u64::MAX);
+        let check = cache.next_check(&key, Duration::ZERO);
+        assert!(cache.former_pages(&key, &["/d"], stamps).is_empty());
+        tokio::time::sleep_until(check).await;
+        assert_eq!(cache.former_pages(&key, &["/d"], stamps), ["/b", "/c"]);
+        assert_eq!(cache.former_pages(&key, &["/d"; FEW_PAGES - 1], stamps), ["/c"]);
+        assert!(cache.former_pages(&key, &["/d"], Stamps { past: Some(3), ..stamps }).is_empty());
+    }
+
+    #[test]
+    fn further_facts_serve_only_lookups_in_the_same_views() {
+        let cache = FactsCache::default();
+        let scope = v1::Filter { dimension: "author".to_owned(), ..v1::Filter::default() };
+        let keys = [
+            SiteKey::new("a.example", None, &Fact::ALL),
+            SiteKey::new("a.example", Some(&scope), &Fact::ALL),
+            SiteKey::new("a.example", None, &[Fact::Title]),
+            SiteKey::new("b.example", None, &Fact::ALL),
+        ];
+        for key in &keys {
+            cache.insert(key, &["/a"], vec![entry(Stamps::default())], u64::MAX);
+        }
+        assert_eq!(cache.keys_including(&SiteKey::new("a.example", None, &[Fact::Tag])), keys[..1]);
+        assert_eq!(cache.keys_including(&keys[1]), keys[1..2]);
     }
 
     #[test]
