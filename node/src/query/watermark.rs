@@ -34,10 +34,12 @@ pub(crate) struct Watermark {
 }
 
 impl Watermark {
-    /// Marks the buckets that end after `from`, for one site or for all.
-    fn current(shards: &[ShardReader], site: Option<&str>, from: EventTime) -> Self {
-        let marks =
-            shards.iter().filter_map(|shard| Some((shard.id(), Arc::new(shard.try_mark(site, from)?))));
+    /// Marks the buckets that end after `from`, for one site or for all. Earlier marks of the same site save looking it up in each bucket.
+    fn current(shards: &[ShardReader], site: Option<&str>, from: EventTime, earlier: Option<&Self>) -> Self {
+        let marks = shards.iter().filter_map(|shard| {
+            let mark = earlier.and_then(|earlier| earlier.shards.get(&shard.id())).map(Arc::as_ref);
+            Some((shard.id(), Arc::new(shard.try_mark(site, from, mark)?)))
+        });
         Self { shards: marks.collect() }
     }
 
@@ -86,9 +88,15 @@ struct KeptWatermark {
 
 impl KeptWatermarks {
     /// Returns the marks of earlier calls, or else the current ones, which it keeps for later calls.
-    pub(super) fn snapshot(&self, name: SnapshotName, site: &str, shards: &[ShardReader]) -> Watermark {
+    pub(super) fn snapshot(
+        &self,
+        name: SnapshotName,
+        site: &str,
+        shards: &[ShardReader],
+        earlier: Option<&Watermark>,
+    ) -> Watermark {
         // A later call may read any range.
-        let current = Watermark::current(shards, Some(site), EventTime::EPOCH);
+        let current = Watermark::current(shards, Some(site), EventTime::EPOCH, earlier);
         let mut list = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !list.routing.as_ref().is_some_and(|routing| routing.is_as_complete_as(&name.routing)) {
             *list = KeptList { routing: Some(name.routing), ..KeptList::default() };
@@ -186,8 +194,8 @@ impl QueryExecutor {
         let site = site.map(str::to_owned);
         let kept = Arc::clone(&self.watermarks);
         let marked = job.run(move || match site.as_deref() {
-            Some(only) if name.number != 0 => kept.snapshot(name, only, &shards),
-            site => Watermark::current(&shards, site, from),
+            Some(only) if name.number != 0 => kept.snapshot(name, only, &shards, None),
+            site => Watermark::current(&shards, site, from, None),
         });
         marked.await
     }

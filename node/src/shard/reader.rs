@@ -50,8 +50,13 @@ impl ShardReader {
     }
 
     /// Returns the positions of the buckets that end after `from`; `None` if the shard is released, or its actor must do work first.
-    pub(crate) fn try_mark(&self, site: Option<&str>, from: EventTime) -> Option<ShardMark> {
-        self.mailbox.state()?.scan(|state| state.mark(site, from), |mark| mark)
+    pub(crate) fn try_mark(
+        &self,
+        site: Option<&str>,
+        from: EventTime,
+        earlier: Option<&ShardMark>,
+    ) -> Option<ShardMark> {
+        self.mailbox.state()?.scan(|state| state.mark(site, from, earlier), |mark| mark)
     }
 
     /// Like [`try_view`](Self::try_view), for all buckets. They agree with this version of the commits.

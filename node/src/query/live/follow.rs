@@ -160,7 +160,10 @@ impl LockedSite {
     fn begin_visit(&self, common: &Sources, watermarks: &KeptWatermarks) -> Option<Visit> {
         let marks = match (&self.marks, self.site.as_deref().filter(|_| self.snapshot.number != 0)) {
             (Some(known), _) => Arc::clone(known),
-            (None, Some(site)) => Arc::new(watermarks.snapshot(self.snapshot.clone(), site, &common.shards)),
+            (None, Some(site)) => {
+                let earlier = self.kept().next().map(|kept| &*kept.moment.watermark);
+                Arc::new(watermarks.snapshot(self.snapshot.clone(), site, &common.shards, earlier))
+            }
             (None, None) => Arc::default(),
         };
         let readers: Vec<_> = self.kept().map(|kept| (&kept.query, &kept.moment)).collect();

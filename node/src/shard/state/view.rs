@@ -46,9 +46,17 @@ impl ShardState {
     }
 
     /// Returns the positions of the buckets that end after `from`.
-    pub(in crate::shard) fn mark(&self, site: Option<&str>, from: EventTime) -> Option<ShardMark> {
+    pub(in crate::shard) fn mark(
+        &self,
+        site: Option<&str>,
+        from: EventTime,
+        earlier: Option<&ShardMark>,
+    ) -> Option<ShardMark> {
         let buckets = self.shard.buckets().filter(|bucket| bucket.start().end() > from);
-        let in_memory = buckets.map(|bucket| (bucket.start(), Some(bucket.position(site))));
+        let in_memory = buckets.map(|bucket| {
+            let position = earlier.and_then(|earlier| earlier.get(&bucket.start())?.as_ref());
+            (bucket.start(), Some(bucket.position_after(position, site)))
+        });
         let evicted = self.journal_only.iter().map(|&start| (start, None));
         (self.is_readable() && !self.is_released).then(|| in_memory.chain(evicted).collect())
     }
