@@ -10,7 +10,7 @@ const STORY_PROPERTIES = /^(author|creator|headline|articleSection|keywords|date
 const PREFIX = /(^|")(schema:|https?:..schema.org.)\b/g;
 /** Plain elements, for themes without other markup. */
 const ELEMENTS = {
-  time: "time[pubdate],.single time.published,abbr.published",
+  time: "time[pubdate],time.published,abbr.published",
   date: "time,.published,[id*=dat],[class*=date],[class*=time]",
   author: ".author .fn,[rel~=author],[itemprop~=author],[itemprop~=author]>[itemprop~=name]",
   byline: "[class*=author],[class*=byline]",

@@ -11,15 +11,18 @@ use tidemark_model::data::story::text::folded;
 /// Words for "by". Most can be a part of a name, so they count only after one of [`LEADS`] or a number.
 const PREPOSITIONS: &str = "av by da de di door from par por przez van von";
 const LEADS: &str = "\
-    ago article articles articoli artikel artículos beitrag beiträge berichten entradas erstellt escrito gepostet geschreven geschrieben more \
-    posted posts pubblicato publicado published publié scritto stories story text verfasst veröffentlicht words written écrit";
+    ago article articles articoli artikel artículos beitrag beiträge berichten entradas erstellt escrito gepostet geschreven geschrieben mehr more \
+    posted posts pubblicato publicado published publié reported reporting scritto stories story text verfasst veröffentlicht words written écrit";
 /// Words that stand before the names, mostly with a colon.
 const LABELS: &str = "auteur author authors autor autore autoren autorin by text von";
 /// Words between the names and a time.
 const FILLERS: &str = "\
     aktualisiert am ansehen anzeigen at el friday hace il last le monday on op posted published saturday sunday thursday tuesday um updated \
     veröffentlicht vor wednesday";
-const TIME_UNITS: &str = "day days horas hour hours min mins minuten minutes stunden tagen week weeks";
+/// Words after a number that ends the names.
+const UNITS: &str = "am comment comments day days horas hour hours kommentare min mins minuten minutes pm stunden tagen uhr views week weeks";
+/// Folded texts of links that name no author.
+const BUTTONS: &str = "allposts moreposts readmore seeallposts viewallarticles viewallposts viewprofile";
 const MARKS: [char; 9] = [',', ';', '|', '/', '·', '•', '–', '—', '-'];
 const CONJUNCTIONS: &str = "& + AND and e en et i och og und with y";
 
@@ -52,18 +55,29 @@ pub(super) fn without_mentions(mut authors: Vec<String>) -> Vec<String> {
 pub(super) fn visible_authors(byline: &str) -> Vec<String> {
     const MAX_NAME_WORDS: usize = 5;
     let mut people = Vec::new();
-    for text in authors(byline) {
+    for text in authors(without_invitation(byline)) {
         let text = ["von ", "durch "].into_iter().find_map(|word| text.strip_prefix(word)).unwrap_or(&text);
+        let text = text.split(" in ").next().filter(|start| is_full_name(start)).unwrap_or(text);
         let start = text.split([',', '|', '·', '•', '(', '@']).next().filter(|start| is_full_name(start));
         let name = start.unwrap_or(text).trim();
         let word = folded(name);
         let is_label =
             is_among(LEADS, &word) || name.rsplit(' ').take(1).any(|last| is_among(LABELS, &folded(last)));
-        if name.split(' ').count() <= MAX_NAME_WORDS && !is_label {
+        if name.split(' ').count() <= MAX_NAME_WORDS && !is_label && !is_among(BUTTONS, &word) {
             people.push(name.to_owned());
         }
     }
     people
+}
+
+/// Returns the name in a link like `About Ann Lee` or `View Ann Lee's posts`, and any other text as it is.
+fn without_invitation(link: &str) -> &str {
+    const OPENINGS: [&str; 7] =
+        ["About ", "More about ", "See all of ", "View all of ", "View ", "Visit ", "Über "];
+    let Some(rest) = OPENINGS.into_iter().find_map(|opening| link.strip_prefix(opening)) else { return link };
+    let name =
+        ["'s ", "’s "].into_iter().find_map(|ending| rest.split_once(ending)).map_or(rest, |(name, _)| name);
+    if is_full_name(name) && !name.starts_with("All ") { name } else { link }
 }
 
 /// Returns the people in a line like `Posted on 12 March 2024 by Ann Lee in Local`. Without a word for "by", the line has none.
@@ -145,7 +159,10 @@ fn before_time(byline: &str) -> Option<&str> {
     let first = words[0];
     let has_numbers =
         first.split([':', '/', '.', '-']).filter(|part| part.parse::<u16>().is_ok()).count() > 1;
-    if has_numbers && (first.contains(':') || first.len() > "24/7".len()) {
+    // As in `10h15`. A handle has no space before its number.
+    let is_clock = before.ends_with(' ')
+        && first.split_once('h').is_some_and(|(_, minutes)| minutes.parse::<u8>().is_ok());
+    if is_clock || (has_numbers && (first.contains(':') || first.len() > "24/7".len())) {
         return Some(before);
     }
     let second = words.get(1)?;
@@ -156,7 +173,7 @@ fn before_time(byline: &str) -> Option<&str> {
         return Some(&before[..month_at]);
     }
     let has_date = (3..=words.len()).any(|count| is_date(&words[..count].join(" ")));
-    (has_date || is_among(TIME_UNITS, &folded(second))).then_some(before)
+    (has_date || is_among(UNITS, &folded(second))).then_some(before)
 }
 
 /// Divides a text at marks and conjunctions. A place or a job follows a dash.
@@ -181,6 +198,11 @@ mod tests {
             "Alle Beiträge von Ann Lee anzeigen",
             "Voir tous les articles par Ann Lee",
             "Autor: Ann Lee",
+            "Mehr von Ann Lee",
+            "Reporting by Ann Lee",
+            "Ann Lee 10h15",
+            "Ann Lee 10 a.m.",
+            "By Ann Lee 3 comments",
             "Posted on March 12, 2024 by Ann Lee",
             "12.03.2024 | von Ann Lee",
             "By Ann Lee on Tuesday, March 12, 2024 | 3 comments",
@@ -222,11 +244,18 @@ mod tests {
 
     #[test]
     fn jobs_labels_and_biographies_on_a_page_are_not_authors() {
-        assert_eq!(visible_authors("Ann Lee @annlee"), ["Ann Lee"]);
+        for text in ["Ann Lee @annlee", "About Ann Lee", "View Ann Lee’s profile", "By Ann Lee in Local"] {
+            assert_eq!(visible_authors(text), ["Ann Lee"], "{text}");
+        }
         assert_eq!(visible_authors("Ann Lee, Staff Writer"), ["Ann Lee"]);
-        for text in
-            ["About the Author", "Posted by", "Posted on 12 March 2024", "She has sailed for many years"]
-        {
+        for text in [
+            "About the Author",
+            "View All Posts",
+            "Read more",
+            "Posted by",
+            "Posted on 12 March 2024",
+            "She has sailed for many years",
+        ] {
             assert!(visible_authors(text).is_empty(), "{text}");
         }
     }

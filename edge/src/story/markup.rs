@@ -273,7 +273,14 @@ impl<'a> OwnMarkup<'a> {
         let visible =
             byline::without_mentions(read(self.plain("author", takes_loose), byline::visible_authors));
         let of_page = of_page.concat();
-        if !has_full_name(&visible) || have_common_name(&of_page, &visible) {
+        let mut shown = visible.clone();
+        if is_story && shown.is_empty() {
+            let bylines = self.plain("byline", false);
+            if !have_common_name(&of_page, &bylines) {
+                shown = bylines.first().map(|line| byline::authors_in_line(line)).unwrap_or_default();
+            }
+        }
+        if !has_full_name(&shown) || have_common_name(&of_page, &shown) {
             lists.push(of_page);
         }
         lists.append(&mut others);

@@ -60,7 +60,7 @@ pub fn first_section(text: &str) -> &str {
 
 /// Returns the first of `Local, Ferry, Tickets`, too. `Food, Drink & Travel` and `Washington, D.C.` are one name each.
 pub fn first_listed_section(text: &str) -> &str {
-    let text = first_section(text);
+    let text = first_section(text.split(';').next().unwrap_or(text).trim_end());
     let Some((first, rest)) = text.split_once(", ") else { return text };
     let ends_name =
         CONJUNCTIONS.into_iter().any(|conjunction| rest.contains(conjunction)) || rest.ends_with('.');
