@@ -19,8 +19,7 @@ pub(super) async fn answer(
     net: Option<NetRevenue>,
 ) -> Result<v1::Answer, AnswerError> {
     let Some(net) = net else { return pages::answer(asker, query).await };
-    let probe = net.probe(asker.schema());
-    let (mut answer, probed) = try_join(pages::answer(asker, query), pages::answer(asker, &probe)).await?;
+    let (mut answer, probed) = try_join(pages::answer(asker, query), probe(asker, &net)).await?;
     if has_numbers(&probed) {
         answer = subtract(asker, &net).await?;
     }
@@ -37,9 +36,18 @@ pub(super) async fn may_have_refunds(
     let Some(net) = NetRevenue::for_query(query, asker.schema()).filter(|net| net.has_amounts(answer)) else {
         return Ok(false);
     };
-    let probed = pages::answer(asker, &net.probe(asker.schema())).await?;
+    let probed = probe(asker, &net).await?;
     add_temporary_gaps(answer, &probed);
     Ok(has_numbers(&probed))
+}
+
+/// Returns the rows and the gaps of both probes as one answer.
+async fn probe(asker: &Asker, net: &NetRevenue) -> Result<v1::Answer, AnswerError> {
+    let [lower, upper] = net.probes(asker.schema());
+    let (mut both, capitals) = try_join(pages::answer(asker, &lower), pages::answer(asker, &upper)).await?;
+    add_temporary_gaps(&mut both, &capitals);
+    both.rows.extend(capitals.rows);
+    Ok(both)
 }
 
 async fn subtract(asker: &Asker, net: &NetRevenue) -> Result<v1::Answer, AnswerError> {
@@ -62,8 +70,8 @@ async fn subtract(asker: &Asker, net: &NetRevenue) -> Result<v1::Answer, AnswerE
 }
 
 /// Leaves out the gaps of the sums that releases before 0.4.0 kept, which have neither kinds nor revenue. Later totals answer by kind.
-fn add_temporary_gaps(answer: &mut v1::Answer, refunds: &v1::Answer) {
-    if let Some(facts) = refunds.facts.as_ref().filter(|facts| !is_lasting(facts)) {
+pub(super) fn add_temporary_gaps(answer: &mut v1::Answer, probe: &v1::Answer) {
+    if let Some(facts) = probe.facts.as_ref().filter(|facts| !is_lasting(facts)) {
         add_gaps(answer, facts);
     }
 }

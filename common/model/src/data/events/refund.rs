@@ -4,26 +4,39 @@
 //! Does not own: the subtraction (`query::stories::revenue`).
 
 use crate::data::schema::REVENUE;
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
-/// Kinds that do not name what they refund.
-pub(crate) const KINDS: [&str; 8] = [
-    "refund",
-    "Refund",
-    "refunded",
-    "Refunded",
-    "Order Refunded",
-    "OrderRefunded",
-    "order_refunded",
-    "order.refunded",
-];
-/// Start of a kind that names the refunded one: `refund:donate`.
-pub(crate) const PREFIX: &str = "refund:";
-/// Text that all these kinds contain, so that one filter finds them.
-pub(crate) const COMMON_TEXT: &str = "efund";
+/// Names that shops and webhooks have for a refund. A request for one is none.
+const NAMES: &str = "refund,refunds,refunded,order refund,order refunded,purchase refund,purchase refunded,payment refunded,charge refunded,\
+    partial refund,refund issued,refund created,refunds create";
+/// Kinds that do not name what they refund. Filters are case-sensitive, so they need each spelling.
+pub(crate) static KINDS: LazyLock<BTreeSet<String>> =
+    LazyLock::new(|| NAMES.split(',').flat_map(spellings).collect());
+/// Starts of a kind that names the refunded one: `refund:donate`.
+pub(crate) const PREFIXES: [&str; 3] = ["refund:", "Refund:", "REFUND:"];
+/// Each of these kinds contains one of these texts, so that two filters find them.
+pub(crate) const COMMON_TEXTS: [&str; 2] = ["efund", "EFUND"];
 
 /// Returns true for the kind of a refund.
 pub fn is_refund(kind: &str) -> bool {
-    KINDS.contains(&kind) || kind.starts_with(PREFIX)
+    KINDS.contains(kind) || PREFIXES.into_iter().any(|prefix| kind.starts_with(prefix))
+}
+
+/// Returns `order_refunded`, `ORDER.REFUNDED`, `orderRefunded` and so on.
+fn spellings(name: &str) -> Vec<String> {
+    let camel = name
+        .split_once(' ')
+        .map_or_else(|| name.to_owned(), |(first, last)| format!("{first} {}", capitalized(last)));
+    let mut spellings = vec![camel.replace(' ', "")];
+    for words in [name.to_owned(), name.to_ascii_uppercase(), capitalized(name), capitalized(&camel)] {
+        spellings.extend([" ", "_", ".", "-", "/", ""].map(|separator| words.replace(' ', separator)));
+    }
+    spellings
+}
+
+fn capitalized(words: &str) -> String {
+    words[..1].to_ascii_uppercase() + &words[1..]
 }
 
 /// Returns a value as it is stored. Shops write the amount of a refund with either sign, and stored values have none.

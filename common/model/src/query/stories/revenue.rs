@@ -9,7 +9,7 @@ use super::{
     first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, row_limit, text,
     with_all_rows,
 };
-use crate::data::events::refund::{COMMON_TEXT, KINDS, PREFIX, is_refund};
+use crate::data::events::refund::{COMMON_TEXTS, KINDS, PREFIXES, is_refund};
 use crate::data::schema::{Aggregate, REVENUE, Schema};
 use crate::query::{MAX_LIMIT, kind_filter_name, split_ratio};
 use std::collections::BTreeMap;
@@ -59,12 +59,12 @@ impl NetRevenue {
         let mut net = Self::new(events, AMOUNTS).filter(|_| !is_refund(&goal.kind))?;
         let mut kinds = Vec::new();
         if goal.url.is_empty() {
-            kinds.push(format!("{PREFIX}{}", goal.kind));
+            kinds.extend(PREFIXES.map(|prefix| format!("{prefix}{}", goal.kind)));
         } else {
             net.subtract_included(schema);
         }
         if main_goal(goals) == Some(goal) {
-            kinds.extend(KINDS.map(str::to_owned));
+            kinds.extend(KINDS.iter().cloned());
         }
         if !kinds.is_empty() {
             net.subtract(filters, one_of(kind_filter_name(schema), kinds));
@@ -80,11 +80,15 @@ impl NetRevenue {
     /// Subtracts the refunds that the query's own filters select.
     fn subtract_included(&mut self, schema: &Schema) {
         let dimension = kind_filter_name(schema).to_owned();
-        self.subtract(self.asked.filters.clone(), one_of(&dimension, KINDS));
-        self.subtract(
-            self.asked.filters.clone(),
-            v1::Filter { dimension, prefix: Some(PREFIX.to_owned()), ..v1::Filter::default() },
-        );
+        self.subtract(self.asked.filters.clone(), one_of(&dimension, KINDS.iter()));
+        for prefix in PREFIXES {
+            let kinds = v1::Filter {
+                dimension: dimension.clone(),
+                prefix: Some(prefix.to_owned()),
+                ..v1::Filter::default()
+            };
+            self.subtract(self.asked.filters.clone(), kinds);
+        }
     }
 
     fn subtract(&mut self, mut filters: Vec<v1::Filter>, kinds: v1::Filter) {
@@ -97,11 +101,13 @@ impl NetRevenue {
         v1::Query { measures, filters, order_by: String::new(), limit: 0, fill: None, ..self.asked.clone() }
     }
 
-    /// Returns a query that [has amounts](has_numbers) if the range has refunds. All tables of a screen share it.
-    pub fn probe(&self, schema: &Schema) -> v1::Query {
-        let dimension = kind_filter_name(schema).to_owned();
-        let kinds = v1::Filter { dimension, contains: Some(COMMON_TEXT.to_owned()), ..v1::Filter::default() };
-        v1::Query { group_by: Vec::new(), ..self.amounts(vec![kinds]) }
+    /// Returns queries of which one [has amounts](has_numbers) if the range has refunds. All tables of a screen share them.
+    pub fn probes(&self, schema: &Schema) -> [v1::Query; 2] {
+        COMMON_TEXTS.map(|text| {
+            let dimension = kind_filter_name(schema).to_owned();
+            let kinds = v1::Filter { dimension, contains: Some(text.to_owned()), ..v1::Filter::default() };
+            v1::Query { group_by: Vec::new(), ..self.amounts(vec![kinds]) }
+        })
     }
 
     /// Returns false if the answer to the query shows that its events have no amounts.
