@@ -18,6 +18,7 @@ use tidemark_model::query::stories::bylines::Bylines;
 use tidemark_model::query::stories::conversions::Conversions;
 use tidemark_model::query::stories::goal::GoalQuery;
 use tidemark_model::query::stories::hints::hints;
+use tidemark_model::query::stories::page_pattern::{self, ParameterPattern};
 use tidemark_model::query::stories::reach::Reach;
 use tidemark_model::query::stories::revenue::NetRevenue;
 use tidemark_proto::v1;
@@ -32,7 +33,9 @@ pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answe
     let site = asker.parse(query)?.site;
     let goals = site_goals(asker, site.name()).await?;
     let goal = asked.choose(&goals)?;
-    let mut plan = Conversions::plan(asked, goal, asker.schema());
+    let (url, probes) = Box::pin(stored_pattern(asker, site.name(), &goal.url)).await?;
+    let counted = v1::Goal { url, ..goal.clone() };
+    let mut plan = Conversions::plan(asked, &counted, asker.schema());
 
     // Both sides of the rate come from one snapshot.
     let reaching =
@@ -54,6 +57,12 @@ pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answe
                 add_visitors(asker, reach, &visitors, &mut answer)?;
             }
         }
+    }
+    for probe in &probes {
+        revenue::add_temporary_gaps(&mut answer, probe);
+    }
+    if counted.url != goal.url {
+        answer.facts.get_or_insert_default().hints.push(page_pattern::hint(&counted.url));
     }
     answer.facts.get_or_insert_default().goal.clone_from(&goal.name);
     let bytes = answer.rows.len() * answer.columns.len() * VALUE_BYTES;
@@ -80,6 +89,26 @@ async fn site_goals(asker: &Asker, site: &str) -> Result<Arc<Vec<v1::Goal>>, Ans
         Err(AnswerError::Refused { code: Code::Unavailable, message })
     };
     asker.once(&format!("goals of {site}"), fetching).await
+}
+
+/// Returns a goal's pattern without the parameters that its pages lose, and the answers that tell so.
+async fn stored_pattern(
+    asker: &Asker,
+    site: &str,
+    url: &str,
+) -> Result<(String, Vec<v1::Answer>), AnswerError> {
+    let Some(pattern) = ParameterPattern::parse(url) else { return Ok((url.to_owned(), Vec::new())) };
+    let mut stored = Vec::new();
+    let mut probes = Vec::new();
+    for &parameter in &pattern.parameters {
+        let probe = pages::answer(asker, &pattern.probe(site, parameter)).await?;
+        if probe.rows.is_empty() {
+            probes.push(probe);
+        } else {
+            stored.push(parameter);
+        }
+    }
+    Ok((pattern.with_only(&stored), probes))
 }
 
 /// Answers a query for all visitors. If their pages are too many, the caller still gets the conversions, with a gap.

@@ -17,6 +17,7 @@ pub mod fields;
 pub mod goal;
 pub mod hints;
 pub mod labels;
+pub mod page_pattern;
 pub mod reach;
 pub mod regroup;
 pub mod revenue;

@@ -7,7 +7,7 @@ use super::goal::{GoalMeasure, GoalQuery};
 use super::reach::Reach;
 use super::revenue::{AMOUNTS, NetRevenue};
 use super::{
-    URL, first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, position,
+    first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, page_pattern, position,
     rename_measure, with_all_rows,
 };
 use crate::data::schema::Schema;
@@ -171,22 +171,12 @@ impl Column {
     }
 }
 
-/// Returns the filters for a goal's events. The stars of a pattern separate the start of a URL, texts within it, and its end.
+/// Returns the filters for a goal's events.
 fn goal_filters(goal: &v1::Goal, schema: &Schema) -> Vec<v1::Filter> {
     if goal.url.is_empty() {
         return vec![one_of(kind_filter_name(schema), [&goal.kind])];
     }
-    let Some((start, rest)) = goal.url.split_once('*') else { return vec![one_of(URL, [&goal.url])] };
-    let (within, end) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let url = v1::Filter { dimension: URL.to_owned(), ..v1::Filter::default() };
-    let mut filters = vec![v1::Filter { prefix: Some(start.to_owned()), ..url.clone() }];
-    for text in within.split('*').filter(|text| !text.is_empty()) {
-        filters.push(v1::Filter { contains: Some(text.to_owned()), ..url.clone() });
-    }
-    if !end.is_empty() {
-        filters.push(v1::Filter { suffix: Some(end.to_owned()), ..url });
-    }
-    filters
+    page_pattern::filters(&goal.url)
 }
 
 /// Returns the measure of the goal's events that a measure needs.

@@ -48,6 +48,8 @@ export function GoalReport({ id, goal, ...props }: Props) {
   if (!goal) return null;
   const { answers, settings: question } = screen;
   const unused = ignoredFilters(scope, asked.credit);
+  // A pattern may ask for parameters that its pages lose.
+  const hints = "url" in goal && goal.url.includes("?") ? answers["totals"]?.facts?.hints : undefined;
   const cards = { question, goal, answers, address, navigate, setOpened };
   return (
     <div class={screen.class}>
@@ -57,6 +59,11 @@ export function GoalReport({ id, goal, ...props }: Props) {
           Goals ignore the filter by {unused.map((name) => dimensionTitle(name).toLowerCase()).join(" and ")}.
         </p>
       )}
+      {hints?.map((hint) => (
+        <p key={hint} class="gap">
+          {hint}
+        </p>
+      ))}
       <GoalFigures scope={question.scope} answers={answers} />
       {ifComplete(answers["totals"]) && !figure(answers["totals"], CONVERSIONS) ? (
         <p class="panel muted" data-testid="no-conversions">

@@ -84,6 +84,7 @@ fn canonical_url(site: &str, url: &str) -> Result<String, ApiError> {
 /// Reads a pattern that was copied from an address bar without its scheme, or from a regular expression.
 fn plain_pattern(site: &str, pattern: &str) -> String {
     let pattern = pattern.trim().trim_start_matches('^').trim_end_matches('$').replace("/.*", "/*");
+    let pattern = pattern.replace("=.*", "=*").replace("-.*", "-*").replace('\\', "");
     let host = pattern.split('/').next().unwrap_or_default();
     let has_host = host == site || (host.ends_with(&format!(".{site}")) && !host.contains('*'));
     if has_host && host.contains('.') { format!("https://{pattern}") } else { pattern }
