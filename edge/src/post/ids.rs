@@ -8,9 +8,8 @@ use serde_json::value::RawValue;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, Once, PoisonError};
-use tidemark_model::cluster::rates::{Rate, RateLimiter};
 use tidemark_model::data::json::shortened;
-use tidemark_model::data::order::is_order;
+use tidemark_model::data::order::{KindBudgets, is_order};
 use tidemark_model::data::time::EventTime;
 use tidemark_server::log_throttle::LogThrottle;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
@@ -24,9 +23,6 @@ const MAX_SENDERS: usize = 3;
 const ORDER_SLOTS: u64 = 4_096;
 /// Start of the ids that an edge gives.
 pub(crate) const ASSIGNED: &str = "post ";
-/// Ids that a site and kind can get at once. After that, they get one a second.
-const BURST_IDS: u32 = 600;
-const MAX_BUDGETS: usize = 100_000;
 
 /// Reads the field `id`. Anything but a text or a number is from a sender that has its own use for the name.
 pub(super) fn parse(id: Option<&RawValue>) -> String {
@@ -76,9 +72,9 @@ impl PostedEvent<'_> {
     }
 }
 
-/// Source of ids for conversions. Each id costs a block, so a frequent kind like `scroll` gets few.
+/// Source of ids for conversions.
 pub(crate) struct ConversionIds {
-    budgets: RateLimiter<(u64, u8)>,
+    budgets: KindBudgets,
     senders: Mutex<HashMap<u64, OrderSenders>>,
     shared_id: LogThrottle,
     ignored_id: Once,
@@ -93,7 +89,7 @@ struct OrderSenders {
 impl Default for ConversionIds {
     fn default() -> Self {
         Self {
-            budgets: RateLimiter::new(Rate::new(1, BURST_IDS), MAX_BUDGETS),
+            budgets: KindBudgets::default(),
             senders: Mutex::default(),
             shared_id: LogThrottle::default(),
             ignored_id: Once::new(),
@@ -149,9 +145,7 @@ impl ConversionIds {
             if !event.may_convert() || event.order_id().is_some() {
                 continue;
             }
-            // One byte for the kind bounds the budgets of a site.
-            let budget = (xxh3_64(post.site.as_bytes()), xxh3_64(event.kind.as_bytes()) as u8);
-            if self.budgets.take(&budget, 1.0, now).is_ok() {
+            if self.budgets.take(&post.site, &event.kind, now) {
                 event.id =
                     format!("{ASSIGNED}{:x} {at} {}", xxh3_128(post_id.as_bytes()), event.content_hash(0));
             }
@@ -164,6 +158,7 @@ mod tests {
     use super::*;
     use crate::post::from_body;
     use std::collections::BTreeSet;
+    use tidemark_model::data::order::BURST_EVENTS;
 
     fn ids(post_id: &str, events: &str) -> Vec<String> {
         let body = format!(r#"{{"site":"a","id":"{post_id}","events":[{events}]}}"#);
@@ -186,10 +181,10 @@ mod tests {
 
     #[test]
     fn each_conversion_has_its_own_id_within_the_budget_of_its_kind() {
-        let frequent = r#"{"kind":"scroll"},"#.repeat(BURST_IDS as usize + 1);
+        let frequent = r#"{"kind":"scroll"},"#.repeat(BURST_EVENTS as usize + 1);
         let ids = ids("p", &(frequent + r#"{"kind":"signup"}"#));
-        assert!(ids.last().unwrap().contains(&format!(" {} ", BURST_IDS + 1)));
-        assert_eq!(BTreeSet::from_iter(ids).len(), BURST_IDS as usize + 1);
+        assert!(ids.last().unwrap().contains(&format!(" {} ", BURST_EVENTS + 1)));
+        assert_eq!(BTreeSet::from_iter(ids).len(), BURST_EVENTS as usize + 1);
     }
 
     #[test]

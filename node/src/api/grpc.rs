@@ -38,6 +38,7 @@ use std::time::Duration;
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::order::KindBudgets;
 use tidemark_model::data::shard::ShardRules;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{Clock, EventTime};
@@ -72,6 +73,8 @@ pub(crate) struct Inner {
     /// Releases that may have counted batches before the upgrade.
     pub(crate) earlier_releases: EarlierReleases,
     pub(crate) orders: OrderLocks,
+    /// For rows of kinds that may or may not be orders.
+    pub(crate) order_budgets: KindBudgets,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: NodeMeter,
     pub(crate) timeout: Duration,

@@ -29,6 +29,7 @@ use crate::upkeep::{BackgroundTasks, JobContexts, Rollback, TaskContext};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
+use tidemark_model::data::order::KindBudgets;
 use tidemark_model::data::shard::{ScratchPool, ShardRules};
 use tidemark_refused::CopyTask;
 use tidemark_refused::Keeper;
@@ -181,6 +182,7 @@ impl RunningParts {
             acceptance: storage.acceptance,
             earlier_releases: storage.earlier_releases,
             orders: OrderLocks::default(),
+            order_budgets: KindBudgets::default(),
             clock: Arc::clone(clock),
             metrics: meter.clone(),
             timeout: config.query_timeout,

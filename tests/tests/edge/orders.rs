@@ -6,6 +6,7 @@ use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_edge::Sites;
+use tidemark_model::data::canonical::KeepParams;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::http::Http;
@@ -265,10 +266,11 @@ async fn all_events_with_the_id_of_a_product_count_and_the_reply_says_so() {
     let rig = start().await;
     let bookmark = json!({"kind": "bookmark", "id": "cup", "url": "/"});
     let seen = sale("view_item", "cup", "/", 990);
-    let post = json!({"site": SITE, "events": [bookmark, bookmark, seen, seen]});
+    let turned = json!({"kind": "product_turned", "id": "cup", "url": "/"});
+    let post = json!({"site": SITE, "events": [bookmark, bookmark, seen, seen, turned, turned]});
     assert_eq!(rig.beacon(&post).send().await.unwrap().headers()["x-tidemark-ignored"], "id");
-    until_delivered(&rig, 4).await;
-    assert_eq!(ask(&rig, "measures=count()").await, json!([[4]]));
+    until_delivered(&rig, 6).await;
+    assert_eq!(ask(&rig, "measures=count()").await, json!([[6]]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -369,4 +371,65 @@ async fn refunds_lower_the_revenue_under_the_names_of_webhooks() {
     .await;
     until_delivered(&rig, 4).await;
     assert_eq!(ask(&rig, "measures=revenue_cents").await, json!([[690]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refunds_lower_the_revenue_in_any_usual_spelling() {
+    let rig = start().await;
+    add_goal(&rig, "kind", "purchase").await;
+    collect(&rig, json!([sale("purchase", "1", "/thanks", 990)])).await;
+    for (count, kind) in
+        (1..).zip(["REFUND", "REFUND:purchase", "ORDER_REFUNDED", "orderRefunded", "refunds/create"])
+    {
+        collect(&rig, json!([sale(kind, "1", "/", 60), sale(kind, "2", "/", -40)])).await;
+        until_delivered(&rig, 1 + 2 * count).await;
+        for query in ["measures=revenue_cents", "filter=goal=purchase&filter=currency=EUR&measures=revenue"] {
+            assert_eq!(ask(&rig, query).await, json!([[990 - 100 * count]]), "{kind}: {query}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pattern_asks_only_for_the_parameters_that_its_pages_keep() {
+    let rig =
+        TestEdge::start_with(|config| config.keep_params = KeepParams::parse(["*:step"]).unwrap()).await;
+    let urls = [
+        "/o/1/?key=wc_1",
+        "/o/2/?key=wc_2",
+        "/thanks?order=1",
+        "/thanksgiving",
+        "/c/1",
+        "/c/1?step=pay",
+        "/c/1?step=done&key=1",
+    ];
+    collect(&rig, json!(urls.map(|url| json!({"url": url})))).await;
+    until_delivered(&rig, 7).await;
+    for (pattern, conversions, has_hint) in [
+        ("/o/*/?key=*", 2, true),
+        ("/o/*?key=wc_*", 2, true),
+        ("/thanks?order=*", 1, true),
+        ("/thanks?*", 1, true),
+        ("/c/*?step=done&key=*", 1, true),
+        (r"/c/.*\?step=.*", 2, false),
+        ("/c/*?step=failed", 0, false),
+    ] {
+        add_goal(&rig, "url", pattern).await;
+        let query = json!({"site": SITE, "from": "-2h", "filters": [{"dimension": "goal", "in": [pattern]}]});
+        let (_, answer) = http(&rig).post("/v1/query", query.to_string()).await;
+        assert_eq!(answer["rows"], json!([[conversions]]), "{pattern}");
+        assert_eq!(answer["facts"]["hints"][0].is_string(), has_hint, "{pattern}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_order_of_an_unknown_kind_counts_once_at_an_edge_and_a_coordinator() {
+    let rig = start().await;
+    let orders = ["1", "2"].map(|id| json!({"kind": "Kauf", "id": id, "url": "/thanks"}));
+    collect(&rig, json!([orders[0]])).await;
+    until_delivered(&rig, 1).await;
+    let (_, reply) = http(&rig).post("/v1/events", json!({"site": SITE, "events": orders}).to_string()).await;
+    assert_eq!(reply["duplicate"], 1);
+    collect(&rig, json!([orders[1]])).await;
+    until_delivered(&rig, 2).await;
+    assert_eq!(ask(&rig, "measures=count()").await, json!([[2]]));
 }

@@ -123,11 +123,13 @@ impl Inner {
 
     /// Returns the orders among blocks by their positions.
     fn row_orders(&self, blocks: &[v1::Block]) -> BTreeMap<usize, RowOrder> {
+        let now = self.clock.now();
         let mut decoded = DecodedBlock::default();
         let mut orders = BTreeMap::new();
         for (at, block) in blocks.iter().enumerate() {
             orders.extend(
-                RowOrder::from_block(block, self.rules.shards, &mut decoded).map(|order| (at, order)),
+                RowOrder::from_block(block, self.rules.shards, &mut decoded, &self.order_budgets, now)
+                    .map(|order| (at, order)),
             );
         }
         orders
