@@ -70,7 +70,7 @@ export const StoryPanel = memo(({ answer, count, ignoresFilters }: Props) => {
       <p class="muted">
         {standing ? (
           <>
-            Usual follows from the time of day, and from {exact(samples)} other stories of{" "}
+            Compared with {exact(samples)} other stories of{" "}
             {section === "" ? (
               "the site"
             ) : (
@@ -78,7 +78,7 @@ export const StoryPanel = memo(({ answer, count, ignoresFilters }: Props) => {
                 the section <bdi>{section}</bdi>
               </>
             )}
-            {isPart && " that this link shows"}, published within a week of this one.
+            {isPart && " that this link shows"} from the same week, allowing for the time of day.
           </>
         ) : (
           `There is no usual yet. It takes 10 other stories of the same week that were counted up to this age, and ${thereAre(samples)}.`
