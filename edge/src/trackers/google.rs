@@ -138,7 +138,7 @@ fn add_parameters(
         parameters.get(name).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
     };
     let currency = first([currency.to_owned(), parameter(&parameters, "currency").unwrap_or_default()]);
-    let is_purchase = event.kind == "purchase";
+    let is_purchase = event.kind.eq_ignore_ascii_case("purchase");
     if (is_purchase || is_refund(&event.kind))
         && let Some(value) = parameter(&parameters, "value")
         && add_revenue(event, &value, &currency)

@@ -376,8 +376,9 @@ async fn refunds_lower_the_revenue_under_the_names_of_webhooks() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refunds_lower_the_revenue_in_any_usual_spelling() {
     let rig = start().await;
-    add_goal(&rig, "kind", "purchase").await;
     collect(&rig, json!([sale("purchase", "1", "/thanks", 990)])).await;
+    until_delivered(&rig, 1).await;
+    add_goal(&rig, "kind", "purchase").await;
     for (count, kind) in
         (1..).zip(["REFUND", "REFUND:purchase", "ORDER_REFUNDED", "orderRefunded", "refunds/create"])
     {
@@ -432,4 +433,15 @@ async fn an_order_of_an_unknown_kind_counts_once_at_an_edge_and_a_coordinator() 
     collect(&rig, json!([orders[1]])).await;
     until_delivered(&rig, 2).await;
     assert_eq!(ask(&rig, "measures=count()").await, json!([[2]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purchase_of_google_has_its_revenue_in_capitals_too() {
+    let rig = start().await;
+    for (name, value) in [("PURCHASE", 9), ("REFUND", 1)] {
+        let event = json!({"name": name, "params": {"transaction_id": "7", "value": value}});
+        send(&rig, "/mp/collect", json!({"client_id": "1.2", "events": [event]})).await;
+    }
+    until_delivered(&rig, 2).await;
+    assert_eq!(ask(&rig, "measures=revenue_cents").await, json!([[800]]));
 }
