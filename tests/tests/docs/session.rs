@@ -183,7 +183,7 @@ impl Session {
             Some((_, words)) => {
                 let default_port = self.port(if arguments.starts_with(" edge ") { 8200 } else { 7100 });
                 let command = line.trim_end_matches('&').trim_end();
-                format!("TIDEMARK_LISTEN=127.0.0.1:{default_port} serve '{words}' {command}")
+                format!("serve '{words}' env TIDEMARK_LISTEN=127.0.0.1:{default_port} {command}")
             }
             None if arguments.starts_with(" watch ") => format!("look {line}"),
             None => line,
