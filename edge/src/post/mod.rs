@@ -78,7 +78,7 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) address: Cow<'a, str>,
     pub(crate) dimensions: Dimensions<'a>,
     pub(crate) values: BTreeMap<String, i64>,
-    /// Names of the values that were `NaN` or infinite.
+    /// Names of the values that were `NaN`, infinite, or no amount of money.
     pub(crate) not_finite: Vec<String>,
     /// HTTP status of the page; 0 if it is unknown.
     pub(crate) status: u16,

@@ -146,12 +146,13 @@ pub(super) fn add_engaged(event: &mut PostedEvent<'_>, ms: &str) {
 /// Adds an amount of money in the smallest unit of its currency, and the currency. Returns false if the text is not an amount.
 pub(super) fn add_revenue(event: &mut PostedEvent<'_>, amount: &str, currency: &str) -> bool {
     let currency = currency.trim().to_ascii_uppercase();
-    if amount.parse::<f64>().is_ok_and(|amount| !amount.is_finite()) {
-        event.not_finite.push("revenue_cents".to_owned());
-    }
+    let is_given = !amount.trim().is_empty();
     let amount =
         if is_refund(&event.kind) { amount.replacen(['-', '−'], "", 1) } else { amount.to_owned() };
     let amount = amount_of(&amount).map(|amount| (amount * 10_f64.powi(decimals(&currency))).round() as i64);
+    if is_given && amount.is_none() {
+        event.not_finite.push("revenue_cents".to_owned());
+    }
     event.values.extend(amount.map(|amount| ("revenue_cents".to_owned(), amount)));
     add_dimension(event, "currency", currency);
     amount.is_some()

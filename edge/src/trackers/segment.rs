@@ -31,6 +31,8 @@ pub(super) const PATHS: &[&str] = &[
     "/v1/b",
 ];
 
+/// Names of a purchase. In another spelling, it is still an order, but keeps its name as its kind.
+const PURCHASES: [&str; 3] = ["Order Completed", "Completed Order", "purchase"];
 /// Events of an order that repeat its revenue before or after *Order Completed*.
 const OTHER_ORDER_EVENTS: [&str; 3] = ["Checkout Started", "Order Updated", "Order Cancelled"];
 
@@ -75,7 +77,7 @@ fn event(
     let name = text_at("/event").trim().to_owned();
     let kind = match name.as_str() {
         _ if is_view => "view",
-        "Order Completed" | "Completed Order" => "purchase",
+        name if PURCHASES.contains(&name) => "purchase",
         name => name,
     };
     let mut event = PostedEvent {
@@ -90,9 +92,9 @@ fn event(
         ..PostedEvent::default()
     };
     let fields = Value::Object(properties.clone());
-    if !OTHER_ORDER_EVENTS.contains(&name.as_str()) {
-        let names =
-            if kind == "purchase" || is_refund(kind) { &["revenue", "total"][..] } else { &["revenue"] };
+    let is_purchase = is_spelling_of(&PURCHASES, kind);
+    if !is_spelling_of(&OTHER_ORDER_EVENTS, &name) {
+        let names = if is_purchase || is_refund(kind) { &["revenue", "total"][..] } else { &["revenue"] };
         let amount = names.iter().find(|name| !text(&fields, name).is_empty());
         if let Some(amount) = amount
             && add_revenue(&mut event, &text(&fields, amount), &text(&fields, "currency"))
@@ -109,10 +111,17 @@ fn event(
         }
     }
     add_properties(&mut event, &properties);
-    let order =
-        if kind == "purchase" { set_order(&mut event, "segment", text(&fields, "order_id")) } else { None };
+    let order = if is_purchase { set_order(&mut event, "segment", text(&fields, "order_id")) } else { None };
     let id = order.or_else(|| Some(text_at("/messageId")).filter(|id| !id.is_empty()));
     Ok(TrackedEvent { site, id, sent_ms: self::sent_ms(posted).or(sent_ms), event })
+}
+
+/// Compares only letters and digits, in either case: `order_completed` is *Order Completed*.
+fn is_spelling_of(names: &[&str], name: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = char> {
+        name.chars().filter(|c| c.is_alphanumeric()).map(|c| c.to_ascii_lowercase())
+    }
+    names.iter().any(|known| letters(known).eq(letters(name)))
 }
 
 /// Returns the time at which a message or a batch was sent. Each message of a batch may have its own.

@@ -226,6 +226,16 @@ const RECORDED: &[(&str, &str, &[&str])] = &[
         r#"{"event":" Order Refunded","userId":"ann","properties":{"order_id":"7","total":-9.9,"currency":"eur"}}"#,
         &["example.com Order Refunded /(no-page) by=ann revenue_cents=990 currency=EUR order_id=7"],
     ),
+    (
+        "/v1/batch",
+        r#"{"batch":[
+            {"type":"track","event":"checkout started","properties":{"order_id":"7","revenue":9.9}},
+            {"type":"track","event":"order_completed","properties":{"order_id":"7","total":9.9}}]}"#,
+        &[
+            "example.com checkout started /(no-page) order_id=7 revenue=9.9",
+            "example.com order_completed /(no-page) id=segment order 7 revenue_cents=990 order_id=7",
+        ],
+    ),
     // Snowplow
     (
         "/com.snowplowanalytics.snowplow/tp2",
@@ -326,6 +336,15 @@ fn properties_are_kept_as_they_were_sent() {
         br#"{"n":"x","u":"https://example.com/","d":"example.com","p":{"plan":"pro","seats":3,"nested":{}}}"#;
     let event = parse("/api/event", body).unwrap().remove(0).unwrap();
     assert_eq!(event.event.properties, r#"{"plan":"pro","seats":3,"nested":{}}"#);
+}
+
+#[test]
+fn the_unreadable_amount_of_a_purchase_is_named() {
+    for value in ["NaN", "null", "-1", r#""ten""#] {
+        let body = format!(r#"{{"events":[{{"name":"purchase","params":{{"value":{value}}}}}]}}"#);
+        let event = parse("/mp/collect", body.as_bytes()).unwrap().remove(0).unwrap().event;
+        assert_eq!(event.not_finite, ["revenue_cents"], "{value}");
+    }
 }
 
 #[test]
