@@ -26,12 +26,13 @@ pub(super) fn add(facts: &mut v1::Facts, missing: Option<v1::Missing>) {
     }
 }
 
-/// Returns true if the shards that have answered may lack events.
+/// Returns true if the shards that have answered may lack events, or their facts may be off.
 pub(super) fn has_gaps(collected: &CollectedPartials, query: &Query) -> bool {
     let mut facts = PartialFacts::default();
     note_gaps(&mut facts, collected, query);
     let mut replies = collected.replies.iter().map(|reply| &reply.content);
     !facts.gaps.is_empty()
+        || collected.disputed_replacement().is_some()
         || replies.any(|own| !own.partial.facts.gaps.is_empty() || !own.reply.missing_nodes.is_empty())
 }
 
@@ -88,6 +89,9 @@ pub(super) fn note_shards(
     facts.shards_asked = routing.shard_count();
     facts.shards_answered = answered as u32;
     facts.missing = missing;
+    if collected.disputed_replacement().is_some() {
+        facts.hints.push("A day is being compacted, so late and rejected may be off. Ask again.".to_owned());
+    }
 }
 
 /// Returns an entry per node and reason.
