@@ -52,6 +52,11 @@ pub(crate) fn question_for_reach(goal: &Question) -> Question {
             other => other,
         };
     }
+    // An author reaches those who view a story, and not those who only subscribe.
+    if reach.filters.iter().any(|filter| filter.field == "url.author") {
+        let test = Test::In(vec!["view".to_owned()]);
+        reach.filters.push(Filter { field: "kind", test, is_negated: false });
+    }
     reach
 }
 
