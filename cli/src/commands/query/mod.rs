@@ -54,7 +54,7 @@ pub(crate) struct QueryCommand {
 /// Options that `tidemark query` and `tidemark watch` share.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct QueryOptions {
-    /// Site to query; * for all sites [default: the only site]
+    /// Site to query; * for all [default: the only site]
     #[arg(long, value_name = "SITE")]
     site: Option<String>,
 
