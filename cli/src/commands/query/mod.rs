@@ -363,9 +363,15 @@ impl QueryOptions {
         if self.site.is_some() {
             return Ok(self.clone());
         }
-        let (client, at) = connect(self).await?;
-        let listing = client.sites().await.map_err(|error| name_remedy(error, at))?;
+        let listing = self.list_sites().await.map_err(|error| {
+            UsageError::new(format!("--site: is missing, and the sites cannot be listed: {error:#}"))
+        })?;
         Ok(Self { site: Some(only_site(&listing)?), ..self.clone() })
+    }
+
+    async fn list_sites(&self) -> anyhow::Result<v1::SitesReply> {
+        let (client, at) = connect(self).await?;
+        client.sites().await.map_err(|error| name_remedy(error, at))
     }
 
     pub(crate) fn query(&self) -> v1::Query {
