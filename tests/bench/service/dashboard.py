@@ -1,7 +1,9 @@
 """An open dashboard: the queries of one view, on one stream of gRPC-Web."""
 
+import asyncio
+import contextlib
 import datetime
-import http.client
+import functools
 import json
 import re
 import struct
@@ -17,6 +19,10 @@ from bench.peers.events import SITES, site_name, url_name
 
 TOP_URLS, TOP_VALUES, MORE_VALUES = 18, 8, 500
 FRAME_HEAD = struct.Struct(">BI")
+REQUEST_HEAD = (
+    b"POST /tidemark.v1.Analytics/Subscribe HTTP/1.1\r\nHost: 127.0.0.1\r\n"
+    b"Content-Type: application/grpc-web+proto\r\nContent-Length: %d\r\n\r\n"
+)
 
 
 def separate_queries(site: int) -> list[dict]:
@@ -61,6 +67,14 @@ def is_total(query: dict) -> bool:
     return is_whole and query["to"] == "now" and query["measures"][0] == "views"
 
 
+@functools.cache
+def reader_loop() -> asyncio.AbstractEventLoop:
+    """Returns the one loop of all dashboards. A thousand threads would keep the interpreter's lock from the producers."""
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    return loop
+
+
 class Dashboard:
     """Subscriber that records when its total of views grows."""
 
@@ -74,20 +88,23 @@ class Dashboard:
         # Each total that was higher than all before it, and its arrival on the monotonic clock.
         self.totals, self.arrivals = [0], [time.monotonic()]
         self.error = ""
-        threading.Thread(target=self.run, args=(port,), daemon=True).start()
+        self.reading = asyncio.run_coroutine_threadsafe(self.run(port), reader_loop())
 
-    def run(self, port: int) -> None:
-        connection = http.client.HTTPConnection("127.0.0.1", port)
+    async def run(self, port: int) -> None:
         try:
-            headers = {"Content-Type": "application/grpc-web+proto"}
-            connection.request("POST", "/tidemark.v1.Analytics/Subscribe", FRAME_HEAD.pack(0, len(self.body)) + self.body, headers)
-            reply = connection.getresponse()
-            rest = b""
-            while data := reply.read1(1 << 16):
-                rest = self.record_frames(rest + data)
-            raise ConnectionError(reply.getheader("grpc-message", "the stream has ended"))
-        except (OSError, http.client.HTTPException) as error:
+            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            with contextlib.closing(writer):
+                frame = FRAME_HEAD.pack(0, len(self.body)) + self.body
+                writer.write(REQUEST_HEAD % len(frame) + frame)
+                await self.read_reply(reader)
+        except (OSError, EOFError) as error:
             self.error = repr(error)
+
+    async def read_reply(self, reader: asyncio.StreamReader) -> None:
+        head, rest = await reader.readuntil(b"\r\n\r\n"), b""
+        while b"chunked" in head and (length := int(await reader.readuntil(), 16)):
+            rest = self.record_frames(rest + (await reader.readexactly(length + 2))[:length])
+        raise ConnectionError(f"the stream has ended: {head.decode()}")
 
     def record_frames(self, data: bytes) -> bytes:
         """Returns the start of an incomplete frame."""
