@@ -175,7 +175,9 @@ impl Life<'_> {
             let may_have_expired = floor(ranges.oldest(), DAY) < self.expired_before;
             let may_lack_active =
                 question.measures.contains(&"active") && now < self.cluster.started_at + 7 * MINUTE;
-            return if may_have_expired || may_lack_active {
+            // A subscription can outlive the raw events that its minutes need.
+            let may_lack_minutes = question.granularity == "1m" && ranges.oldest() < self.raw_expired_before;
+            return if may_have_expired || may_lack_active || may_lack_minutes {
                 Verdict::Fine
             } else {
                 Verdict::Partial(format!("{:?}", facts.missing))

@@ -27,6 +27,8 @@ pub(crate) struct Life<'a> {
     pub(crate) expired_before: i64,
     /// Start of the first day that cannot be in an anonymous month.
     anonymous_before: i64,
+    /// Days before this time may have lost their raw events.
+    pub(crate) raw_expired_before: i64,
     pub(crate) compared_answers: usize,
 }
 
@@ -44,6 +46,7 @@ impl<'a> Life<'a> {
             backup: None,
             expired_before: 0,
             anonymous_before: 0,
+            raw_expired_before: 0,
             compared_answers: 0,
         }
     }
@@ -145,9 +148,10 @@ impl<'a> Life<'a> {
         let soon = self.cluster.now() + HOUR;
         for node in &self.cluster.nodes {
             self.expired_before = self.expired_before.max(floor(soon, DAY) - node.settings.keep_days * DAY);
+            let oldest_raw = floor(soon, DAY) - node.settings.keep_raw_days * DAY;
+            self.raw_expired_before = self.raw_expired_before.max(oldest_raw);
             if self.cluster.shared.is_anonymous {
-                self.anonymous_before =
-                    self.anonymous_before.max(floor(soon, DAY) - node.settings.keep_raw_days * DAY);
+                self.anonymous_before = self.anonymous_before.max(oldest_raw);
             }
         }
         for counted in &mut self.model.events {
