@@ -79,7 +79,7 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) dimensions: Dimensions<'a>,
     pub(crate) values: BTreeMap<String, i64>,
     /// Names of the values that were `NaN`, infinite, or no amount of money.
-    pub(crate) not_finite: Vec<String>,
+    pub(crate) unreadable_values: Vec<String>,
     /// HTTP status of the page; 0 if it is unknown.
     pub(crate) status: u16,
     /// JSON with the markup of the page (`story`); empty if the event has none.
@@ -234,7 +234,7 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
             visitor: json.visitor.into(),
             dimensions: json.dimensions.into_iter().map(|(name, text)| (name.into(), text.into())).collect(),
             values: json.values,
-            not_finite: json.not_finite,
+            unreadable_values: json.not_finite,
             properties: json.properties.to_owned().into(),
         })
     })

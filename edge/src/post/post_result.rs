@@ -73,7 +73,7 @@ impl JudgedPost {
                 post.has_ignored_address = true;
                 continue;
             }
-            post.result.name_ignored(event.not_finite.iter().map(String::as_str));
+            post.result.name_ignored(event.unreadable_values.iter().map(String::as_str));
             if let Some(schema) = &rules.schema {
                 post.result.add_ignored(&event, schema);
             }

@@ -93,7 +93,7 @@ impl<'a> StrictEvent<'a> {
             address: self.address.0,
             dimensions: self.dimensions,
             values: self.values,
-            not_finite: Vec::new(),
+            unreadable_values: Vec::new(),
             status: self.status.map_or(0, |status| http_status(status.get())),
             markup: valid_json(self.markup),
             story: None,

@@ -131,7 +131,7 @@ pub(super) fn add_dimension(event: &mut PostedEvent<'_>, name: &str, value: Stri
 /// Adds a value, if the text is a number that is not negative.
 pub(super) fn add_value(event: &mut PostedEvent<'_>, name: &str, value: &str) {
     match value.parse::<f64>() {
-        Ok(value) if !value.is_finite() => event.not_finite.push(name.to_owned()),
+        Ok(value) if !value.is_finite() => event.unreadable_values.push(name.to_owned()),
         Ok(value) if value >= 0.0 => _ = event.values.insert(name.to_owned(), value.round() as i64),
         _ => {}
     }
@@ -151,7 +151,7 @@ pub(super) fn add_revenue(event: &mut PostedEvent<'_>, amount: &str, currency: &
         if is_refund(&event.kind) { amount.replacen(['-', '−'], "", 1) } else { amount.to_owned() };
     let amount = amount_of(&amount).map(|amount| (amount * 10_f64.powi(decimals(&currency))).round() as i64);
     if is_given && amount.is_none() {
-        event.not_finite.push("revenue_cents".to_owned());
+        event.unreadable_values.push("revenue_cents".to_owned());
     }
     event.values.extend(amount.map(|amount| ("revenue_cents".to_owned(), amount)));
     add_dimension(event, "currency", currency);

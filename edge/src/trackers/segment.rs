@@ -11,6 +11,7 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use tidemark_model::data::refund::is_refund;
+use tidemark_model::data::story::text::folded;
 
 /// Calls by name, and by the first letter, as browsers send them.
 pub(super) const PATHS: &[&str] = &[
@@ -92,8 +93,8 @@ fn event(
         ..PostedEvent::default()
     };
     let fields = Value::Object(properties.clone());
-    let is_purchase = is_spelling_of(&PURCHASES, kind);
-    if !is_spelling_of(&OTHER_ORDER_EVENTS, &name) {
+    let is_purchase = contains_name(&PURCHASES, kind);
+    if !contains_name(&OTHER_ORDER_EVENTS, &name) {
         let names = if is_purchase || is_refund(kind) { &["revenue", "total"][..] } else { &["revenue"] };
         let amount = names.iter().find(|name| !text(&fields, name).is_empty());
         if let Some(amount) = amount
@@ -116,12 +117,10 @@ fn event(
     Ok(TrackedEvent { site, id, sent_ms: self::sent_ms(posted).or(sent_ms), event })
 }
 
-/// Compares only letters and digits, in either case: `order_completed` is *Order Completed*.
-fn is_spelling_of(names: &[&str], name: &str) -> bool {
-    fn letters(name: &str) -> impl Iterator<Item = char> {
-        name.chars().filter(|c| c.is_alphanumeric()).map(|c| c.to_ascii_lowercase())
-    }
-    names.iter().any(|known| letters(known).eq(letters(name)))
+/// Returns true if one of the names is this one in any spelling: `order_completed` is *Order Completed*.
+fn contains_name(names: &[&str], name: &str) -> bool {
+    let name = folded(name);
+    names.iter().any(|known| folded(known) == name)
 }
 
 /// Returns the time at which a message or a batch was sent. Each message of a batch may have its own.

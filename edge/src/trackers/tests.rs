@@ -343,7 +343,7 @@ fn the_unreadable_amount_of_a_purchase_is_named() {
     for value in ["NaN", "null", "-1", r#""ten""#] {
         let body = format!(r#"{{"events":[{{"name":"purchase","params":{{"value":{value}}}}}]}}"#);
         let event = parse("/mp/collect", body.as_bytes()).unwrap().remove(0).unwrap().event;
-        assert_eq!(event.not_finite, ["revenue_cents"], "{value}");
+        assert_eq!(event.unreadable_values, ["revenue_cents"], "{value}");
     }
 }
 
