@@ -158,7 +158,9 @@ fn add_parameters(
         });
         event.id = format!("{order} {} {:x}", event.values.get("revenue_cents")?, xxh3_64(part.as_bytes()));
     }
-    if is_purchase { set_order(event, "google", order) } else { None }
+    let post_id = if is_purchase { set_order(event, "google", order) } else { None };
+    // Another spelling is another kind, and so no retry of the purchase.
+    post_id.filter(|_| event.kind == "purchase")
 }
 
 fn kind(name: &str) -> String {

@@ -113,6 +113,8 @@ fn event(
     }
     add_properties(&mut event, &properties);
     let order = if is_purchase { set_order(&mut event, "segment", text(&fields, "order_id")) } else { None };
+    // Another spelling is another kind, and so no retry of the purchase.
+    let order = order.filter(|_| kind == "purchase");
     let id = order.or_else(|| Some(text_at("/messageId")).filter(|id| !id.is_empty()));
     Ok(TrackedEvent { site, id, sent_ms: self::sent_ms(posted).or(sent_ms), event })
 }

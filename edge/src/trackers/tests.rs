@@ -233,7 +233,7 @@ const RECORDED: &[(&str, &str, &[&str])] = &[
             {"type":"track","event":"order_completed","properties":{"order_id":"7","total":9.9}}]}"#,
         &[
             "example.com checkout started /(no-page) order_id=7 revenue=9.9",
-            "example.com order_completed /(no-page) id=segment order 7 revenue_cents=990 order_id=7",
+            "example.com order_completed /(no-page) revenue_cents=990 order_id=7",
         ],
     ),
     // Snowplow

@@ -445,3 +445,16 @@ async fn a_purchase_of_google_has_its_revenue_in_capitals_too() {
     until_delivered(&rig, 2).await;
     assert_eq!(ask(&rig, "measures=revenue_cents").await, json!([[800]]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_order_of_another_tracker_counts_once_for_each_of_its_kinds() {
+    let rig = start().await;
+    for (name, user) in [("Purchase", "1.1"), ("Purchase", "1.2"), ("purchase", "1.3")] {
+        let message = json!({"event": name, "userId": user, "properties": {"order_id": "7"}});
+        send(&rig, "/v1/track", message).await;
+        let event = json!({"name": name, "params": {"transaction_id": "8"}});
+        send(&rig, "/mp/collect", json!({"client_id": user, "events": [event]})).await;
+    }
+    until_delivered(&rig, 6).await;
+    assert_eq!(ask(&rig, "measures=count()").await, json!([[4]]));
+}
