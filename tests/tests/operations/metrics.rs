@@ -151,11 +151,20 @@ fn exported(page: &str) -> (BTreeMap<String, Metric>, BTreeMap<String, BTreeSet<
     (metrics, values)
 }
 
-/// Returns all series of a page, except two kinds. Calls between members occur at any time. The status of a closed stream depends on the
+/// Returns true for a series of a call that the protocol declares. It appears with the first call, which a member may make at any time.
+fn is_declared_call(line: &str, protocol: &str) -> bool {
+    let (_, labels) = series(line);
+    let call = labels.get("method").and_then(|method| method.split_once('/'));
+    call.is_some_and(|(service, method)| {
+        service == "Health" || (protocol.contains(service) && protocol.contains(method))
+    })
+}
+
+/// Returns all series of a page, except those of declared calls. They lack the code, because the status of a closed stream depends on the
 /// end that closes first. Methods and codes are compared with the document.
 fn all_series(page: &str) -> BTreeSet<String> {
-    let is_own = |line: &str| line.contains("method=\"Cluster/") || line.contains("method=\"Health/");
-    let lines = page.lines().filter(|line| !line.starts_with('#') && !is_own(line));
+    let protocol = String::from_utf8_lossy(tidemark_proto::DESCRIPTORS);
+    let lines = page.lines().filter(|line| !line.starts_with('#') && !is_declared_call(line, &protocol));
     let names = lines.map(|line| line.rsplit_once(' ').unwrap().0);
     names.map(|name| name.split(",code=").next().unwrap().to_owned()).collect()
 }
