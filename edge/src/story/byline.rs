@@ -104,6 +104,19 @@ pub(super) fn after_by(line: &str) -> Option<&str> {
     line[..line.len() - rest.len()].contains(char::is_alphabetic).then_some(rest)
 }
 
+/// Returns `Anna Neri` for `Di Anna Neri` on an Italian page. In other languages, such a word begins a name.
+pub(super) fn without_local_by<'a>(byline: &'a str, language: &str) -> &'a str {
+    let by = match language.split('-').next() {
+        Some("it") => "di",
+        Some("nb" | "nn" | "no" | "sv") => "av",
+        Some("da") => "af",
+        _ => return byline,
+    };
+    let Some((first, rest)) = byline.split_once(' ') else { return byline };
+    let has_full_name = || visible_authors(rest).first().is_some_and(|name| is_full_name(name));
+    if first.eq_ignore_ascii_case(by) && has_full_name() { rest } else { byline }
+}
+
 /// Returns true for the name of a company or a desk, like `Harbour Media GmbH`.
 pub(super) fn is_organization(name: &str) -> bool {
     name.contains("www.") || name.split(' ').any(|word| is_among("editorial gmbh inc llc ltd", &folded(word)))

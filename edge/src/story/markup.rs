@@ -178,6 +178,8 @@ struct OwnMarkup<'a> {
     markup: &'a Markup,
     articles: Vec<&'a Value>,
     others: Vec<&'a Value>,
+    /// Last part of the address, folded and without an ending like `.html`.
+    slug: String,
     is_home: bool,
     /// False for the home page, and for what the theme calls a static page, an archive or a product.
     may_be_post: bool,
@@ -210,7 +212,9 @@ impl<'a> OwnMarkup<'a> {
         }
         let language = markup.texts("html:lang").concat().to_ascii_lowercase().replace('_', "-");
         let dates = DateReader { permalink: Permalink::parse(url), language };
-        Self { markup, articles, others, is_home: page.is_home, may_be_post, takes_any_time, dates }
+        let file = path(url).rsplit('/').next().unwrap_or_default();
+        let slug = folded(file.rsplit_once('.').map_or(file, |(stem, _)| stem));
+        Self { markup, articles, others, slug, is_home: page.is_home, may_be_post, takes_any_time, dates }
     }
 
     /// Returns the texts of each place.
@@ -287,8 +291,10 @@ impl<'a> OwnMarkup<'a> {
         lists.push(visible.clone());
         if is_story || self.is_post() {
             // Later ones are those of photos, or parts of a biography.
-            let mut bylines =
-                self.plain("byline", true).into_iter().map(|text| read(vec![text], byline::visible_authors));
+            let mut bylines = self.plain("byline", true).into_iter().map(|text| {
+                let names = byline::without_local_by(&text, &self.dates.language);
+                read(vec![names.to_owned()], byline::visible_authors)
+            });
             lists.extend(bylines.find(|people| !people.is_empty()));
             for name in ["line", "date"] {
                 lists.extend(
@@ -495,8 +501,11 @@ impl<'a> OwnMarkup<'a> {
         }
         // Outside of the article, a heading may be the site's name, which is mostly the short end of a title.
         let heading = self.markup.texts("loose:heading").into_iter().find(is_other)?;
+        let names_page = !self.slug.is_empty() && self.slug == folded(&heading);
         as_heading(title, &heading)
-            .or_else(|| as_last_heading(title, &heading).filter(|end| 5 * end.len() > 3 * title.len()))
+            .or_else(|| {
+                as_last_heading(title, &heading).filter(|end| names_page || 5 * end.len() > 3 * title.len())
+            })
             .filter(|_| !self.is_home && !site_names.resembles(&heading))
     }
 }

@@ -288,6 +288,40 @@ fn a_labelled_heading_and_a_plain_section_are_read() {
 }
 
 #[test]
+fn the_address_tells_a_loose_heading_from_the_name_before_it() {
+    for (path, title, is_cut) in [
+        ("ferry-line-opens", "Coast Gazette Online | Ferry line opens", true),
+        ("2024/ferry_line_opens.html", "Coast Gazette Online » Ferry line opens", true),
+        ("ferry-line-opens-a-shop", "Storm closes the port | Ferry line opens", false),
+        ("storm", "Storm closes the port | Ferry line opens", false),
+        ("ferry-line-opens/storm", "Storm closes the port | Ferry line opens", false),
+        ("17", "Harbour Bridge Closes | Ferry line opens", false),
+    ] {
+        let markup = json!({"meta": [["html:title", title], ["loose:heading", "Ferry line opens"]]});
+        let headline = story_at(&format!("https://harbour.example/{path}"), &markup);
+        assert_eq!(headline, if is_cut { "Ferry line opens" } else { title }, "{path}");
+    }
+}
+
+#[test]
+fn a_word_for_by_that_is_also_a_name_needs_the_language_of_the_page() {
+    for (language, byline, author) in [
+        ("it-IT", "Di Anna Neri", "Anna Neri"),
+        ("it", "di Anna Neri e Ugo Di Rosa", "Anna Neri+Ugo Di Rosa"),
+        ("sv", "Av Ann Lind", "Ann Lind"),
+        ("da", "Af Ann Lind", "Ann Lind"),
+        ("it", "Di Rosa", "Di Rosa"),
+        ("en", "Di Anna Fox", "Di Anna Fox"),
+    ] {
+        let markup =
+            json!({"meta": [["html:kind", "post"], ["html:lang", language], ["html:byline", byline]]});
+        assert_eq!(story(&markup), format!("|{author}"), "{byline}");
+    }
+    let link = json!({"meta": [["html:lang", "it"], ["html:author", "Di Rosa Ugo"]]});
+    assert_eq!(story(&link), "|Di Rosa Ugo");
+}
+
+#[test]
 fn neither_the_header_nor_a_summary_dates_a_post() {
     for (date, line) in [("5 August 2024", "12 March 2024"), ("12 March 2024", "It sank on 1 May 1999.")] {
         let markup = json!({"meta": [["html:kind", "post"], ["loose:date", date], ["loose:line", line]]});
