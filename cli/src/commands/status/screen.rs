@@ -17,6 +17,9 @@ fn health(report: &Report) -> String {
     for finding in report.findings.iter().take(MAX_FINDINGS) {
         let mut line =
             format!("{} {}: {}", finding.severity.to_ascii_uppercase(), finding.condition, finding.what);
+        if !finding.what.contains(&finding.member) {
+            line += &format!(" ({})", finding.member);
+        }
         clean(&mut line);
         text += &format!("{line}\n");
     }

@@ -1,6 +1,6 @@
 //! Tests of the figures and their text.
 
-use super::report::{Forecast, Report, member_of, store_of};
+use super::report::{FindingReport, Forecast, Report, member_of, store_of};
 use super::scrape::ProcessMetrics;
 use super::screen::draw;
 use tidemark_proto::v1;
@@ -63,6 +63,20 @@ fn a_disk_has_no_forecast_in_the_first_hour() {
     assert_eq!(forecast(0, 600), Forecast::Unknown);
     assert_eq!(forecast(0, 7_200), Forecast::Lasts);
     assert_eq!(forecast(GIB, 7_200), Forecast::Fills(36_000));
+}
+
+#[test]
+fn a_finding_names_its_member_once() {
+    for what in ["The node does not answer.", "node-7:7100 cannot write."] {
+        let mut report = report(&[node("a", 0)], &[process(&["a"], 600, &[])]);
+        report.findings.push(FindingReport {
+            severity: "critical".to_owned(),
+            condition: "node-unreachable".to_owned(),
+            member: "node-7:7100".to_owned(),
+            what: what.to_owned(),
+        });
+        assert_eq!(draw(&report, None).matches("node-7:7100").count(), 1, "{what}");
+    }
 }
 
 #[test]
