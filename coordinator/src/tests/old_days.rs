@@ -58,6 +58,8 @@ async fn an_answer_without_the_first_shard_names_the_missing_totals() {
 async fn an_answer_with_folded_values_is_incomplete_until_all_nodes_know_a_compaction() {
     for (other, is_complete) in [((5, 5), true), ((4, 4), false), ((4, 5), false)] {
         let behaviors = [Behavior::SeesFoldedDaysAs(5, 5), Behavior::SeesFoldedDaysAs(other.0, other.1)];
-        assert_eq!(views(&cluster_of(behaviors).await).await["facts"]["complete"], is_complete, "{other:?}");
+        let facts = views(&cluster_of(behaviors).await).await["facts"].take();
+        assert_eq!(facts["complete"], is_complete, "{other:?}");
+        assert_eq!(facts["hints"].to_string().contains("late and rejected"), !is_complete, "{facts}");
     }
 }
