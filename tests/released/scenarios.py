@@ -223,8 +223,13 @@ def example_files(session: Session) -> None:
 
 
 def command_lines(session: Session) -> None:
-    for line in cases.COMMANDS:
-        session.record(f"command {line}", session.command(line))
+    # A bound port refuses connections. At the default address, a developer's own coordinator might answer.
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        session.environment["TIDEMARK_AT"] = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        for line in cases.COMMANDS:
+            session.record(f"command {line}", session.command(line))
+        del session.environment["TIDEMARK_AT"]
     pending = [""]
     while pending:
         command = pending.pop()
