@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { chromium } from "playwright-core";
+import { until } from "../world.mjs";
 import { ChromiumProfile } from "./chromium.mjs";
 import { Cluster } from "./cluster.mjs";
 import { expectedSales, expectedTotals } from "./model.mjs";
@@ -90,6 +91,11 @@ async function countedSales(site) {
   return seeds;
 }
 
+async function hasAllSales(site, walks, hasStorage) {
+  const counted = await countedSales(site);
+  return walks.every((walk) => Object.keys(expectedSales(walk, site, hasStorage)).every((id) => counted[walk.seed]?.[id]));
+}
+
 function differences(expected, counted = {}) {
   const ids = Object.keys({ ...expected, ...counted }).filter((id) => !isDeepStrictEqual(expected[id], counted[id]));
   return ids.map((id) => `${id} model   ${JSON.stringify(expected[id])}\n${id} counted ${JSON.stringify(counted[id])}`).join("\n");
@@ -97,6 +103,8 @@ function differences(expected, counted = {}) {
 
 for (const { site, walks, hasStorage } of COUNTED.filter(({ walks }) => walks.length > 0)) {
   test(`each sale has the credit of the model at ${site}`, async (context) => {
+    // The gauge of a spool can be a second old, so the last sale may be on its way. The comparison names any that never arrives.
+    await until("all sales count", () => hasAllSales(site, walks, hasStorage)).catch((error) => context.diagnostic(error.message));
     const counted = await countedSales(site);
     const wrong = walks.filter((walk) => !isDeepStrictEqual(counted[walk.seed], expectedSales(walk, site, hasStorage)));
     context.diagnostic(`${walks.length} seeds, ${Object.values(counted).flatMap(Object.keys).length} sales`);

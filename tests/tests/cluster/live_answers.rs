@@ -137,6 +137,14 @@ async fn late_events_count_once_while_only_one_node_knows_that_their_day_is_comp
 
     clock.set(in_march("12T01:02:01"));
     cluster.until("the day is compacted", |cluster| cluster.metric("tidemark_replaced_days_total") > 0).await;
-    assert_eq!(client.query(queries[0].clone()).await.unwrap().facts.unwrap().late, 100);
+    // A stalled node misses its time to catch up, and the answer says so. A long wait would pass by the periodic refresh alone.
+    let mut facts = v1::Facts::default();
+    for _ in 0..5 {
+        facts = client.query(queries[0].clone()).await.unwrap().facts.unwrap();
+        if facts.hints.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(facts.late, 100, "{facts:?}");
     subscriber.until_fresh(&client, &queries, "the day is compacted").await;
 }
