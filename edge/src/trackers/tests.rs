@@ -54,7 +54,7 @@ const RECORDED: &[(&str, &str, &[&str])] = &[
     (
         "/api/send",
         r#"{"type":"event","payload":{"hostname":"example.com","url":"/a","name":"paid","data":{"commerce":{"currency":"EUR","orderId":"7","tax":1,"items":[{"productId":"x","price":5.5,"quantity":2},{"productId":"y","price":1,"quantity":1}]}}}}"#,
-        &["example.com paid /a id=umami order 7 revenue_cents=1200 currency=EUR"],
+        &["example.com paid /a id=umami order 7 paid revenue_cents=1200 currency=EUR"],
     ),
     (
         "/api/send",

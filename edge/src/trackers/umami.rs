@@ -67,6 +67,8 @@ fn event(request: &TrackerRequest<'_>, posted: &Value, is_engagement: bool) -> R
         let data = Value::Object(properties.clone());
         let order = data.get("commerce").filter(|order| !text(order, "orderId").is_empty());
         id = order.and_then(|order| set_order(&mut event, "umami", text(order, "orderId")));
+        // An event of any kind can name the order, and a refund is no retry of its purchase.
+        id = id.map(|id| if event.kind == "purchase" { id } else { format!("{id} {}", event.kind) });
         let revenue = text(&data, "revenue");
         if !revenue.is_empty() && add_revenue(&mut event, &revenue, &text(&data, "currency")) {
             properties.remove("revenue");

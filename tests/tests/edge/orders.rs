@@ -458,3 +458,15 @@ async fn an_order_of_another_tracker_counts_once_for_each_of_its_kinds() {
     until_delivered(&rig, 6).await;
     assert_eq!(ask(&rig, "measures=count()").await, json!([[4]]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refund_of_umami_is_no_retry_of_its_order() {
+    let rig = start().await;
+    for (name, price) in [("paid", 9), ("paid", 9), ("refund", 2)] {
+        let order = json!({"orderId": "7", "currency": "EUR", "items": [{"price": price, "quantity": 1}]});
+        let payload = json!({"hostname": SITE, "url": "/thanks", "name": name, "data": {"commerce": order}});
+        send(&rig, "/api/send", json!({"type": "event", "payload": payload})).await;
+    }
+    until_delivered(&rig, 2).await;
+    assert_eq!(ask(&rig, "measures=count(),revenue_cents").await, json!([[2, 700]]));
+}
