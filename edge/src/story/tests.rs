@@ -85,6 +85,16 @@ fn each_field_falls_back_by_itself() {
 }
 
 #[test]
+fn names_lose_the_prefix_of_their_vocabulary_and_texts_do_not() {
+    let author = json!([{"schema:givenName": "Ann", "https://schema.org/familyName": "Lee"}]);
+    let article = json!({"@type": "schema:Article", "schema:headline": "schema:Person in use", "http://schema.org/author": author});
+    let script = json!({"schema:mainEntity": article});
+    for script in [json!(format!("{script};")), script] {
+        assert_eq!(story(&json!({"linked": [script]})), "schema:Person in use|Ann Lee");
+    }
+}
+
+#[test]
 fn values_that_a_template_has_joined_or_encoded_are_read() {
     let linked =
         json!([{"@type": "Article", "author": r#"{"name": "Ann"}"#, "articleSection": "News,Local"}]);

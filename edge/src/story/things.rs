@@ -16,6 +16,9 @@ pub(super) const MAX_NAME_DEPTH: usize = 12;
 /// Limit for the bytes of all texts that are read, as a multiple of the markup's size. References can repeat a long name thousands of times.
 const MAX_EXPANSION: usize = 8;
 
+/// Starts of the long names of a property.
+const PREFIXES: [&str; 3] = ["schema:", "https://schema.org/", "http://schema.org/"];
+
 /// Types of works beside articles that can be the subject of a page, in lower case.
 const OTHER_WORKS: [&str; 14] = [
     "audioobject",
@@ -78,7 +81,7 @@ impl Things {
 
     /// Adds the content of a script. A text is JSON that the browser could not parse.
     pub(super) fn add_script(&mut self, script: Value) {
-        let Value::String(text) = script else { return self.add(script) };
+        let Value::String(text) = script else { return self.add(without_prefixes(script)) };
         // Comments and CDATA marks can stand around it.
         let text = text.replace("<![CDATA[", "").replace("\\'", "'");
         let text = if text.contains('"') { text } else { htmlize::unescape(text).into_owned() };
@@ -87,7 +90,7 @@ impl Things {
         while let Some(start) = rest.find(['{', '[']) {
             let mut values = serde_json::Deserializer::from_str(&rest[start..]).into_iter();
             let Some(Ok(value)) = values.next() else { break };
-            self.add(value);
+            self.add(without_prefixes(value));
             rest = &rest[start + values.byte_offset()..];
         }
     }
@@ -222,6 +225,20 @@ enum Evidence {
     Title,
     Address,
     AddressAndTitle,
+}
+
+/// Renames `schema:headline` to `headline`, at all levels. The parser has limited their number.
+fn without_prefixes(value: Value) -> Value {
+    let short = |name: String| {
+        PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)).map(str::to_owned).unwrap_or(name)
+    };
+    match value {
+        Value::Array(values) => values.into_iter().map(without_prefixes).collect(),
+        Value::Object(thing) => {
+            thing.into_iter().map(|(name, value)| (short(name), without_prefixes(value))).collect()
+        }
+        other => other,
+    }
 }
 
 /// Returns true for the node that plug-ins put into the graph of every page, also into that of a contact form.
