@@ -82,6 +82,7 @@ impl Collector {
         let mut stories = StoryReader::new(&self.0.stories);
         let mut events = Vec::new();
         for mut posted in post.events.into_iter().flatten() {
+            posted.classify_click(&site, &self.0.sites);
             stories.describe(&mut posted, &site);
             let built = self.0.event(&mut posted, &context).ok()?;
             events.push((built.event, built.rejected.is_some()));

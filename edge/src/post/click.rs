@@ -9,6 +9,7 @@ use super::PostedEvent;
 use crate::sites::{Sites, is_subdomain};
 use serde::Deserialize;
 use tidemark_model::data::canonical::without_sessions;
+use tidemark_model::data::enrich::channel;
 use tidemark_model::data::schema::LINK_URL;
 use url::Url;
 
@@ -23,36 +24,56 @@ const PAGE_FOLDERS: [&str; 2] = ["/blob/", "/wiki/"];
 
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 pub(crate) struct Click {
-    /// Target without parameters; empty if it has no host, like a file that the page has made.
+    /// Target; empty for a file that the page has made. That of a link in a drawing may be relative.
+    #[serde(default)]
     pub(super) url: String,
     /// Value of the attribute `download`.
     name: Option<String>,
 }
 
 impl Click {
-    /// Returns the address without a reader's session.
-    fn target(&self) -> Option<Url> {
-        let mut target = Url::parse(&self.url).ok()?;
+    /// Returns the absolute address, without the parts that may be private.
+    fn target(&self, page: Option<&Url>) -> Option<Url> {
+        // Browsers write the origin of a scheme like `webcal:` as `null`.
+        if self.url.is_empty() || self.url.split('/').next() == Some("null") {
+            return None;
+        }
+        let mut target = Url::options().base_url(page).parse(&self.url).ok()?;
+        // These fail for an address without a host.
+        target.set_username("").ok()?;
+        target.set_password(None).ok()?;
+        target.set_query(None);
+        target.set_fragment(None);
         let path = without_sessions(target.path()).into_owned();
         target.set_path(&path);
         Some(target)
     }
 
-    fn kind(&self, page: &str, site: &str, sites: &Sites) -> Option<&'static str> {
+    fn kind(&self, page: Option<&Url>, site: &str, sites: &Sites) -> Option<&'static str> {
         if self.name.is_some() {
             return Some("download");
         }
-        let target = self.target()?;
+        let target = self.target(page)?;
         let host = target.host_str()?;
-        let is_own = sites.has_host(site, host)
-            || is_subdomain(host, site)
-            || Url::parse(page).is_ok_and(|page| page.host_str() == Some(host));
-        let is_page = !is_own && PAGE_FOLDERS.iter().any(|folder| target.path().contains(folder));
-        if !is_page && is_file(target.path()) {
+        let path = target.path();
+        let page_of_host = page.filter(|page| page.host_str() == Some(host));
+        let is_own = sites.has_host(site, host) || is_subdomain(host, site) || page_of_host.is_some();
+        let is_page = if is_own {
+            page_of_host.is_some_and(|page| page.path() == path)
+        } else {
+            PAGE_FOLDERS.iter().any(|folder| path.contains(folder)) || is_profile(host, path, site)
+        };
+        if !is_page && is_file(path) {
             return Some("download");
         }
         (!is_own && matches!(target.scheme(), "http" | "https")).then_some("outbound_link")
     }
+}
+
+/// Returns true for `/@anna.mp4`, and for `/anna.mov` or `/profile/anna.zip` on a social network.
+fn is_profile(host: &str, path: &str, site: &str) -> bool {
+    path.trim_start_matches("/profile").matches('/').count() == 1
+        && (path.starts_with("/@") || channel(Some(host.as_bytes()), site) == "social")
 }
 
 fn is_file(path: &str) -> bool {
@@ -62,14 +83,15 @@ fn is_file(path: &str) -> bool {
 
 impl PostedEvent<'_> {
     /// Sets the kind and the target of a click. Only the tracker sends markup, and others may have their own use for the field.
-    pub(super) fn classify_click(&mut self, site: &str, sites: &Sites) {
+    pub(crate) fn classify_click(&mut self, site: &str, sites: &Sites) {
         if let Some(click) = self.click.take()
             && self.kind.trim() == "engage"
             && !self.markup.is_empty()
-            && let Some(kind) = click.kind(&self.url, site, sites)
+            && let page = Url::parse(&self.url).ok()
+            && let Some(kind) = click.kind(page.as_ref(), site, sites)
         {
             self.kind = kind.into();
-            let target = click.target().map(String::from).or(click.name).unwrap_or_default();
+            let target = click.target(page.as_ref()).map(String::from).or(click.name).unwrap_or_default();
             self.dimensions.insert(LINK_URL.into(), target.into());
         }
     }
@@ -106,12 +128,17 @@ mod tests {
             ("ftp://a.example/all.tar.xz", false, "download"),
             ("https://a.example/export", true, "download"),
             ("https://b.example/wiki/Robots.txt", false, "outbound_link"),
+            ("https://www.instagram.com/anna.mov", false, "outbound_link"),
+            ("https://bsky.app/profile/anna.zip", false, "outbound_link"),
+            ("https://www.youtube.com/@anna.mp4", false, "outbound_link"),
+            ("https://github.com/anna/ferry/archive/v1.zip", false, "download"),
             ("https://a.example/wiki/times.pdf", false, "download"),
             ("https://www.a.example/next.html", false, "engage"),
             ("https://pay.a.example/", false, "engage"),
             ("https://shop.example/", false, "engage"),
             ("https://mirror.example/next", false, "engage"),
             ("ftp://b.example/", false, "engage"),
+            ("null/a.ics", false, "engage"),
             ("", false, "engage"),
         ] {
             let expected = (kind.to_owned(), (kind != "engage").then(|| url.to_owned()));
@@ -125,6 +152,21 @@ mod tests {
         assert_eq!(target("", true), "fares.csv");
         assert_eq!(target("https://a.example/a.pdf;jsessionid=1", false), "https://a.example/a.pdf");
         assert_eq!(target("https://b.example/shop;JSESSIONID=1/cart", false), "https://b.example/shop/cart");
+    }
+
+    #[test]
+    fn a_link_of_a_drawing_is_resolved_and_loses_its_private_parts() {
+        for (url, download, expected) in [
+            ("../map.pdf?token=1#page=2", false, Some("https://a.example/map.pdf")),
+            ("//ann:secret@b.example", false, Some("https://b.example/")),
+            ("data:,1", true, Some("fares.csv")),
+            ("", true, Some("fares.csv")),
+            ("mailto:ann@b.example", false, None),
+            ("#top", false, None),
+        ] {
+            let (_, target) = classify(&click("https://a.example/wiki/Robots.txt", url, download));
+            assert_eq!(target.as_deref(), expected, "{url}");
+        }
     }
 
     #[test]
