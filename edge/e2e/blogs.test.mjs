@@ -142,6 +142,9 @@ const long = (end, style = "height: 1000px") => `<main><article><div class="entr
 const paid = (isAccessibleForFree) => linked({ "@type": "NewsArticle", isAccessibleForFree });
 const scrolled = (name) => `<script>document.querySelector("${name}").scrollTop = 500</script>`;
 const pane = (id, texts, style = "") => `<div id="${id}" style="height: 500px; overflow: auto; ${style}">${SHORT.repeat(texts)}</div>`;
+const HEADING = '<h1 style="margin: 0; height: 0">Ferry</h1>';
+const block = (height) => `<div style="height: ${height}px">Storm</div>`;
+const frame = (height, content, style = "") => `<div id="frame" style="height: ${height}px; overflow: auto; ${style}">${content}</div>`;
 const UNMEASURED = 0;
 
 /** Name, markup, and the expected depth. */
@@ -153,6 +156,26 @@ const DEPTHS = [
   ["a pane that has scrolled", pane("text", 10) + scrolled("#text"), 50],
   ["a pane in main, below a header", `<header style="height: 100px"></header><main>${pane("text", 10, "height: 400px")}</main>${scrolled("#text")}`, 45],
   ["a pane above a bar", pane("text", 10, "height: 300px"), 15],
+  ["a low pane", frame(200, HEADING + block(2_000)), 10],
+  ["a low pane below its heading", HEADING + frame(200, block(2_000)), 10],
+  ["a pane whose text would fit on the screen", frame(300, HEADING + block(500)) + block(200), 60],
+  ["a pane above a long footer", frame(400, HEADING + block(2_000)) + block(1_000), 20],
+  ["a pane at a side", frame(500, HEADING + block(2_000), "width: 300px"), 25],
+  ["a pane that a script scrolls", frame(500, block(2_000), "overflow: hidden") + scrolled("#frame"), 50],
+  ["a pane that reaches below the screen", block(100) + frame(500, HEADING + block(2_000)), 20],
+  ["an article in a low pane", frame(200, `<article>${block(2_000)}</article>${block(900)}`) + scrolled("#frame"), 35],
+  ["an article that is a low pane", `<article style="height: 200px; overflow: auto">${block(2_000)}</article>`, 10],
+  ["a folded article", frame(300, `<article>${block(2_000)}</article>`, "overflow: hidden") + block(900) + scrolled("html"), 15],
+  ["a heading on a cropped picture", `<article>${frame(400, HEADING + block(900), "overflow: hidden")}${block(600)}</article>`, 50],
+  ["a story with a long listing", `<article>${HEADING}${frame(300, block(4_000))}${block(700)}</article>`, 50],
+  ["a body whose overflow is the window's", `<style>body { height: 100vh; overflow-x: hidden }</style>${HEADING}${block(2_000)}${scrolled("html")}`, 50],
+  ["an article in a box that clips only its sides", frame(500, `<article>${block(2_000)}</article>`, "overflow: clip visible") + scrolled("html"), 50],
+  ["a pane with a listing", frame(500, HEADING + frame(300, block(900)) + block(1_700)), 25],
+  ["a pane below a dialog", frame(500, HEADING + block(2_000)) + frame(300, block(600), "position: fixed; inset: 0"), 25],
+  ["a pane in a body that scrolls", `<style>html, body { height: 100%; overflow-x: hidden }</style>${block(100)}${frame(500, HEADING + block(2_000))}`, 20],
+  ["a short story with a listing", `<article>${block(100)}${frame(200, block(2_000))}</article>${block(900)}`, 100],
+  ["columns that are cut to one height", frame(1_000, HEADING + block(9_999), "overflow: hidden"), 50],
+  ["a heading in a box that scrolls a little", `<main>${frame(500, HEADING + block(700))}${block(500)}</main>`, 50],
   ["a narrow pane", pane("text", 10, "margin: auto; width: 200px"), 25],
   ["a short page with a closed drawer", SHORT + pane("menu", 10, "position: fixed; left: -600px; width: 600px"), 100],
   ["a short page with a closed dialog", SHORT + pane("dialog", 10, "position: fixed; inset: 0; visibility: hidden"), 100],
@@ -181,6 +204,7 @@ const DEPTHS = [
   ["a subscriber's story", `<script>tidemark({ reader: "subscriber" })</script>${paid(false)}${long("<p>For subscribers</p>")}`, 50],
   ["a short teaser with a box", `<main><article>${SHORT}</article></main><p class="paywall">Pay</p>`, UNMEASURED],
   ["a short teaser with words", `<article>${SHORT}<p>Only subscribers can read on.</p></article>`, UNMEASURED],
+  ["a short teaser on a bare page", "<p>Storm</p><p>Subscribe</p>", UNMEASURED],
   ["a short teaser with a link", `<article>${SHORT}</article><a href="/abonnement">Lire la suite</a>`, UNMEASURED],
   ["a short teaser in a marked page", `<body class="has-paywall"><main><article>${SHORT}</article></main>`, UNMEASURED],
   ["a long teaser with a fixed box", long('<div class="paywall"><p style="position: fixed">Tilaa</p></div>'), UNMEASURED],
@@ -256,4 +280,24 @@ test("clicks on links to other sites and to files count with data-links, and can
     const rows = await world.query({ filters: [{ dimension: "goal", in: [kind] }], groupBy: ["link_url"], measures: ["conversions"] });
     assert.deepEqual(rows.sort(), urls.map((url) => [url, 1]));
   }
+});
+
+test("links in drawings, image maps and web components count", async () => {
+  const component = (inside, content) => `<span><template shadowrootmode="open">${inside}</template>${content}</span>`;
+  const links = [
+    '<svg><a href="https://other.example/drawing?token=1"><use href="#icon" class="hit" /></a><a xlink:href="../map.pdf" class="hit"></a></svg>',
+    '<map><area href="https://other.example/area" class="hit"></map>',
+    component('<a href="https://other.example/inside" class="hit"></a>', ""),
+    component('<a href="https://other.example/slot"><slot></slot></a>', '<b class="hit"></b>'),
+    `<a href="https://other.example/around">${component('<b class="hit"></b>', "")}</a>`,
+    '<svg><image href="//[" class="hit" /><a href="//[" class="hit"></a></svg><a class="hit"></a>',
+  ];
+  await open("/shapes/a", `<body onclick="return false">${links.join("")}`, "data-links");
+  for (const element of await page.locator(".hit").all()) await element.dispatchEvent("click");
+  await page.evaluate(() => tidemark("share"));
+  await flush();
+  const targets = async () => (await world.rows("/shapes", ["count()"], ["link_url", "kind"])).filter(([url]) => url).sort();
+  await until("all clicks", async () => (await world.sum("/shapes", "shares")) && (await targets()).length >= 6);
+  const outbound = ["area", "around", "drawing", "inside", "slot"].map((name) => [`https://other.example/${name}`, "outbound_link", 1]);
+  assert.deepEqual(await targets(), [[`${world.origin}/map.pdf`, "download", 1], ...outbound]);
 });

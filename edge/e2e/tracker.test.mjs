@@ -574,12 +574,16 @@ test('with data-consent="link", the tab keeps the source until the reader answer
   assert.deepEqual(await world.rows("/later", ["views"], ["visit_source"]), [["Bing", 1]]);
 });
 
-test("an empty attribute keeps the title on the device", async () => {
+test("an empty attribute keeps the title or the author on the device", async () => {
   await visiting(async (page) => {
-    const markup = linkedData({ "@type": "Article", headline: "Secret", name: "Secret", author: { name: "Desk" } }) + property("og:title", "Secret");
-    world.ownPages.set("/inbox", `<title>Secret</title>${markup}${world.tracker("/inbox").replace("data-site", 'data-title="" data-site')}`);
-    const [post] = await Promise.all([page.waitForRequest("**/v1/collect"), page.goto(`${world.origin}/inbox`)]);
-    assert.deepEqual(post.postData().match(/Secret|Desk/g), ["Desk"]);
+    const article = { "@type": "Article", headline: "Secret", name: "Secret", "schema:name": "Secret", author: { name: "Desk" } };
+    const markup = linkedData([article, { "@type": "Person", "schema:name": "Desk", familyName: "Desk" }]) + property("og:title", "Secret");
+    for (const [withheld, sent] of [["title", "Desk"], ["author", "Secret"]]) {
+      const path = `/inbox/${withheld}`;
+      world.ownPages.set(path, `<title>Secret</title>${markup}${world.tracker(path).replace("data-site", `data-${withheld}="" data-site`)}`);
+      const [post] = await Promise.all([page.waitForRequest((request) => request.postData()?.includes(path)), page.goto(world.origin + path)]);
+      assert.deepEqual([...new Set(post.postData().match(/Secret|Desk/g))], [sent]);
+    }
   });
 });
 

@@ -13,7 +13,7 @@ function notify(text) {
 
 /** Carries out the command in the address. Returns true if this tab is for the overlay. */
 export function obeyDashboard(script) {
-  const [, command] = /^#tidemark-(count|overlay|ignore)$/.exec(location.hash) || [];
+  const command = location.hash.split(/^#tidemark-(count|overlay|ignore)$/)[1];
   // An editor may pass the address on to readers.
   if (command) history.replaceState(history.state, "", location.href.split("#")[0]);
   if (command === "overlay" || window.name === "tidemark-overlay") {

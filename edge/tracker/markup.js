@@ -2,25 +2,23 @@
 
 import { all, findStory, heading, ofStory } from "./elements.js";
 
-/** Names of `meta` elements, and properties of schema.org, that can describe a story. All others stay on the page, and so does `@context`. */
+/** Names of `meta` elements, and properties of schema.org with any prefix, that can describe a story. All others stay on the page, and so does `@context`. */
 const META_NAMES = /^parsely-p|(title|author|creator|byl(ine)?|section|tags?|keywords|date|issued|published(_time)?)$/i;
-const PROPERTIES = /^(\d?\d?|@[^c]+|url|mainentity.*|publisher|(given|family)?name)$/i;
-const STORY_PROPERTIES = /^(author|creator|headline|articlesection|keywords|date(created|posted|published)|uploaddate)$/i;
-/** Start of a name like `schema:headline`. */
-const PREFIX = /(^|")(schema:|https?:..schema.org.)\b/g;
+const PROPERTIES = /(^|[:/])(^\d?\d?|@[^c]+|url|mainentity.*|publisher|(given|family)?name)$/i;
+const STORY_PROPERTIES = /(^|[:/])(creator|headline|articlesection|author|keywords|date(created|published|posted)|uploaddate)$/i;
 /** Plain elements, for themes without other markup. */
 const ELEMENTS = {
-  time: "time[pubdate],time.published,abbr.published",
-  date: "[class*=date],time,.published,[id*=dat],[class*=time]",
-  author: ".author .fn,[rel~=author],[itemprop~=author],[itemprop~=author]>[itemprop~=name]",
+  time: "abbr.published,time.published,time[pubdate]",
+  date: "[class*=date],.published,time,[id*=dat],[class*=time]",
+  author: ".author .fn,[itemprop~=author],[rel~=author],[itemprop~=author]>[itemprop~=name]",
   byline: "[class*=author],[class*=byline]",
-  line: "[class*=meta],#meta,h1+*",
-  section: ".taxonomy-category a,[rel~=category],a[class*=-category]",
+  line: "[class*=meta],h1+*,#meta",
+  section: ".taxonomy-category a,a[class*=-category],[rel~=category]",
   // Block themes mark categories as tags.
   tag: "[class^=tags] a,:not(.taxonomy-category)>[rel~=tag]:not([rel~=category])",
 };
 /** A checkout hides from search engines, or asks for a card. */
-const FORM = "[content*=noindex],[autocomplete*=cc-]";
+const FORM = "[autocomplete*=cc-],[content*=noindex]";
 const ATTRIBUTES = "title|author|section|tags|published";
 const MAX_TEXT = 1e3;
 /** A plain element with more text is a box, and not a value. */
@@ -50,7 +48,7 @@ function metaElements(names) {
 
 function linkedData(script) {
   // Line breaks within texts are the most common fault.
-  const json = script.textContent.replace(/\s+/g, " ").replace(PREFIX, "$1");
+  const json = script.textContent.replace(/\s+/g, " ");
   try {
     return JSON.parse(json, (name, value) => (PROPERTIES.test(name) || STORY_PROPERTIES.test(name) ? value : undefined));
   } catch (_) {
@@ -71,7 +69,7 @@ function microdata() {
   for (const element of all("* [itemprop]")) {
     const scope = element.parentNode.closest("[itemtype]");
     const thing = things.get(scope) || { "@type": scope ? scope.getAttribute("itemtype") : undefined };
-    for (const name of element.getAttribute("itemprop").replace(PREFIX, "$1").split(" ")) {
+    for (const name of element.getAttribute("itemprop").split(/[ :/]/)) {
       if (!STORY_PROPERTIES.test(name) || element.closest("[itemtype*=Comment],[itemprop=review]")) continue;
       thing[name] = [...(thing[name] || []), content(nameOf(element, name))];
       things.set(scope, thing);
@@ -103,20 +101,6 @@ export function hasOwnTitle(page) {
   return isOwn("title", document.title, page) && !/^(loading[.… ]*)?$/i.test(document.title);
 }
 
-/** Removes the titles or the authors if their attribute is empty, because they may be private. */
-function withoutWithheld(meta, linked, items, settings) {
-  const isWithheld = (name) => (settings.title === "" && /-page|title|head/i.test(name)) || (settings.author === "" && /-page|author|creator|byl|:line|^name/i.test(name));
-  const markup = {
-    meta: meta.filter(([name, text]) => !text || !isWithheld(name)),
-    // Like `parsely-page`, a script that could not be parsed may have both.
-    linked: linked.filter((script) => script === Object(script) || !isWithheld("-page")),
-    items,
-  };
-  return JSON.parse(JSON.stringify(markup), function (name, value) {
-    return isWithheld(name === "name" && /Page|Article|Posting/.test(this["@type"]) ? "title" : name) ? undefined : value;
-  });
-}
-
 /** Returns the markup of the current page. `settings` has the attributes of the tracker's element. */
 export function collect(page, settings) {
   const own = (part, values) => (isOwn(part, values, page) ? values : []);
@@ -128,12 +112,22 @@ export function collect(page, settings) {
     ...(hasOwnTitle(page) ? [["html:title", document.title]] : []),
     ...metaElements(/^(og:site_|application-)name$/),
     ["html:kind", all(FORM)[0] ? "form" : ""],
-    ...all("body[class]").map((element) => ["html:class", element.getAttribute("class")]),
+    ...all("body").map((element) => ["html:class", element.className]),
     ...all("html").map((element) => ["html:lang", element.lang]),
     ...own("page", metaElements(/^og:(url|type)$/i)),
     ...own("meta", metaElements(META_NAMES)),
     ...own("html", plainElements()),
   ];
-  const linked = all("[type*='ld+json']").map(linkedData).filter((script, at) => isOwn(at, script, page));
-  return withoutWithheld(meta.filter(fits), linked.filter(fits), own("items", microdata()).filter(fits), settings);
+  const linked = () => all("[type*='ld+json']").map(linkedData).filter((script, at) => isOwn(at, script, page));
+  // Titles or authors stay on the device if their attribute is empty, because they may be private.
+  const isWithheld = (name) => (settings.title === "" && /-page|head|title/i.test(name)) || (settings.author === "" && /-page|author|creator|byl|:line|(^|[:/])(given|family)?name/i.test(name));
+  const markup = {
+    meta: meta.filter(fits).filter((pair) => !pair[1] || !isWithheld(pair[0])),
+    // Like `parsely-page`, a script that could not be parsed may have both.
+    linked: linked().filter(fits).filter((script) => script === Object(script) || !isWithheld("-page")),
+    items: own("items", microdata()).filter(fits),
+  };
+  return JSON.parse(JSON.stringify(markup), function (name, value) {
+    return isWithheld(/name/i.test(name) && /Page|Article|Posting/.test(this["@type"]) ? "title" : name) ? undefined : value;
+  });
 }

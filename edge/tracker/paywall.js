@@ -22,12 +22,12 @@ export function isTeaser(text, reader) {
   // With more text, the elements are the paid part of the story, and the reader can see it.
   const hasBox = () => boxes[0] && boxes.map((element) => element.innerText).join().length < SHORT_TEXT;
   // Styles may hide the rest of the story.
-  const isShort = () => text.innerText.length < SHORT_TEXT || text.getBoundingClientRect().height < SHORT_PIXELS;
-  const hasOffer = () => all("[class*=aywall]")[0] || OFFER.test(around.innerHTML);
-  // The site's menu is outside of `main`. A document has no `innerText`.
-  const says = (words) => words.test((text.closest("main") || around).innerText || text.innerText);
+  const isShort = () => text.innerText.length < SHORT_TEXT || text.offsetHeight < SHORT_PIXELS;
+  // The site's menu is outside of `main`. A document has no `innerText` or `innerHTML`.
+  const words = (text.closest("main") || around).innerText || text.innerText;
+  const hasOffer = () => all("[class*=aywall]")[0] || OFFER.test(around.innerHTML || words);
   const isPaid = () => all("[type*='ld+json']").find((element) => PAID.test(element.textContent));
   // A subscriber sees such words in labels and menus.
-  const asksToPay = () => reader !== "subscriber" && (says(DEMAND) || (isPaid() && (text.innerText.length < LONGEST_TEASER || says(OFFER))));
+  const asksToPay = () => reader !== "subscriber" && (DEMAND.test(words) || (isPaid() && (text.innerText.length < LONGEST_TEASER || OFFER.test(words))));
   return hasBox() || (isShort() && hasOffer()) || asksToPay();
 }

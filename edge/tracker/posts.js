@@ -24,8 +24,13 @@ export function outbox(api, isStored, hasOtherHosts, retry) {
   let backoffMs = RETRY_MS;
   let retryTimer;
 
-  function unanswered() {
-    return isStored ? load(POSTS) || [] : memory;
+  function retryLater(seconds) {
+    clearTimeout(retryTimer);
+    retryTimer = setTimeout(() => {
+      // The pause grows with each round, and not with each of its posts.
+      backoffMs *= 2;
+      retry();
+    }, Math.max(seconds * 1e3 || 0, Math.min(backoffMs, MAX_RETRY_MS)) * (1 + Math.random()));
   }
 
   function keep(posts) {
@@ -61,13 +66,15 @@ export function outbox(api, isStored, hasOtherHosts, retry) {
     } catch (_) {}
   }
 
-  function retryLater(seconds) {
-    clearTimeout(retryTimer);
-    retryTimer = setTimeout(() => {
-      // The pause grows with each round, and not with each of its posts.
-      backoffMs *= 2;
-      retry();
-    }, Math.max(seconds * 1e3 || 0, Math.min(backoffMs, MAX_RETRY_MS)) * (1 + Math.random()));
+  function send(events, isLeaving) {
+    if (!events) return keep([]);
+    const posts = [...unanswered(), ...pack(events, isLeaving)];
+    // A post that was sent a moment ago is in progress, perhaps from another tab. The edge recognises a retry by its id.
+    const due = posts.filter((post) => Math.abs(Date.now() - post.sent) > RETRY_MS);
+    for (const post of due) post.sent = Date.now();
+    keep(posts);
+    for (const post of due) deliver(post, isLeaving);
+    if (due.length < posts.length) retryLater();
   }
 
   const deliver = async (post, isLeaving) => {
@@ -81,26 +88,18 @@ export function outbox(api, isStored, hasOtherHosts, retry) {
       // Chromium holds the share of a request until a reply with `no-store` is read.
       noteReply(post, await reply.text());
       // A post that is refused for good is not retried.
-      if (reply.status === 429 || reply.status > 499) throw reply;
+      if (reply.status === 429 || reply.status >= 500) throw reply;
       backoffMs = RETRY_MS;
       settle(post.id, true);
     } catch (reply) {
       // The browser limits the size of all requests of closing pages, but may still accept a beacon.
       settle(post.id, isLeaving && !reply.status && navigator.onLine && navigator.sendBeacon(api, body));
-      retryLater(reply.headers && reply.headers.get("retry-after"));
+      retryLater(reply.status && reply.headers.get("retry-after"));
     }
   };
 
-  function send(events, isLeaving) {
-    if (!events) return keep([]);
-    const now = Date.now();
-    const posts = [...unanswered(), ...pack(events, isLeaving)];
-    // A post that was sent a moment ago is in progress, perhaps from another tab. The edge recognises a retry by its id.
-    const due = posts.filter((post) => Math.abs(now - post.sent) > RETRY_MS);
-    for (const post of due) post.sent = now;
-    keep(posts);
-    for (const post of due) deliver(post, isLeaving);
-    if (due.length < posts.length) retryLater();
+  function unanswered() {
+    return isStored ? load(POSTS) || [] : memory;
   }
 
   return send;

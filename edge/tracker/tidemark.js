@@ -7,7 +7,7 @@ import { isStaff, obeyDashboard } from "./editors.js";
 import { all } from "./elements.js";
 import { collect, hasOwnTitle } from "./markup.js";
 import { askers, outbox } from "./posts.js";
-import { noteDepth, takeDepth } from "./reading.js";
+import { noteDepth, resetDepth, takeDepth } from "./reading.js";
 import { nameSite, site } from "./site.js";
 import { addSession, forgetVisit } from "./visit.js";
 
@@ -20,9 +20,10 @@ const TITLE_WAIT_MS = 2.5e3;
 const ACTIVE_MS = 5e3;
 const ENGAGED_EVERY_MS = 15e3;
 
-function on(target, names, act) {
+/** Listens on the window, which captures the events of the document too. */
+function on(names, act) {
   // Browsers make listeners for touches on the window passive by themselves.
-  for (const name of names.split(" ")) target.addEventListener(name, act, true);
+  for (const name of names.split(" ")) window.addEventListener(name, act, true);
 }
 
 const isVisible = () => document.visibilityState === "visible";
@@ -41,7 +42,7 @@ function watchLoad() {
   };
   // A tag manager may load this script after a background tab has come to the front.
   if (!document.prerendering && !timing().activationStart && (!isVisible() || performance.getEntriesByName("hidden")[0])) hiddenAt = 0;
-  on(document, "visibilitychange", noteHidden);
+  on("visibilitychange", noteHidden);
   try {
     new PerformanceObserver((list) => {
       for (const entry of list.getEntries()) if (entry.startTime < hiddenAt) paint = entry.startTime;
@@ -104,6 +105,10 @@ export function run(script, honorsRequests, hasSubdomains) {
   let activeUntil = 0;
   let wasVisible;
 
+  function isAnswer(kind) {
+    return kind === Object(kind);
+  }
+
   function mayCount() {
     const answer = consent === undefined ? load(CONSENT) : consent;
     return !isStaff() && ("consent" in settings ? answer : answer !== false);
@@ -117,10 +122,6 @@ export function run(script, honorsRequests, hasSubdomains) {
     else if (firstPage && !page.isSent && !waiting.includes(page.view)) viewAgain();
     // The text comes with the reply to any event.
     else if (page.isSent && kind.visit) add("engage", {});
-  }
-
-  function isAnswer(kind) {
-    return kind === Object(kind);
   }
 
   function noteReader(answer) {
@@ -169,22 +170,6 @@ export function run(script, honorsRequests, hasSubdomains) {
     else flush();
   }
 
-  function flush() {
-    clearTimeout(flushTimer);
-    flushTimer = 0;
-    // Single-page apps change their markup a moment after the address, and this script may run before the markup is loaded.
-    if (waiting.includes(page.view)) {
-      describe();
-      rename();
-      page.view.status = page.status;
-      page.isSent = mayCount();
-      // The next page of a single-page app has a status of its own.
-      delete settings.status;
-    }
-    send(mayCount() && waiting, !wasVisible);
-    waiting = [];
-  }
-
   function describe() {
     Object.assign(page.markup, collect(page.key, settings));
     // Safari tells no status, but WordPress marks its error page.
@@ -194,7 +179,7 @@ export function run(script, honorsRequests, hasSubdomains) {
   }
 
   function isError() {
-    return page.status > 399;
+    return page.status >= 400;
   }
 
   /** Returns the URL of the page: its canonical link, or its address. */
@@ -211,35 +196,13 @@ export function run(script, honorsRequests, hasSubdomains) {
     page.url = address();
   }
 
-  /** Adds the time since the last call, if the reader was active. */
-  function measure() {
-    if (wasVisible && measuredAt < activeUntil) engaged += Math.min(performance.now() - measuredAt, 2e3);
-    measuredAt = performance.now();
-    wasVisible = isVisible();
-  }
-
-  function addEngaged() {
-    measure();
-    if (engaged >= 1 && !isError()) add("engage", { values: Object.assign({ engaged_ms: Math.round(engaged), load_ms: page.lateLoad }, takeDepth(page)) });
-    engaged = 0;
-    page.lateLoad = undefined;
-  }
-
-  function noteActivity() {
-    activeUntil = performance.now() + ACTIVE_MS;
-  }
-
-  function measureDepth(event) {
-    // Until its view is sent, a page may be incomplete, or a single-page app may still show the previous one.
-    if (page.isSent) noteDepth(page, common.reader, event);
-  }
-
   /** Sends the place of a link to another page of the site, and with data-links the target of any link. overlay.js numbers the links in the same way. */
   function clicked(event) {
-    const link = event.target.closest && event.target.closest("a");
+    // Only the path has the links of web components. Older browsers lack it, and it ends with the window, which may have any property.
+    const link = (event.target.closest && event.target.closest("a")) || event.composedPath().find((element) => element.origin && element.href && element.getAttribute);
     if (!link || event.button > 1 || isError()) return;
-    // Parameters can hold tokens. A file that the page has made has only a name.
-    if ("links" in settings) add("engage", {}, { url: link.host && link.origin + link.pathname, name: link.getAttribute("download") });
+    // Parameters can hold tokens. A file that the page has made has only a name, and a link in a drawing only its attribute.
+    if ("links" in settings) add("engage", {}, { url: link.host ? link.origin + link.pathname : (link.href.baseVal || "").split("#")[0].split("?")[0], name: link.getAttribute("download") });
     const place = [...document.links].slice(0, 1e3).filter((other) => other.host === location.host).indexOf(link) + 1;
     if (place && link.href.split("#")[0] !== location.href.split("#")[0]) {
       add("link_click", { dimensions: { link_place: "" + place } });
@@ -248,17 +211,18 @@ export function run(script, honorsRequests, hasSubdomains) {
 
   /** Counts a view if the address names another page. A page is its path, with data-hash its route after #, and the parameters in data-params. */
   function view(event, isAgain) {
-    const route = "hash" in settings && /^#!?(\/.*)/.exec(location.hash);
-    const path = location.origin + (route ? location.pathname.replace(/\/$/, "") + route[1] : location.pathname);
+    const route = "hash" in settings && location.hash.split(/^#!?(\/.*)/)[1];
+    const path = location.origin + (route ? location.pathname.replace(/\/$/, "") + route : location.pathname);
     // Some routers drop or add the last slash of a page that has loaded.
-    const key = [path.replace(/\/$/, ""), (settings.params || "").split(",").map((name) => new URLSearchParams(location.search).get(name))].join();
+    const key = [path.replace(/\/$/, ""), (settings.params || "").split(",").map((name) => new URL(location.href).searchParams.get(name))].join();
     if (key === page.key && !isAgain) {
       // The router's form counts if the view is not sent yet.
       page.path = path;
       return;
     }
     addEngaged();
-    const cause = firstPage ? event && (event.navigationType || ("hash" in settings ? "" : event.type)) : timing().type;
+    resetDepth();
+    const cause = () => (firstPage ? event && (event.navigationType || ("hash" in settings ? "" : event.type)) : timing().type);
     page = {
       key,
       path,
@@ -266,7 +230,7 @@ export function run(script, honorsRequests, hasSubdomains) {
       referrer: (isAgain && !page.isSent ? page.referrer : page.url) || document.referrer,
       staleCanonical: isAgain ? page.staleCanonical : page.canonical,
       // After a reload or Back the referrer stays, but no link was followed.
-      dimensions: /reload|back|traverse|popstate/.test(cause) && { previous_url: "" },
+      dimensions: /reload|back|traverse|popstate/.test(cause()) && { previous_url: "" },
       status: isAgain && page.status,
       markup: {},
     };
@@ -281,6 +245,45 @@ export function run(script, honorsRequests, hasSubdomains) {
       landing = undefined;
     } else if (page === firstPage) landing = landing || { url: page.url, referrer: page.referrer };
     keepLanding(landing);
+  }
+
+  function flush() {
+    clearTimeout(flushTimer);
+    flushTimer = 0;
+    // Single-page apps change their markup a moment after the address, and this script may run before the markup is loaded.
+    if (waiting.includes(page.view)) {
+      describe();
+      rename();
+      page.view.status = page.status;
+      page.isSent = mayCount();
+      // The next page of a single-page app has a status of its own.
+      delete settings.status;
+    }
+    send(mayCount() && waiting, !wasVisible);
+    waiting = [];
+  }
+
+  /** Adds the time since the last call, if the reader was active. */
+  function measure() {
+    if (wasVisible && measuredAt < activeUntil) engaged += Math.min(performance.now() - measuredAt, 2e3);
+    measuredAt = performance.now();
+    wasVisible = isVisible();
+  }
+
+  function addEngaged() {
+    measure();
+    if (engaged >= 1 && !isError()) add("engage", { values: Object.assign({ engaged_ms: Math.round(engaged), load_ms: page.lateLoad }, takeDepth()) });
+    engaged = 0;
+    page.lateLoad = undefined;
+  }
+
+  function noteActivity() {
+    activeUntil = performance.now() + ACTIVE_MS;
+  }
+
+  function measureDepth(event) {
+    // Until its view is sent, a page may be incomplete, or a single-page app may still show the previous one.
+    if (page.isSent) noteDepth(common.reader, event);
   }
 
   /** Hands the link to the next page of the tab, or removes it. */
@@ -308,7 +311,7 @@ export function run(script, honorsRequests, hasSubdomains) {
   }
 
   function watchAddress() {
-    if (window["navigation"]) return on(window["navigation"], "currententrychange", view);
+    if (window["navigation"]) return window["navigation"].addEventListener("currententrychange", view);
     for (const name of ["pushState", "replaceState"]) {
       const original = history[name];
       history[name] = (...args) => {
@@ -316,7 +319,7 @@ export function run(script, honorsRequests, hasSubdomains) {
         view();
       };
     }
-    on(window, "popstate hashchange", view);
+    on("popstate hashchange", view);
   }
 
   /** Assigns each new title to its page, so that it cannot pass for that of the next one. */
@@ -333,22 +336,22 @@ export function run(script, honorsRequests, hasSubdomains) {
   }
 
   function watchReader() {
-    on(window, "scroll pointermove pointerdown keydown touchstart", noteActivity);
+    on("scroll pointermove pointerdown keydown touchstart", noteActivity);
     // Media that plays with sound counts as activity.
-    on(document, "timeupdate", (event) => event.target.muted || noteActivity());
-    on(document, "click auxclick", clicked);
-    on(window, "scroll", measureDepth);
+    on("timeupdate", (event) => event.target.muted || noteActivity());
+    on("click auxclick", clicked);
+    on("scroll", measureDepth);
     setInterval(() => {
       measureDepth();
       measure();
       if (engaged > ENGAGED_EVERY_MS) addEngaged();
     }, 1e3);
-    on(document, "visibilitychange", () => {
+    on("visibilitychange", () => {
       addEngaged();
       if (wasVisible) noteActivity();
       else flush();
     });
-    on(window, "pagehide", () => {
+    on("pagehide", () => {
       addEngaged();
       wasVisible = false;
       flush();
@@ -363,15 +366,15 @@ export function run(script, honorsRequests, hasSubdomains) {
     watchTitle();
     watchReader();
     // A page from the back/forward cache is a new view, without a load time.
-    on(window, "pageshow", (event) => event.persisted && viewAgain());
-    on(window, "online", flush);
+    on("pageshow", (event) => event.persisted && viewAgain());
+    on("online", flush);
     if (document.readyState === "complete") onLoad();
-    else on(window, "load", onLoad);
+    else on("load", onLoad);
     for (const early of before.q || []) if (!isAnswer(early[0])) call(...early);
   }
 
   // `q` has the calls from before this script has loaded. An answer among them holds for the first view.
   for (const early of before.q || []) if (isAnswer(early[0])) noteReader(early[0]);
-  on(document, "visibilitychange prerenderingchange", start);
+  on("visibilitychange", start);
   start();
 }

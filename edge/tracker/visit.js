@@ -26,15 +26,6 @@ function shortened(whole, limit, encode) {
   return visit;
 }
 
-/** Sets the cookie by which all hosts of the site share a visit, or removes it. The days stay on the device. */
-function share(visit) {
-  try {
-    const text = visit ? JSON.stringify(shortened(Object.assign(visit, { days: undefined }), MAX_COOKIE, encodeURIComponent)) : "";
-    // biome-ignore lint/suspicious/noDocumentCookie: a page that is being left cannot wait for the Cookie Store API.
-    document.cookie = "tidemark_" + site + "=" + encodeURIComponent(text) + ";domain=" + site.replace(/^www\./, "") + ";path=/;max-age=" + (visit ? COOKIE_SECONDS : 0);
-  } catch (_) {}
-}
-
 /** Changes the newest visit of all hosts. Returns true if the result is stored. */
 function changeVisit(change) {
   let visit = Object.assign({ steps: [], days: [], version: 0 }, load(VISIT));
@@ -70,6 +61,15 @@ export function addSession(event) {
   if (isStored) Object.assign(event, fields);
 }
 
+/** Sets the cookie by which all hosts of the site share a visit, or removes it. The days stay on the device. */
+function share(visit) {
+  try {
+    const text = () => (visit ? JSON.stringify(shortened(Object.assign(visit, { days: undefined }), MAX_COOKIE, encodeURIComponent)) : "");
+    // biome-ignore lint/suspicious/noDocumentCookie: a page that is being left cannot wait for the Cookie Store API.
+    document.cookie = "tidemark_" + site + "=" + encodeURIComponent(text()) + ";domain=" + site.replace(/^www\./, "") + ";path=/;max-age=" + (visit ? COOKIE_SECONDS : 0);
+  } catch (_) {}
+}
+
 /** Returns what came before the events of a post, and keeps its views as steps. */
 export function takeTrail(events, mayChangeHost) {
   let trail;
@@ -85,10 +85,10 @@ export function takeTrail(events, mayChangeHost) {
 }
 
 /** Replaces the steps that a reply covers by its text. */
-export function confirmTrail(trail, { known, shared }) {
+export function confirmTrail(trail, reply) {
   changeVisit((visit) => {
     const steps = visit.steps.filter((step) => step.version > trail.version);
-    if (steps.length < visit.steps.length) Object.assign(visit, { known, shared, steps });
+    if (steps.length < visit.steps.length) Object.assign(visit, { known: reply.known, shared: reply.shared, steps });
   });
 }
 

@@ -25,7 +25,6 @@ const PAGE_FOLDERS: [&str; 2] = ["/blob/", "/wiki/"];
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 pub(crate) struct Click {
     /// Target; empty for a file that the page has made. That of a link in a drawing may be relative.
-    #[serde(default)]
     pub(super) url: String,
     /// Value of the attribute `download`.
     name: Option<String>,
