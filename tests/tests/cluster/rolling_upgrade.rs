@@ -128,7 +128,8 @@ impl PostedEdge {
         let question = json!({"site": self.site, "from": "-1h", "groupBy": ["url"], "limit": 10_000});
         until(&format!("{posted} events of {}", self.site), WAIT_TIMEOUT, || async {
             let rows = Http::new(coordinator).rows(question.clone()).await;
-            assert!(rows.iter().all(|row| row[1] == 1), "an event counts twice: {rows:?}");
+            let wrong: Vec<_> = rows.iter().filter(|row| row[1] != 1).collect();
+            assert!(wrong.is_empty(), "not all of {posted} events of {} count once: {wrong:?}", self.site);
             (rows.len() as u64 != posted).then(|| format!("{} are counted", rows.len()))
         })
         .await;
