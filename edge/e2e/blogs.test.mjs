@@ -263,6 +263,20 @@ test("a story is measured once a script has put it in the place of its teaser", 
   assert.equal(await world.sum("/unlocked", "depth_gains"), 25);
 });
 
+test("each page of a single-page app has its own depth", async () => {
+  await open("/routed/a", `<body style="margin: 0">${block(2_000)}${scrolled("html")}`);
+  await glance();
+  await page.evaluate(() => {
+    history.pushState({}, "", "/routed/b");
+    scroll(0, 0);
+    dispatchEvent(new Event("online"));
+  });
+  await glance();
+  await flush();
+  await until("both depths", async () => (await world.sum("/routed", "depth_views")) === 2);
+  assert.deepEqual([await world.sum("/routed/a", "depth_gains"), await world.sum("/routed/b", "depth_gains")], [50, 25]);
+});
+
 test("clicks on links to other sites and to files count with data-links, and can be goals", async () => {
   const targets = ["https://ann:secret@other.example/a?token=1#b", "/times.PDF?v=2", "/next", `https://pay.${SITE}/`, "mailto:ann@other.example"];
   const links = `${targets.map((href) => `<a href="${href}"><b>link</b></a>`).join("")}<a download="fares.csv" href="data:,1"><b>link</b></a>`;
