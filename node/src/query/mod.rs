@@ -279,6 +279,14 @@ impl QueryExecutor {
         let pass = ReadPass::Winners(Arc::new(ranked.partial));
         let mut part = step.run(self.read(ReadScope { shards: &shards, planned, ..scope }, pass)).await?.part;
         check_shards(&part, scope)?;
+        if part.answered.len() < shards.len() {
+            // The ranking has rows and facts of a shard for which another node will answer.
+            shards.retain(|shard| part.answered.contains(&shard.id()));
+            drop(part);
+            let again =
+                Box::pin(self.rank_and_read(ranking, ReadScope { shards: &shards, planned: None, ..scope }));
+            return Step::new("start again without a silent shard").run(again).await;
+        }
         if let Some(dropped) = dropped {
             let truncated = part.change(scope.ctx, move |partial, query| {
                 let is_proven = dropped.are_below(partial, query);

@@ -5,6 +5,7 @@ mod backlog;
 mod budgets;
 mod calls;
 mod hand_over;
+mod interruptions;
 mod live;
 mod owners;
 mod passes;
