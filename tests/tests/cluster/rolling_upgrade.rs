@@ -128,9 +128,12 @@ impl PostedEdge {
         let question = json!({"site": self.site, "from": "-1h", "groupBy": ["url"], "limit": 10_000});
         until(&format!("{posted} events of {}", self.site), WAIT_TIMEOUT, || async {
             let rows = Http::new(coordinator).rows(question.clone()).await;
-            let wrong: Vec<_> = rows.iter().filter(|row| row[1] != 1).collect();
-            assert!(wrong.is_empty(), "not all of {posted} events of {} count once: {wrong:?}", self.site);
-            (rows.len() as u64 != posted).then(|| format!("{} are counted", rows.len()))
+            // The mark of a page can overtake its view, if the edge has to send that again.
+            let (awaited, counted): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row[1] == 0);
+            let repeated: Vec<_> = counted.iter().filter(|row| row[1] != 1).collect();
+            assert!(repeated.is_empty(), "events of {} count more than once: {repeated:?}", self.site);
+            (counted.len() as u64 != posted || !awaited.is_empty())
+                .then(|| format!("{} are counted, and these lack their view: {awaited:?}", counted.len()))
         })
         .await;
         assert!(posted > 100, "{posted} events are too few to tell anything");
