@@ -8,7 +8,7 @@
 use super::PostedEvent;
 use crate::sites::{Sites, is_subdomain};
 use serde::Deserialize;
-use tidemark_model::data::canonical::without_sessions;
+use tidemark_model::data::canonical::{public_address, without_sessions};
 use tidemark_model::data::enrich::channel;
 use tidemark_model::data::schema::LINK_URL;
 use url::Url;
@@ -37,22 +37,23 @@ impl Click {
         if self.url.is_empty() || self.url.split('/').next() == Some("null") {
             return None;
         }
-        let mut target = Url::options().base_url(page).parse(&self.url).ok()?;
-        // These fail for an address without a host.
-        target.set_username("").ok()?;
-        target.set_password(None).ok()?;
-        target.set_query(None);
-        target.set_fragment(None);
+        let mut target = public_address(Url::options().base_url(page).parse(&self.url).ok()?)?;
         let path = without_sessions(target.path()).into_owned();
         target.set_path(&path);
         Some(target)
     }
 
-    fn kind(&self, page: Option<&Url>, site: &str, sites: &Sites) -> Option<&'static str> {
+    fn kind(
+        &self,
+        target: Option<&Url>,
+        page: Option<&Url>,
+        site: &str,
+        sites: &Sites,
+    ) -> Option<&'static str> {
         if self.name.is_some() {
             return Some("download");
         }
-        let target = self.target(page)?;
+        let target = target?;
         let host = target.host_str()?;
         let path = target.path();
         let page_of_host = page.filter(|page| page.host_str() == Some(host));
@@ -87,10 +88,11 @@ impl PostedEvent<'_> {
             && self.kind.trim() == "engage"
             && !self.markup.is_empty()
             && let page = Url::parse(&self.url).ok()
-            && let Some(kind) = click.kind(page.as_ref(), site, sites)
+            && let target = click.target(page.as_ref())
+            && let Some(kind) = click.kind(target.as_ref(), page.as_ref(), site, sites)
         {
             self.kind = kind.into();
-            let target = click.target(page.as_ref()).map(String::from).or(click.name).unwrap_or_default();
+            let target = target.map(String::from).or(click.name).unwrap_or_default();
             self.dimensions.insert(LINK_URL.into(), target.into());
         }
     }

@@ -249,6 +249,15 @@ fn without_www(host: &str) -> &str {
     }
 }
 
+/// Returns an address without user information, query and fragment, which may be private; `None` if it has no host or is a `file:` address.
+pub fn public_address(mut address: Url) -> Option<Url> {
+    address.set_username("").ok()?;
+    address.set_password(None).ok()?;
+    address.set_query(None);
+    address.set_fragment(None);
+    Some(address)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,7 +5,7 @@
 use super::link::LinkTags;
 use super::referrer::{Referrer, host_of};
 use super::source::{self, Source, Sources};
-use crate::data::web::canonical::{PlainAddress, is_host_of};
+use crate::data::web::canonical::{PlainAddress, is_host_of, public_address};
 use std::borrow::Cow;
 
 /// Channels by `utm_medium`, in lower case. [`is_paid`] recognizes paid channels first.
@@ -222,11 +222,7 @@ fn page_of(referrer: &[u8]) -> Option<Vec<u8>> {
     if PlainAddress::split(address).is_some_and(|plain| !plain.path.is_empty()) {
         return Some(referrer.to_vec());
     }
-    let mut page = url::Url::parse(address).ok().filter(url::Url::has_host)?;
-    page.set_query(None);
-    page.set_fragment(None);
-    page.set_username("").ok()?;
-    page.set_password(None).ok()?;
+    let page = public_address(url::Url::parse(address).ok()?)?;
     Some(String::from(page).into_bytes())
 }
 
