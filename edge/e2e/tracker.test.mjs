@@ -3,6 +3,8 @@
 // Each test has its own pages below one path, so that all tests share one node and one edge.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { chromium } from "playwright-core";
@@ -11,13 +13,14 @@ import { PATIENCE_MS, SITE, World, until } from "./world.mjs";
 /** Headless Chromium names itself in its user agent, and would count as a bot. Posts from closing pages do not use a context's user agent. */
 const AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
 const FLAGS = [`--user-agent=${AGENT}`, "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update"];
+const CHROMIUM = process.env.CHROMIUM ?? "/usr/bin/chromium";
 
 let world;
 let browser;
 
 before(async () => {
   world = await World.start();
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: FLAGS });
+  browser = await chromium.launch({ executablePath: CHROMIUM, args: FLAGS });
 });
 
 after(async () => {
@@ -226,6 +229,26 @@ test("a background tab has no view until it is looked at", async () => {
     await counted("/behind", 1);
     assert.equal(await world.sum("/behind", "load_ms.count"), 0, "its paint tells nothing about its loading");
   }, hide);
+});
+
+test("a prerendered page has a view only once it is opened", async () => {
+  const urls = ["/ahead/opened", "/ahead/skipped"];
+  // With `online`, the tracker sends what it has.
+  const tell = `<script>onload = () => document.prerendering && dispatchEvent(new Event("online")) && localStorage.setItem(location.pathname, tidemark.site)</script>`;
+  for (const url of urls) world.ownPages.set(url, world.page(url) + tell);
+  const follow = `const timer = setInterval(() => { if (localStorage.length === 2) { clearInterval(timer); location = "${urls[0]}"; } }, 25)`;
+  world.ownPages.set("/lobby", `<script type="speculationrules">${JSON.stringify({ prerender: [{ urls }] })}</script><script>${follow}</script>`);
+  // Chromium prerenders nothing while Playwright is attached.
+  const flags = ["--headless", `--user-data-dir=${world.folder}/profile`, "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-features=Prerender2MemoryControls"];
+  const alone = spawn(CHROMIUM, [...FLAGS, ...flags, `${world.origin}/lobby`], { stdio: "ignore", detached: true });
+  const ended = once(alone, "exit");
+  try {
+    await counted(urls[0], 1);
+    assert.deepEqual(await world.rows("/ahead", ["views"]), [[world.origin + urls[0], 1]]);
+  } finally {
+    process.kill(-alone.pid, "SIGKILL");
+    await ended;
+  }
 });
 
 test("many long events are split into posts that a closing page can send", async () => {
@@ -601,7 +624,7 @@ for (const storage of ["", "data-storage"]) {
       world.ownPages.set(folder + name, `<title>${name}</title>${property("og:type", "article")}${linkedData({ "@graph": graph })}${tracker}<a href="${next}">next</a>`);
     }
     // Another user agent is another visitor than that of the other tests.
-    const own = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: [...FLAGS, `--user-agent=${AGENT.replace("140", "141")}`] });
+    const own = await chromium.launch({ executablePath: CHROMIUM, args: [...FLAGS, `--user-agent=${AGENT.replace("140", "141")}`] });
     try {
       const page = await own.newPage();
       await page.goto(at("front"), { referer: "https://www.google.com/" });
