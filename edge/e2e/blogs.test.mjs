@@ -175,6 +175,8 @@ const DEPTHS = [
   ["a pane in a body that scrolls", `<style>html, body { height: 100%; overflow-x: hidden }</style>${block(100)}${frame(500, HEADING + block(2_000))}`, 20],
   ["a short story with a listing", `<article>${block(100)}${frame(200, block(2_000))}</article>${block(900)}`, 100],
   ["columns that are cut to one height", frame(1_000, HEADING + block(9_999), "overflow: hidden"), 50],
+  ["a pane of just under 1.3 screens", frame(649, HEADING + block(2_000), "overflow: hidden"), 25],
+  ["a box of 1.3 screens, which is no pane", frame(650, HEADING + block(2_000), "overflow: hidden"), 77],
   ["a heading in a box that scrolls a little", `<main>${frame(500, HEADING + block(700))}${block(500)}</main>`, 50],
   ["a narrow pane", pane("text", 10, "margin: auto; width: 200px"), 25],
   ["a short page with a closed drawer", SHORT + pane("menu", 10, "position: fixed; left: -600px; width: 600px"), 100],
