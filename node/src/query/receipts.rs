@@ -55,7 +55,7 @@ impl QueryExecutor {
         let mut receipts = Receipts::new();
         let mut memory = job.allowance.meter();
         let mut gaps = BTreeSet::new();
-        let (committed, of_shards) = self.receipts_of_shards(job, shards, from, to).await?;
+        let (committed, of_shards) = self.receipts_of_shards(job, shards, from, to, &mut gaps).await?;
         for (start, name, facts) in of_shards.into_iter().filter(|(_, name, _)| is_asked(site, name)) {
             receipts.entry((start, site_name(&name).into_owned())).or_default().merge(&facts);
         }
@@ -125,6 +125,7 @@ impl QueryExecutor {
         shards: &[ShardReader],
         from: BucketStart,
         to: BucketStart,
+        gaps: &mut BTreeSet<String>,
     ) -> Result<(Arc<CommitSnapshot>, Vec<(BucketStart, String, SiteFacts)>), QueryRefused> {
         for tries in 1..=TRIES {
             let pause = self.history.hand_over.pause().await;
@@ -140,6 +141,9 @@ impl QueryExecutor {
                 let needs_journal = receipts.iter().flatten().any(|of_shard| of_shard.needs_journal());
                 let mut all = Vec::new();
                 for of_shard in receipts.into_iter().flatten() {
+                    if of_shard.is_released {
+                        gaps.insert(ShardError::NotOwned.to_string());
+                    }
                     let resources = Arc::clone(&self.resources);
                     let allowance = job.allowance.clone();
                     all.extend(if of_shard.needs_journal() {

@@ -58,7 +58,7 @@ pub(super) enum ShardMsg {
         reply: RpcReplyPort<Receipts>,
     },
     /// Returns these buckets, for a census that could not read them directly.
-    Buckets { starts: Arc<BTreeSet<BucketStart>>, reply: RpcReplyPort<Vec<Arc<Frame>>> },
+    Buckets { starts: Arc<BTreeSet<BucketStart>>, reply: RpcReplyPort<Option<Vec<Arc<Frame>>>> },
     /// Returns the sites that have events.
     Sites { reply: RpcReplyPort<Vec<String>> },
     /// Returns the memory use of the shard, and that of each site in buckets from `by_site_from` on.

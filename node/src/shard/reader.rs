@@ -81,7 +81,7 @@ impl ShardReader {
         starts: &BTreeSet<BucketStart>,
         scan: impl FnOnce(Vec<Arc<Frame>>) -> T,
     ) -> Option<T> {
-        self.mailbox.state()?.scan(|state| state.is_readable().then(|| state.buckets(starts)), scan)
+        self.mailbox.state()?.scan(|state| state.buckets(starts).filter(|_| state.is_readable()), scan)
     }
 
     /// Asks the actor for the buckets that [`try_buckets`](Self::try_buckets) could not give.
@@ -90,7 +90,10 @@ impl ShardReader {
         starts: Arc<BTreeSet<BucketStart>>,
         timeout: Duration,
     ) -> Result<Vec<Arc<Frame>>, ShardError> {
-        self.mailbox.call(timeout, |reply| ShardMsg::Buckets { starts, reply }).await
+        self.mailbox
+            .call(timeout, |reply| ShardMsg::Buckets { starts, reply })
+            .await?
+            .ok_or(ShardError::NotOwned)
     }
 
     /// Returns the sites that have events.

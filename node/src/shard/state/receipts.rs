@@ -20,6 +20,8 @@ type BySite = BTreeMap<(BucketStart, String), SiteFacts>;
 /// Receipts that memory can give.
 pub(crate) struct ReceiptsInMemory {
     shard: ShardId,
+    /// The shard has dropped its uncommitted events, which other nodes own now.
+    pub(crate) is_released: bool,
     receipts: BySite,
     duplicates: Vec<(BucketStart, String, u64)>,
     /// Buckets whose receipts have to be read from the journal, with the coverage of their commits.
@@ -67,7 +69,13 @@ impl ShardState {
         let duplicates = self.shard.duplicates(from, to);
         let duplicates = duplicates.map(|(start, site, events)| (start, site.to_owned(), events));
         let duplicates = duplicates.collect();
-        Ok(ReceiptsInMemory { shard: self.shard.id(), receipts, duplicates, journal_only })
+        Ok(ReceiptsInMemory {
+            shard: self.shard.id(),
+            is_released: self.is_released,
+            receipts,
+            duplicates,
+            journal_only,
+        })
     }
 }
 
@@ -83,7 +91,7 @@ impl ReceiptsInMemory {
         resources: &ShardResources,
         allowance: &Allowance,
     ) -> Result<Vec<(BucketStart, String, SiteFacts)>, ShardError> {
-        let Self { shard, mut receipts, duplicates, journal_only } = self;
+        let Self { shard, mut receipts, duplicates, journal_only, .. } = self;
         for (start, covered) in journal_only {
             let rebuilt = rebuild_bucket(resources, shard, start, &covered, allowance);
             if !rebuilt.unreadable.is_empty() {

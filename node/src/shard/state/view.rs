@@ -40,9 +40,10 @@ impl ShardState {
         !self.is_rebuilding && !self.must_drop_lost_blocks()
     }
 
-    /// Returns those of these buckets that are in memory.
-    pub(in crate::shard) fn buckets(&self, starts: &BTreeSet<BucketStart>) -> Vec<Arc<Frame>> {
-        self.shard.buckets().filter(|bucket| starts.contains(&bucket.start())).cloned().collect()
+    /// Returns those of these buckets that are in memory; `None` if the shard is released.
+    pub(in crate::shard) fn buckets(&self, starts: &BTreeSet<BucketStart>) -> Option<Vec<Arc<Frame>>> {
+        let buckets = self.shard.buckets().filter(|bucket| starts.contains(&bucket.start()));
+        (!self.is_released).then(|| buckets.cloned().collect())
     }
 
     /// Returns the positions of the buckets that end after `from`.

@@ -1,22 +1,25 @@
-//! A shard that leaves the node while a query runs. Another owner answers for it, so the partial must have nothing of it.
+//! A shard that leaves the node during a call. The reply has all of its events, or tells that it lacks them.
 
-use super::test_cluster::{FixedClock, NOW_MS, PATIENCE, TestCluster, batch, event};
+use super::test_cluster::{FixedClock, NOW_MS, PATIENCE, TestCluster, batch, event, pages};
 use crate::query::QueryExecutor;
 use crate::query::call::{NodeAnswer, NodeQuery};
 use crate::query::watermark::SnapshotName;
-use crate::shard::ShardHandle;
+use crate::shard::{ShardError, ShardHandle};
 use crate::upkeep::TaskContext;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::time::Clock as _;
+use tidemark_model::data::time::{BucketStart, Clock as _};
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::scan::ScanContext;
 use tidemark_proto::v1;
+use tidemark_proto::v1::admin_client::AdminClient;
+use tidemark_proto::v1::cluster_client::ClusterClient;
 use tidemark_server::explain::Step;
+use tonic::Code;
 
 /// Returns the number of shards that have answered, their late events, and their rows.
 async fn ask(node: &TaskContext, shards: &[ShardHandle], query: &Query) -> (usize, u64, Vec<v1::Row>) {
@@ -37,6 +40,12 @@ async fn ask(node: &TaskContext, shards: &[ShardHandle], query: &Query) -> (usiz
         executor.answer(&job, snapshot, vec![asked], now, None).await.remove(0).unwrap();
     let partial = partial.unwrap();
     (answered.len(), partial.facts.late, answer(partial, query, now).rows)
+}
+
+async fn release(shard: &ShardHandle) {
+    shard.release();
+    // The actor answers in order.
+    shard.reader().sites(PATIENCE).await.unwrap();
 }
 
 /// Runs a future until it has waited this often. Returns false if it ends before.
@@ -86,9 +95,7 @@ async fn a_list_has_all_or_nothing_of_a_shard_that_leaves_at_any_moment() {
                 continue;
             }
             interrupted += 1;
-            leaving.release();
-            // The actor answers in order.
-            leaving.reader().sites(PATIENCE).await.unwrap();
+            release(leaving).await;
             let actual = asking.await;
             assert!(
                 expected.contains(&actual),
@@ -99,4 +106,38 @@ async fn a_list_has_all_or_nothing_of_a_shard_that_leaves_at_any_moment() {
         }
     }
     assert!(interrupted > 0, "no query has waited");
+}
+
+/// The routing still names the node, as it does for a call that began before the shard left.
+async fn cluster_with_released_shard() -> TestCluster {
+    let cluster = TestCluster::of(&["a"], |_| {}).await;
+    cluster.rows(0, vec![batch(1, pages(60))]).await;
+    release(&cluster.nodes[0].context.shards[0]).await;
+    cluster
+}
+
+#[tokio::test]
+async fn receipts_name_a_shard_that_has_left() {
+    let cluster = cluster_with_released_shard().await;
+    let now_s = BucketStart::containing(FixedClock.now()).as_unix_seconds();
+    let request = v1::ReceiptsRequest {
+        site: "example.com".into(),
+        from_s: now_s - 600,
+        to_s: now_s + 600,
+        ..Default::default()
+    };
+    let mut client = AdminClient::connect(cluster.url(0)).await.unwrap();
+    let reply = client.receipts(request).await.unwrap().into_inner();
+    assert!(reply.receipts[0].counted < 60);
+    assert!(reply.gaps.contains(&ShardError::NotOwned.to_string()), "{:?}", reply.gaps);
+}
+
+#[tokio::test]
+async fn a_census_fails_if_a_shard_has_left() {
+    let cluster = cluster_with_released_shard().await;
+    let mut client = ClusterClient::connect(cluster.url(0)).await.unwrap();
+    let request =
+        |shard: u32| v1::CensusRequest { shards: vec![shard], shard_count: 8, ..Default::default() };
+    client.take_census(request(1)).await.unwrap();
+    assert_eq!(client.take_census(request(0)).await.unwrap_err().code(), Code::Unavailable);
 }
