@@ -19,8 +19,6 @@ const FILES: &str = "\
     7z bz2 gz iso rar tar tgz xz zip \
     apk appimage deb dmg exe msi pkg rpm \
     avi flac m4a mov mp3 mp4 ogg wav webm";
-/// Folders in which other sites have pages about files.
-const PAGE_FOLDERS: [&str; 2] = ["/blob/", "/wiki/"];
 
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 pub(crate) struct Click {
@@ -61,13 +59,18 @@ impl Click {
         let is_page = if is_own {
             page_of_host.is_some_and(|page| page.path() == path)
         } else {
-            PAGE_FOLDERS.iter().any(|folder| path.contains(folder)) || is_profile(host, path, site)
+            is_page_about_file(path) || is_profile(host, path, site)
         };
         if !is_page && is_file(path) {
             return Some("download");
         }
         (!is_own && matches!(target.scheme(), "http" | "https")).then_some("outbound_link")
     }
+}
+
+/// Returns true for `/wiki/Robots.txt` and `/anna/ferry/blob/main/notes.txt`, but not for `/wiki/images/a.pdf` or `/resource/blob/1/a.pdf`.
+fn is_page_about_file(path: &str) -> bool {
+    path.rsplit('/').nth(1) == Some("wiki") || path.split('/').skip(3).any(|folder| folder == "blob")
 }
 
 /// Returns true for `/@anna.mp4`, and for `/anna.mov` or `/profile/anna.zip` on a social network.
@@ -133,6 +136,12 @@ mod tests {
             ("https://bsky.app/profile/anna.zip", false, "outbound_link"),
             ("https://www.youtube.com/@anna.mp4", false, "outbound_link"),
             ("https://github.com/anna/ferry/archive/v1.zip", false, "download"),
+            ("https://github.com/anna/ferry/blob/main/notes.txt", false, "outbound_link"),
+            ("https://gitlab.com/anna/ferry/-/blob/main/notes.txt", false, "outbound_link"),
+            ("https://b.example/resource/blob/12/ab/report.pdf", false, "download"),
+            ("https://b.example/blob/12/ab/report.pdf", false, "download"),
+            ("https://b.example/wiki/images/report.pdf", false, "download"),
+            ("https://b.example/wiki/File:Report.pdf", false, "outbound_link"),
             ("https://a.example/wiki/times.pdf", false, "download"),
             ("https://www.a.example/next.html", false, "engage"),
             ("https://pay.a.example/", false, "engage"),
