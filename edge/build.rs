@@ -126,6 +126,8 @@ fn use_packages(out: &Path) -> Result<(), Box<dyn Error>> {
             "passes=3,pure_getters,unsafe_arrows,unsafe,lhs_constants=false",
             "--mangle",
             RARE_NAMES,
+            "--format",
+            "shorthand=false",
             "--output",
             script,
         ];
@@ -135,6 +137,8 @@ fn use_packages(out: &Path) -> Result<(), Box<dyn Error>> {
     if let Some(body) = fs::read_to_string(out.join("tidemark.js"))?.strip_prefix("(()=>") {
         fs::write(out.join("tidemark.js"), format!("(Z=>{}", body.replace("void 0", "Z")))?;
     }
+    fs::write(out.join("rename.mjs"), input("rename.mjs")?)?;
+    run(out, "node", &["rename.mjs", "tidemark.js"])?;
     fs::copy(out.join(COUNTRIES), out.join("countries.mmdb"))?;
     Ok(())
 }
