@@ -19,6 +19,8 @@ const FILES: &str = "\
     7z bz2 gz iso rar tar tgz xz zip \
     apk appimage deb dmg exe msi pkg rpm \
     avi flac m4a mov mp3 mp4 ogg wav webm";
+/// Folders in which wikis keep their files.
+const WIKI_FILES: [&str; 5] = ["_media", "download", "files", "images", "uploads"];
 
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 pub(crate) struct Click {
@@ -70,7 +72,9 @@ impl Click {
 
 /// Returns true for `/wiki/Robots.txt` and `/anna/ferry/blob/main/notes.txt`, but not for `/wiki/images/a.pdf` or `/resource/blob/1/a.pdf`.
 fn is_page_about_file(path: &str) -> bool {
-    path.rsplit('/').nth(1) == Some("wiki") || path.split('/').skip(3).any(|folder| folder == "blob")
+    let below = |folder: &str| path.split_once(folder)?.1.split('/').next();
+    below("/wiki/").is_some_and(|name| !WIKI_FILES.contains(&name))
+        || below("/blob/").is_some_and(|branch| branch.parse::<u64>().is_err())
 }
 
 /// Returns true for `/@anna.mp4`, and for `/anna.mov` or `/profile/anna.zip` on a social network.
@@ -137,11 +141,11 @@ mod tests {
             ("https://www.youtube.com/@anna.mp4", false, "outbound_link"),
             ("https://github.com/anna/ferry/archive/v1.zip", false, "download"),
             ("https://github.com/anna/ferry/blob/main/notes.txt", false, "outbound_link"),
-            ("https://gitlab.com/anna/ferry/-/blob/main/notes.txt", false, "outbound_link"),
-            ("https://b.example/resource/blob/12/ab/report.pdf", false, "download"),
+            ("https://b.example/ferry/blob/main/notes.txt", false, "outbound_link"),
+            ("https://b.example/de/resource/blob/12/ab/report.pdf", false, "download"),
             ("https://b.example/blob/12/ab/report.pdf", false, "download"),
             ("https://b.example/wiki/images/report.pdf", false, "download"),
-            ("https://b.example/wiki/File:Report.pdf", false, "outbound_link"),
+            ("https://b.example/wiki/Manual/robots.txt", false, "outbound_link"),
             ("https://a.example/wiki/times.pdf", false, "download"),
             ("https://www.a.example/next.html", false, "engage"),
             ("https://pay.a.example/", false, "engage"),
