@@ -166,6 +166,21 @@ const DEPTHS = [
   ["an article in a low pane", frame(200, `<article>${block(2_000)}</article>${block(900)}`) + scrolled("#frame"), 35],
   ["an article that is a low pane", `<article style="height: 200px; overflow: auto">${block(2_000)}</article>`, 10],
   ["a folded article", frame(300, `<article>${block(2_000)}</article>`, "overflow: hidden") + block(900) + scrolled("html"), 15],
+  ["a text in a high fold", `<article style="height: 800px; overflow: hidden">${block(2_000)}</article>${block(900)}${scrolled("html")}`, 40],
+  ["a text that a script moves", `<main style="position: fixed; inset: 0; overflow: hidden"><div style="transform: translateY(-500px)">${HEADING}${block(2_000)}</div></main>`, 50],
+  ["a text with comments in its article", `<article>${block(1_000)}<div id="comments">${block(3_000)}</div></article>`, 50],
+  ["a story before the card of another", `<article>${block(2_000)}</article><div class="post-content">Wind</div>`, 25],
+  ["a story beside a box with the site's name", `<title>Harbour</title><article>${HEADING}${block(2_000)}</article><aside><article><h1>Harbour</h1></article></aside>`, 25],
+  ["an article that clips a decoration", `<article style="height: 1000px; overflow: hidden">${block(1_300)}</article>${block(900)}<script>scroll(0, 900)</script>`, 100],
+  ["an article that clips a pixel more", `<article style="height: 1000px; overflow: hidden">${block(1_301)}</article>${block(900)}<script>scroll(0, 900)</script>`, 77],
+  ["a span that is a block", `<article><span itemprop="articleBody" style="display: block">${block(1_000)}</span>${block(3_000)}</article>`, 50],
+  ["a hidden text", `<article>Storm<div class="entry-content" hidden>${WORDS}</div></article>`, UNMEASURED],
+  ["a heading in a main of its own", `<main>${HEADING}</main><main>${block(2_000)}</main>`, 25],
+  ["a text in a span", `<article><span itemprop="articleBody">${block(2_000)}</span></article>`, UNMEASURED],
+  ["a story before a closed dialog with its own main", `<main>${HEADING}${block(2_000)}</main><dialog><main>Hello</main></dialog>`, 25],
+  ["an article far below its heading", `<main>${HEADING}${block(900)}<article>${block(400)}</article></main>${scrolled("html")}`, 25],
+  ["a card that is a pixel further down", `<main>${HEADING}${block(901)}<article>${block(400)}</article></main>${scrolled("html")}`, 77],
+  ["a story that is scrolled past at once", `<article>${block(1_000)}</article>${block(2_000)}<script>scroll(0, 2000)</script>`, 100],
   ["a heading on a cropped picture", `<article>${frame(400, HEADING + block(900), "overflow: hidden")}${block(600)}</article>`, 50],
   ["a story with a long listing", `<article>${HEADING}${frame(300, block(4_000))}${block(700)}</article>`, 50],
   ["a body whose overflow is the window's", `<style>body { height: 100vh; overflow-x: hidden }</style>${HEADING}${block(2_000)}${scrolled("html")}`, 50],
@@ -236,19 +251,37 @@ const glance = () =>
     await new Promise((resolve) => setTimeout(resolve, 5));
   });
 
+async function assertDepth(path, depth) {
+  await glance();
+  // This share is in the post with the depth.
+  await page.evaluate(() => tidemark("share"));
+  await flush();
+  await until("the last post", () => world.sum(path, "shares"));
+  assert.deepEqual(await world.rows(path, ["depth_gains", "depth_views"], []), [[depth, depth === UNMEASURED ? 0 : 1]]);
+}
+
 test("the depth is right in any layout, and a teaser has none", async (context) => {
   for (const [at, [name, html, depth]] of DEPTHS.entries()) {
     await context.test(name, async () => {
       const path = `/teaser/${at}/`;
       await open(path, `<body style="margin: 0">${html}`);
-      await glance();
-      // This share is in the post with the depth.
-      await page.evaluate(() => tidemark("share"));
-      await flush();
-      await until("the last post", () => world.sum(path, "shares"));
-      assert.deepEqual(await world.rows(path, ["depth_gains", "depth_views"], []), [[depth, depth === UNMEASURED ? 0 : 1]]);
+      await assertDepth(path, depth);
     });
   }
+});
+
+test("a story that begins below the screen is measured after a jump", async () => {
+  await open("/jump", `<body style="margin: 0">${block(600)}<article>${block(2_000)}</article>`);
+  await glance();
+  await page.evaluate(() => scroll(0, 1_100));
+  await assertDepth("/jump", 50);
+});
+
+test("a short page without a doctype is read to its end", async () => {
+  world.ownPages.set("/quirks", `${world.tracker("/quirks")}<h1>Ferry</h1>`);
+  await page.goto(`${world.origin}/quirks`);
+  await until("the view", () => world.sum("/quirks", "views"));
+  await assertDepth("/quirks", 100);
 });
 
 test("a story is measured once a script has put it in the place of its teaser", async () => {
@@ -277,6 +310,35 @@ test("each page of a single-page app has its own depth", async () => {
   await flush();
   await until("both depths", async () => (await world.sum("/routed", "depth_views")) === 2);
   assert.deepEqual([await world.sum("/routed/a", "depth_gains"), await world.sum("/routed/b", "depth_gains")], [50, 25]);
+});
+
+test("a page of a single-page app is measured if it opens in its middle", async () => {
+  await open("/anchored/a", `<body style="margin: 0"><main>${HEADING}${block(2_000)}</main>`);
+  await glance();
+  await page.evaluate(() => {
+    document.querySelector("h1").textContent = "Storm";
+    history.pushState({}, "", "/anchored/b");
+    scroll(0, 1_000);
+    dispatchEvent(new Event("online"));
+  });
+  await assertDepth("/anchored/b", 75);
+});
+
+test("the next view of an endless page does not measure a story that begins half a screen above", async () => {
+  const story = (headline) => `<article>${HEADING.replace("Ferry", headline)}${block(2_000)}</article>`;
+  for (const [top, depth] of [[2_000, UNMEASURED], [250, UNMEASURED], [249, 37]]) {
+    const next = `/endless/${top}`;
+    await open("/endless/first", `<title>Ferry</title><body style="margin: 0">${story("Ferry")}`);
+    await glance();
+    await page.evaluate(([html, top, next]) => {
+      document.body.insertAdjacentHTML("beforeend", html);
+      scroll(0, top);
+      history.replaceState({}, "", next);
+      document.title = "Storm";
+      dispatchEvent(new Event("online"));
+    }, [story("Storm"), top, next]);
+    await assertDepth(next, depth);
+  }
 });
 
 test("clicks on links to other sites and to files count with data-links, and can be goals", async () => {

@@ -1,7 +1,7 @@
 // Finds the story among the elements of a page, for themes without other markup.
 
 /** Boxes that belong to something else than the story, unless they hold its heading. */
-const BOXES = "nav,[class*=related],body>footer,.wp-block-post,#footer,.site-footer,.sidebar,.widget,#sidebar,[class^=comment],#comments,aside:not(.tags),[itemtype*=Comment],[itemprop=review]";
+const BOXES = "nav,#footer,body>footer,.site-footer,.sidebar,.widget,[itemtype*=Comment],#sidebar,.wp-block-post,aside:not(.tags),[class^=comment],#comments,[class*=related],[itemprop=review]";
 const MAX_ELEMENTS = 50;
 
 /** Main heading and `article` of the page, as `findStory` saw them last. */
@@ -20,8 +20,7 @@ function leadsAway(element) {
 }
 
 function isOutside(element, boxes) {
-  const box = element.closest(boxes);
-  return !box || box === article || box.contains(heading);
+  return !element.closest(boxes) || element.closest(boxes) === article || element.closest(boxes).contains(heading);
 }
 
 export function findStory() {

@@ -121,13 +121,13 @@ export function collect(page, settings) {
   const linked = () => all("[type*='ld+json']").map(linkedData).filter((script, at) => isOwn(at, script, page));
   // Titles or authors stay on the device if their attribute is empty, because they may be private.
   const isWithheld = (name) => (settings.title === "" && /-page|head|title/i.test(name)) || (settings.author === "" && /-page|author|creator|byl|:line|(^|[:/])(given|family)?name/i.test(name));
-  const markup = {
+  const markup = () => ({
     meta: meta.filter(fits).filter((pair) => !pair[1] || !isWithheld(pair[0])),
     // Like `parsely-page`, a script that could not be parsed may have both.
     linked: linked().filter(fits).filter((script) => script === Object(script) || !isWithheld("-page")),
     items: own("items", microdata()).filter(fits),
-  };
-  return JSON.parse(JSON.stringify(markup), function (name, value) {
+  });
+  return JSON.parse(JSON.stringify(markup()), function (name, value) {
     return isWithheld(/name/i.test(name) && /Page|Article|Posting/.test(this["@type"]) ? "title" : name) ? undefined : value;
   });
 }

@@ -11,7 +11,7 @@ const PAYWALL = "section[class*=aywall],div[class*=aywall],div[id*=aywall],.payw
 /** Parts of the words, links and classes that ask for any subscription, also to a newsletter. */
 const OFFER = /sub?scr|ab+on/i;
 /** Words like "for paying subscribers" and "subscribe to continue". */
-const DEMAND = /for (pa\w+ )?subscriber|(subscriber|for (\w+ )?member)s only|(subscribe|register) (\w+ )?to (keep read|read|continue)|in to continue read|to continue reading,/i;
+const DEMAND = /to continue reading,|(subscriber|for (\w+ )?member)s only|for (pa\w+ )?subscriber|in to continue read|(subscribe|register) (\w+ )?to (keep read|read|continue)/i;
 /** `isAccessibleForFree` of schema.org. */
 const PAID = /Free\W+false/i;
 

@@ -9,8 +9,10 @@ const MAX_FRAME = 1.3;
 
 /** Element whose height is that of the story; false for a teaser, and undefined until it is found. */
 let story;
+/** Headline of the story that was measured last, in any view. */
+let headline;
 /** Boxes that may cut off the story. */
-let frames = [];
+let frames;
 /** Pixels of the story that have been on the screen. A percentage would not hold, because late images make a story longer. */
 let seen = 0;
 let depth = 0;
@@ -24,8 +26,10 @@ export function resetDepth() {
 /** Returns the new value of `story`, and finds the frames. */
 function findText(reader) {
   const texts = ofStory(".entry-content,[itemprop=articleBody]");
+  // A short article far below the headline is a card, such as that of the author.
+  const isCard = () => heading && article.getBoundingClientRect().top - heading.getBoundingClientRect().top > article.scrollHeight + innerHeight;
   // Several texts are the teasers of a list, or the parts of a story.
-  const outer = (!texts[1] && texts[0]) || article || all("main").pop() || all("html")[0];
+  const outer = (!texts[1] && texts[0]) || (article && !isCard() && article) || all("main").filter((element) => element.scrollHeight).pop() || all("html,main").pop();
   const isShort = outer.scrollHeight < MAX_FRAME * innerHeight;
   // A pane without the headline fills the middle of the screen, or of a lower page. Menus are at a side, and listings are lower.
   const mayHoldStory = (element) =>
@@ -36,16 +40,24 @@ function findText(reader) {
       element.offsetHeight > Math.min(innerHeight, all("html")[0].offsetHeight) / 2 &&
       element.getBoundingClientRect().right > innerWidth / 2 &&
       element.getBoundingClientRect().left < innerWidth / 2);
-  // What a higher box cuts off is decoration.
-  const isFrame = (element) => element.offsetHeight < MAX_FRAME * innerHeight && element.scrollHeight > element.offsetHeight && getComputedStyle(element).overflowY !== "visible";
-  frames = all("*").filter(mayHoldStory).filter(isFrame);
-  const panes = frames.filter((element) => outer.contains(element) && element.innerText);
+  // A high box that cuts off only a little hides decoration.
+  const isFrame = (element) => element.scrollHeight > element.offsetHeight * (element.offsetHeight < MAX_FRAME * innerHeight ? 1 : MAX_FRAME) && getComputedStyle(element).overflowY !== "visible";
+  const holders = all("*").filter(mayHoldStory);
+  frames = holders.filter(isFrame);
+  // What a higher box within the story cuts off is decoration.
+  const panes = frames.filter((element) => element.offsetHeight < MAX_FRAME * innerHeight && outer.contains(element) && element.innerText);
   const isLong = (element) => element.scrollHeight > MAX_FRAME * outer.scrollHeight;
   // A script may scroll hidden content, but a little of it is the rest of a picture.
   const scrolls = (element) => isShort && getComputedStyle(element).overflowY !== "hidden";
   // A script has replaced the article.
   if (!outer.scrollHeight) return findStory();
-  return !isTeaser(outer, reader) && (panes.find(isLong) || panes.find(scrolls) || outer);
+  if (isTeaser(outer, reader)) {
+    seen = depth = 0;
+    return false;
+  }
+  const text = panes.find(isLong) || panes.find(scrolls) || outer;
+  // For smooth scrolling, a script moves a wrapper within the pane.
+  return holders.filter((element) => element.closest("body *") && element.scrollHeight === text.scrollHeight).pop() || text;
 }
 
 /** Returns the place on the screen below which the story is cut off. The `overflow` of the root and of the body is mostly that of the window. */
@@ -56,14 +68,17 @@ function lowerEdge() {
 /** The root tells how far the window has scrolled, which its position includes. */
 const scrolledWithin = () => story.scrollTop !== scrollY && story.scrollTop;
 
+const heightWithoutComments = () => story.scrollHeight - (all("#comments", story).map((element) => element.offsetHeight)[0] || 0);
+
 /** Notes how much of the story has been on the screen. */
 export function noteDepth(reader, isScrolling) {
   // An offer may come late, or go with a sign-in. The search is too slow for each step of scrolling, which keeps the last result.
   if (!isScrolling || story === undefined) story = findText(reader);
-  if (story === false) seen = depth = 0;
-  if (story && story.scrollHeight) {
+  // An endless page still has the story of the view before, above the screen.
+  if (story && story.scrollHeight && (depth || headline !== (heading || story).textContent || story.getBoundingClientRect().top > -innerHeight / 2)) {
+    headline = (heading || story).textContent;
     seen = Math.max(seen, lowerEdge() - story.getBoundingClientRect().top + scrolledWithin());
-    depth = Math.round(Math.min(seen / story.scrollHeight, 1) * 100) || 1;
+    depth = Math.round(Math.min(seen / heightWithoutComments(), 1) * 100) || 1;
   }
 }
 

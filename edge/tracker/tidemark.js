@@ -190,12 +190,6 @@ export function run(script, honorsRequests, hasSubdomains) {
     return (isValid ? page.canonical.split("#")[0].split("?")[0] : page.path) + page.query;
   }
 
-  /** Corrects the URL of the page in events that are not sent yet. */
-  function rename() {
-    for (const event of waiting) if (event.url === page.url) event.url = address();
-    page.url = address();
-  }
-
   /** Sends the place of a link to another page of the site, and with data-links the target of any link. overlay.js numbers the links in the same way. */
   function clicked(event) {
     // Only the path has the links of web components. Older browsers lack it, and it ends with the window, which may have any property.
@@ -253,7 +247,8 @@ export function run(script, honorsRequests, hasSubdomains) {
     // Single-page apps change their markup a moment after the address, and this script may run before the markup is loaded.
     if (waiting.includes(page.view)) {
       describe();
-      rename();
+      for (const event of waiting) if (event.url === page.url) event.url = address();
+      page.url = address();
       page.view.status = page.status;
       page.isSent = mayCount();
       // The next page of a single-page app has a status of its own.
@@ -300,11 +295,10 @@ export function run(script, honorsRequests, hasSubdomains) {
   function onLoad() {
     // The browser completes its timings after this event, and the largest paint may come a moment later.
     setTimeout(() => {
-      const ms = loadTime();
       isLoaded = true;
-      if (ms > 0) {
-        if (waiting.includes(firstPage.view)) firstPage.view.values.load_ms = ms;
-        else firstPage.lateLoad = ms;
+      if (loadTime() > 0) {
+        if (waiting.includes(firstPage.view)) firstPage.view.values.load_ms = loadTime();
+        else firstPage.lateLoad = loadTime();
       }
       flush();
     }, 300);
@@ -336,7 +330,7 @@ export function run(script, honorsRequests, hasSubdomains) {
   }
 
   function watchReader() {
-    on("scroll pointermove pointerdown keydown touchstart", noteActivity);
+    on("pointerdown touchstart keydown pointermove scroll", noteActivity);
     // Media that plays with sound counts as activity.
     on("timeupdate", (event) => event.target.muted || noteActivity());
     on("click auxclick", clicked);

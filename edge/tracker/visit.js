@@ -28,12 +28,13 @@ function shortened(whole, limit, encode) {
 
 /** Changes the newest visit of all hosts. Returns true if the result is stored. */
 function changeVisit(change) {
-  let visit = Object.assign({ steps: [], days: [], version: 0 }, load(VISIT));
+  let visit = Object.assign({ steps: [], days: [], at: 0 }, load(VISIT));
   try {
     const shared = JSON.parse(decodeURIComponent(document.cookie.split("tidemark_" + site + "=")[1].split(";")[0]));
-    if (shared.version > visit.version) visit = Object.assign(shared, { days: visit.days });
+    if (shared.at > visit.at) visit = Object.assign(shared, { days: visit.days });
   } catch (_) {}
-  visit.version = Math.max(Date.now(), visit.version + 1);
+  // The time of the latest change orders copies and steps, so it must rise.
+  visit.at = Math.max(Date.now(), visit.at + 1);
   change(visit);
   if (!visit.id || !save(VISIT, shortened(visit, MAX_VISIT, (text) => text))) return;
   share(visit.shared && visit);
@@ -74,9 +75,9 @@ function share(visit) {
 export function takeTrail(events, mayChangeHost) {
   let trail;
   changeVisit((visit) => {
-    trail = { known: visit.known, steps: [...visit.steps], version: visit.version };
+    trail = { known: visit.known, steps: [...visit.steps], at: visit.at };
     for (const event of events) {
-      if (event.kind === "view" && event.session) visit.steps.push(Object.assign({}, event, { values: undefined, properties: undefined, version: visit.version }));
+      if (event.kind === "view" && event.session) visit.steps.push(Object.assign({}, event, { values: undefined, properties: undefined, at: visit.at }));
     }
     // No edge has told yet if the site has other hosts, and the next page may be on one.
     if (mayChangeHost && !visit.known) visit.shared = true;
@@ -87,7 +88,7 @@ export function takeTrail(events, mayChangeHost) {
 /** Replaces the steps that a reply covers by its text. */
 export function confirmTrail(trail, reply) {
   changeVisit((visit) => {
-    const steps = visit.steps.filter((step) => step.version > trail.version);
+    const steps = visit.steps.filter((step) => step.at > trail.at);
     if (steps.length < visit.steps.length) Object.assign(visit, { known: reply.known, shared: reply.shared, steps });
   });
 }
