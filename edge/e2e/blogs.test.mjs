@@ -324,11 +324,11 @@ test("a page of a single-page app is measured if it opens in its middle", async 
   await assertDepth("/anchored/b", 75);
 });
 
-test("the next view of an endless page does not measure a story that begins half a screen above", async () => {
-  const story = (headline) => `<article>${HEADING.replace("Ferry", headline)}${block(2_000)}</article>`;
-  for (const [top, depth] of [[2_000, UNMEASURED], [250, UNMEASURED], [249, 37]]) {
+test("the next view of an endless page does not measure the first story, unless it is at the very top", async () => {
+  const story = (headline, height = 2_000) => `<article>${HEADING.replace("Ferry", headline)}${block(height)}</article>`;
+  for (const [top, depth] of [[2_000, UNMEASURED], [250, UNMEASURED], [1, UNMEASURED], [0, 100]]) {
     const next = `/endless/${top}`;
-    await open("/endless/first", `<title>Ferry</title><body style="margin: 0">${story("Ferry")}`);
+    await open("/endless/first", `<title>Ferry</title><body style="margin: 0">${story("Ferry", Math.max(top, 300))}`);
     await glance();
     await page.evaluate(([html, top, next]) => {
       document.body.insertAdjacentHTML("beforeend", html);

@@ -74,8 +74,8 @@ const heightWithoutComments = () => story.scrollHeight - (all("#comments", story
 export function noteDepth(reader, isScrolling) {
   // An offer may come late, or go with a sign-in. The search is too slow for each step of scrolling, which keeps the last result.
   if (!isScrolling || story === undefined) story = findText(reader);
-  // An endless page still has the story of the view before, above the screen.
-  if (story && story.scrollHeight && (depth || headline !== (heading || story).textContent || story.getBoundingClientRect().top > -innerHeight / 2)) {
+  // An endless page still has the story of the view before. Only at its top can the same headline be that of a new view.
+  if (story && story.scrollHeight && (depth || headline !== (heading || story).textContent || (story.getBoundingClientRect().top >= 0 && !scrollY))) {
     headline = (heading || story).textContent;
     seen = Math.max(seen, lowerEdge() - story.getBoundingClientRect().top + scrolledWithin());
     depth = Math.round(Math.min(seen / heightWithoutComments(), 1) * 100) || 1;
