@@ -7,7 +7,7 @@
 
 # Settings that all members share.
 x-member: &member
-  image: tidemark:0.5.0
+  image: tidemark:0.6.0
   build: { context: ../.., dockerfile: deploy/Dockerfile, target: tidemark }
   restart: on-failure
   read_only: true
@@ -59,7 +59,7 @@ x-coordinator-health: &coordinator-health
 services:
   # Creates missing certificates, tokens and the gossip key, and exits.
   secrets:
-    image: tidemark-secrets:0.5.0
+    image: tidemark-secrets:0.6.0
     build: { context: ../.., dockerfile: deploy/Dockerfile, target: secrets }
     user: "0:0"
     network_mode: none
