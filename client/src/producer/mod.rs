@@ -166,7 +166,7 @@ impl Producer {
     }
 
     /// Sends each event with an id as an order: those with the same site, kind and id count once, whatever their URL and time. Each costs a
-    /// block. By default, a producer ignores ids.
+    /// block. By default, a producer ignores ids. An event's field `order` overrides both.
     #[must_use]
     pub fn with_orders(mut self) -> Self {
         self.sends_orders = true;
@@ -399,9 +399,11 @@ impl Producer {
 
     /// Converts events into blocks with the next sequence numbers. The numbers stay unused until the blocks are delivered.
     fn seal(&self, mut events: Vec<v1::Event>, sealed_at: EventTime) -> Result<SealedBatch, SendError> {
-        if !self.sends_orders {
-            for event in &mut events {
+        for event in events.iter_mut().filter(|event| !event.id.is_empty()) {
+            if !event.order.unwrap_or(self.sends_orders) {
                 event.id.clear();
+            } else if event.order_sender() == v1::OrderSender::Unspecified {
+                event.set_order_sender(v1::OrderSender::Client);
             }
         }
         let routes = self.routes.borrow().clone();

@@ -147,6 +147,8 @@ impl Traffic {
             visitor: Bytes::new(),
             id: Bytes::new(),
             properties: Bytes::new(),
+            order: None,
+            order_sender: 0,
             visitor_hash: mix(self.rng.random_range(0..1_000_000)),
             dimensions: dimensions
                 .into_iter()

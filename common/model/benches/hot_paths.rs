@@ -69,8 +69,7 @@ fn event(number: u64) -> v1::Event {
             entry("visitor_type", ["new", "returning"][(random >> 40 & 1) as usize].to_owned()),
         ],
         values: vec![value("load_ms", 50 + random % 3_000), value("engaged_ms", random % 60_000)],
-        id: Bytes::new(),
-        properties: Bytes::new(),
+        ..v1::Event::default()
     }
 }
 

@@ -258,6 +258,7 @@ fn any_row() -> impl Strategy<Value = v1::Event> {
                 values: values.into_iter().map(|(key, value)| self::value(key, value)).collect(),
                 id: Bytes::new(),
                 properties: properties.into(),
+                ..v1::Event::default()
             }
         })
 }
@@ -399,7 +400,7 @@ proptest! {
             property_lengths: next(),
             is_reduced: false,
             is_timed_by_receiver: false,
-            order_hash: 0,
+            ..v1::Columns::default()
         };
         let block = v1::Block { producer: vec![0; 16].into(), event_count, columns: columns.encode_to_vec().into(), ..Default::default() };
         apply_twice(&block);

@@ -78,7 +78,7 @@ impl ReadRouting {
     }
 
     pub(crate) fn has_node_before_0_5(&self) -> bool {
-        self.view.nodes().any(|node| matches!(node.version.as_bytes(), [b'0', b'.', b'1'..=b'4', b'.', ..]))
+        self.view.has_node_before(5)
     }
 
     /// Returns the readers of a shard, in the order of preference.

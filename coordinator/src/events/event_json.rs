@@ -229,6 +229,7 @@ fn parse(element: &str, post: &JsonPost<'_>) -> Result<ParsedElement, String> {
         |mut json| {
             let site = json.take_site()?.unwrap_or_else(|| post.site.clone());
             let id = json.take_text("id")?;
+            let order = json.take_order();
             let dimensions = json
                 .dimensions
                 .into_iter()
@@ -237,6 +238,7 @@ fn parse(element: &str, post: &JsonPost<'_>) -> Result<ParsedElement, String> {
             let event = v1::Event {
                 site: site.into(),
                 id: id.into(),
+                order,
                 url: json.url.into(),
                 kind: json.kind.into(),
                 visitor: json.visitor.into(),

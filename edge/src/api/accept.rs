@@ -137,7 +137,7 @@ impl AppState {
             self.warnings.new_values(site, &dimension);
             result.ignored.insert(dimension);
         }
-        let held = if may_hold_sales && !doubts.is_empty() {
+        let held = if may_hold_sales && events.iter().any(|event| !event.id.is_empty()) {
             self.intake.admission.hold(&mut events, doubts, &context)
         } else {
             Vec::new()

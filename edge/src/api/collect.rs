@@ -100,7 +100,7 @@ fn take<'a>(
         let key = headers.get(IDEMPOTENCY_KEY).map(|header| idempotency_key(header.as_bytes()));
         post.id = key.filter(|key| !key.is_empty()).map(String::from_utf8_lossy);
     }
-    let ignores_id = app.conversion_ids.keep_only_orders(&mut post, client.address);
+    let ignores_id = app.conversion_ids.remove_ignored(&mut post, client.address);
     app.conversion_ids.assign(&mut post, app.clock.now());
     post.may_hold_sales = true;
     let mut taken = app.take(post, client, headers, body.clone())?;

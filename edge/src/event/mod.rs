@@ -44,6 +44,8 @@ const STORY_DIMENSIONS: usize = 5;
 /// Most events have one of these kinds, and one of these channels.
 const FREQUENT_WORDS: [&str; 5] = ["view", "engage", "direct", "internal", "search"];
 
+const SERVER: UserAgent = UserAgent { device: "other", browser: "other", os: "other", bot_class: "" };
+
 /// Buffer that the texts of an event share. The thread that seals the batch then reads and frees one allocation instead of twenty.
 struct EventTexts(BytesMut);
 
@@ -134,12 +136,11 @@ impl EventBuilder {
         posted: &mut PostedEvent<'_>,
         context: &RequestContext<'_>,
     ) -> io::Result<BuiltEvent> {
-        let mut posted_values = std::mem::take(&mut posted.values);
         let agent = if posted.user_agent.is_empty() { context.agent } else { posted.user_agent.as_bytes() };
         let address = visitor_address(posted, context);
         let url = canonical::url(context.site, &posted.url, &self.keep_params);
         let client = self.agents.lock().unwrap_or_else(PoisonError::into_inner).agent(agent);
-        let client = if posted.user_agent.is_empty() { client_of(client, context) } else { client };
+        let client = if posted.user_agent.is_empty() { client_of(client, posted, context) } else { client };
         let expected = expected_dimensions(posted);
         let mut dimensions = Vec::with_capacity(expected + visits::DIMENSIONS);
         let mut set = |name: &'static str, value: Option<Bytes>| {
@@ -206,10 +207,9 @@ impl EventBuilder {
         for (name, value) in &posted.dimensions {
             dimensions.push(DimensionsEntry { key: texts.add(name), value: texts.add(value) });
         }
-        let id = texts.add(posted.order_id().filter(|_| is_of_person).unwrap_or_default());
         if !is_of_person && !is_page {
             // Bots are not engaged.
-            posted_values.clear();
+            posted.values.clear();
         }
         let kind = if is_of_person { posted.kind.trim() } else { OTHER_REQUEST };
         let time_ms = time_by_receiver(posted.time_ms, context.sent_ms, context.now);
@@ -219,15 +219,13 @@ impl EventBuilder {
             Ok(page) => canonical::url(context.site, &page.url, &self.keep_params).err(),
             Err(reason) => Some(*reason),
         };
-        let rejected = wrong_url.or_else(|| check(kind, time_ms, &posted_values, context).err());
+        let rejected = wrong_url.or_else(|| check(kind, time_ms, &posted.values, context).err());
         let visitor_hash = if posted.visitor.is_empty() && !context.is_retry {
             self.visitors.hash(context.site, address, agent, EventTime::from_unix_ms(time_ms), context.now)?
         } else {
             0
         };
-        let mut values = Vec::with_capacity(posted_values.len() + visits::VALUES);
-        values.extend(posted_values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value }));
-        let event = v1::Event {
+        let mut event = v1::Event {
             site: texts.add(context.site),
             url: texts.add(url.as_ref().map_or(&posted.url, |canonical| &canonical.url)),
             time_ms,
@@ -235,10 +233,15 @@ impl EventBuilder {
             visitor: texts.add(&posted.visitor),
             visitor_hash,
             dimensions,
-            values,
+            values: Vec::with_capacity(posted.values.len() + visits::VALUES),
             properties: texts.add(&posted.properties),
-            id,
+            ..v1::Event::default()
         };
+        if is_of_person && rejected.is_none() {
+            posted.identify(&mut event, client.browser != SERVER.browser);
+        }
+        let values = std::mem::take(&mut posted.values);
+        event.values.extend(values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value }));
         let bot = (!client.bot_class.is_empty()).then_some(client.browser);
         let visit = if rejected.is_some() || context.is_retry {
             VisitOf::Nobody
@@ -259,15 +262,17 @@ fn visitor_address(posted: &PostedEvent<'_>, context: &RequestContext<'_>) -> Ip
     address::parse(&posted.address).unwrap_or(context.address)
 }
 
-/// Returns the client that sent a request. Servers post with HTTP libraries, which would count as bots if they fetched pages.
-fn client_of(agent: UserAgent, context: &RequestContext<'_>) -> UserAgent {
+/// Returns the client that sent a request. Servers post as HTTP libraries or as `WordPress`, which are bots if they fetch pages.
+fn client_of(agent: UserAgent, posted: &PostedEvent<'_>, context: &RequestContext<'_>) -> UserAgent {
     let client = agent.with_hints(context.hints);
     match client.bot_class {
         // The name shows a wrong setup in the dashboard, and to `tidemark check`.
         "library" if context.agent == CLOUDFRONT_AGENT.as_bytes() => {
-            UserAgent { device: "other", browser: CLOUDFRONT_AGENT, os: "other", bot_class: "" }
+            UserAgent { browser: CLOUDFRONT_AGENT, ..SERVER }
         }
-        "library" => UserAgent { device: "other", browser: "other", os: "other", bot_class: "" },
+        "library" => SERVER,
+        "" => client,
+        _ if posted.may_be_sale_of_server() => SERVER,
         _ => client,
     }
 }

@@ -8,6 +8,7 @@
 use super::held_sales::HeldSales;
 use super::other_edges::OtherEdges;
 use super::own_defaults::OwnDefaults;
+use super::repeats::OwnEvents;
 use super::spool_shares::SpoolShares;
 use super::{IncomingEvents, IntakeParts, IntakeRules, TakeError, waiter};
 use crate::config::EdgeConfig;
@@ -52,7 +53,7 @@ pub(super) struct EventBatcher {
     others: Arc<OtherEdges>,
     rules: watch::Sender<Arc<IntakeRules>>,
     own_defaults: OwnDefaults,
-    /// Events of posts that another edge had stored.
+    /// Events of posts that another edge had stored, and own events that their readers repeated.
     repeated_events: u64,
     /// Oldest accepted time of an event, as a node reported it last, and the rules that follow from it.
     accepted_since: Option<EventTime>,
@@ -174,7 +175,9 @@ impl EventBatcher {
             return true;
         }
         let size = self.next_batch();
-        let hashes = self.hashes_for_other_edges(size.requests);
+        let now = self.work.clock.now();
+        let own_events = self.join_copies(size.requests, held, now);
+        let hashes = self.hashes_for_other_edges(size.requests, &own_events);
         let mut counts = Vec::with_capacity(size.requests);
         let mut events = Vec::with_capacity(size.events);
         for request in self.requests.range_mut(..size.requests) {
@@ -184,8 +187,6 @@ impl EventBatcher {
             counts.push(request.events.len());
             events.append(&mut request.events);
         }
-        let now = self.work.clock.now();
-        held.find_copies(&events, now);
         // A batch may have only sales that wait.
         let sent = (!events.is_empty()).then(|| self.producer.try_send(events, now));
         match sent.transpose() {
@@ -204,6 +205,9 @@ impl EventBatcher {
                     }
                     if let Some(written) = written {
                         written.await.map_err(|_| TakeError::Lost("the disk refuses them".to_owned()))?;
+                    }
+                    for hashes in &own_events {
+                        others.remember(hashes);
                     }
                     others.publish(hashes);
                     Ok::<(), TakeError>(())
@@ -239,14 +243,29 @@ impl EventBatcher {
         }
     }
 
-    fn hashes_for_other_edges(&self, requests: usize) -> Vec<v1::SiteHashes> {
+    /// Completes the orders of the next batch by their waiting copies, and removes repeated own events. Returns the hashes of the new ones.
+    fn join_copies(&mut self, requests: usize, held: &mut HeldSales, now: EventTime) -> Vec<v1::SiteHashes> {
+        let mut own_events = OwnEvents::default();
+        for IncomingEvents { events, .. } in self.requests.range_mut(..requests) {
+            held.find_copies(events, now);
+            self.repeated_events +=
+                events.extract_if(.., |event| own_events.is_repeat(event, &self.others)).count() as u64;
+        }
+        own_events.hashes.into_sites().collect()
+    }
+
+    fn hashes_for_other_edges(&self, requests: usize, own_events: &[v1::SiteHashes]) -> Vec<v1::SiteHashes> {
         let mut hashes = self.work.visitors.take_unpublished();
         for (site, id) in self.requests.range(..requests).filter_map(IncomingEvents::post) {
             hashes.add_post(site, id);
         }
         // Nothing of a site that is bound to another region may reach these nodes.
         let rules = self.rules.borrow();
-        hashes.into_sites().filter(|hashes| !rules.foreign.is_bound(&hashes.site)).collect()
+        hashes
+            .into_sites()
+            .chain(own_events.iter().cloned())
+            .filter(|hashes| !rules.foreign.is_bound(&hashes.site))
+            .collect()
     }
 
     /// Drops the events of requests that are late or have ended. Their clients retry.

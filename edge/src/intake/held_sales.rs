@@ -1,7 +1,7 @@
-//! Sales that wait for a late view, or for the browser's copy of their order.
+//! Sales that wait for a late view, or for another copy of their order.
 //!
-//! Owns: their memory, and their way to the producer.
-//! Does not own: the reasons to wait (`visits::doubt`), their files (`held_files`).
+//! A counted event never changes, but the two copies of an order each know a half: the page has the visit, and the server has the amount. So the
+//! first one waits some seconds. If the other one comes, both become the whole order, and it does not matter which of them the nodes count.
 //!
 //! A sale counts with the credit that it has when its time is over, when memory is short, and when the edge stops.
 
@@ -11,12 +11,14 @@ use super::{IntakeParts, memory_bytes};
 use crate::config::EdgeConfig;
 use crate::event::RequestContext;
 use crate::visits::Visits;
-use crate::visits::doubt::{Awaited, Doubt, names_visit};
-use std::collections::BTreeSet;
+use crate::visits::doubt::{Awaited, Doubt, awaits_amount, names_visit};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tidemark_client::Producer;
+use tidemark_model::data::order::Amount;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
@@ -27,37 +29,69 @@ use tokio::task::JoinSet;
 /// Memory of all sites: about two thousand sales.
 const MAX_BYTES: u64 = 1 << 20;
 const CHECK_EVERY_MS: u64 = 500;
+/// Shorter than the wait for a browser. So if the copies are at two edges, the one with the visit counts, and the other adds its amount.
+const WAIT_FOR_AMOUNT: Duration = Duration::from_secs(10);
 
 pub(crate) struct HeldSale {
     pub(super) event: v1::Event,
     site: String,
     sender: IpAddr,
     since: EventTime,
-    /// `None` once a copy with a complete visit has replaced the event.
+    /// `None` if the visit is complete.
     doubt: Option<Doubt>,
+    /// Amount of any copy.
+    amount: Option<Amount>,
     _memory: Reservation,
 }
 
 impl HeldSale {
     /// Credits the sale again. Returns true if it need not wait any longer.
     fn check(&mut self, visits: &Visits, now: EventTime) -> bool {
-        let Some(doubt) = &self.doubt else { return true };
         // The clock may have been set back.
         let waited = now.since(self.since).max(self.since.since(now));
-        visits.credit_again(&self.site, &mut self.event, &doubt.evidence)
-            || waited >= doubt.awaited.longest_wait()
+        let has_credit = self.doubt.as_ref().is_none_or(|doubt| {
+            visits.credit_again(&self.site, &mut self.event, &doubt.evidence)
+                || waited >= doubt.awaited.longest_wait()
+        });
+        has_credit && (self.amount.is_some() || !awaits_amount(&self.event, now) || waited >= WAIT_FOR_AMOUNT)
     }
 
-    fn waits_for(&self, copy: &v1::Event) -> bool {
-        self.doubt.as_ref().is_some_and(|doubt| doubt.awaited == Awaited::BrowserCopy)
-            && self.event.id == copy.id
+    /// Conversions of different readers may share an id, so only the nodes join those.
+    fn is_order_of(&self, copy: &v1::Event) -> bool {
+        self.event.id == copy.id
             && self.event.kind == copy.kind
             && self.event.site == copy.site
-            && names_visit(copy)
+            && self.event.order == Some(true)
+    }
+
+    /// Takes the visit or the amount that the sale lacks from a copy.
+    fn learn(&mut self, copy: &v1::Event, doubt: Option<&Doubt>, since: EventTime) {
+        self.amount = self.amount.take().or_else(|| Amount::from_event(copy));
+        if self.doubt.as_ref().is_some_and(|doubt| doubt.awaited == Awaited::BrowserCopy) && names_visit(copy)
+        {
+            self.event = v1::Event { order: Some(true), ..copy.clone() };
+            self.doubt = doubt.cloned();
+            self.since = since;
+        }
+    }
+
+    /// Gives the visit or the amount that it lacks to a copy that counts at once.
+    fn complete(&self, copy: &mut v1::Event) {
+        let amount = Amount::from_event(copy).or_else(|| self.amount.clone());
+        if names_visit(&self.event) && !names_visit(copy) {
+            *copy = self.event.clone();
+        }
+        copy.order = Some(true);
+        if let Some(amount) = amount {
+            amount.complete(copy);
+        }
     }
 
     /// Limits the values that the sale has got from late pages, as those of its post were.
     fn into_event(mut self, parts: &IntakeParts, schema: Option<&Schema>) -> v1::Event {
+        if let Some(amount) = &self.amount {
+            amount.complete(&mut self.event);
+        }
         let events = std::slice::from_mut(&mut self.event);
         let capped = parts.new_values.cap(events, &self.site, self.sender, parts.clock.now(), schema);
         parts.metrics.values_capped.add(capped.values().sum::<u64>());
@@ -95,19 +129,23 @@ impl HoldAdmission {
             let remedy = "send the field visit, or the order has no source if its buyer returns late";
             tracing::info!(?site, remedy, "a server's order names no visit");
         }
-        doubts.sort_by_key(|doubt| doubt.at);
+        let without_amount = (0..events.len()).filter(|&at| awaits_amount(&events[at], context.now));
+        let mut waiting: BTreeMap<usize, Option<Doubt>> = without_amount.map(|at| (at, None)).collect();
+        waiting.extend(doubts.into_iter().map(|doubt| (doubt.at, Some(doubt))));
         let owner = Owner::site(site);
         let mut held = Vec::new();
-        for doubt in doubts {
-            let at = doubt.at - held.len();
-            let bytes = memory_bytes(&events[at]) + doubt.evidence.memory_bytes();
+        for (at, doubt) in waiting {
+            let at = at - held.len();
+            let bytes =
+                memory_bytes(&events[at]) + doubt.as_ref().map_or(0, |doubt| doubt.evidence.memory_bytes());
             let Ok(memory) = self.memory.reserve(&owner, bytes as u64) else { break };
             held.push(HeldSale {
+                amount: Amount::from_event(&events[at]),
                 event: events.remove(at),
                 site: site.to_owned(),
                 sender: context.address,
                 since: context.now,
-                doubt: Some(doubt),
+                doubt,
                 _memory: memory,
             });
         }
@@ -155,21 +193,14 @@ impl HeldSales {
     }
 
     /// Looks for awaited copies among events that count at once.
-    pub(super) fn find_copies(&mut self, events: &[v1::Event], now: EventTime) {
-        if self.waiting.is_empty() {
-            return;
-        }
-        for event in events.iter().filter(|event| !event.id.is_empty()) {
-            self.adopt(event, None, now);
-        }
-    }
-
-    /// Replaces the sales that have waited for this copy by it. Then it does not matter which of them reaches the nodes first.
-    fn adopt(&mut self, copy: &v1::Event, doubt: Option<&Doubt>, since: EventTime) {
-        for (sale, _) in self.waiting.iter_mut().filter(|(sale, _)| sale.waits_for(copy)) {
-            sale.event = copy.clone();
-            sale.doubt = doubt.cloned();
-            sale.since = since;
+    pub(super) fn find_copies(&mut self, events: &mut [v1::Event], now: EventTime) {
+        for copy in events.iter_mut().filter(|event| !event.id.is_empty()) {
+            for (sale, _) in &mut self.waiting {
+                if sale.is_order_of(copy) {
+                    sale.learn(copy, None, now);
+                    sale.complete(copy);
+                }
+            }
         }
     }
 
@@ -182,8 +213,15 @@ impl HeldSales {
         let (file, signal) = HeldFile::new(&self.folder, self.last_file, sales.len());
         let (safe, written) = oneshot::channel();
         self.tasks.spawn(file.keep(sales.iter().map(|sale| sale.event.clone()).collect(), safe));
-        for sale in sales {
-            self.adopt(&sale.event, sale.doubt.as_ref(), sale.since);
+        for mut sale in sales {
+            for (earlier, _) in &mut self.waiting {
+                if earlier.is_order_of(&sale.event) {
+                    earlier.learn(&sale.event, sale.doubt.as_ref(), sale.since);
+                    sale.event.order = Some(true);
+                    sale.learn(&earlier.event, earlier.doubt.as_ref(), earlier.since);
+                    sale.amount = sale.amount.or_else(|| earlier.amount.clone());
+                }
+            }
             self.waiting.push((sale, signal.clone()));
         }
         Some(written)

@@ -12,6 +12,7 @@ mod held_files;
 mod held_sales;
 mod other_edges;
 mod own_defaults;
+mod repeats;
 mod rules;
 mod spool_shares;
 mod waiter;

@@ -226,15 +226,18 @@ impl OtherEdges {
 
     fn learn(&self, hashes: &v1::SiteHashes) {
         self.visitors.add_readers(hashes, self.clock.now());
-        let mut state = self.lock();
-        state.last_heard = Some(Instant::now());
-        let added = state.posts.update(&hashes.site, |PostIds { all, by_age }| {
+        self.lock().last_heard = Some(Instant::now());
+        self.metrics.posts_of_other_edges.add(self.remember(hashes) as u64);
+        self.has_company.notify_one();
+    }
+
+    /// Adds the ids of stored posts, or of single events. Returns the number of new ones.
+    pub(super) fn remember(&self, hashes: &v1::SiteHashes) -> usize {
+        self.lock().posts.update(&hashes.site, |PostIds { all, by_age }| {
             let before = by_age.len();
             by_age.extend(hashes.posts.iter().copied().filter(|&id| all.insert(id)));
             by_age.len() - before
-        });
-        self.metrics.posts_of_other_edges.add(added as u64);
-        self.has_company.notify_one();
+        })
     }
 
     fn client(&self, route: &Route) -> Option<EdgesClient<Link>> {

@@ -1,16 +1,18 @@
-//! Ids by which nodes count an event once, at whichever edges it arrives.
+//! Ids of posted events, and their senders.
 //!
-//! Owns: the id of an order, and the ids of a post's other conversions.
-//! Does not own: recognising them (`tidemark_model::data::order`), retries at one edge (`retries`).
+//! The model's [`IdRule`] gives an id its meaning. Only the edge can tell a page from a server, so it adds that for the nodes. It also gives an
+//! id to a conversion without one: then a retry of the post counts once at any edge, and the sale can wait for its visit.
 
 use super::{Post, PostedEvent};
 use serde_json::value::RawValue;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, Once, PoisonError};
+use tidemark_model::cluster::rates::{Rate, RateLimiter};
 use tidemark_model::data::json::shortened;
-use tidemark_model::data::order::{KindBudgets, is_order};
+use tidemark_model::data::order::IdRule;
 use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1::{self, OrderSender};
 use tidemark_server::log_throttle::LogThrottle;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
@@ -21,6 +23,9 @@ const PLACEHOLDERS: [&str; 9] =
 const MAX_SENDERS: usize = 3;
 /// Recent orders whose senders are remembered.
 const ORDER_SLOTS: u64 = 4_096;
+/// Ids that an edge gives to a site and kind at once. After that, it gives one a second, because each costs a vote.
+const BURST_IDS: u32 = 600;
+const MAX_BUDGETS: usize = 100_000;
 /// Start of the ids that an edge gives.
 pub(crate) const ASSIGNED: &str = "post ";
 
@@ -39,10 +44,45 @@ pub(crate) fn is_placeholder(id: &str) -> bool {
 }
 
 impl PostedEvent<'_> {
-    /// Returns the id by which the event counts once.
-    pub(crate) fn order_id(&self) -> Option<&str> {
-        let id = self.id.trim();
-        (self.may_convert() && !is_placeholder(id)).then_some(id)
+    /// Returns the id, unless it means nothing.
+    fn valid_id(&self) -> Option<&str> {
+        (!is_placeholder(&self.id) && self.id_rule() != IdRule::Ignored).then(|| self.id.trim())
+    }
+
+    /// Returns true for an order or another conversion that a server may have posted. Its own user agent says nothing about the buyer.
+    pub(crate) fn may_be_sale_of_server(&self) -> bool {
+        !self.is_from_page && !self.is_pixel && self.id_rule().is_voted_on()
+    }
+
+    /// Gives the built event the id by which it counts once. `has_browser` is true if its user agent is that of a browser.
+    pub(crate) fn identify(&self, event: &mut v1::Event, has_browser: bool) {
+        let Some(id) = self.valid_id() else { return };
+        let sender = self.sender(has_browser);
+        // With `--visitor none`, all readers look alike.
+        let tells_readers_apart = event.visitor_hash != 0 || !event.visitor.is_empty();
+        event.order = match (self.id_rule(), sender) {
+            (IdRule::Order, _) => Some(true),
+            (IdRule::Conversion, OrderSender::Server) => None,
+            (IdRule::Conversion, _) if tells_readers_apart => None,
+            (IdRule::OwnEvent, _) if tells_readers_apart && sender != OrderSender::Server => Some(false),
+            _ => return,
+        };
+        event.id = id.to_owned().into();
+        event.set_order_sender(sender);
+    }
+
+    fn sender(&self, has_browser: bool) -> OrderSender {
+        let speaks_for_reader =
+            !self.address.is_empty() || !self.user_agent.is_empty() || self.visit_text.is_some();
+        if self.is_from_page
+            || (has_browser && !speaks_for_reader && (self.is_pixel || !self.visitor.is_empty()))
+        {
+            OrderSender::Page
+        } else if has_browser || speaks_for_reader || !self.visitor.is_empty() {
+            OrderSender::ServerForReader
+        } else {
+            OrderSender::Server
+        }
     }
 
     /// Returns a hash of fields that a retry repeats.
@@ -63,8 +103,10 @@ impl PostedEvent<'_> {
         }
     }
 
-    fn is_order(&self) -> bool {
-        is_order(&self.kind, self.values.keys().any(|name| name.trim() == "revenue_cents"))
+    fn id_rule(&self) -> IdRule {
+        let has_amount =
+            self.values.iter().any(|(name, &cents)| name.trim() == "revenue_cents" && cents != 0);
+        IdRule::new(self.kind.trim(), has_amount, self.order)
     }
 
     fn may_convert(&self) -> bool {
@@ -74,7 +116,8 @@ impl PostedEvent<'_> {
 
 /// Source of ids for conversions.
 pub(crate) struct ConversionIds {
-    budgets: KindBudgets,
+    /// By the hash of the site, and one byte for the kind, which bounds the budgets of a site.
+    budgets: RateLimiter<(u64, u8)>,
     senders: Mutex<HashMap<u64, OrderSenders>>,
     shared_id: LogThrottle,
     ignored_id: Once,
@@ -89,7 +132,7 @@ struct OrderSenders {
 impl Default for ConversionIds {
     fn default() -> Self {
         Self {
-            budgets: KindBudgets::default(),
+            budgets: RateLimiter::new(Rate::new(1, BURST_IDS), MAX_BUDGETS),
             senders: Mutex::default(),
             shared_id: LogThrottle::default(),
             ignored_id: Once::new(),
@@ -98,23 +141,26 @@ impl Default for ConversionIds {
 }
 
 impl ConversionIds {
-    /// Removes the ids of events that are not orders, and returns true if there was one. Warns of an order whose id seems to name a product.
-    pub(crate) fn keep_only_orders(&self, post: &mut Post<'_>, address: IpAddr) -> bool {
+    /// Removes the ids that mean nothing, and returns true if there was one. Warns of an order whose id seems to name a product.
+    pub(crate) fn remove_ignored(&self, post: &mut Post<'_>, address: IpAddr) -> bool {
         let mut has_removed = false;
         for event in
             post.events.iter_mut().flatten().filter(|event| !event.id.is_empty() && event.may_convert())
         {
-            if event.order_id().is_none() || !event.is_order() {
+            let rule = event.id_rule();
+            if rule == IdRule::Ignored || is_placeholder(&event.id) {
                 event.id.clear();
                 has_removed = true;
                 self.ignored_id.call_once(|| {
-                    let remedy = "if it is an order, give it a real id and a kind like purchase";
+                    let remedy = "if it is an order, give it a real id and order: true";
                     let kind = shortened(&event.kind);
                     tracing::info!(?kind, remedy, "an event's id is ignored");
                 });
-            } else if self.has_too_many_senders(&post.site, event, address) && self.shared_id.due().is_some()
+            } else if rule == IdRule::Order
+                && self.has_too_many_senders(&post.site, event, address)
+                && self.shared_id.due().is_some()
             {
-                let remedy = "an id names one order; send that of a product or a plan as a dimension";
+                let remedy = "an id names one order; if it names a product or a plan, send order: false";
                 let kind = shortened(&event.kind);
                 tracing::warn!(site = ?post.site, ?kind, remedy, "many readers send one id, which counts once");
             }
@@ -142,10 +188,12 @@ impl ConversionIds {
     pub(crate) fn assign(&self, post: &mut Post<'_>, now: EventTime) {
         let Some(post_id) = post.id.as_deref() else { return };
         for (at, event) in post.events.iter_mut().flatten().enumerate() {
-            if !event.may_convert() || event.order_id().is_some() {
+            if !event.id.is_empty() || !event.id_rule().is_voted_on() {
                 continue;
             }
-            if self.budgets.take(&post.site, &event.kind, now) {
+            let budget = (xxh3_64(post.site.as_bytes()), xxh3_64(event.kind.as_bytes()) as u8);
+            if self.budgets.take(&budget, 1.0, now).is_ok() {
+                event.order = Some(true);
                 event.id =
                     format!("{ASSIGNED}{:x} {at} {}", xxh3_128(post_id.as_bytes()), event.content_hash(0));
             }
@@ -158,14 +206,13 @@ mod tests {
     use super::*;
     use crate::post::from_body;
     use std::collections::BTreeSet;
-    use tidemark_model::data::order::BURST_EVENTS;
 
     fn ids(post_id: &str, events: &str) -> Vec<String> {
         let body = format!(r#"{{"site":"a","id":"{post_id}","events":[{events}]}}"#);
         let mut post = from_body(body.as_bytes()).unwrap();
-        ConversionIds::default().keep_only_orders(&mut post, IpAddr::from([192, 0, 2, 1]));
+        ConversionIds::default().remove_ignored(&mut post, IpAddr::from([192, 0, 2, 1]));
         ConversionIds::default().assign(&mut post, EventTime::EPOCH);
-        post.events.iter().filter_map(|event| event.as_ref().unwrap().order_id()).map(str::to_owned).collect()
+        post.events.iter().filter_map(|event| event.as_ref().unwrap().valid_id()).map(str::to_owned).collect()
     }
 
     #[test]
@@ -181,10 +228,10 @@ mod tests {
 
     #[test]
     fn each_conversion_has_its_own_id_within_the_budget_of_its_kind() {
-        let frequent = r#"{"kind":"scroll"},"#.repeat(BURST_EVENTS as usize + 1);
+        let frequent = r#"{"kind":"donate"},"#.repeat(BURST_IDS as usize + 1);
         let ids = ids("p", &(frequent + r#"{"kind":"signup"}"#));
-        assert!(ids.last().unwrap().contains(&format!(" {} ", BURST_EVENTS + 1)));
-        assert_eq!(BTreeSet::from_iter(ids).len(), BURST_EVENTS as usize + 1);
+        assert!(ids.last().unwrap().contains(&format!(" {} ", BURST_IDS + 1)));
+        assert_eq!(BTreeSet::from_iter(ids).len(), BURST_IDS as usize + 1);
     }
 
     #[test]
@@ -197,22 +244,24 @@ mod tests {
     }
 
     #[test]
-    fn the_id_of_a_product_does_not_make_an_order() {
-        let price = r#""revenue_cents":990"#;
-        for (kind, values, orders) in [
-            ("add_to_cart", "", 0),
-            ("AddToCart", price, 0),
-            ("video_play", "", 0),
-            ("bookmark", "", 0),
-            ("view_item", price, 0),
-            ("video_rental", price, 1),
-            ("product_purchase", "", 1),
-            ("signup", "", 1),
-            ("Kauf", "", 1),
-            ("購入", "", 1),
-        ] {
-            let event = format!(r#"{{"kind":"{kind}","id":"7","values":{{{values}}}}}"#);
-            assert_eq!(ids("", &event).len(), orders, "{kind}");
+    fn shares_and_own_events_get_no_id() {
+        assert!(
+            ids(
+                "p",
+                r#"{"kind":"share"},{"kind":"scroll"},{"kind":"api_call"},{"kind":"signup","order":false}"#
+            )
+            .is_empty()
+        );
+    }
+
+    #[test]
+    fn the_field_order_is_true_or_false_and_otherwise_the_senders_own() {
+        for (order, kept) in
+            [("true", 2), (r#""True""#, 2), ("false", 0), ("1017", 1), ("null", 1), ("{}", 1)]
+        {
+            let events = ["add_to_cart", "purchase"]
+                .map(|kind| format!(r#"{{"kind":"{kind}","id":"7","order":{order}}}"#));
+            assert_eq!(ids("", &events.join(",")).len(), kept, "{order}");
         }
     }
 }

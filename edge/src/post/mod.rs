@@ -27,7 +27,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::json;
-use tidemark_model::data::order::is_order;
+use tidemark_model::data::order::IdRule;
 use tidemark_model::data::post::{BodyError, JsonEvent, JsonPost};
 use tidemark_model::data::sender_clock::SenderClock;
 use trail::{Landing, PostedSession, PostedTrail};
@@ -67,8 +67,10 @@ type Dimensions<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PostedEvent<'a> {
     pub(crate) kind: Cow<'a, str>,
-    /// Id of an order; empty if the event has none.
+    /// Empty if the event has none.
     pub(crate) id: String,
+    /// True if the id names an order; `None` if the sender does not say.
+    pub(crate) order: Option<bool>,
     pub(crate) url: Cow<'a, str>,
     pub(crate) referrer: Cow<'a, str>,
     /// By the client's clock.
@@ -90,6 +92,8 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) story: Option<Arc<Story>>,
     /// True if a tracker on the page is known to have sent the event.
     pub(crate) is_from_page: bool,
+    /// True for the request of an image, which crawlers and mail scanners make too.
+    pub(crate) is_pixel: bool,
     /// True for the view of a page that reported a paid order while it loaded. The site before it has taken the payment.
     pub(crate) confirms_order: bool,
     /// JSON as it was sent; empty if the event has none.
@@ -223,15 +227,16 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
             markup: markup.map(|markup| markup.get().to_owned().into()).unwrap_or_default(),
             story: None,
             is_from_page: false,
-            confirms_order: json
-                .take("paid")
-                .is_some_and(|kind| kind.get().starts_with('"') && is_order(kind.get(), true))
-                && markup.is_some(),
+            is_pixel: false,
+            confirms_order: json.take("paid").is_some_and(|kind| {
+                kind.get().starts_with('"') && IdRule::new(kind.get(), true, None) == IdRule::Order
+            }) && markup.is_some(),
             device_hash: None,
             referrer: json.take_text("referrer")?.into(),
             user_agent: json.take_text("userAgent")?.into(),
             address: json.take_text("address")?.into(),
             id: ids::parse(json.take("id")),
+            order: json.take_order(),
             kind: json.kind.into(),
             url: json.url.into(),
             time_ms: json.time_ms,
@@ -255,12 +260,13 @@ fn http_status(text: &str) -> u16 {
 /// Dimensions are `d.NAME`, values `v.NAME`. A value that is not a number makes the event invalid.
 pub(crate) fn from_query<'a>(query: &'a str, referer: Option<&'a str>) -> Post<'a> {
     let mut post = Post::default();
-    let mut posted = PostedEvent::default();
+    let mut posted = PostedEvent { is_pixel: true, ..PostedEvent::default() };
     let mut wrong = None;
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         match name.as_ref() {
             "site" => post.site = value,
             "id" => post.id = Some(value).filter(|id| !id.is_empty()),
+            "order" => posted.order = value.parse().ok(),
             "url" => posted.url = value,
             "status" => posted.status = http_status(&value),
             "kind" => posted.kind = value,

@@ -64,6 +64,7 @@ struct StrictPost<'a> {
 #[serde(default, deny_unknown_fields, rename_all = "camelCase", bound = "'de: 'a")]
 struct StrictEvent<'a> {
     kind: Text<'a>,
+    id: Text<'a>,
     url: Text<'a>,
     referrer: Text<'a>,
     time: Option<Value>,
@@ -85,8 +86,8 @@ impl<'a> StrictEvent<'a> {
     fn into_posted(self, clock: SenderClock) -> Option<PostedEvent<'a>> {
         Some(PostedEvent {
             kind: self.kind.0,
-            // Orders are rare, so the lenient reader gets them.
-            id: String::new(),
+            id: self.id.0.into_owned(),
+            order: None,
             url: self.url.0,
             referrer: self.referrer.0,
             time_ms: self.time.map(|time| clock.time_ms("time", &time)).transpose().ok()?,
@@ -100,6 +101,7 @@ impl<'a> StrictEvent<'a> {
             markup: valid_json(self.markup),
             story: None,
             is_from_page: false,
+            is_pixel: false,
             confirms_order: false,
             properties: valid_json(self.properties),
             visit: self.visit.map(|Object(visit)| visit),

@@ -323,6 +323,8 @@ async fn take(
             // The request has the event twice.
             continue;
         }
+        // These products have a field for the ids of orders, and no other id is read.
+        event.order = (!is_placeholder(&event.id)).then_some(true);
         event.is_from_page = is_of_browser && event.user_agent.is_empty();
         let is_same =
             |post: &&mut Post<'_>| post.id.is_none() && post.site == site && post.sent_ms == sent_ms;

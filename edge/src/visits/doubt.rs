@@ -9,6 +9,7 @@ use crate::post::ids::ASSIGNED;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::event::OTHER_REQUEST;
+use tidemark_model::data::order::Amount;
 use tidemark_model::data::refund::is_refund;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{Clues, Credit, PAUSE, Page, VISIT_ENTRY, VISIT_SOURCE, VisitTracker};
@@ -65,9 +66,7 @@ impl Evidence {
 
     /// Returns `None` if the event counts at once.
     pub(super) fn awaited(&self, event: &v1::Event, credit: Credit, now: EventTime) -> Option<Awaited> {
-        // Without an id, an event could count twice after a crash.
-        let is_sale = !event.id.is_empty() && !str::from_utf8(&event.kind).is_ok_and(is_refund);
-        if !is_sale || EventTime::from_unix_ms(event.time_ms) < now.minus(PAUSE) {
+        if !may_wait(event, now) {
             return None;
         }
         match credit {
@@ -78,13 +77,33 @@ impl Evidence {
                 // With `--visitor none`, no page will make a visit.
                 (event.visitor_hash != 0).then_some(Awaited::Page)
             }
-            Credit::NoVisit => (!event.id.starts_with(ASSIGNED.as_bytes())).then_some(Awaited::BrowserCopy),
+            Credit::NoVisit => may_have_copy(event).then_some(Awaited::BrowserCopy),
         }
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
         self.unanswered.len() * PAGE_BYTES
     }
+}
+
+/// Returns true for a recent sale. Only its id keeps it from counting twice after a crash.
+fn may_wait(event: &v1::Event, now: EventTime) -> bool {
+    !event.id.is_empty()
+        && event.order != Some(false)
+        && !str::from_utf8(&event.kind).is_ok_and(is_refund)
+        && EventTime::from_unix_ms(event.time_ms) >= now.minus(PAUSE)
+}
+
+fn may_have_copy(event: &v1::Event) -> bool {
+    !event.id.starts_with(ASSIGNED.as_bytes())
+}
+
+/// Returns true for an order whose amount may still come from the shop's server.
+pub(crate) fn awaits_amount(event: &v1::Event, now: EventTime) -> bool {
+    event.order == Some(true)
+        && may_wait(event, now)
+        && may_have_copy(event)
+        && Amount::from_event(event).is_none()
 }
 
 pub(crate) fn names_visit(event: &v1::Event) -> bool {

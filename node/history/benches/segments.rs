@@ -151,6 +151,8 @@ impl Traffic {
             visitor: Bytes::new(),
             id: Bytes::new(),
             properties: Bytes::new(),
+            order: None,
+            order_sender: 0,
             visitor_hash: self.rng.random(),
             dimensions: dimensions.iter().map(entry).collect(),
             values: values

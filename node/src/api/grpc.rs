@@ -16,7 +16,7 @@ mod reads;
 mod schema_mismatch;
 
 use crate::api::grpc::ingest::earlier_releases::EarlierReleases;
-use crate::api::grpc::ingest::orders::OrderLocks;
+use crate::api::grpc::ingest::orders::WaitingOrders;
 use crate::api::notes::NoteService;
 use crate::committed::history::NodeHistory;
 use crate::ingest::acceptance::Acceptance;
@@ -38,7 +38,6 @@ use std::time::Duration;
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::order::KindBudgets;
 use tidemark_model::data::shard::ShardRules;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{Clock, EventTime};
@@ -72,9 +71,7 @@ pub(crate) struct Inner {
     pub(crate) acceptance: Arc<Acceptance>,
     /// Releases that may have counted batches before the upgrade.
     pub(crate) earlier_releases: EarlierReleases,
-    pub(crate) orders: OrderLocks,
-    /// For rows of kinds that may or may not be orders.
-    pub(crate) order_budgets: KindBudgets,
+    pub(crate) orders: WaitingOrders,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: NodeMeter,
     pub(crate) timeout: Duration,

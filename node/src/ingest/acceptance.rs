@@ -24,6 +24,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
+/// Minor version of the first release whose nodes vote on orders.
+pub(crate) const VOTES_SINCE: u32 = 6;
 const FILE: &str = "acceptance-rules";
 /// Timeout of an exchange, and the pause before a failed one is repeated.
 const EXCHANGE_WITHIN: Duration = Duration::from_secs(2);
@@ -72,6 +74,9 @@ impl Acceptance {
         } else if was_used {
             // A release up to 0.4.0 has used the folder last.
             scopes.postpone(now.plus(config.keep_rollback));
+        }
+        if was_used && stored.scopes.is_none_or(|scopes| scopes.unvoted_until_ms.is_none()) {
+            scopes.note_unvoted(now);
         }
         let acceptance = Self {
             id: config.id.clone(),
@@ -208,8 +213,14 @@ impl Acceptance {
             scope_changes.mark_changed();
         }
         let mut without_scopes: BTreeSet<NodeId> = BTreeSet::new();
+        let mut had_unvoting_node = false;
         loop {
             let view = Arc::clone(&views.borrow_and_update());
+            // The view itself tells of such a node while it runs.
+            if view.has_node_before(VOTES_SINCE) != had_unvoting_node {
+                had_unvoting_node = !had_unvoting_node;
+                self.change_scopes(clock.now(), |scopes| scopes.note_unvoted(clock.now()));
+            }
             self.change(|history| history.retain_peers(|peer| view.member(peer).is_some(), clock.now()));
             exchanged.retain(|id, incarnation| {
                 view.member(id).is_some_and(|node| node.incarnation == *incarnation)

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::cluster::member::{MemberState, NodeId, View};
-use tidemark_model::cluster::ownership::{KnownPeers, Ownership};
+use tidemark_model::cluster::ownership::{KnownPeers, LostJournal, Ownership};
 use tidemark_model::cluster::placement::{Placement, Replication};
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_proto::v1;
@@ -120,6 +120,16 @@ impl ShardRouting {
     pub(crate) fn is_in_sync(&self, now: &View) -> bool {
         let has = |shard: ShardId| !self.placement.is_writer(shard, &self.me) || self.is_ready(shard, now);
         self.may_lack.is_empty() && self.cut_off_from.is_empty() && self.placement.shards().all(has)
+    }
+
+    /// Returns true if this node has all blocks of a shard that any node has acknowledged. Those that a journal has lost never come back, so they
+    /// do not count.
+    pub(crate) fn has_all_blocks(&self, shard: ShardId, now: &View) -> bool {
+        let mut others =
+            self.may_lack.iter().filter(|(node, _)| !node.as_str().ends_with(LostJournal::SUFFIX));
+        self.is_ready(shard, now)
+            && self.cut_off_from.is_empty()
+            && others.all(|(_, shards)| !shards.contains(&shard))
     }
 
     /// Returns whether this node joins and sees no peer, although it knows of some. Its peers would not know of blocks that it accepts now.

@@ -5,7 +5,7 @@
 
 use super::storage::Storage;
 use super::{NodeParts, StartError};
-use crate::api::grpc::ingest::orders::OrderLocks;
+use crate::api::grpc::ingest::orders::WaitingOrders;
 use crate::api::grpc::{Inner, Services};
 use crate::api::http;
 use crate::api::serve::{limits, routes, serve};
@@ -29,7 +29,6 @@ use crate::upkeep::{BackgroundTasks, JobContexts, Rollback, TaskContext};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
-use tidemark_model::data::order::KindBudgets;
 use tidemark_model::data::shard::{ScratchPool, ShardRules};
 use tidemark_refused::CopyTask;
 use tidemark_refused::Keeper;
@@ -181,8 +180,7 @@ impl RunningParts {
             keep_params: config.keep_params.clone(),
             acceptance: storage.acceptance,
             earlier_releases: storage.earlier_releases,
-            orders: OrderLocks::default(),
-            order_budgets: KindBudgets::default(),
+            orders: WaitingOrders::default(),
             clock: Arc::clone(clock),
             metrics: meter.clone(),
             timeout: config.query_timeout,

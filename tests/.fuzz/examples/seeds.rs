@@ -159,8 +159,7 @@ fn event(at: i64) -> v1::Event {
             dimension("planet", pick(&["mars"])),
         ],
         values: vec![value("load_ms", at * at * 10), value("bytes", 1 << (at % 42))],
-        id: Bytes::new(),
-        properties: Bytes::new(),
+        ..v1::Event::default()
     }
 }
 

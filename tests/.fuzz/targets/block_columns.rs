@@ -87,7 +87,7 @@ impl Columns<'_> {
             property_lengths: self.property_lengths.to_bytes(self.events),
             is_reduced: false,
             is_timed_by_receiver: false,
-            order_hash: 0,
+            ..v1::Columns::default()
         }
     }
 }

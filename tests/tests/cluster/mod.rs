@@ -2,6 +2,7 @@
 
 mod live_answers;
 mod one_process;
+mod orders;
 mod real_processes;
 mod regions;
 mod replication;

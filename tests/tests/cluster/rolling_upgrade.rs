@@ -32,9 +32,9 @@ const RATE: u64 = 600;
 const OLD_CLIENT_RATE: u64 = 100;
 const POST_EVERY: Duration = Duration::from_millis(20);
 const PROBE_EVERY: Duration = Duration::from_millis(100);
-const SHARDS: [&str; 2] = ["--shards", "16"];
+pub(super) const SHARDS: [&str; 2] = ["--shards", "16"];
 
-fn address() -> String {
+pub(super) fn address() -> String {
     format!("127.0.0.1:{}", free_port())
 }
 
@@ -45,20 +45,20 @@ fn print_notice(line: &str) {
 
 /// Way in which a node ends before it gets another program.
 #[derive(Clone, Copy, Debug)]
-enum Stop {
+pub(super) enum Stop {
     Terminate,
     /// `kill -9`: the next program finds a journal with uncommitted blocks.
     Kill,
 }
 
-struct Cluster {
-    nodes: Vec<Member>,
+pub(super) struct Cluster {
+    pub(super) nodes: Vec<Member>,
     begun: Instant,
 }
 
 impl Cluster {
-    /// Starts three nodes of the released version.
-    async fn start(old: &Path, folder: &Path) -> Self {
+    /// Starts three nodes of one version.
+    pub(super) async fn start(old: &Path, folder: &Path) -> Self {
         let addresses: Vec<String> = (0..3).map(|_| address()).collect();
         let seeds = addresses.join(",");
         let mut nodes = Vec::new();
@@ -72,15 +72,15 @@ impl Cluster {
             nodes.push(node);
         }
         let cluster = Self { nodes, begun: Instant::now() };
-        cluster.until_settled("all nodes have the released version").await;
+        cluster.until_settled("all nodes have started").await;
         cluster
     }
 
-    fn addresses(&self) -> Vec<String> {
+    pub(super) fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.address.clone()).collect()
     }
 
-    async fn until_settled(&self, after: &str) {
+    pub(super) async fn until_settled(&self, after: &str) {
         let nodes: BTreeMap<String, String> =
             self.nodes.iter().map(|node| (node.id.clone(), node.address.clone())).collect();
         until(after, WAIT_TIMEOUT, || find_unsettled(&nodes)).await;
@@ -88,7 +88,7 @@ impl Cluster {
     }
 
     /// Restarts a node with another program.
-    async fn change(&mut self, node: usize, stop: Stop, program: &Path, version: &str) {
+    pub(super) async fn change(&mut self, node: usize, stop: Stop, program: &Path, version: &str) {
         match stop {
             Stop::Terminate => self.nodes[node].terminate().await,
             Stop::Kill => self.nodes[node].kill().await,
@@ -97,6 +97,22 @@ impl Cluster {
         self.nodes[node].start().await;
         self.until_settled(&format!("{} has the {version} version ({stop:?})", self.nodes[node].id)).await;
     }
+}
+
+/// Returns a ready edge, and its address.
+pub(super) async fn start_edge(
+    program: &Path,
+    site: &str,
+    nodes: &[String],
+    spool: &Path,
+) -> (Process, String) {
+    let listen = address();
+    let to = nodes.join(",");
+    let arguments = ["edge", "--listen", &listen, "--to", &to, "--spool", spool.to_str().unwrap()];
+    let arguments = [&arguments[..], &["--sites", site, "--address-rate", "0"]].concat();
+    let edge = Process::start_program(program, &[], &arguments, "the edge is listening").await.unwrap();
+    until_ready(std::slice::from_ref(&listen)).await;
+    (edge, listen)
 }
 
 /// Edge that gets events with a URL each, one after another.
@@ -109,13 +125,7 @@ struct PostedEdge {
 
 impl PostedEdge {
     async fn start(program: &Path, site: &'static str, nodes: &[String], folder: &Path) -> Self {
-        let listen = address();
-        let spool = folder.join(site);
-        let to = nodes.join(",");
-        let arguments = ["edge", "--listen", &listen, "--to", &to, "--spool", spool.to_str().unwrap()];
-        let arguments = [&arguments[..], &["--sites", site, "--address-rate", "0"]].concat();
-        let edge = Process::start_program(program, &[], &arguments, "the edge is listening").await.unwrap();
-        until_ready(std::slice::from_ref(&listen)).await;
+        let (edge, listen) = start_edge(program, site, nodes, &folder.join(site)).await;
         let stop = CancellationToken::new();
         let posting = tokio::spawn(post(listen, site, stop.clone()));
         Self { site, edge, stop, posting }
@@ -201,6 +211,12 @@ async fn an_upgrade_from_0_3_0_loses_and_doubles_nothing() {
 #[ignore = "takes a minute: `tests/long` runs it"]
 async fn an_upgrade_from_0_4_0_loses_and_doubles_nothing() {
     upgrade_under_load("0.4.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes a minute: `tests/long` runs it"]
+async fn an_upgrade_from_0_5_0_loses_and_doubles_nothing() {
+    upgrade_under_load("0.5.0").await;
 }
 
 async fn upgrade_under_load(version: &str) {
@@ -360,7 +376,7 @@ async fn start_single(program: &Path, data: &Path, settings: &[&str]) -> (Proces
 /// Without a second owner, the journal has the only copy.
 #[tokio::test]
 async fn events_of_a_killed_single_node_count_once_after_its_upgrade() {
-    for version in ["0.1.0", "0.3.0", "0.4.0"] {
+    for version in ["0.1.0", "0.3.0", "0.4.0", "0.5.0"] {
         let folder = tempfile::tempdir().unwrap();
         let Some(old) = unpack_release(version, "an upgrade after kill -9", folder.path()) else { continue };
         let data = folder.path().join("data");
@@ -428,7 +444,7 @@ async fn a_store_of_the_released_version_gets_tables_only_after_the_time_to_go_b
 
 #[tokio::test]
 async fn a_node_can_go_back_to_a_release_that_reads_tables() {
-    for version in ["0.3.0", "0.4.0"] {
+    for version in ["0.3.0", "0.4.0", "0.5.0"] {
         let folder = tempfile::tempdir().unwrap();
         let Some(old) = unpack_release(version, "going back", folder.path()) else { continue };
         let data = folder.path().join("data");

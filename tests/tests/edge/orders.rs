@@ -11,13 +11,13 @@ use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::http::Http;
 
-const SITE: &str = "shop.example";
+pub(super) const SITE: &str = "shop.example";
 
-async fn start() -> TestEdge {
+pub(super) async fn start() -> TestEdge {
     TestEdge::start_with(|config| config.sites = Sites::parse([SITE]).unwrap()).await
 }
 
-fn http(rig: &TestEdge) -> &Http {
+pub(super) fn http(rig: &TestEdge) -> &Http {
     &rig.cluster.as_ref().unwrap().http
 }
 
@@ -26,11 +26,11 @@ async fn send(rig: &TestEdge, path: &str, body: Value) {
     assert!(reply.status().is_success(), "{}", reply.text().await.unwrap());
 }
 
-async fn collect(rig: &TestEdge, events: Value) {
+pub(super) async fn collect(rig: &TestEdge, events: Value) {
     send(rig, "/v1/collect", json!({"site": SITE, "events": events})).await;
 }
 
-async fn until_delivered(rig: &TestEdge, events: u64) {
+pub(super) async fn until_delivered(rig: &TestEdge, events: u64) {
     until_metric(rig, "tidemark_edge_events_delivered_total", events).await;
 }
 
@@ -42,18 +42,18 @@ async fn until_metric(rig: &TestEdge, name: &str, value: u64) {
     }
 }
 
-async fn ask(rig: &TestEdge, query: &str) -> Value {
+pub(super) async fn ask(rig: &TestEdge, query: &str) -> Value {
     let (status, answer) = http(rig).get(&format!("/v1/query?site={SITE}&from=-2h&{query}")).await;
     assert_eq!(status, 200, "{answer}");
     serde_json::from_str::<Value>(&answer).unwrap()["rows"].take()
 }
 
-async fn add_goal(rig: &TestEdge, field: &str, target: &str) {
+pub(super) async fn add_goal(rig: &TestEdge, field: &str, target: &str) {
     let goal = json!({"name": target, field: target});
     assert_eq!(http(rig).post(&format!("/v1/goals?site={SITE}"), goal.to_string()).await.0, 200);
 }
 
-fn sale(kind: &str, id: &str, url: &str, cents: i64) -> Value {
+pub(super) fn sale(kind: &str, id: &str, url: &str, cents: i64) -> Value {
     json!({"kind": kind, "id": id, "url": url, "values": {"revenue_cents": cents}, "dimensions": {"currency": "EUR"}})
 }
 
@@ -274,7 +274,7 @@ async fn all_events_with_the_id_of_a_product_count_and_the_reply_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_id_makes_an_order_of_an_unknown_kind_unless_it_is_a_placeholder() {
+async fn an_own_event_that_a_reader_repeats_counts_once_unless_its_id_is_a_placeholder() {
     let rig = start().await;
     let [order, unnamed] = ["7", "undefined"].map(|id| json!({"kind": "Kauf", "id": id, "url": "/"}));
     let post = json!({"site": SITE, "events": [order, order, unnamed, unnamed]});
@@ -302,11 +302,14 @@ async fn orders_and_refunds_whose_template_has_lost_the_id_all_count() {
 const CREDIT: &str = "filter=kind=purchase&measures=count()&groupBy=visit_source,visit_story";
 
 /// Posts an event as the tracker does, which happened and was sent some seconds ago. Pages below `/s` are stories.
-async fn track(rig: &TestEdge, kind: &str, path: &str, referrer: &str, seconds_ago: i64) {
+pub(super) async fn track(rig: &TestEdge, kind: &str, path: &str, referrer: &str, seconds_ago: i64) {
     let time = NOW.as_unix_ms() - seconds_ago * 1_000;
     let markup =
         json!({"meta": [["data-published", if path.starts_with("/s") { "2024-03-12" } else { "" }]]});
-    let event = json!({"kind": kind, "id": "1", "url": format!("{PAGE}{path}"), "referrer": referrer, "time": time, "markup": markup});
+    let mut event = json!({"kind": kind, "id": "1", "url": format!("{PAGE}{path}"), "referrer": referrer, "time": time, "markup": markup});
+    if kind == "purchase" {
+        event["values"] = json!({"revenue_cents": 990});
+    }
     let post = json!({"site": SITE, "id": format!("{kind} {path}"), "sent": time, "events": [event]});
     assert!(TestEdge::status(rig.beacon(&post)).await.is_success());
 }
@@ -442,7 +445,7 @@ async fn a_pattern_asks_only_for_the_parameters_that_its_pages_keep() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_order_of_an_unknown_kind_counts_once_at_an_edge_and_a_coordinator() {
     let rig = start().await;
-    let orders = ["1", "2"].map(|id| json!({"kind": "Kauf", "id": id, "url": "/thanks"}));
+    let orders = ["1", "2"].map(|id| json!({"kind": "Kauf", "id": id, "order": true, "url": "/thanks", "time": NOW.as_unix_ms() - 3_600_000}));
     collect(&rig, json!([orders[0]])).await;
     until_delivered(&rig, 1).await;
     let (_, reply) = http(&rig).post("/v1/events", json!({"site": SITE, "events": orders}).to_string()).await;

@@ -1,9 +1,6 @@
-//! Spooled blocks of sites that are over their quota.
+//! Spooled blocks that nodes refuse while they accept others: those of a site over its quota, and orders whose vote must wait.
 //!
-//! Owns: the time at which each of them is sent again.
-//! Does not own: all other blocks on disk (`super`).
-//!
-//! They wait apart from the window of the spool, so that the blocks of other sites pass them. A few try the quota, and each one that is
+//! They wait apart from the window of the spool, so that the other blocks pass them. A few of them try again, and each one that is
 //! completed releases two more.
 
 use crate::delivery::block::BlockKey;
@@ -44,15 +41,25 @@ impl SiteQueue {
 }
 
 impl HeldBlocks {
-    pub(super) fn hold(&mut self, key: BlockKey, block: &v1::Block, due: Instant) {
-        let site = only_site(block).unwrap_or_default();
+    pub(super) fn hold_for_quota(&mut self, key: BlockKey, block: &v1::Block, due: Instant) {
+        self.hold(key, only_site(block).unwrap_or_default(), block.event_count, due);
+    }
+
+    /// Orders wait in the queue without a site, so their sites are not paused.
+    pub(super) fn hold_order(&mut self, key: BlockKey, due: Instant) {
+        self.hold(key, Arc::default(), 1, due);
+    }
+
+    fn hold(&mut self, key: BlockKey, site: Arc<str>, events: u32, due: Instant) {
+        // A block stays in its first queue, which counts it as incomplete.
+        let site = self.sites.get(&key).cloned().unwrap_or(site);
         let queue = self.queues.entry(Arc::clone(&site)).or_insert_with(|| SiteQueue {
             waiting: BlocksOnDisk::new(),
             incomplete: 0,
             due,
         });
         queue.due = queue.due.min(due);
-        queue.waiting.insert(key, block.event_count);
+        queue.waiting.insert(key, events);
         queue.incomplete += usize::from(self.sites.insert(key, site).is_none());
     }
 

@@ -154,7 +154,7 @@ pub(crate) struct DeliveryScheduler {
     checks: BTreeSet<(Instant, BlockKey)>,
     /// Blocks that are only on disk, with their number of events.
     only_on_disk: BTreeMap<BlockKey, u32>,
-    /// Further such blocks, which wait for a quota.
+    /// Further such blocks, which wait for a quota or a vote.
     pub(super) held: HeldBlocks,
     /// Number of blocks that are on disk and in memory.
     also_on_disk: usize,

@@ -582,3 +582,21 @@ fn blocks_skip_the_disk_only_while_nodes_acknowledge_within_the_grace() {
     fixture.refuse("a:1", 5, 0, RefusalReason::SiteNotAllowed, 0);
     assert_eq!(fixture.after(Duration::ZERO), ["spool 5/0"], "a refused block is kept");
 }
+
+#[test]
+fn refused_orders_leave_half_of_the_window_to_other_blocks() {
+    let mut fixture = Fixture::new(with_spool(4));
+    // Columns with only an `order_hash`.
+    let columns = Bytes::from_static(&[0x88, 1, 1]);
+    for seq in 0..12 {
+        fixture.scheduler.add_from_disk(key(seq, 0), 1);
+    }
+    for seq in 0..10 {
+        let order = v1::Block { event_count: 1, columns: columns.clone(), ..block(seq, 0) };
+        fixture.scheduler.loaded(key(seq, 0), Ok(order), fixture.now);
+        assert_eq!(fixture.after(Duration::ZERO), [format!("send {seq}/0 a:1")]);
+        fixture.refuse("a:1", seq, 0, RefusalReason::OwnerUnavailable, 100);
+    }
+    assert_eq!(fixture.scheduler.blocks_to_load(), [key(10, 0), key(11, 0)]);
+    assert_eq!((fixture.scheduler.held.count(), fixture.scheduler.held.sites().len()), (8, 0));
+}

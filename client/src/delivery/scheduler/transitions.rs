@@ -145,6 +145,7 @@ impl DeliveryScheduler {
     }
 
     /// Removes a block from memory that is also on disk, if it waits for a quota, or if there are more such blocks than the window allows.
+    /// Refused orders get only half of the window, because nodes may accept all other blocks.
     pub(super) fn evict_if_on_disk(&mut self, key: BlockKey) {
         let window = self.config.spool.map_or(0, |spool| spool.window);
         let Some(pending) = self.pending.get(&key).filter(|pending| pending.on_disk == OnDisk::Yes) else {
@@ -152,7 +153,16 @@ impl DeliveryScheduler {
         };
         match pending.state {
             BlockState::InFlight { .. } => return,
-            BlockState::Delayed(due) if pending.is_over_quota => self.held.hold(key, &pending.block, due),
+            BlockState::Delayed(due) if pending.is_over_quota => {
+                self.held.hold_for_quota(key, &pending.block, due)
+            }
+            BlockState::Delayed(due)
+                if self.also_on_disk > window / 2
+                    && pending.sends > 0
+                    && order_hash(&pending.block).is_some() =>
+            {
+                self.held.hold_order(key, due)
+            }
             _ if self.also_on_disk > window => _ = self.only_on_disk.insert(key, pending.block.event_count),
             _ => return,
         }
@@ -213,7 +223,7 @@ impl DeliveryScheduler {
         }
         let Some(pending) = self.pending.get(&key) else { return };
         let regions = self.routes.for_block(&pending.block);
-        // All copies of an order meet at one node, which accepts them one at a time.
+        // At one node, the copies of an order keep their sequence. Nodes of 0.5.0 need that to count them once.
         let order_shard =
             order_hash(&pending.block).and_then(|hash| Some(regions.first()?.shards()?.shard_of(hash).get()));
         let nearest = regions.first().filter(|_| pending.sends == 0 && order_shard.is_none());

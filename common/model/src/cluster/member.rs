@@ -254,6 +254,12 @@ impl View {
         self.members.iter().filter(|member| member.role == Role::Node)
     }
 
+    /// Returns true if a node runs a release before `0.minor`.
+    pub fn has_node_before(&self, minor: u32) -> bool {
+        let mut minors = self.nodes().filter_map(|node| node.version.strip_prefix("0.")?.split_once('.'));
+        minors.any(|(number, _)| number.parse().is_ok_and(|number: u32| number < minor))
+    }
+
     /// The member of this name, if it is present.
     pub fn member(&self, id: &NodeId) -> Option<&Member> {
         self.members.binary_search_by(|member| member.id.cmp(id)).ok().map(|at| &self.members[at])

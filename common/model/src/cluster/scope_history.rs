@@ -31,6 +31,8 @@ pub struct ScopeHistory {
     scoped_from: Option<EventTime>,
     /// Time up to which identities may have been stored in either form, whatever the moment says.
     mixed_until: Option<EventTime>,
+    /// Time up to which a node of a release up to 0.5.0 has run. Those store orders without a vote.
+    unvoted_until: Option<EventTime>,
     /// Sites of the tokens that have sent blocks, with their last use.
     senders: BTreeMap<SiteSet, EventTime>,
 }
@@ -45,6 +47,7 @@ impl ScopeHistory {
         v1::IdentityScopes {
             scoped_from_ms: self.scoped_from_ms(),
             senders: senders.collect(),
+            unvoted_until_ms: Some(self.unvoted_until.map_or(0, EventTime::as_unix_ms)),
             mixed_until_ms: self.mixed_until.map_or(0, EventTime::as_unix_ms),
         }
     }
@@ -54,6 +57,9 @@ impl ScopeHistory {
         let mut has_changed = self.postpone(EventTime::from_unix_ms(wire.scoped_from_ms));
         if wire.mixed_until_ms > 0 {
             has_changed |= self.note_mixed(EventTime::from_unix_ms(wire.mixed_until_ms));
+        }
+        if let Some(ms @ 1..) = wire.unvoted_until_ms {
+            has_changed |= self.note_unvoted(EventTime::from_unix_ms(ms));
         }
         for sender in &wire.senders {
             let sites = sender.sites.iter().cloned().collect();
@@ -94,6 +100,18 @@ impl ScopeHistory {
             self.mixed_until = Some(time);
         }
         is_later
+    }
+
+    /// Notes that orders may have been stored without a vote until `time`. Returns true if the history has changed.
+    pub fn note_unvoted(&mut self, time: EventTime) -> bool {
+        let is_later = self.unvoted_until < Some(time);
+        self.unvoted_until = self.unvoted_until.max(Some(time));
+        is_later
+    }
+
+    /// Returns true if an order may have been stored without a vote at `time` or later.
+    pub fn has_unvoted_since(&self, time: EventTime) -> bool {
+        self.unvoted_until >= Some(time)
     }
 
     /// Notes the start of a node. At the first one after the moment, 0.3.0 or 0.1.0 may have run until now: they leave the history as it is.

@@ -65,8 +65,7 @@ pub fn to_wire(event: &TestEvent) -> v1::Event {
             .iter()
             .map(|(name, &value)| v1::event::ValuesEntry { key: bytes(name), value: i64::from(value) })
             .collect(),
-        id: Bytes::new(),
-        properties: Bytes::new(),
+        ..v1::Event::default()
     }
 }
 

@@ -79,8 +79,7 @@ impl<'a> LogEvent<'a> {
             visitor_hash: self.visitor_hash,
             dimensions,
             values,
-            id: Bytes::new(),
-            properties: Bytes::new(),
+            ..v1::Event::default()
         }
     }
 

@@ -6,6 +6,7 @@
 use super::{Inner, Services};
 use crate::committed::history::HistoryError;
 use futures::future::try_join_all;
+use std::sync::Arc;
 use tidemark_history::regions::parts::CoverageByShard;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardCount;
@@ -14,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 pub(super) fn write_blocks(blocks: &CoverageByShard, shards: ShardCount) -> v1::BlockSet {
     let by_shard = blocks.iter().map(|(&shard, blocks)| blocks.to_shard_wire(shard));
-    v1::BlockSet { shard_count: shards.get(), shards: by_shard.collect() }
+    v1::BlockSet { shard_count: shards.get(), shards: by_shard.collect(), incomplete: Vec::new() }
 }
 
 pub(super) fn read_blocks(wire: &v1::BlockSet, shards: ShardCount) -> Result<CoverageByShard, Status> {
@@ -29,7 +30,26 @@ pub(super) fn read_blocks(wire: &v1::BlockSet, shards: ShardCount) -> Result<Cov
     Ok(by_shard)
 }
 
+/// Reply of an owner that was asked for blocks.
+pub(super) struct OwnerReply {
+    pub(super) known: CoverageByShard,
+    /// Shards of which the owner may lack acknowledged blocks.
+    pub(super) incomplete: Vec<u32>,
+}
+
 impl Inner {
+    pub(super) async fn reply_as_owner(&self, asked: &CoverageByShard) -> Result<OwnerReply, Status> {
+        // This comes first: a shard that becomes complete meanwhile may have been read before it had all blocks.
+        let routing = Arc::clone(&self.router.routing.borrow());
+        let view = Arc::clone(&self.view.borrow());
+        let incomplete = asked
+            .keys()
+            .filter(|&&shard| !routing.has_all_blocks(shard, &view))
+            .map(|shard| shard.get())
+            .collect();
+        Ok(OwnerReply { known: self.known_blocks(asked).await?, incomplete })
+    }
+
     /// Returns those of these blocks that the shards of this node have counted, or that recent commits cover.
     pub(super) async fn known_blocks(&self, asked: &CoverageByShard) -> Result<CoverageByShard, Status> {
         if !self.history.committed().is_loaded() {
@@ -64,7 +84,8 @@ impl v1::acceptance_server::Acceptance for Services {
         request: Request<v1::BlockSet>,
     ) -> Result<Response<v1::BlockSet>, Status> {
         let shards = self.0.rules.shards;
-        let known = self.0.known_blocks(&read_blocks(request.get_ref(), shards)?).await?;
-        Ok(Response::new(write_blocks(&known, shards)))
+        let OwnerReply { known, incomplete } =
+            self.0.reply_as_owner(&read_blocks(request.get_ref(), shards)?).await?;
+        Ok(Response::new(v1::BlockSet { incomplete, ..write_blocks(&known, shards) }))
     }
 }

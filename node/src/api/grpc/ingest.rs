@@ -140,7 +140,7 @@ impl Inner {
         if let Err(refusal) = self.replicate_all(records, &permit).await {
             return refuse_batch(refusal);
         }
-        let acks = match self.replicate_rows(blocks, &permit).await {
+        let acks = match self.replicate_rows(blocks, &permit, caller).await {
             Ok(acks) => acks,
             // Other blocks of the batch may have been counted.
             Err(refused) => {

@@ -6,7 +6,8 @@
 use super::faults::Cluster;
 use super::members::NODE_PORT;
 use super::query::{self, ViewCounts, admin};
-use super::tracker::Counts;
+use super::shop;
+use super::tracker::{Counts, SITE};
 use crate::context::HostContext;
 use crate::net::HostId;
 use std::collections::BTreeMap;
@@ -207,6 +208,19 @@ impl Cluster {
                 return Err(format!("the answer of {} is partial", views.facts.instead_of));
             }
             self.check_answer(&views)?;
+            self.check_sales(self.settings.coordinators[one].clone())?;
+        }
+        Ok(())
+    }
+
+    fn check_sales(&mut self, coordinator: String) -> Check {
+        let range = self.settings.range();
+        let sales =
+            self.call(move |context| async move { shop::sales(&context, &coordinator, range).await })?;
+        let mut tracker = self.tracker.lock();
+        tracker.shop_events = sales.values().map(|sale| sale.events).sum();
+        if let Some(what) = shop::find_wrong(&sales, &tracker.acknowledged_sales) {
+            tracker.add_violation(format!("without faults: {what}"));
         }
         Ok(())
     }
@@ -263,7 +277,7 @@ impl Cluster {
             let seconds = |time| BucketStart::containing(time).as_unix_seconds();
             let (from, to) = self.settings.range();
             let request = v1::ReceiptsRequest {
-                site: String::new(),
+                site: SITE.to_owned(),
                 from_s: seconds(from),
                 to_s: seconds(to),
                 shards,
@@ -344,8 +358,8 @@ impl Cluster {
             return Err(what);
         }
         let tracker = self.tracker.lock();
-        let least: u64 = tracker.acknowledged.values().sum();
-        let most: u64 = tracker.sent.values().sum();
+        let least = tracker.acknowledged.values().sum::<u64>() + tracker.shop_events;
+        let most = tracker.sent.values().sum::<u64>() + tracker.shop_events;
         if (least..=most).contains(&events) {
             Ok(())
         } else {

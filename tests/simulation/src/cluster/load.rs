@@ -26,11 +26,11 @@ const ROWS_EVERY: Duration = Duration::from_millis(500);
 const ROWS: u64 = 4;
 /// Number of batches after which a producer ends and a new one starts.
 const RENEW_AFTER: u64 = 60;
-const TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
 /// Longer than any simulation.
 const FOR_EVER: Duration = Duration::from_secs(3600);
 /// Pause between attempts.
-const PAUSE: Duration = Duration::from_millis(150);
+pub(super) const PAUSE: Duration = Duration::from_millis(150);
 
 /// Sends blocks through the Rust client.
 pub(crate) async fn send_blocks(
@@ -89,7 +89,7 @@ pub(crate) async fn send_blocks(
     finished(&context, &tracker).await
 }
 
-async fn finished(context: &HostContext, tracker: &SharedTracker) {
+pub(super) async fn finished(context: &HostContext, tracker: &SharedTracker) {
     context.note(format_args!("has delivered all events"));
     tracker.lock().finished += 1;
     std::future::pending().await
@@ -177,7 +177,7 @@ async fn deliver(
     }
 }
 
-async fn send(
+pub(super) async fn send(
     context: &HostContext,
     node: &str,
     rows: v1::EventBatch,

@@ -20,6 +20,7 @@ mod probe;
 mod query;
 mod run;
 mod schedule;
+mod shop;
 mod tracker;
 
 pub use run::{Options, Outcome, simulate};

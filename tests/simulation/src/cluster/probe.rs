@@ -4,8 +4,8 @@
 //! Does not own: the queries (`query`).
 
 use super::members::ClusterSettings;
-use super::query;
 use super::tracker::{Counts, SharedTracker, format_time};
+use super::{query, shop};
 use crate::context::HostContext;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,31 @@ const EVERY: Duration = Duration::from_millis(350);
 
 /// Sends queries until the process ends.
 pub(crate) async fn probe(context: HostContext, settings: Arc<ClusterSettings>, tracker: SharedTracker) {
+    tokio::join!(
+        probe_views(context.clone(), &settings, &tracker),
+        probe_sales(&context, &settings, &tracker)
+    );
+}
+
+async fn probe_sales(context: &HostContext, settings: &ClusterSettings, tracker: &SharedTracker) {
+    for coordinator in
+        settings.coordinators.iter().cycle().take_while(|_| tracker.lock().finished < settings.producers)
+    {
+        tokio::time::sleep(3 * EVERY).await;
+        let mut floor = tracker.lock().acknowledged_sales.clone();
+        tokio::time::sleep(settings.lag()).await;
+        let sent_at = settings.elapsed(context);
+        let Ok(sales) = shop::sales(context, coordinator, settings.range()).await else { continue };
+        if tracker.lock().may_be_stale(sent_at) {
+            floor.clear();
+        }
+        if let Some(what) = shop::find_wrong(&sales, &floor) {
+            tracker.lock().add_violation(format!("{}: {what}", format_time(sent_at)));
+        }
+    }
+}
+
+async fn probe_views(context: HostContext, settings: &ClusterSettings, tracker: &SharedTracker) {
     // Acknowledged events at the times of earlier queries.
     let mut acknowledged: Vec<(Duration, Counts)> = Vec::new();
     for turn in 0_usize.. {

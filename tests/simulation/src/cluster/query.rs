@@ -51,10 +51,18 @@ pub(crate) async fn views(
         limit: 10_000,
         ..v1::Query::default()
     };
+    read(ask(context, coordinator, query).await?)
+}
+
+pub(crate) async fn ask(
+    context: &HostContext,
+    coordinator: &str,
+    query: v1::Query,
+) -> Result<v1::Answer, Status> {
     let mut client = AnalyticsClient::new(link(context, coordinator, COORDINATOR_PORT));
     let mut request = Request::new(query);
     request.set_timeout(QUERY_TIMEOUT);
-    read(client.query(request).await?.into_inner())
+    Ok(client.query(request).await?.into_inner())
 }
 
 fn read(answer: v1::Answer) -> Result<ViewCounts, Status> {
@@ -77,7 +85,7 @@ fn read(answer: v1::Answer) -> Result<ViewCounts, Status> {
     Ok(counts)
 }
 
-fn whole(value: Option<Option<Kind>>) -> u64 {
+pub(crate) fn whole(value: Option<Option<Kind>>) -> u64 {
     match value.flatten() {
         Some(Kind::Integer(integer)) => integer,
         Some(Kind::Number(number)) => number.round() as u64,

@@ -7,7 +7,7 @@ use super::faults::Cluster;
 use super::members::ClusterSettings;
 use super::schedule::Schedule;
 use super::tracker::SharedTracker;
-use super::{load, probe};
+use super::{load, probe, shop};
 use crate::entropy::repeatable;
 use crate::world::{World, WorldConfig};
 use std::cell::RefCell;
@@ -20,8 +20,8 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tokio_util::sync::CancellationToken;
 
-/// Number of producers: one of blocks, one of rows.
-const PRODUCERS: usize = 2;
+/// Number of producers: one of blocks, one of rows, and the shop.
+const PRODUCERS: usize = 3;
 const TRACE_LINES: usize = 4_000;
 
 /// Options of a simulation.
@@ -142,12 +142,15 @@ fn start_load(cluster: &mut Cluster, stop: &CancellationToken) {
     let parts = || (Arc::clone(&cluster.settings), cluster.tracker.clone(), stop.clone());
     let blocks = parts();
     let rows = parts();
+    let orders = parts();
     let probes = parts();
     let world = &mut cluster.world;
     let producer = world.add_host("producer");
     let sender = world.add_host("sender");
     world.start(producer, |context| load::send_blocks(context, blocks.0, blocks.1, blocks.2));
     world.start(sender, |context| load::send_rows(context, rows.0, rows.1, rows.2));
+    let shop = world.add_host("shop");
+    world.start(shop, |context| shop::sell(context, orders.0, orders.1, orders.2));
     world.start(cluster.prober, |context| probe::probe(context, probes.0, probes.1));
 }
 

@@ -3,6 +3,7 @@
 //! Owns: numbered events, sent and acknowledged counts by cell (bucket and URL), the bounds of correct answers, and the list of violations.
 //! Does not own: sending (`load`), queries (`probe`, `query`).
 
+use super::shop::Sales;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +11,7 @@ use std::time::Duration;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 
-/// Site of all events.
+/// Site of all views.
 pub(crate) const SITE: &str = "simulated.example";
 const URLS: u64 = 20;
 /// Ages of events in turn, in seconds. Late events settle and are flushed while faults are still active.
@@ -33,6 +34,9 @@ pub(crate) struct DeliveryTracker {
     pub(crate) sent: Counts,
     /// Events that must be counted.
     pub(crate) acknowledged: Counts,
+    pub(crate) acknowledged_sales: Sales,
+    /// Events of the shop in the last complete answer.
+    pub(crate) shop_events: u64,
     /// Until this time, a complete answer may lack events: a node that was cut off or paused may not know yet that it is outdated.
     stale_until: Duration,
     /// Time in which answers must be complete, because each shard has an owner with all events.

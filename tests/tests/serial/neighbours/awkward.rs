@@ -1,7 +1,7 @@
 //! Site B: all that is awkward, with its own token or with none. Its replies only show that it gets in.
 
 use super::cluster::{MAX_POSTS, MAX_QUERIES, MAX_SUBSCRIPTIONS};
-use super::ordinary::Round;
+use super::ordinary::{Round, order};
 use super::tenant::{Door, Post, Tenant, send_patiently};
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
@@ -140,7 +140,12 @@ impl<'a> AwkwardSite<'a> {
     pub(super) async fn disturb(&self, nuisance: Nuisance) -> Connections {
         let mut requests = Vec::new();
         match nuisance {
-            Nuisance::SameIdentities => {}
+            Nuisance::SameIdentities => {
+                // Many orders, whose copies race each other through three doors.
+                let orders = Vec::from_iter((0..200).map(|_| order(self.below(150), SystemClock.now())));
+                let posts = [Door::Edge, Door::Key, Door::Plain].map(|door| self.post(door, orders.clone()));
+                join_all(posts.iter().map(|post| self.tenant.send(post))).await;
+            }
             Nuisance::OddEvents => self.send_everywhere(&self.odd_events()).await,
             Nuisance::ManyNames => {
                 self.send_everywhere(&Vec::from_iter((0..12).map(|_| self.many_names()))).await;

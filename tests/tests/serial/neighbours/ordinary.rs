@@ -28,11 +28,22 @@ impl Round {
     pub(super) fn draw(random: &mut SplitMix64, now: EventTime) -> Self {
         let mut posts = Vec::new();
         for door in Door::ALL {
-            let events = (0..3 + random.next() % 10).map(|_| draw_event(random, now)).collect();
+            let mut events = Vec::from_iter((0..3 + random.next() % 10).map(|_| draw_event(random, now)));
+            if matches!(door, Door::Edge | Door::Key) {
+                events.push(order(random.next(), now));
+            }
             posts.push(Post { door, identity: random.next(), events, sealed_at: now });
         }
         Self { posts }
     }
+}
+
+/// Returns an order that names its source, so that it does not wait at the edge.
+pub(super) fn order(id: u64, time: EventTime) -> Value {
+    json!({
+        "kind": "purchase", "id": format!("order-{id}"), "url": "/thanks", "time": time.as_unix_ms(),
+        "dimensions": { "visit_source": "Google" }, "values": { "revenue_cents": 990 },
+    })
 }
 
 fn draw_event(random: &mut SplitMix64, now: EventTime) -> Value {
@@ -84,6 +95,7 @@ impl<'a> OrdinarySite<'a> {
             assert!(Instant::now() < deadline, "{rows} of {} events count: {replies:#?}", self.sent_events);
             sleep(PAUSE).await;
         }
+        replies.push(self.repeat_orders(round).await);
         until_shown(&mut self.live, self.sent_events).await;
         let watch = self.tenant.get("/v1/watch", &format!("{}&{ALL_EVENTS}", self.range));
         until_shown(&mut send_patiently(watch).await, self.sent_events).await;
@@ -94,6 +106,18 @@ impl<'a> OrdinarySite<'a> {
             replies.push(format!("{question}: {} {facts:?}", answer["rows"]));
         }
         replies
+    }
+
+    /// Posts the server's copy of each order that the edge has delivered.
+    async fn repeat_orders(&self, round: &Round) -> String {
+        let mut post = round.posts.iter().find(|post| post.door == Door::Edge).unwrap().clone();
+        post.events.retain(|event| event["id"].is_string());
+        for event in &mut post.events {
+            event["url"] = json!("/hook");
+        }
+        let reply = self.tenant.send(&Post { door: Door::Plain, ..post }).await;
+        assert!(reply.contains(r#""duplicate":1"#), "{reply}");
+        reply
     }
 
     /// Sends a post, and repeats it if it has an identity.

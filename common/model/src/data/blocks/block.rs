@@ -324,8 +324,8 @@ impl DecodedBlock {
                     value: (value.plus_one[at] - 1) as i64,
                 })
                 .collect(),
-            id: Bytes::new(),
             properties: Bytes::copy_from_slice(self.properties.get(at).as_bytes()),
+            ..v1::Event::default()
         }
     }
 

@@ -39,6 +39,22 @@ impl Coverage {
         self.producers.entry(producer).or_default().insert(seq)
     }
 
+    /// Adds all blocks that a producer can have.
+    pub fn insert_all(&mut self, producer: ProducerId) {
+        let mut all = SeqSet::default();
+        all.append(0, u64::MAX);
+        self.producers.insert(producer, all);
+    }
+
+    /// Returns the sequence numbers of a producer, ascending.
+    pub(crate) fn seqs(&self, producer: ProducerId) -> impl Iterator<Item = u64> {
+        self.producers
+            .get(&producer)
+            .into_iter()
+            .flat_map(SeqSet::ranges)
+            .flat_map(|(start, end)| start..=end)
+    }
+
     /// Returns true if the block is covered.
     pub fn contains(&self, producer: ProducerId, seq: u64) -> bool {
         self.producers.get(&producer).is_some_and(|seqs| seqs.contains(seq))

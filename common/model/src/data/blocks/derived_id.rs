@@ -18,6 +18,8 @@ const EVENTS_WITH_TIME: u64 = 1 << 32;
 pub(crate) const EVENTS_WITHOUT_TIME: u64 = 2 << 32;
 const ORDERS: u64 = 3 << 32;
 const ORDER_RECORDS: u64 = 4 << 32;
+/// Each contest among the copies of an order has a producer, whose sequence numbers are the votes.
+const VOTES: u64 = 1 << 63;
 
 /// Producer and sequence number that are derived from a key or id. The shard follows from the events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -50,6 +52,15 @@ impl DerivedId {
     /// Returns the identity of an order, which depends on neither its URL nor its time.
     pub(super) fn for_order(site: &str, kind: &str, order_hash: u64) -> Self {
         let seq = Self::of_event(site, &[&order_hash.to_be_bytes()[..], kind.as_bytes()].concat(), None).seq;
+        Self::for_contest(seq, 0)
+    }
+
+    /// Returns the identity of the winner of a contest among the copies of the order with this number. Contest 0 is for the order itself.
+    pub(super) fn for_contest(order: u64, contest: u64) -> Self {
+        let seq = match contest {
+            0 => order,
+            _ => Self::of_event("", [order, contest].map(u64::to_be_bytes).as_flattened(), None).seq,
+        };
         Self { producer: ProducerId::derived(ORDERS | (seq % PRODUCERS)), seq }
     }
 
@@ -60,6 +71,11 @@ impl DerivedId {
 }
 
 impl ProducerId {
+    /// Returns the producer of the votes for the winner with this sequence number.
+    pub(super) const fn for_votes(winner: u64) -> Self {
+        Self::derived(VOTES | winner)
+    }
+
     /// Returns true if the blocks of this producer are requests with an idempotency key.
     pub const fn has_keyed_requests(self) -> bool {
         self.has_derived_ids() && (self.as_u128() as u64) < EVENTS_WITH_TIME

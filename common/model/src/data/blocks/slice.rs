@@ -183,7 +183,7 @@ impl<'a> Slicer<'a> {
             property_lengths,
             is_reduced: false,
             is_timed_by_receiver: block.is_timed_by_receiver(),
-            order_hash: 0,
+            ..v1::Columns::default()
         }
     }
 }

@@ -26,16 +26,17 @@ pub use reader::SplitRules;
 use crate::data::blocks::block::{MAX_BLOCK_EVENTS, ProducerId};
 use crate::data::blocks::derived_id::DerivedId;
 use crate::data::blocks::hot_keys::HotKeySplitting;
-use crate::data::blocks::sharding::{ShardId, page_hash};
+use crate::data::blocks::sharding::{ShardCount, ShardId, page_hash};
+use crate::data::events::event::TimeRules;
 use crate::data::events::event_ref::AsEventRef;
 use crate::data::events::sender_clock::ReceiverClock;
 use crate::data::schema::Schema;
 use crate::data::time::EventTime;
-use crate::data::web::canonical;
+use crate::data::web::canonical::{self, CanonicalUrl, KeepParams};
 use block_builder::BlockBuilder;
 use bytes::Bytes;
 use prost::Message as _;
-use reader::{BatchReader, UrlRule, ValidEvent};
+use reader::{BatchReader, EventWithId, UrlRule, ValidEvent};
 use std::collections::BTreeMap;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
@@ -118,6 +119,23 @@ pub fn split_with(
     split_events(header, events, splitting, canonical::url, rules, now)
 }
 
+/// Returns the columns of a block with only this event, whose URL stays as it is; `None` if the event is invalid.
+pub(super) fn columns_for_event(event: v1::Event, sealed_at_ms: i64) -> Option<v1::Columns> {
+    let events = [event];
+    let keep_params = KeepParams::default();
+    let rules = SplitRules {
+        schema: None,
+        keep_params: &keep_params,
+        times: TimeRules::ANY_AGE,
+        shards: ShardCount::DEFAULT,
+    };
+    let unchanged: UrlRule = |_, url, _| Ok(CanonicalUrl::plain(url.into()));
+    let sealed_at = EventTime::from_unix_ms(sealed_at_ms);
+    let mut reader = BatchReader::new(&rules, unchanged, sealed_at, ReceiverClock::default(), 1, &[]);
+    reader.read_all(&events);
+    reader.rejected.is_empty().then(|| BlockBuilder::default().build(&reader, &[0], Vec::new()))
+}
+
 struct BatchHeader<'a> {
     producer: &'a Bytes,
     seq: u64,
@@ -185,9 +203,10 @@ impl BatchReader<'_> {
             let columns = builder.build(&self, events, rejected);
             blocks.push(self.block(producer, shard, seq, events.len(), &columns));
         }
-        for &(at, DerivedId { producer, seq }) in &self.with_ids {
+        for &EventWithId { at, identity: DerivedId { producer, seq }, order, order_sender } in &self.with_ids
+        {
             if let Ok(page) = &self.pages[self.events[at as usize].page as usize].read {
-                let columns = builder.build(&self, &[at], Vec::new());
+                let columns = v1::Columns { order, order_sender, ..builder.build(&self, &[at], Vec::new()) };
                 blocks.push(self.block(producer, page.shard, seq, 1, &columns));
             }
         }

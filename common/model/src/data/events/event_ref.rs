@@ -32,6 +32,10 @@ pub struct EventRef<'a> {
     pub id: &'a [u8],
     /// JSON that is kept with the raw event; empty if the event has none.
     pub properties: &'a [u8],
+    /// True if the id names an order; `None` if the sender does not say.
+    pub order: Option<bool>,
+    /// A [`v1::OrderSender`].
+    pub order_sender: i32,
 }
 
 impl<'a> EventRef<'a> {
@@ -76,7 +80,9 @@ impl<'a> EventRef<'a> {
                 VALUES => self.values.push(value(take_bytes(&mut input)?)?),
                 ID => self.id = take_bytes(&mut input)?,
                 PROPERTIES => self.properties = take_bytes(&mut input)?,
-                other => skip(other, 10, &mut input)?,
+                ORDER => self.order = Some(take_varint(&mut input)? != 0),
+                ORDER_SENDER => self.order_sender = take_varint(&mut input)? as i32,
+                other => skip(other, 12, &mut input)?,
             }
         }
         Some(())
@@ -84,12 +90,22 @@ impl<'a> EventRef<'a> {
 
     /// Replaces all fields by those of an event.
     fn borrow_fields(&mut self, event: &'a v1::Event) {
-        let v1::Event { site, url, time_ms, kind, visitor, visitor_hash, dimensions, values, id, properties } =
-            event;
-        let time_ms = *time_ms;
-        let visitor_hash = *visitor_hash;
+        let v1::Event { site, url, kind, visitor, dimensions, values, id, properties, .. } = event;
+        let v1::Event { time_ms, visitor_hash, order, order_sender, .. } = *event;
         let kind = trimmed(kind);
-        *self = Self { site, url, time_ms, kind, visitor, visitor_hash, id, properties, ..self.cleared() };
+        *self = Self {
+            site,
+            url,
+            time_ms,
+            kind,
+            visitor,
+            visitor_hash,
+            id,
+            properties,
+            order,
+            order_sender,
+            ..self.cleared()
+        };
         self.dimensions.extend(dimensions.iter().map(|entry| (trimmed(&entry.key), trimmed(&entry.value))));
         self.values.extend(values.iter().map(|entry| (trimmed(&entry.key), entry.value)));
     }
@@ -114,6 +130,8 @@ const DIMENSIONS: u64 = key(7, WireType::LengthDelimited);
 const VALUES: u64 = key(8, WireType::LengthDelimited);
 const ID: u64 = key(9, WireType::LengthDelimited);
 const PROPERTIES: u64 = key(10, WireType::LengthDelimited);
+const ORDER: u64 = key(11, WireType::Varint);
+const ORDER_SENDER: u64 = key(12, WireType::Varint);
 /// Fields of an entry in `dimensions` and `values`, as in every protobuf map.
 const NAME: u64 = key(1, WireType::LengthDelimited);
 const TEXT: u64 = key(2, WireType::LengthDelimited);
@@ -284,6 +302,8 @@ mod tests {
             visitor_hash: 9,
             id: "order 1".into(),
             properties: "7".into(),
+            order: Some(false),
+            order_sender: 2,
             dimensions: vec![DimensionsEntry { key: "device".into(), value: "tv".into() }],
             values: vec![ValuesEntry { key: "bytes".into(), value: 5 }],
             ..v1::Event::default()

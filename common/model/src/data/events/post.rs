@@ -210,6 +210,14 @@ impl<'a> JsonEvent<'a> {
         named.map(|(_, raw)| raw).filter(|raw| !is_null(raw)).last()
     }
 
+    /// Removes the field `order` if it is true or false. Any other value is from a sender that has its own use for the name.
+    pub fn take_order(&mut self) -> Option<bool> {
+        let (_, raw) = self.others.iter().rfind(|(name, _)| name.trim() == "order")?;
+        let order = raw.get().trim_matches(['"', ' ']).to_ascii_lowercase().parse().ok()?;
+        self.take("order");
+        Some(order)
+    }
+
     /// Removes one of the other fields. Returns its text, which is empty if the field is not set.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 //! Owns: their kinds, and the sign of their amounts.
 //! Does not own: the subtraction (`query::stories::revenue`).
 
+use crate::data::events::event::MAX_KIND_BYTES;
 use crate::data::schema::REVENUE;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -12,15 +13,27 @@ const NAMES: &str = "refund,refunds,refunded,order refund,order refunded,purchas
     partial refund,refund issued,refund created,refunds create";
 /// Kinds that do not name what they refund. Filters are case-sensitive, so they need each spelling.
 pub(crate) static KINDS: LazyLock<BTreeSet<String>> =
-    LazyLock::new(|| NAMES.split(',').flat_map(spellings).collect());
+    LazyLock::new(|| NAMES.split(',').flat_map(spellings).chain([REFUNDED_AMOUNT.to_owned()]).collect());
 /// Starts of a kind that names the refunded one: `refund:donate`.
-pub(crate) const PREFIXES: [&str; 3] = ["refund:", "Refund:", "REFUND:"];
+pub(crate) const PREFIXES: [&str; 4] = ["refund:", "Refund:", "REFUND:", "amount:refund:"];
+const REFUNDED_AMOUNT: &str = "amount:refund";
 /// Each of these kinds contains one of these texts, so that two filters find them.
 pub(crate) const COMMON_TEXTS: [&str; 2] = ["efund", "EFUND"];
 
 /// Returns true for the kind of a refund.
 pub fn is_refund(kind: &str) -> bool {
     KINDS.contains(kind) || PREFIXES.into_iter().any(|prefix| kind.starts_with(prefix))
+}
+
+/// Returns the kind of the event that adds the amount to an order or a refund which has counted without one: `amount:purchase`.
+pub(crate) fn amount_kind(kind: &str) -> String {
+    let mut amount = match PREFIXES.into_iter().find_map(|prefix| kind.strip_prefix(prefix)) {
+        Some(refunded) => format!("{REFUNDED_AMOUNT}:{refunded}"),
+        None if is_refund(kind) => REFUNDED_AMOUNT.to_owned(),
+        None => format!("amount:{kind}"),
+    };
+    amount.truncate(amount.floor_char_boundary(MAX_KIND_BYTES));
+    amount
 }
 
 /// Returns `order_refunded`, `ORDER.REFUNDED`, `orderRefunded` and so on.

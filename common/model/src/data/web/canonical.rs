@@ -145,7 +145,7 @@ pub struct CanonicalUrl<'a> {
 }
 
 impl<'a> CanonicalUrl<'a> {
-    fn plain(url: Cow<'a, str>) -> Self {
+    pub(crate) fn plain(url: Cow<'a, str>) -> Self {
         Self { url, campaign: None, channel: None, source: None }
     }
 

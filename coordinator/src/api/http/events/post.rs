@@ -108,6 +108,12 @@ async fn accept(
         app.refused.add_post(&body, given.identity_without_events(app, caller, &bytes), caller);
         return Ok(reply(v1::BatchAck::default(), &body));
     }
+    if matches!(caller, Caller::Token(_)) {
+        // Nodes see only the coordinator, and must know which orders no stranger may cancel.
+        for event in body.events.iter_mut().filter(|event| !event.id.is_empty()) {
+            event.set_order_sender(v1::OrderSender::Token);
+        }
+    }
     let _permit = app.events.admission.admit(&body, caller)?;
     // The time for nodes begins here, so that no work starts without the time to finish it.
     let deadline = Deadline::after(app.events.timeout);

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::canonical;
 use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::order::Order;
+use tidemark_model::data::order::OrderCopy;
 use tidemark_model::data::site_events::SiteEvents;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::time_filter::{FilteredBlock, filter_by_time};
@@ -134,6 +134,8 @@ impl BlockSender {
         let mut scopes = ScopesBySites::new();
         for block in blocks {
             let event_count = block.event_count;
+            let order =
+                OrderCopy::from_block(&block, inner.rules.shards, matches!(self.caller, Caller::Token(_)));
             let ack = match (inner.admit(&block, times, now, &self.caller), full_owners.refusal(&block)) {
                 (Err(refusal), _) if refusal.reason() == RefusalReason::BadSealTime => {
                     let mut ids = Vec::new();
@@ -142,7 +144,7 @@ impl BlockSender {
                         ids = candidates.others;
                         ids.push(candidates.own);
                     }
-                    ids.extend(Order::from_block(&block, inner.rules.shards).map(|order| order.id));
+                    ids.extend(order.map(|copy| copy.id()));
                     outdated.push(OutdatedBlock { block, ids, refusal });
                     continue;
                 }
@@ -150,12 +152,12 @@ impl BlockSender {
                 (Ok(_), Some(refusal)) => refuse(&block, refusal.clone()),
                 (Ok((given, permit)), None) => {
                     let (candidates, needed) = self.scope.candidates(&inner, given, &block, now, &mut scopes);
-                    if let Some(order) = Order::from_block(&block, inner.rules.shards)
-                        && times.check(order.time, EventTime::from_unix_ms(block.sealed_at_ms)).is_ok()
+                    if let Some(copy) = order
+                        && times.check(copy.time(), EventTime::from_unix_ms(block.sealed_at_ms)).is_ok()
                     {
                         let mut numbered = candidates.others;
                         numbered.push(candidates.own);
-                        orders.push(AdmittedOrder { order, sent: block, numbered, permit });
+                        orders.push(AdmittedOrder { copy, numbered, permit });
                         continue;
                     }
                     if !candidates.others.is_empty() {
@@ -193,11 +195,12 @@ impl BlockSender {
         }
     }
 
-    /// Orders wait for all nodes, and the stream must not.
-    fn answer_orders(&self, orders: Vec<AdmittedOrder>, slot: Arc<OwnedSemaphorePermit>) {
+    /// Orders wait for their votes, and the stream must not.
+    fn answer_orders(&self, mut orders: Vec<AdmittedOrder>, slot: Arc<OwnedSemaphorePermit>) {
         let inner = Arc::clone(&self.inner);
         let stream = self.acks.clone();
         tokio::spawn(async move {
+            orders.sort_by_key(|order| order.copy.time());
             let acks = inner.accept_orders(orders).await;
             for ack in &acks {
                 inner.count_ack(1, ack);

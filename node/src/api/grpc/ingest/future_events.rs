@@ -10,7 +10,7 @@
 //! Events with ids are left out: each is a block of its own, which counts once it is acceptable.
 
 use super::Inner;
-use super::identities::{OPTIONAL_LOOKUP, record_block};
+use super::identities::OPTIONAL_LOOKUP;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use prost::Message as _;
@@ -23,6 +23,7 @@ use tidemark_model::data::canonical;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::MAX_AHEAD;
 use tidemark_model::data::event_ref::{EventRef, site_of};
+use tidemark_model::data::order::record_block;
 use tidemark_model::data::sharding::{ShardCount, ShardId, page_hash};
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::encoded::EncodedBatch;
@@ -64,8 +65,8 @@ impl FutureRecord {
             }
         }
         while let Some(reply) = calls.next().await {
-            let Ok(known) = reply else { continue };
-            let Some(known) = known.get(&self.shard) else { return 0 };
+            let Ok(reply) = reply else { continue };
+            let Some(known) = reply.known.get(&self.shard) else { return 0 };
             return (1..=events).rfind(|&number| known.contains(self.producer, number as u64)).unwrap_or(0);
         }
         0

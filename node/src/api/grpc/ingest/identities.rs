@@ -7,10 +7,9 @@
 //! another sender will need.
 
 use super::Inner;
-use crate::api::grpc::acceptance::{read_blocks, write_blocks};
+use crate::api::grpc::acceptance::{OwnerReply, read_blocks, write_blocks};
 use crate::ingest::refusal::refusal;
 use futures::future::join_all;
-use prost::Message as _;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +17,9 @@ use tidemark_history::day::DayStart;
 use tidemark_history::regions::parts::CoverageByShard;
 use tidemark_model::cluster::member::Member;
 use tidemark_model::data::block::BlockId;
-use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
-use tidemark_proto::v1::{Reason, RefusalReason};
+use tidemark_proto::v1::RefusalReason;
 use tonic::Status;
 
 /// Time for which a block waits for an answer that it can do without.
@@ -101,7 +100,7 @@ impl Inner {
             by_owner.iter().map(|(owner, wanted)| self.ask_owner(owner, wanted, within)).collect();
         for reply in join_all(calls).await {
             match reply {
-                Ok(blocks) => known.extend(ids.iter().filter(|id| {
+                Ok(OwnerReply { known: blocks, .. }) => known.extend(ids.iter().filter(|id| {
                     blocks.get(&id.shard).is_some_and(|blocks| blocks.contains(id.producer, id.seq))
                 })),
                 Err(status) if lookup == Lookup::AllOwners => return Err(unchecked(status.message())),
@@ -117,17 +116,18 @@ impl Inner {
         owner: &Member,
         wanted: &CoverageByShard,
         within: Duration,
-    ) -> Result<CoverageByShard, Status> {
+    ) -> Result<OwnerReply, Status> {
         let shards = self.rules.shards;
         let asking = async {
             if owner.id == self.id {
-                return self.known_blocks(wanted).await;
+                return self.reply_as_owner(wanted).await;
             }
             let mut client = self
                 .peers
                 .acceptance_client(owner)
                 .map_err(|error| Status::unavailable(error.to_string()))?;
-            read_blocks(client.find_known_blocks(write_blocks(wanted, shards)).await?.get_ref(), shards)
+            let reply = client.find_known_blocks(write_blocks(wanted, shards)).await?.into_inner();
+            Ok(OwnerReply { known: read_blocks(&reply, shards)?, incomplete: reply.incomplete })
         };
         tokio::time::timeout(within, asking)
             .await
@@ -135,28 +135,7 @@ impl Inner {
     }
 }
 
-/// Returns a block without events, which only makes the cluster remember its identity.
-pub(super) fn record_block(id: BlockId, site: String, time: EventTime, sealed_at_ms: i64) -> v1::Block {
-    // A block is stored in the buckets of its receipts.
-    let bucket_start_s = BucketStart::containing(time).as_unix_seconds();
-    let receipt = v1::Rejected { site, bucket_start_s, reason: Reason::FromFuture.into(), events: 0 };
-    // The dictionary has only the empty string, with a length of one byte.
-    let columns = v1::Columns {
-        dictionary_lengths: vec![1, 0].into(),
-        rejected: vec![receipt],
-        ..v1::Columns::default()
-    };
-    v1::Block {
-        producer: id.producer.to_wire(),
-        shard: id.shard.get(),
-        seq: id.seq,
-        sealed_at_ms,
-        event_count: 0,
-        columns: columns.encode_to_vec().into(),
-    }
-}
-
-fn unchecked(cause: &str) -> v1::Refusal {
+pub(super) fn unchecked(cause: &str) -> v1::Refusal {
     let message = format!("cannot check if the events have counted before: {cause}; send the same again");
     refusal(RefusalReason::OwnerUnavailable, message)
 }

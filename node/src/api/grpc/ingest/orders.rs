@@ -1,217 +1,355 @@
-//! Accepts orders, which count once although their copies may belong to different shards.
+//! Accepts orders: reads and writes their votes until each copy is stored, a duplicate, or refused for a retry.
 //!
-//! Owns: looking for an order in all shards, and the turns of its copies at this node.
-//! Does not own: its identity (`tidemark_model::data::order`), copies in one shard, which that shard recognises.
+//! `tidemark_model::data::order` explains the votes, and decides each step. The copies that arrived together take their steps together, so a
+//! thousand orders need as many calls and syncs as one.
 //!
-//! Invariant: a copy is dropped only if an owner or a commit has another one. Producers send all copies to the same node. If two nodes accept
-//! copies with different URLs at the same moment, both count.
-//!
-//! Rows keep their own rule among themselves. A row and a copy from an edge count once together.
+//! Invariant: a read finds each vote that was acknowledged before. So all present owners of its shard must answer, and one must be complete.
 
-use super::Inner;
-use super::identities::{Lookup, OPTIONAL_LOOKUP, record_block};
+use super::identities::{Lookup, unchecked};
+use super::{BLOCKS_AT_A_TIME, Inner};
+use crate::ingest::acceptance::VOTES_SINCE;
 use crate::ingest::admission::Permit;
 use crate::ingest::refusal::{empty_ack, refuse};
 use crate::replication::router::AdmittedBlock;
-use std::collections::{BTreeMap, BTreeSet, HashSet};
-use tidemark_model::data::block::{BlockId, DecodedBlock};
-use tidemark_model::data::order::{Order, RowOrder, record_id};
+use futures::future::join_all;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_history::regions::parts::CoverageByShard;
+use tidemark_model::cluster::member::Member;
+use tidemark_model::data::block::BlockId;
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::order::{BallotBox, OrderCopy, Step};
+use tidemark_model::data::sharding::ShardId;
 use tidemark_proto::v1;
-use tokio::sync::watch;
-use tokio::time::Instant;
+use tidemark_server::access::Caller;
+use tidemark_server::log_throttle::LogThrottle;
+use tokio::time::{Instant, sleep};
 
-/// Identities in one lookup. Each order has one for each shard, and so has its record.
+/// Identities in one search for the orders of 0.5.0. Each order has two for each shard.
 const IDS_AT_ONCE: usize = 32_768;
+/// Pause of copies whose winners another node is storing.
+const PAUSE: Duration = Duration::from_millis(25);
+/// Steps after which a copy is refused, so that its sender waits in place of the node. Most take three.
+const MAX_STEPS: usize = 32;
+/// Time after which a copy takes the place of a winner that was never stored. The winner's sender retries sooner, unless it is gone.
+const OVERDUE_AFTER: Duration = Duration::from_secs(30);
+/// Limit of [`WaitingOrders`]. Most entries are then of orders that ended at other nodes, and the rest begin their wait again.
+const MAX_WAITING: usize = 65_536;
 
 pub(super) struct AdmittedOrder {
-    pub(super) order: Order,
-    pub(super) sent: v1::Block,
+    pub(super) copy: OrderCopy,
     /// Identities under which a node up to 0.4.0 may have counted the block.
     pub(super) numbered: Vec<BlockId>,
     pub(super) permit: Permit,
 }
 
-/// Orders between their lookup and their acknowledgement, by sequence number.
+/// Contests whose winner this node has waited for.
 #[derive(Default)]
-pub(crate) struct OrderLocks(watch::Sender<BTreeSet<u64>>);
-
-struct OrderGuard<'a> {
-    locks: &'a OrderLocks,
-    orders: BTreeSet<u64>,
+pub(crate) struct WaitingOrders {
+    since: Mutex<BTreeMap<BallotBox, Instant>>,
+    log: LogThrottle,
 }
 
-impl OrderLocks {
-    /// Takes all orders at once, so that two groups cannot wait for each other.
-    async fn lock(&self, orders: BTreeSet<u64>) -> OrderGuard<'_> {
-        let mut changes = self.0.subscribe();
-        while !self.try_lock(&orders) {
-            _ = changes.changed().await;
+impl WaitingOrders {
+    /// Notes a wait. Returns true if the winner is overdue.
+    fn wait(&self, contest: BallotBox) -> bool {
+        let mut since = self.since.lock();
+        if since.len() >= MAX_WAITING {
+            since.clear();
         }
-        OrderGuard { locks: self, orders }
+        since.entry(contest).or_insert_with(Instant::now).elapsed() >= OVERDUE_AFTER
     }
 
-    fn try_lock(&self, orders: &BTreeSet<u64>) -> bool {
-        self.0.send_if_modified(|locked| {
-            let is_free = locked.is_disjoint(orders);
-            if is_free {
-                locked.extend(orders);
-            }
-            is_free
-        })
+    fn end(&self, contest: BallotBox) {
+        self.since.lock().remove(&contest);
     }
 }
 
-impl Drop for OrderGuard<'_> {
-    fn drop(&mut self) {
-        self.locks.0.send_modify(|locked| locked.retain(|order| !self.orders.contains(order)));
+/// Copy on its way.
+struct Voter {
+    order: AdmittedOrder,
+    /// Identities under which other copies were found.
+    stored: Vec<BlockId>,
+    is_overdue: bool,
+    /// Set once the copy has its outcome.
+    ack: Option<v1::BlockAck>,
+}
+
+impl Voter {
+    fn refuse(&mut self, refusal: &v1::Refusal) {
+        self.ack = Some(refuse(self.order.copy.sent(), refusal.clone()));
+    }
+
+    /// The sender knows the block by the identity that it gave.
+    fn acknowledge(&mut self, ack: v1::BlockAck) {
+        let v1::BlockAck { producer, shard, seq, .. } = empty_ack(self.order.copy.sent());
+        self.ack = Some(v1::BlockAck { producer, shard, seq, ..ack });
     }
 }
+
+/// Blocks that a copy writes in one step.
+struct Write<'a> {
+    voter: &'a mut Voter,
+    blocks: Vec<v1::Block>,
+    purpose: Purpose,
+}
+
+enum Purpose {
+    Vote,
+    Event { then: Option<v1::Block> },
+}
+
+/// Votes by shard, or the reason why some may be missing.
+type Votes = BTreeMap<ShardId, Result<Coverage, v1::Refusal>>;
 
 impl Inner {
-    /// Counts the earliest copy of each order that the cluster lacks. Returns an acknowledgement for each copy.
-    pub(super) async fn accept_orders(&self, mut copies: Vec<AdmittedOrder>) -> Vec<v1::BlockAck> {
-        copies.sort_by_key(|copy| copy.order.time);
-        let orders: BTreeSet<u64> = copies.iter().map(|copy| copy.order.id.seq).collect();
-        let _guard = self.orders.lock(orders).await;
-        let mut acks = Vec::with_capacity(copies.len());
-        for copies in copies.chunks(self.orders_at_once()) {
-            match self.find_orders(copies).await {
-                Ok(stored) => acks.extend(self.replicate_orders(copies, &stored).await),
-                Err(refusal) => acks.extend(copies.iter().map(|copy| refuse(&copy.sent, refusal.clone()))),
-            }
-        }
-        acks
-    }
-
-    /// Replicates the blocks of a batch of rows, except for orders that an edge has sent.
+    /// Replicates the blocks of a batch of rows. The other events count even if its orders must wait.
     ///
     /// # Errors
     /// The first refusal.
     pub(super) async fn replicate_rows(
         &self,
-        blocks: Vec<v1::Block>,
+        mut blocks: Vec<v1::Block>,
         permit: &Permit,
+        caller: &Caller,
     ) -> Result<Vec<v1::BlockAck>, v1::Refusal> {
-        let mut orders = self.row_orders(&blocks);
-        if orders.is_empty() {
-            return self.replicate_all(blocks, permit).await;
-        }
-        let ids: Vec<BlockId> = orders.values().map(|order| order.id).collect();
-        let numbers: BTreeSet<u64> = ids.iter().map(|id| id.seq).collect();
-        let _guard = self.orders.lock(numbers).await;
-        let of_edges = self.find_orders_of_edges(&ids).await?;
-        let mut acks = Vec::new();
-        let mut new_blocks = Vec::with_capacity(blocks.len());
-        let mut records = Vec::new();
-        for (at, block) in blocks.into_iter().enumerate() {
-            if let Some(RowOrder { id, site, time }) = orders.remove(&at) {
-                if of_edges.contains(&id.seq) {
-                    acks.push(v1::BlockAck { accepted: 1, duplicate: 1, ..empty_ack(&block) });
-                    continue;
-                }
-                records.push(record_block(record_id(id), site, time, block.sealed_at_ms));
-            }
-            new_blocks.push(block);
-        }
-        acks.extend(self.replicate_all(new_blocks, permit).await?);
-        // A record must not exist without its order. Releases up to 0.4.0 would show its empty receipt, and `verify` would miss it.
-        if !self.acceptance.scopes().may_go_back(self.clock.now()) {
-            self.replicate_all(records, permit).await?;
-        }
-        Ok(acks)
+        let mut orders = Vec::new();
+        blocks.retain(|block| {
+            let Some(copy) =
+                OrderCopy::from_row(block, self.rules.shards, matches!(caller, Caller::Token(_)))
+            else {
+                return true;
+            };
+            orders.push(AdmittedOrder { copy, numbered: Vec::new(), permit: permit.clone() });
+            false
+        });
+        let mut acks = self.replicate_all(blocks, permit).await?;
+        acks.extend(self.accept_orders(orders).await);
+        acks.iter_mut().find_map(|ack| ack.refused.take()).map_or(Ok(acks), Err)
     }
 
-    /// Returns the orders among blocks by their positions.
-    fn row_orders(&self, blocks: &[v1::Block]) -> BTreeMap<usize, RowOrder> {
-        let now = self.clock.now();
-        let mut decoded = DecodedBlock::default();
-        let mut orders = BTreeMap::new();
-        for (at, block) in blocks.iter().enumerate() {
-            orders.extend(
-                RowOrder::from_block(block, self.rules.shards, &mut decoded, &self.order_budgets, now)
-                    .map(|order| (at, order)),
-            );
+    /// Returns an acknowledgement for each copy. Among the copies of one order, the first one votes first.
+    pub(super) async fn accept_orders(&self, orders: Vec<AdmittedOrder>) -> Vec<v1::BlockAck> {
+        let mut voters: Vec<Voter> = orders
+            .into_iter()
+            .map(|order| Voter { order, stored: Vec::new(), is_overdue: false, ack: None })
+            .collect();
+        for voters in voters.chunks_mut(BLOCKS_AT_A_TIME / 2) {
+            self.vote(voters).await;
         }
-        orders
-    }
-
-    /// Returns the numbers of those orders that edges have sent. Senders of rows have no spool, so they wait for a silent node only once.
-    async fn find_orders_of_edges(&self, orders: &[BlockId]) -> Result<HashSet<u64>, v1::Refusal> {
-        let mut numbers = HashSet::new();
-        let mut lookup = Lookup::AvailableOwners;
-        for orders in orders.chunks(self.orders_at_once()) {
-            let ids: Vec<BlockId> = orders.iter().flat_map(|&id| self.in_all_shards(id)).collect();
-            let started = Instant::now();
-            let stored = self.find_identities(&ids, lookup).await?;
-            numbers.extend(stored.iter().map(|id| id.seq));
-            if started.elapsed() >= OPTIONAL_LOOKUP {
-                lookup = Lookup::Commits;
-            }
-        }
-        Ok(numbers)
-    }
-
-    fn orders_at_once(&self) -> usize {
-        IDS_AT_ONCE / 2 / self.rules.shards.get() as usize
-    }
-
-    async fn find_orders(&self, copies: &[AdmittedOrder]) -> Result<HashSet<BlockId>, v1::Refusal> {
-        let mut ids = Vec::new();
-        for copy in copies {
-            ids.extend(self.in_all_shards(copy.order.id));
-            ids.extend(self.in_all_shards(record_id(copy.order.id)));
-            ids.extend_from_slice(&copy.numbered);
-        }
-        // The first releases do not know the question.
-        let may_be_mixed = self.acceptance.scopes().may_go_back(self.clock.now());
-        self.find_identities(&ids, if may_be_mixed { Lookup::AvailableOwners } else { Lookup::AllOwners })
-            .await
-    }
-
-    async fn replicate_orders(
-        &self,
-        copies: &[AdmittedOrder],
-        stored: &HashSet<BlockId>,
-    ) -> Vec<v1::BlockAck> {
-        let mut blocks = Vec::new();
-        // The position in `copies` of each order's replicated copy, and its position in `blocks`.
-        let mut chosen = BTreeMap::new();
-        for (at, copy) in copies.iter().enumerate() {
-            if let Some(block) = self.block_to_store(copy, stored) {
-                chosen.entry(copy.order.id.seq).or_insert_with(|| {
-                    blocks.push(AdmittedBlock { block, permit: copy.permit.clone() });
-                    (at, blocks.len() - 1)
-                });
-            }
-        }
-        let replicated = self.router.replicate(blocks).finish(&self.router).await;
-        let mut acks = Vec::with_capacity(copies.len());
-        for (at, AdmittedOrder { order, sent, .. }) in copies.iter().enumerate() {
-            acks.push(match chosen.get(&order.id.seq) {
-                Some(&(copy, block)) if copy == at || replicated[block].refused.is_some() => v1::BlockAck {
-                    producer: sent.producer.clone(),
-                    shard: sent.shard,
-                    seq: sent.seq,
-                    ..replicated[block].clone()
-                },
-                _ => v1::BlockAck { accepted: 1, duplicate: 1, ..empty_ack(sent) },
-            });
+        let acks: Vec<v1::BlockAck> = voters.into_iter().filter_map(|voter| voter.ack).collect();
+        if let Some(refusal) = acks.iter().find_map(|ack| ack.refused.as_ref())
+            && let Some(left_out) = self.orders.log.due()
+        {
+            tracing::warn!(node = %self.id, reason = refusal.message, left_out, "orders wait at their senders");
         }
         acks
     }
 
-    /// Returns `None` if only a row or another shard has the order. Its own shard gets it again, because the first attempt may have missed an owner.
-    fn block_to_store(&self, copy: &AdmittedOrder, stored: &HashSet<BlockId>) -> Option<v1::Block> {
-        if let Some(id) = copy.numbered.iter().find(|id| stored.contains(*id)) {
-            return Some(v1::Block { producer: id.producer.to_wire(), ..copy.sent.clone() });
+    /// Gives each copy its outcome.
+    async fn vote(&self, voters: &mut [Voter]) {
+        for step in 0..MAX_STEPS {
+            // A node of 0.5.0 may store a copy at any moment.
+            if step == 0 || self.view.borrow().has_node_before(VOTES_SINCE) {
+                self.find_unvoted(voters).await;
+            }
+            self.find_overdue(voters).await;
+            let contests = open(voters).map(|voter| voter.order.copy.ballot_box()).collect();
+            let votes = self.read_votes(contests).await;
+            let (mut writes, has_waiting) = self.decide(voters, &votes);
+            if writes.is_empty() && has_waiting {
+                sleep(PAUSE).await;
+            }
+            let mut refused = BTreeMap::new();
+            while !writes.is_empty() {
+                writes = self.write(writes, &mut refused).await;
+            }
+            // The next copy of such an order would wait for the same owner.
+            for voter in open(voters) {
+                if let Some(refusal) = refused.get(&voter.order.copy.ballot_box()) {
+                    voter.refuse(refusal);
+                }
+            }
+            if open(voters).next().is_none() {
+                return;
+            }
         }
-        let is_new = !self
-            .in_all_shards(copy.order.id)
-            .any(|id| stored.contains(&id) || stored.contains(&record_id(id)));
-        (is_new || stored.contains(&copy.order.id)).then(|| copy.order.block.clone())
+        for voter in open(voters) {
+            voter.refuse(&unchecked("another copy of the order is being stored"));
+        }
     }
 
-    fn in_all_shards(&self, id: BlockId) -> impl Iterator<Item = BlockId> {
-        self.rules.shards.shards().map(move |shard| BlockId { shard, ..id })
+    /// Takes one step with each open copy. Returns the writes, and true if a copy waits for another node.
+    fn decide<'a>(&self, voters: &'a mut [Voter], votes: &Votes) -> (Vec<Write<'a>>, bool) {
+        let mut writes = Vec::new();
+        let mut has_waiting = false;
+        // Further copies of an order follow the first one, so that they do not race it.
+        let mut busy = BTreeSet::new();
+        for voter in open(voters) {
+            let contest = voter.order.copy.ballot_box();
+            let step = match &votes[&contest.shard] {
+                Ok(_) if busy.contains(&contest) => continue,
+                Ok(known) => voter.order.copy.next(known, &voter.stored, voter.is_overdue),
+                Err(refusal) => {
+                    voter.refuse(refusal);
+                    continue;
+                }
+            };
+            match step {
+                Step::Vote(vote) => {
+                    busy.insert(contest);
+                    writes.push(Write { voter, blocks: vec![vote], purpose: Purpose::Vote });
+                }
+                Step::Store { blocks, then } => {
+                    busy.extend(then.is_some().then_some(contest));
+                    writes.push(Write { voter, blocks, purpose: Purpose::Event { then } });
+                }
+                Step::Read => {
+                    voter.stored.clear();
+                    voter.order.numbered.clear();
+                    voter.is_overdue = false;
+                }
+                Step::Wait => {
+                    voter.is_overdue = self.orders.wait(contest);
+                    has_waiting = true;
+                }
+                Step::Duplicate => {
+                    self.orders.end(contest);
+                    voter.acknowledge(v1::BlockAck { accepted: 1, duplicate: 1, ..v1::BlockAck::default() });
+                }
+            }
+        }
+        (writes, has_waiting)
+    }
+
+    /// Replicates the blocks of one step. Returns the votes that follow stored events.
+    async fn write<'a>(
+        &self,
+        writes: Vec<Write<'a>>,
+        refused: &mut BTreeMap<BallotBox, v1::Refusal>,
+    ) -> Vec<Write<'a>> {
+        let mut admitted = Vec::new();
+        for Write { voter, blocks, .. } in &writes {
+            admitted.extend(
+                blocks
+                    .iter()
+                    .map(|block| AdmittedBlock { block: block.clone(), permit: voter.order.permit.clone() }),
+            );
+        }
+        let mut acks = self.router.replicate(admitted).finish(&self.router).await.into_iter();
+        let mut next = Vec::new();
+        for Write { voter, blocks, purpose } in writes {
+            let mut acks: Vec<v1::BlockAck> = acks.by_ref().take(blocks.len()).collect();
+            if let Some(refusal) = acks.iter_mut().find_map(|ack| ack.refused.take()) {
+                voter.refuse(&refusal);
+                if refusal.retry_after_ms > 0 {
+                    refused.insert(voter.order.copy.ballot_box(), refusal);
+                }
+            } else if let Purpose::Event { then } = purpose {
+                voter.acknowledge(acks.swap_remove(0));
+                next.extend(then.map(|vote| Write { voter, blocks: vec![vote], purpose: Purpose::Vote }));
+            } else {
+                voter.order.copy.note_vote(&blocks[0]);
+            }
+        }
+        next
+    }
+
+    async fn read_votes(&self, contests: Vec<BallotBox>) -> Votes {
+        let routing = Arc::clone(&self.router.routing.borrow());
+        let mut votes = Votes::new();
+        let mut by_owner: BTreeMap<&Member, CoverageByShard> = BTreeMap::new();
+        for BallotBox { shard, producer } in contests {
+            votes.insert(shard, Ok(Coverage::default()));
+            for owner in routing.placement.writers(shard) {
+                by_owner.entry(owner).or_default().entry(shard).or_default().insert_all(producer);
+            }
+        }
+        let calls: Vec<_> =
+            by_owner.iter().map(|(owner, asked)| self.ask_owner(owner, asked, self.router.timeout)).collect();
+        let replies = join_all(calls).await;
+        let mut complete = BTreeSet::new();
+        for (asked, reply) in by_owner.values().zip(replies) {
+            for &shard in asked.keys() {
+                match (&reply, votes.get_mut(&shard)) {
+                    (Err(status), _) => _ = votes.insert(shard, Err(unchecked(status.message()))),
+                    (Ok(reply), Some(Ok(known))) => {
+                        known.merge(reply.known.get(&shard).unwrap_or(&Coverage::default()));
+                        complete.extend((!reply.incomplete.contains(&shard.get())).then_some(shard));
+                    }
+                    (Ok(_), _) => {}
+                }
+            }
+        }
+        for (_, known) in
+            votes.iter_mut().filter(|(shard, known)| known.is_ok() && !complete.contains(*shard))
+        {
+            *known = Err(unchecked("a node that is away may have another copy of the order"));
+        }
+        votes
+    }
+
+    /// Searches all shards for the orders that 0.5.0 has stored without a vote. Once its journals are committed, that takes no call.
+    async fn find_unvoted(&self, voters: &mut [Voter]) {
+        let since = self.clock.now().minus(self.rules.times.accept_late);
+        let is_recent = self.view.borrow().has_node_before(VOTES_SINCE)
+            || self.acceptance.scopes().has_unvoted_since(since);
+        let lookup = if is_recent { Lookup::AllOwners } else { Lookup::Commits };
+        for voters in voters.chunks_mut(IDS_AT_ONCE / 2 / self.rules.shards.get() as usize) {
+            let mut searches = Vec::new();
+            for voter in open(voters) {
+                let ids =
+                    voter.order.copy.possible_ids().chain(voter.order.numbered.iter().copied()).collect();
+                searches.push((voter, ids));
+            }
+            self.find_stored(searches, lookup).await;
+        }
+    }
+
+    /// Asks the shards of overdue winners if only their last vote is missing.
+    async fn find_overdue(&self, voters: &mut [Voter]) {
+        let mut searches = Vec::new();
+        for voter in open(voters).filter(|voter| voter.is_overdue) {
+            let ids = voter.order.copy.awaited_ids().collect();
+            searches.push((voter, ids));
+        }
+        self.find_stored(searches, Lookup::AllOwners).await;
+    }
+
+    async fn find_stored(&self, searches: Vec<(&mut Voter, Vec<BlockId>)>, lookup: Lookup) {
+        let all: Vec<BlockId> = searches.iter().flat_map(|(_, ids)| ids).copied().collect();
+        let known = self.find_identities(&all, lookup).await;
+        for (voter, ids) in searches {
+            match &known {
+                Ok(known) => voter.stored.extend(ids.into_iter().filter(|id| known.contains(id))),
+                Err(refusal) => voter.refuse(refusal),
+            }
+        }
+    }
+}
+
+/// Returns the copies that have no outcome yet.
+fn open(voters: &mut [Voter]) -> impl Iterator<Item = &mut Voter> {
+    voters.iter_mut().filter(|voter| voter.ack.is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidemark_model::data::block::ProducerId;
+    use tidemark_model::data::sharding::ShardCount;
+
+    fn contest(number: usize) -> BallotBox {
+        BallotBox { shard: ShardCount::DEFAULT.shard_of(0), producer: ProducerId::from_u128(number as u128) }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_order_past_the_limit_still_becomes_overdue() {
+        let orders = WaitingOrders::default();
+        assert!((0..=MAX_WAITING).all(|number| !orders.wait(contest(number))));
+        sleep(OVERDUE_AFTER).await;
+        assert!(orders.wait(contest(MAX_WAITING)) && !orders.wait(contest(0)));
     }
 }

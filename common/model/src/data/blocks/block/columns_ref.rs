@@ -27,6 +27,8 @@ const PROPERTY_LENGTHS: u64 = key(14, WireType::LengthDelimited);
 const IS_REDUCED: u64 = key(15, WireType::Varint);
 const IS_TIMED_BY_RECEIVER: u64 = key(16, WireType::Varint);
 const ORDER_HASH: u64 = key(17, WireType::Varint);
+const ORDER: u64 = key(18, WireType::Varint);
+const ORDER_SENDER: u64 = key(19, WireType::Varint);
 /// Fields of a dimension or value.
 const NAME: u64 = key(1, WireType::LengthDelimited);
 const DATA: u64 = key(2, WireType::LengthDelimited);
@@ -114,7 +116,8 @@ impl<'a> ColumnsRef<'a> {
                 IS_REDUCED => self.is_reduced = take_varint(input)? != 0,
                 IS_TIMED_BY_RECEIVER => self.is_timed_by_receiver = take_varint(input)? != 0,
                 ORDER_HASH => self.order_hash = take_varint(input)?,
-                other => skip(other, 17, input)?,
+                ORDER | ORDER_SENDER => _ = take_varint(input)?,
+                other => skip(other, 19, input)?,
             }
         }
         Some(())
@@ -246,6 +249,8 @@ mod tests {
             is_reduced: dimensions.is_multiple_of(2),
             is_timed_by_receiver: true,
             order_hash: 7,
+            order: Some(true),
+            order_sender: 1,
         };
         columns.encode_to_vec()
     }

@@ -92,7 +92,7 @@ impl BlockBuilder {
             property_lengths,
             is_reduced: false,
             is_timed_by_receiver: events.iter().any(|&at| batch.events[at as usize].is_timed_by_receiver),
-            order_hash: 0,
+            ..v1::Columns::default()
         }
     }
 

@@ -58,6 +58,15 @@ pub(super) struct ValidEvent {
     pub(super) values_end: u32,
 }
 
+/// Event that gets a block of its own.
+pub(super) struct EventWithId {
+    /// Position in `BatchReader::events`.
+    pub(super) at: u32,
+    pub(super) identity: DerivedId,
+    pub(super) order: Option<bool>,
+    pub(super) order_sender: i32,
+}
+
 /// Distinct pair of site and URL, as received.
 pub(super) struct ReceivedPage<'a> {
     pub(super) hash: u64,
@@ -95,8 +104,8 @@ pub(super) struct BatchReader<'a> {
     pub(super) dimension_names: ColumnNames<'a>,
     pub(super) value_names: ColumnNames<'a>,
     pub(super) events: Vec<ValidEvent>,
-    /// Position in `events` and identity of each event with an id, ascending.
-    pub(super) with_ids: Vec<(u32, DerivedId)>,
+    /// By ascending position.
+    pub(super) with_ids: Vec<EventWithId>,
     /// Pairs of name and text for all events, end to end.
     pub(super) dimensions: Vec<(u32, u32)>,
     /// Pairs of name and value for all events, end to end.
@@ -220,7 +229,8 @@ impl<'a> BatchReader<'a> {
         {
             let time = (event.time_ms != 0).then(|| self.clock.sender_time(time));
             let identity = DerivedId::of_event(self.texts.get(page.site), event.id, time);
-            self.with_ids.push((self.events.len() as u32, identity));
+            let EventRef { order, order_sender, .. } = *event;
+            self.with_ids.push(EventWithId { at: self.events.len() as u32, identity, order, order_sender });
         }
         if !event.properties.is_empty() {
             match properties::check(event.properties) {
@@ -347,7 +357,7 @@ impl<'a> BatchReader<'a> {
     /// Returns for each entry of `events` if the event has an id. The result is empty if none has.
     pub(super) fn have_ids(&self) -> Vec<bool> {
         let mut have_ids = vec![false; if self.with_ids.is_empty() { 0 } else { self.events.len() }];
-        for &(at, _) in &self.with_ids {
+        for &EventWithId { at, .. } in &self.with_ids {
             have_ids[at as usize] = true;
         }
         have_ids

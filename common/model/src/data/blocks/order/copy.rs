@@ -1,0 +1,331 @@
+//! The way of one copy of an order, from its block to its outcome. The node reads and writes; this file decides.
+
+use super::claim::{Claim, Contest, Detail, Fate, Origin};
+use super::vote::{Tally, Vote, tally};
+use super::{Amount, IdRule, order_hash, record_block};
+use crate::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
+use crate::data::blocks::coverage::Coverage;
+use crate::data::blocks::derived_id::DerivedId;
+use crate::data::blocks::sharding::{ShardCount, ShardId, page_hash};
+use crate::data::blocks::split::columns_for_event;
+use crate::data::events::refund::amount_kind;
+use crate::data::schema::REVENUE;
+use crate::data::time::EventTime;
+use crate::data::web::canonical::{self, MAX_URL_BYTES};
+use prost::Message as _;
+use std::time::Duration;
+use tidemark_proto::v1;
+use tidemark_proto::v1::OrderSender;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// Age at its arrival from which a copy is backdated. A page reports its order within seconds.
+const BACKDATED_FROM: Duration = Duration::from_secs(12 * 3_600);
+/// Limit of the votes that a contest reads. Each concurrent copy casts a few.
+const MAX_VOTES: usize = 1 << 16;
+
+/// Copy of an order at the node that has received it.
+#[derive(Clone, Debug)]
+pub struct OrderCopy {
+    shards: ShardCount,
+    /// Identity of the order in the shard of this copy's URL.
+    id: BlockId,
+    sent: v1::Block,
+    columns: v1::Columns,
+    event: v1::Event,
+    claim: Claim,
+    contest: Contest,
+    /// Last vote in this contest that all owners have.
+    written: Option<Vote>,
+    /// Leader of this contest at the last read.
+    leader: Option<Claim>,
+}
+
+/// Place of the votes of a contest: all blocks of a producer in a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BallotBox {
+    /// Shard that the order's id chooses.
+    pub shard: ShardId,
+    /// Producer that only this contest has.
+    pub producer: ProducerId,
+}
+
+/// Next step of a copy. A write is done when all owners have acknowledged it.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Step {
+    /// Write this vote, pass it to [`OrderCopy::note_vote`], and read again.
+    Vote(v1::Block),
+    /// Store the copy. That is its last step.
+    Store {
+        /// Its event, whose acknowledgement is that of the copy, and perhaps a record. They are written together.
+        blocks: Vec<v1::Block>,
+        /// Vote that tells the other copies, once those blocks are written.
+        then: Option<v1::Block>,
+    },
+    /// The copy has entered another contest. Read again.
+    Read,
+    /// Another copy has won, and is not stored yet. Read again later.
+    Wait,
+    /// Another copy is stored in its place.
+    Duplicate,
+}
+
+impl OrderCopy {
+    /// Reads the block of an edge or a client; `None` if it is not an order, or is malformed. `has_token` is true if its stream has one.
+    ///
+    /// The identity is derived from the block's site, so no sender can take that of another site's order.
+    pub fn from_block(sent: &v1::Block, shards: ShardCount, has_token: bool) -> Option<Self> {
+        let mut copy = Self::read(sent, order_hash(sent)?, shards)?;
+        let sender = copy.columns.order_sender();
+        // The token of an edge says nothing about those who post to it.
+        copy.claim.has_token = has_token && sender == OrderSender::Client;
+        if sender == OrderSender::Page {
+            copy.claim.origin = Origin::Page;
+        }
+        if matches!(sender, OrderSender::Page | OrderSender::ServerForReader)
+            && copy.rule() == IdRule::Conversion
+        {
+            copy.claim.detail = Detail::reader(copy.event.visitor_hash);
+        }
+        Some(copy)
+    }
+
+    /// Reads a block that a node has made of rows; `None` if it is not an order.
+    pub fn from_row(block: &v1::Block, shards: ShardCount, has_token: bool) -> Option<Self> {
+        if block.event_count != 1 || !ProducerId::from_wire(&block.producer)?.has_single_events() {
+            return None;
+        }
+        let mut copy =
+            Self::read(block, block.seq.max(1), shards).filter(|copy| copy.rule().is_voted_on())?;
+        copy.claim.has_token = has_token || copy.columns.order_sender() == OrderSender::Token;
+        if copy.columns.order.is_none() {
+            copy.claim.origin = Origin::Row;
+            if !copy.claim.has_amount() {
+                copy.claim.detail = copy.row_detail();
+            }
+        }
+        Some(copy)
+    }
+
+    fn read(sent: &v1::Block, hash: u64, shards: ShardCount) -> Option<Self> {
+        let mut decoded = DecodedBlock::default();
+        decoded.read(sent, shards).ok()?;
+        let event = decoded.event(0);
+        let site = canonical::site_name(str::from_utf8(&event.site).ok()?);
+        let DerivedId { producer, seq } =
+            DerivedId::for_order(&site, str::from_utf8(&event.kind).ok()?, hash);
+        let claim = Claim {
+            shard: sent.shard,
+            origin: Origin::Server,
+            has_token: false,
+            is_backdated: decoded.time(0) < EventTime::from_unix_ms(sent.sealed_at_ms).minus(BACKDATED_FROM),
+            detail: Amount::from_event(&event).map_or(Detail::None, |amount| amount.detail()),
+        };
+        Some(Self {
+            shards,
+            id: BlockId { producer, shard: shards.shard(sent.shard)?, seq },
+            sent: sent.clone(),
+            columns: v1::Columns::decode(sent.columns.clone()).ok()?,
+            event,
+            claim,
+            contest: Contest::Order,
+            written: None,
+            leader: None,
+        })
+    }
+
+    fn rule(&self) -> IdRule {
+        IdRule::new(&String::from_utf8_lossy(&self.event.kind), self.claim.has_amount(), self.columns.order)
+    }
+
+    /// Rows with another URL or time stay apart, as the conversions of two readers do.
+    fn row_detail(&self) -> Detail {
+        Detail::reader(xxh3_64_with_seed(&self.sent.producer, self.sent.shard.into()))
+    }
+
+    /// Returns the identity under which the copy counts if it is the first one.
+    pub fn id(&self) -> BlockId {
+        self.id
+    }
+
+    /// Returns the block as it arrived.
+    pub fn sent(&self) -> &v1::Block {
+        &self.sent
+    }
+
+    /// Returns the time of its event.
+    pub fn time(&self) -> EventTime {
+        EventTime::from_unix_ms(self.event.time_ms)
+    }
+
+    /// Returns the place of the votes that the next step needs.
+    pub fn ballot_box(&self) -> BallotBox {
+        let hash = self.contest_id(self.id.shard).seq;
+        BallotBox { shard: self.shards.shard_of(hash), producer: ProducerId::for_votes(hash) }
+    }
+
+    /// Returns all identities under which a copy may be stored without a vote that says so.
+    pub fn possible_ids(&self) -> impl Iterator<Item = BlockId> {
+        let id = self.contest_id(self.id.shard);
+        self.shards.shards().flat_map(move |shard| [id, record_id(id)].map(|id| BlockId { shard, ..id }))
+    }
+
+    /// Returns the identities that tell if the winner for which the copy waits is stored.
+    pub fn awaited_ids(&self) -> impl Iterator<Item = BlockId> {
+        self.possible_ids().filter(|id| self.leader.is_some_and(|leader| leader.shard == id.shard.get()))
+    }
+
+    /// Notes that all owners have the block of a [`Step::Vote`].
+    pub fn note_vote(&mut self, vote: &v1::Block) {
+        self.written = Some(Vote::from_seq(vote.seq));
+    }
+
+    /// Returns the next step. `known` has the blocks of the ballot box, and `stored` the [possible identities](Self::possible_ids) that the node
+    /// found before it read those. `is_overdue`: the copy has waited too long, and the node has looked for the [awaited ones](Self::awaited_ids).
+    pub fn next(&mut self, known: &Coverage, stored: &[BlockId], is_overdue: bool) -> Step {
+        let votes: Vec<Vote> =
+            known.seqs(self.ballot_box().producer).take(MAX_VOTES).map(Vote::from_seq).collect();
+        self.leader = votes.iter().max().map(|vote| Claim::unpack(vote.claim));
+        let without_vote = stored.iter().find(|&&id| !self.is_leader(id));
+        match (tally(self.claim.pack(), self.written, &votes), without_vote) {
+            (Tally::Stored(winner), _) => self.follow(Claim::unpack(winner)),
+            (_, Some(&id)) => {
+                let origin = if id == record_id(id) { Origin::Row } else { Origin::Server };
+                Step::Vote(self.stored_vote(Claim::without_vote(id.shard.get(), origin)))
+            }
+            (Tally::Cast(vote), None) => Step::Vote(self.vote_block(vote)),
+            (Tally::Won(winner), None) => self.finish(Claim::unpack(winner), !stored.is_empty(), is_overdue),
+        }
+    }
+
+    /// Returns true if the leader's event has this identity, or its record.
+    fn is_leader(&self, id: BlockId) -> bool {
+        let event = self.contest_id(id.shard);
+        self.leader.is_some_and(|leader| {
+            leader.shard == id.shard.get()
+                && id == if self.keeps_identity(leader) { record_id(event) } else { event }
+        })
+    }
+
+    /// A row keeps its identity, by which the commits of its bucket recognise it at any age.
+    fn keeps_identity(&self, claim: Claim) -> bool {
+        claim.origin == Origin::Row && self.contest == Contest::Order
+    }
+
+    /// Handles a winner that no vote calls stored.
+    fn finish(&mut self, winner: Claim, is_found: bool, is_overdue: bool) -> Step {
+        if matches!(self.contest, Contest::Twin(_)) {
+            return Step::Vote(self.stored_vote(winner));
+        }
+        if winner == self.claim {
+            return self.store(winner);
+        }
+        match self.fate(winner) {
+            // Such a copy counts, whatever happens to the winner.
+            Fate::PlainRow | Fate::Enters(Contest::Reader(_) | Contest::Token { .. }) => self.follow(winner),
+            _ if !is_overdue => Step::Wait,
+            _ if is_found => Step::Vote(self.stored_vote(winner)),
+            // The winner's sender may be gone for good, or only slow. Under the winner's identity, this copy is right in both cases.
+            _ => {
+                let origin =
+                    if self.claim.origin == Origin::Row { Origin::Server } else { self.claim.origin };
+                self.store(Claim { shard: winner.shard, origin, ..self.claim })
+            }
+        }
+    }
+
+    fn follow(&mut self, winner: Claim) -> Step {
+        match self.fate(winner) {
+            Fate::Duplicate => Step::Duplicate,
+            Fate::PlainRow => Step::Store { blocks: vec![self.sent.clone()], then: None },
+            Fate::Enters(contest) => {
+                self.contest = contest;
+                self.written = None;
+                self.leader = None;
+                Step::Read
+            }
+        }
+    }
+
+    fn fate(&self, winner: Claim) -> Fate {
+        let completes_row = self.claim.has_amount() && winner.detail == self.row_detail();
+        if self.keeps_identity(self.claim) && self.keeps_identity(winner) && !completes_row {
+            return Fate::PlainRow;
+        }
+        self.claim.fate(self.contest, winner)
+    }
+
+    /// Stores this copy as the winner, in the shard of `claim`.
+    fn store(&self, claim: Claim) -> Step {
+        let id = self.contest_id(self.shards.shard(claim.shard).unwrap_or(self.id.shard));
+        let blocks = if self.keeps_identity(claim) {
+            vec![self.sent.clone(), self.record(record_id(id))]
+        } else {
+            vec![self.event_block(id)]
+        };
+        Step::Store { blocks, then: Some(self.stored_vote(claim)) }
+    }
+
+    fn event_block(&self, id: BlockId) -> v1::Block {
+        let mut event = self.event.clone();
+        if self.contest == Contest::Amount {
+            event.kind = amount_kind(&String::from_utf8_lossy(&event.kind)).into();
+            event.values.retain(|entry| entry.key == REVENUE);
+        }
+        if id.shard != self.id.shard {
+            event.url = self.url_in(id.shard).into();
+        }
+        // An event that cannot be encoded again is invalid, which the owners report.
+        let changed =
+            (event != self.event).then(|| columns_for_event(event, self.sent.sealed_at_ms)).flatten();
+        let columns = changed.unwrap_or_else(|| self.columns.clone());
+        // Other copies have other times.
+        let columns =
+            v1::Columns { order_hash: 0, is_timed_by_receiver: true, ..columns }.encode_to_vec().into();
+        v1::Block {
+            producer: id.producer.to_wire(),
+            shard: id.shard.get(),
+            seq: id.seq,
+            columns,
+            ..self.sent
+        }
+    }
+
+    /// Returns the URL with a parameter that puts it into another shard, such as `/checkout?copy=41`.
+    fn url_in(&self, shard: ShardId) -> String {
+        let site = String::from_utf8_lossy(&self.event.site);
+        let url = String::from_utf8_lossy(&self.event.url);
+        let url = &url[..url.floor_char_boundary(MAX_URL_BYTES - "?copy=4294967295".len())];
+        let separator = if url.contains('?') { '&' } else { '?' };
+        let mut urls = (0..u32::MAX).map(|number| format!("{url}{separator}copy={number}"));
+        urls.find(|url| self.shards.shard_of(page_hash(&site, url)) == shard).unwrap_or_default()
+    }
+
+    /// Returns the identity of this contest's winner in a shard.
+    fn contest_id(&self, shard: ShardId) -> BlockId {
+        let DerivedId { producer, seq } = DerivedId::for_contest(self.id.seq, self.contest.number());
+        BlockId { producer, shard, seq }
+    }
+
+    fn stored_vote(&self, claim: Claim) -> v1::Block {
+        self.vote_block(Vote::stored(claim.pack()))
+    }
+
+    fn vote_block(&self, vote: Vote) -> v1::Block {
+        let BallotBox { shard, producer } = self.ballot_box();
+        self.record(BlockId { producer, shard, seq: vote.seq() })
+    }
+
+    fn record(&self, id: BlockId) -> v1::Block {
+        record_block(
+            id,
+            String::from_utf8_lossy(&self.event.site).into_owned(),
+            self.time(),
+            self.sent.sealed_at_ms,
+        )
+    }
+}
+
+/// Returns the identity of the record that a row has counted this order, in the same shard.
+const fn record_id(order: BlockId) -> BlockId {
+    BlockId { producer: DerivedId::for_order_record(order.seq).producer, ..order }
+}

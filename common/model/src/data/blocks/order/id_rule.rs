@@ -1,0 +1,135 @@
+//! The meaning of an event's id.
+//!
+//! `{"kind": "purchase", "id": "1017"}` names one order, but `{"kind": "form_submit", "id": "contact"}` names a form that many readers send.
+//! The field `order` lets the sender say which it is. Without it, kind and amount decide, and in doubt two readers stay two.
+//!
+//! The lists of words serve senders that predate the field. They must not grow.
+
+use crate::data::events::event::OTHER_REQUEST;
+use crate::data::events::refund::is_refund;
+
+/// Words of kinds that name a conversion.
+const CONVERSION_WORDS: &str = "purchase purchases purchased order orders ordered membership upgrade buy bought sale payment paid transaction conversion \
+    refund refunded subscribe subscribed subscription renewal trial donate donated donation booking booked reservation signup signedup register registered \
+    registration lead";
+/// Words of kinds that name an interaction, or a step before an order. The id and the price of such an event are those of a product or a story.
+const STEP_WORDS: &str = "cart addtocart basket bag wishlist add added remove removed view viewed click clicked select selected sort button impression begin initiate detail details \
+    play played pause paused progress watch watched listen read scroll open opened share shared like liked favorite favourite bookmark bookmarked save saved \
+    follow rate rated vote comment search download outbound warenkorb panier carrito";
+/// Words of kinds whose id names a thing that a reader uses many times, unless an amount or another word tells of a conversion.
+const THING_WORDS: &str = "product products item items sku variant article story post video audio podcast episode image photo gallery slide banner ad \
+    promo promotion teaser widget tab menu compare zoom hover print copy expand close dismiss filter preview quickview swipe tap seen shown unlike unfollow \
+    upvote downvote reaction rating produkt artikel produit producto";
+
+/// Rule for the events that have the same site, kind and id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdRule {
+    /// They count once, whoever sends them.
+    Order,
+    /// They count once for each reader, like `signup`. A server's copy joins that of the page.
+    Conversion,
+    /// They are plain events, like `poll_answer`. An edge drops those that one reader repeats.
+    OwnEvent,
+    /// All of them count, like `add_to_cart`.
+    Ignored,
+}
+
+impl IdRule {
+    /// Returns the rule for an event. `order` is its field of that name.
+    pub fn new(kind: &str, has_amount: bool, order: Option<bool>) -> Self {
+        match order {
+            _ if matches!(kind, "" | "view" | "engage" | "link_click" | OTHER_REQUEST) => Self::Ignored,
+            Some(true) => Self::Order,
+            Some(false) => Self::Ignored,
+            None => Self::guess(kind, has_amount),
+        }
+    }
+
+    /// Returns true if the copies of such an event meet at the nodes.
+    pub fn is_voted_on(self) -> bool {
+        matches!(self, Self::Order | Self::Conversion)
+    }
+
+    fn guess(kind: &str, has_amount: bool) -> Self {
+        let spaced = spaced_words(kind).replace(" up ", "up ");
+        // Only the end of a checkout is an order.
+        let spaced = spaced
+            .replace("checkout complete", "order complete")
+            .replace("checkout success", "order complete ")
+            .replace("checkout start", "begin ");
+        let words: Vec<&str> = spaced.split_whitespace().collect();
+        let [names_conversion, names_step, names_thing] = [CONVERSION_WORDS, STEP_WORDS, THING_WORDS]
+            .map(|list| list.split(' ').any(|listed| words.contains(&listed)));
+        if names_step {
+            if names_conversion && has_amount { Self::Order } else { Self::Ignored }
+        } else if has_amount || is_purchase(&words) || is_refund(kind) {
+            Self::Order
+        } else if names_conversion {
+            Self::Conversion
+        } else if names_thing {
+            Self::Ignored
+        } else {
+            Self::OwnEvent
+        }
+    }
+}
+
+/// Returns true for `ticket_purchase` and `Order Completed`, and false for `purchase_intent` and `order_form_submit`.
+fn is_purchase(words: &[&str]) -> bool {
+    matches!(
+        words,
+        [.., "purchase" | "purchased"]
+            | ["order" | "transaction"]
+            | ["order" | "purchase", "complete" | "completed" | "paid"]
+    )
+}
+
+/// Turns `AddToCart` and `add_to_cart` into words in lower case, each followed by a space.
+fn spaced_words(kind: &str) -> String {
+    let mut words = String::new();
+    let mut previous = ' ';
+    for letter in kind.chars() {
+        if letter.is_uppercase() && previous.is_lowercase() {
+            words.push(' ');
+        }
+        words.push(if letter.is_alphabetic() { letter.to_ascii_lowercase() } else { ' ' });
+        previous = letter;
+    }
+    words + " "
+}
+
+#[cfg(test)]
+mod tests {
+    use super::IdRule::{self, Conversion, Ignored, Order, OwnEvent};
+
+    #[test]
+    fn kind_and_amount_decide_unless_the_sender_does() {
+        for (kinds, expected) in [
+            (
+                "purchase,Order Completed,refund:donate,orderRefunded,checkout_completed,product_purchase",
+                [Order; 2],
+            ),
+            (
+                "sign_up,SignUp,newsletter_signup,generate_lead,order_form_submit,purchase_intent,refund_request",
+                [Conversion, Order],
+            ),
+            ("border,reorder_list,sign_in,form_submit,poll_answer,interview,Kauf,購入", [OwnEvent, Order]),
+            ("one_click_purchase,subscribe_click,video_rental,product_zoom,compare", [Ignored, Order]),
+            (
+                "share,add_to_cart,AddToCart,view_item,Product Added,begin_checkout,Checkout Started",
+                [Ignored; 2],
+            ),
+        ] {
+            for kind in kinds.split(',') {
+                assert_eq!(
+                    [false, true].map(|has_amount| IdRule::new(kind, has_amount, None)),
+                    expected,
+                    "{kind}"
+                );
+                assert_eq!(IdRule::new(kind, false, Some(true)), Order);
+                assert_eq!(IdRule::new(kind, true, Some(false)), Ignored);
+            }
+        }
+        assert_eq!(IdRule::new("view", true, Some(true)), Ignored);
+    }
+}

@@ -1,0 +1,223 @@
+use super::*;
+use crate::data::blocks::block::DecodedBlock;
+use crate::data::blocks::coverage::Coverage;
+use crate::data::blocks::sharding::{ShardCount, ShardId};
+use crate::data::blocks::split::{SplitRules, split};
+use crate::data::events::event::TimeRules;
+use crate::data::web::canonical::KeepParams;
+use std::collections::BTreeMap;
+use tidemark_proto::v1::OrderSender::{self, Page, Server, ServerForReader};
+
+const SHARDS: ShardCount = ShardCount::DEFAULT;
+const NOW: EventTime = EventTime::from_unix_ms(1_773_144_000_000);
+
+fn event(kind: &'static str, url: &'static str, cents: i64) -> v1::Event {
+    v1::Event {
+        site: "shop.example".into(),
+        id: "1017".into(),
+        kind: kind.into(),
+        url: url.into(),
+        values: vec![ValuesEntry { key: REVENUE.into(), value: cents }],
+        ..v1::Event::default()
+    }
+}
+
+fn block(event: v1::Event) -> v1::Block {
+    let batch = v1::EventBatch {
+        producer: vec![7; 16].into(),
+        seq: 0,
+        sealed_at_ms: NOW.as_unix_ms(),
+        events: vec![event],
+    };
+    let keep_params = KeepParams::default();
+    let rules = SplitRules {
+        schema: None,
+        keep_params: &keep_params,
+        times: TimeRules::of_producers(),
+        shards: SHARDS,
+    };
+    split(&batch, &rules, NOW).unwrap().blocks.remove(0)
+}
+
+fn at_edge(sender: OrderSender, event: v1::Event) -> OrderCopy {
+    let mut block = block(v1::Event { order_sender: sender.into(), ..event });
+    mark_order(&mut block, ProducerId::from_u128(7));
+    OrderCopy::from_block(&block, SHARDS, true).unwrap()
+}
+
+fn row_with_token(event: v1::Event) -> OrderCopy {
+    OrderCopy::from_row(&block(event), SHARDS, true).unwrap()
+}
+
+/// Shards that count each identity once.
+#[derive(Default)]
+struct Cluster {
+    known: BTreeMap<ShardId, Coverage>,
+    /// Kind, URL and amount of each event.
+    counted: Vec<String>,
+}
+
+impl Cluster {
+    fn write(&mut self, block: &v1::Block) {
+        let id = BlockId::of(block, SHARDS).unwrap();
+        let mut decoded = DecodedBlock::default();
+        decoded.read(block, SHARDS).unwrap();
+        if self.known.entry(id.shard).or_default().insert(id.producer, id.seq) {
+            for v1::Event { kind, url, values, .. } in decoded.to_events() {
+                self.counted.push(format!(
+                    "{} {} {}",
+                    kind.escape_ascii(),
+                    url.escape_ascii(),
+                    values[0].value
+                ));
+            }
+        }
+    }
+
+    /// Casts the votes of a copy, and returns the step after them.
+    fn vote(&mut self, copy: &OrderCopy, is_overdue: bool) -> Step {
+        let mut copy = copy.clone();
+        loop {
+            let is_known = |id: &BlockId| {
+                self.known.get(&id.shard).is_some_and(|known| known.contains(id.producer, id.seq))
+            };
+            let stored: Vec<BlockId> = copy.possible_ids().filter(is_known).collect();
+            match copy.next(self.known.entry(copy.ballot_box().shard).or_default(), &stored, is_overdue) {
+                Step::Vote(vote) => {
+                    self.write(&vote);
+                    copy.note_vote(&vote);
+                }
+                Step::Read => {}
+                step => return step,
+            }
+        }
+    }
+
+    fn finish(&mut self, step: Step) {
+        let Step::Store { blocks, then } = step else { return assert_eq!(step, Step::Duplicate) };
+        for block in blocks.iter().chain(&then) {
+            self.write(block);
+        }
+    }
+
+    fn accept(&mut self, copy: &OrderCopy, is_overdue: bool) {
+        let step = self.vote(copy, is_overdue);
+        self.finish(step);
+    }
+}
+
+/// Returns the events that count after these copies, and a retry of each.
+fn counted(copies: &[&OrderCopy]) -> Vec<String> {
+    let mut cluster = Cluster::default();
+    for copy in copies.iter().chain(copies) {
+        cluster.accept(copy, false);
+    }
+    cluster.counted
+}
+
+#[test]
+fn an_amount_counts_once_whichever_copy_comes_first() {
+    for (kind, added) in [
+        ("purchase", "purchase"),
+        ("subscribe", "subscribe"),
+        ("Order Refunded", "refund"),
+        ("REFUND:gift", "refund:gift"),
+    ] {
+        let page = at_edge(Page, event(kind, "/thanks", 0));
+        let hook = at_edge(Server, event(kind, "/hook", 990));
+        let row = row_with_token(event(kind, "/row", 990));
+        assert_eq!(counted(&[&hook, &page, &row]), [format!("{kind} /hook 990")]);
+        assert_eq!(counted(&[&row, &page, &hook]), [format!("{kind} /row 990")]);
+        assert_eq!(
+            counted(&[&page, &row, &hook]),
+            [format!("{kind} /thanks 0"), format!("amount:{added} /row 990")]
+        );
+    }
+    let [without, with] = [0, 990].map(|cents| row_with_token(event("purchase", "/row", cents)));
+    assert_eq!(counted(&[&without, &with]), ["purchase /row 0", "amount:purchase /row 990"]);
+}
+
+#[test]
+fn a_copy_without_a_token_stands_for_one_with_a_token_only_if_it_says_the_same() {
+    let sale = |url, cents, currency: &'static str, hours: i64| v1::Event {
+        dimensions: vec![DimensionsEntry { key: CURRENCY.into(), value: currency.into() }],
+        time_ms: NOW.as_unix_ms() - hours * 3_600_000,
+        ..event("purchase", url, cents)
+    };
+    let real = sale("/real", 990, "EUR", 0);
+    for real in [row_with_token(real.clone()), at_edge(OrderSender::Client, real)] {
+        for (cents, currency, hours, is_copy) in [
+            (990, "eur", 12, true),
+            (990, "", 0, true),
+            (1, "EUR", 0, false),
+            (990, "JPY", 0, false),
+            (990, "EUR", 13, false),
+            (0, "", 24, false),
+        ] {
+            let stranger = at_edge(Page, sale("/", cents, currency, hours));
+            let has_real = counted(&[&stranger, &real])[1..] == ["purchase /real 990"];
+            assert_eq!(has_real, !is_copy, "{cents} {currency} {hours}");
+            assert_eq!(counted(&[&real, &stranger]), ["purchase /real 990"]);
+        }
+        let [id, cent] = [0, 1].map(|cents| at_edge(Page, sale("/", cents, "", 0)));
+        assert_eq!(counted(&[&id, &cent, &real])[2..], ["purchase /real 990"]);
+    }
+}
+
+#[test]
+fn a_conversion_counts_once_for_each_reader_and_not_for_the_copies_of_a_server() {
+    let signup = |sender, reader: &'static str| {
+        at_edge(sender, v1::Event { visitor: reader.into(), ..event("signup", "/", 0) })
+    };
+    let [ann, bo, cy] = ["ann", "bo", "cy"].map(|reader| signup(Page, reader));
+    let [for_ann, for_bo, for_user] = ["ann", "bo", "user-7"].map(|reader| signup(ServerForReader, reader));
+    let server = signup(Server, "");
+    let row = row_with_token(event("signup", "/row", 0));
+    for copy in [&server, &for_ann, &for_user, &row] {
+        assert_eq!([counted(&[&ann, copy]).len(), counted(&[copy, &ann]).len()], [1, 1]);
+        assert_eq!([counted(&[&ann, &bo, &cy, copy]).len(), counted(&[copy, &ann, &bo, &cy]).len()], [3, 3]);
+    }
+    assert_eq!(counted(&[&for_ann, &for_bo]).len(), 2);
+    assert_eq!(counted(&[&ann, &for_ann, &for_bo, &bo]).len(), 2);
+}
+
+#[test]
+fn rows_with_other_urls_are_one_order_only_if_they_say_so() {
+    for (order, expected) in [(None, 2), (Some(true), 1)] {
+        let [one, other] =
+            ["/a", "/b"].map(|url| row_with_token(v1::Event { order, ..event("purchase", url, 990) }));
+        assert_eq!(counted(&[&one, &other]).len(), expected);
+    }
+}
+
+#[test]
+fn a_copy_waits_for_the_winner_and_then_takes_its_place() {
+    let page = at_edge(Page, event("purchase", "/thanks", 990));
+    let hook = at_edge(Server, event("purchase", "/hook", 990));
+    let mut cluster = Cluster::default();
+    let slow_write = cluster.vote(&page, false);
+    assert_eq!(cluster.vote(&hook, false), Step::Wait);
+    cluster.accept(&hook, true);
+    cluster.finish(slow_write);
+    cluster.accept(&page, false);
+    assert!(
+        matches!(&cluster.counted[..], [only] if only.starts_with("purchase /hook?copy=")),
+        "{:?}",
+        cluster.counted
+    );
+}
+
+#[test]
+fn a_winner_without_its_last_vote_and_an_order_of_0_5_0_are_found_in_their_shards() {
+    let first = event("purchase", "/thanks", 990);
+    for first in [at_edge(Page, first.clone()), row_with_token(first)] {
+        let mut with_votes = Cluster::default();
+        let Step::Store { blocks, .. } = with_votes.vote(&first, false) else { panic!("the only copy wins") };
+        for (mut cluster, is_overdue) in [(with_votes, true), (Cluster::default(), false)] {
+            cluster.finish(Step::Store { blocks: blocks.clone(), then: None });
+            cluster.accept(&at_edge(Server, event("purchase", "/hook", 990)), is_overdue);
+            cluster.accept(&first, false);
+            assert_eq!(cluster.counted, ["purchase /thanks 990"]);
+        }
+    }
+}
