@@ -10,9 +10,16 @@ use tidemark_model::data::canonical::{self, PlainAddress};
 use tidemark_model::data::enrich::copies;
 use url::Url;
 
+/// Origin that browsers send for a sandboxed frame. Any page can make such a frame.
+pub(crate) const SANDBOX_ORIGIN: &str = "null";
+
 /// Accepted sites by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sites(BTreeMap<String, AllowedOrigins>);
+pub struct Sites {
+    origins: BTreeMap<String, AllowedOrigins>,
+    /// Sites that accept [`SANDBOX_ORIGIN`] too. It names no host, so it does not replace their own pages.
+    sandboxed: BTreeSet<String>,
+}
 
 /// Origins whose pages may send events of a site.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,12 +49,13 @@ impl std::error::Error for SiteError {}
 impl Sites {
     /// Parses lines of `site` or `site=origin`. Several origins of a site need several lines; `site=*` allows any.
     ///
-    /// Events of a site without origins are accepted from its own pages, with or without `www.`.
+    /// Events of a site without origins are accepted from its own pages, with or without `www.`. `site=null` adds sandboxed frames.
     ///
     /// # Errors
     /// The first invalid line.
     pub fn parse<'a>(lines: impl IntoIterator<Item = &'a str>) -> Result<Self, SiteError> {
         let mut sites = BTreeMap::new();
+        let mut sandboxed = BTreeSet::new();
         for line in lines {
             let error = || SiteError(line.to_owned());
             let (site, origin) = match line.split_once('=') {
@@ -55,9 +63,10 @@ impl Sites {
                 None => (line, None),
             };
             let site = canonical::site_spelling(site.trim()).map_err(|_| error())?.into_owned();
-            let origins = sites.entry(site).or_insert(AllowedOrigins::Own);
+            let origins = sites.entry(site.clone()).or_insert(AllowedOrigins::Own);
             match (origin, &mut *origins) {
                 (None, _) | (Some(_), AllowedOrigins::Any) => {}
+                (Some(SANDBOX_ORIGIN), _) => _ = sandboxed.insert(site),
                 (Some("*"), _) => *origins = AllowedOrigins::Any,
                 (Some(origin), named) => {
                     let origin = origin_of(origin).ok_or_else(error)?;
@@ -68,39 +77,42 @@ impl Sites {
                 }
             }
         }
-        Ok(Self(sites))
+        Ok(Self { origins: sites, sandboxed })
     }
 
     /// Reports if there are no sites.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.origins.is_empty()
     }
 
     /// Returns the names of the sites.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
+        self.origins.keys().map(String::as_str)
     }
 
     /// Returns the site, if there is only one.
     pub(crate) fn only(&self) -> Option<&str> {
-        self.names().next().filter(|_| self.0.len() == 1)
+        self.names().next().filter(|_| self.origins.len() == 1)
     }
 
     /// Returns the configured name of a site. `www.` and the spelling of letters beyond ASCII do not matter.
     pub(crate) fn known(&self, site: &str) -> Option<&str> {
-        let exact = self.0.get_key_value(site).map(|(name, _)| name.as_str());
+        let exact = self.origins.get_key_value(site).map(|(name, _)| name.as_str());
         exact.or_else(|| self.names().find(|name| canonical::is_host_of(site, name)))
     }
 
     /// Reports if pages of this origin may send events of a site; `false` for unknown sites. `origin` is in the form of browsers.
     pub(crate) fn allow(&self, site: &str, origin: &str) -> bool {
-        self.0.get(site).is_some_and(|origins| origins.include(site, origin, web_host(origin).as_deref()))
+        self.origins
+            .get(site)
+            .is_some_and(|origins| origins.include(site, origin, web_host(origin).as_deref()))
+            || (origin == SANDBOX_ORIGIN && self.sandboxed.contains(site))
     }
 
     /// Returns true if a host has pages of the site. If any origin may send its events, these are its subdomains.
     pub(crate) fn has_host(&self, site: &str, host: &str) -> bool {
         canonical::is_host_of(host, site)
-            || match self.0.get(site) {
+            || match self.origins.get(site) {
                 Some(AllowedOrigins::Named(all)) => all.iter().any(|origin| origin_host(origin) == host),
                 Some(AllowedOrigins::Any) => is_subdomain(host, site),
                 Some(AllowedOrigins::Own) | None => false,
@@ -109,7 +121,7 @@ impl Sites {
 
     /// Returns true if a site may have pages on several hosts that can share a cookie.
     pub(crate) fn has_subdomains(&self, site: &str) -> bool {
-        match self.0.get(site) {
+        match self.origins.get(site) {
             Some(AllowedOrigins::Named(all)) => {
                 let mut hosts = all.iter().map(|origin| origin_host(origin));
                 all.len() > 1
@@ -130,7 +142,8 @@ impl Sites {
     /// Reports if pages of this origin may send events of any site. A preflight request does not name its site.
     pub(crate) fn any_allows(&self, origin: &str) -> bool {
         let host = web_host(origin);
-        self.0.iter().any(|(site, origins)| origins.include(site, origin, host.as_deref()))
+        self.origins.iter().any(|(site, origins)| origins.include(site, origin, host.as_deref()))
+            || (origin == SANDBOX_ORIGIN && !self.sandboxed.is_empty())
             || host.is_some_and(|host| copies::serves_copies(&host))
     }
 }
@@ -240,6 +253,22 @@ mod tests {
         assert!(sites.allow("b.example", "null"));
         assert!(sites.any_allows("https://anywhere.example"));
         assert_eq!(sites.names().collect::<Vec<_>>(), ["b.example", "example.com"]);
+    }
+
+    #[test]
+    fn null_adds_sandboxed_frames_to_the_origins_of_its_site_only() {
+        let lines = ["a.example=null", "b.example=null", "b.example=https://shop.b.example", "c.example"];
+        let sites = Sites::parse(lines).unwrap();
+        assert_eq!(
+            ["a.example", "b.example", "c.example"].map(|site| sites.allow(site, "null")),
+            [true, true, false]
+        );
+        assert!(sites.allow("a.example", "https://www.a.example"));
+        assert!(sites.allow("b.example", "https://shop.b.example"));
+        assert!(!sites.allow("b.example", "https://b.example"));
+        assert!(!sites.names().any(|site| sites.has_subdomains(site)), "a frame needs no cookie");
+        assert!(sites.any_allows("null"));
+        assert!(!Sites::parse(["c.example"]).unwrap().any_allows("null"));
     }
 
     #[test]

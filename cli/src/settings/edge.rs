@@ -66,7 +66,7 @@ tidemark_server::settings! {
         ///
         /// Events of other sites are refused. `example.com` accepts events from the site's own pages, with or without www.
         /// `example.com=https://shop.example` accepts them only from pages of this origin and of others that are named so, `example.com=*`
-        /// from all pages.
+        /// from all pages. `example.com=null` adds sandboxed frames, which any page can make.
         sites: Vec<String> => Flag::new("SITE[=ORIGIN]", values::edge_site).list().example("example.com").under("Events"),
 
         /// Old systems that get their trackers' requests as well, as product=address, separated by commas

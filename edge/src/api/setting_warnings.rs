@@ -2,6 +2,7 @@
 //!
 //! Owns: their text, and the limit for repeated messages.
 
+use crate::sites::{SANDBOX_ORIGIN, origin_of};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use tidemark_model::data::time::EventTime;
 use tidemark_server::log_throttle::LogThrottle;
@@ -69,8 +70,33 @@ impl SettingWarnings {
             self.refused_origin_ms.compare_exchange(last, now_ms, Ordering::Relaxed, Ordering::Relaxed)
         };
         if is_due && swap(last_ms).is_ok() {
-            let remedy = format!("to allow it, give --sites {site}={origin}, or {site}=* for all origins");
+            let remedy = origin_remedy(site, origin);
             tracing::warn!(site, origin, remedy, "refused events from this origin");
+        }
+    }
+}
+
+fn origin_remedy(site: &str, origin: &str) -> String {
+    if origin == SANDBOX_ORIGIN {
+        format!("to allow sandboxed frames, which any page can make, give --sites {site}={origin}")
+    } else if origin_of(origin).is_some() {
+        format!("to allow it, give --sites {site}={origin}, or {site}=* for all origins")
+    } else {
+        format!("to allow it, give --sites {site}=* for all origins")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sites::Sites;
+
+    #[test]
+    fn the_advised_setting_allows_the_refused_origin() {
+        for origin in ["https://shop.example", "null", "capacitor://localhost", "file://"] {
+            let remedy = origin_remedy("a.example", origin);
+            let setting = remedy.split([' ', ',']).find(|word| word.contains('='));
+            assert!(Sites::parse(setting).unwrap().allow("a.example", origin), "{remedy}");
         }
     }
 }
