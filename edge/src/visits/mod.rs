@@ -181,7 +181,7 @@ impl Visits {
                     (VisitOf::Session(_, clues), None) => visits.place_by_time(event, clues, &mut post),
                     (VisitOf::Visitor { clues, text }, _) => {
                         if let Some(text) = text {
-                            if self.credit_by_text(text, event, visits) {
+                            if self.credit_by_text(site, text, event, visits) {
                                 continue;
                             }
                             result.ignored.insert("visit".to_owned());
@@ -213,19 +213,19 @@ impl Visits {
                 matches!(by_event.last(), Some(VisitOf::Session(..))) && !trail.state.is_by_address()
             });
             result.visit.visit = if let Some(trail) = carried {
-                Some(texts::plain(&trail.state.for_server()))
+                Some(texts::plain_for_server(site, &trail.state.for_server()))
             } else {
                 let visit = self.lock().update(site, |visits| visits.visit_at_address(event));
-                self.texts.encrypted(&visit)
+                self.texts.encrypted(site, &visit)
             };
         }
         events.append(&mut post.marks);
         Placed { changes: post.changes, doubts }
     }
 
-    /// Returns false if the text is unreadable or too old.
-    fn credit_by_text(&self, text: &str, event: &mut v1::Event, visits: &VisitTracker) -> bool {
-        let Some(mut visit) = self.texts.read(text) else { return false };
+    /// Returns false if the text is unreadable, too old, or that of another site.
+    fn credit_by_text(&self, site: &str, text: &str, event: &mut v1::Event, visits: &VisitTracker) -> bool {
+        let Some(mut visit) = self.texts.read(site, text) else { return false };
         if texts::is_from_memory(text) {
             visits.add_late_pages(&mut visit, event);
         }

@@ -45,9 +45,12 @@ impl ReaderMemory {
 
     pub(crate) fn restore(&self) {
         let file = self.folder.join(FILE);
-        let restored = fs::read(&file).and_then(|bytes| {
+        let unpacked = fs::read(&file).map(|bytes| self.unpack(&bytes));
+        // A file of 0.5.0 has the only copy of the key, so the key is stored before the file is deleted.
+        self.visits.texts.keep_key(&self.folder);
+        let restored = unpacked.and_then(|unpacked| {
             fs::remove_file(&file)?;
-            self.unpack(&bytes).ok_or_else(|| io::Error::from(io::ErrorKind::InvalidData))
+            unpacked.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidData))
         });
         if let Err(error) = restored
             && error.kind() != io::ErrorKind::NotFound

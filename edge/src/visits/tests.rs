@@ -272,7 +272,7 @@ fn a_server_joins_the_visit_by_address_and_browser() {
 }
 
 #[test]
-fn a_server_joins_the_visit_at_any_edge_by_its_text_for_30_days() {
+fn a_server_joins_the_visit_at_any_edge_by_its_text_for_30_days_and_only_at_its_site() {
     let first = view("/storm", GOOGLE);
     let stored = with(
         body(with(first.clone(), "session", json!({"id": "x", "ms": 0})), 0),
@@ -286,9 +286,61 @@ fn a_server_joins_the_visit_at_any_edge_by_its_text_for_30_days() {
         let sale = with(with(sale(), "visit", text.as_str()), "address", "192.0.2.1");
         assert_eq!(TestEdge::new().send(sale.clone(), 1).visitor_hash, views[0].visitor_hash);
         assert_eq!(credit(&TestEdge::new().send(sale.clone(), 30 * DAY)), "Google,,/storm,/storm");
+        for (site, expected) in [("www.a.example", "Google,,/storm,/storm"), ("b.example", ",,,")] {
+            let (events, _) = TestEdge::new().post(&with(body(sale.clone(), 1), "site", site), 1);
+            assert_eq!(credit(&events[0]), expected, "{site}");
+        }
         for (sale, at_ms) in [(sale.clone(), 30 * DAY + 1), (with(sale, "visit", &text[..40]), 1)] {
             let (events, result) = TestEdge::new().post(&body(sale, at_ms), at_ms);
             assert_eq!((credit(&events[0]).as_str(), result.ignored.contains("visit")), (",,,", true));
+        }
+    }
+}
+
+#[test]
+fn texts_of_0_5_0_still_open() {
+    for text in [
+        "tm1efihtV3d6P-6ceJ9JPWnlh5tTLy-t6FdUKmajN-addowDByBvTRkkyGtIsogWpb0EnXJhl2WVMP4kc2tC7g7XU3Z1F72wFeFD18GEIbcZ9EsTn2cdTG2HbgSNBaOQA0qkxJqS6w_GY9w",
+        "tm1pAAEBAAZHb29nbGUAAAAGL29mZmVyAgEAAgCl0MGUof7ViVPKhfL0rDQA",
+    ] {
+        let visit = TestEdge::new().memory.visits.texts.read("a.example", text).unwrap();
+        assert!(format!("{visit:?}").contains("/offer"), "{visit:?}");
+    }
+}
+
+fn sale_with_text(edge: &TestEdge) -> Value {
+    let (_, result) = edge.post(&with(body(view("/storm", GOOGLE), 0), "ask", true), 0);
+    with(sale(), "visit", result.visit.visit)
+}
+
+#[test]
+fn a_text_outlasts_a_crash_also_if_the_edge_found_a_damaged_key() {
+    for is_damaged in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        if is_damaged {
+            std::fs::write(folder.path().join("visit-key"), "short").unwrap();
+        }
+        let sale = sale_with_text(&TestEdge::start(folder.path(), None, 0));
+        assert_eq!(credit(&TestEdge::start(folder.path(), None, 1).send(sale, DAY)), "Google,,/storm,/storm");
+    }
+}
+
+#[test]
+fn the_key_that_0_5_0_left_with_its_visits_is_taken_over() {
+    for has_older_key in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let edge = TestEdge::start(folder.path(), None, 0);
+        let sale = sale_with_text(&edge);
+        edge.memory.save();
+        let file = folder.path().join("visit-key");
+        std::fs::remove_file(&file).unwrap();
+        if has_older_key {
+            std::fs::write(&file, [9; 32]).unwrap();
+        }
+        // The first of these edges ends in a crash.
+        for seed in [1, 2] {
+            let edge = TestEdge::start(folder.path(), None, seed);
+            assert_eq!(credit(&edge.send(sale.clone(), DAY)), "Google,,/storm,/storm");
         }
     }
 }
