@@ -45,6 +45,8 @@ export interface Options extends Page {
 export interface EventDetails {
   /** Id of an order. Events with the same kind and id count once. */
   id?: string | number;
+  /** True if `id` names an order, and false if it names something else, such as a form. Default: the edge goes by the kind and the amount. */
+  order?: boolean;
   /** Page of the event. Default: the current one. */
   url?: string;
   /** Texts to filter and group by. */

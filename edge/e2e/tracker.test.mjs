@@ -206,6 +206,58 @@ test("the script works below a path of the site that a proxy passes on", async (
   });
 });
 
+test("posts and beacons are JSON for the page's own origin, and plain text for any other", async () => {
+  for (const way of ["fetch", "ping"]) {
+    for (const [path, type] of [[`/proxied/${way}`, "application/json"], [`/direct/${way}`, "text/plain"]]) {
+      await visiting(async (page) => {
+        await page.goto(world.origin + path);
+        await counted(path, 1);
+        const sent = page.waitForRequest((request) => request.resourceType() === way);
+        await page.evaluate((way) => {
+          if (way === "ping") delete Request.prototype.keepalive;
+          tidemark("share");
+          dispatchEvent(new Event("pagehide"));
+        }, way);
+        assert.equal((await (await sent).headerValue("content-type")).split(";")[0], type, path);
+        await until(`the share of ${path}`, () => world.sum(path, "shares"));
+      });
+    }
+  }
+});
+
+test("a sandboxed frame can post JSON and read the reply, if its site allows the origin null", async () => {
+  await visiting(async (page) => {
+    world.ownPages.set("/sandbox", '<iframe sandbox="allow-scripts" srcdoc="A pixel"></iframe>');
+    await page.goto(`${world.origin}/sandbox`);
+    const body = JSON.stringify({ site: SITE, events: [{ url: page.url() }] });
+    const post = async ([url, body]) => [origin, (await fetch(url, { method: "POST", headers: { "content-type": "application/json" }, body })).status];
+    assert.deepEqual(await page.frames()[1].evaluate(post, [world.edgeUrl("/v1/collect"), body]), ["null", 204]);
+    await counted("/sandbox", 1);
+  });
+});
+
+test("a call tells if its id names an order, and only an order makes its page a confirmation", async () => {
+  await visiting(async (page) => {
+    for (const [at, [order, expected]] of [[true, true], [false, false], [undefined, undefined], [{ buyer: "Ann" }, undefined]].entries()) {
+      const path = `/ordered/${at}`;
+      const details = JSON.stringify({ id: `booking-${at}`, order, values: { revenue_cents: 990 } });
+      world.ownPages.set(path, `${world.tracker(path).replace("async", "")}<script>tidemark("booking", ${details})</script>`);
+      const [post] = await Promise.all([page.waitForRequest((request) => request.postData()?.includes(path)), page.goto(world.origin + path)]);
+      const [view, booking] = post.postDataJSON().events;
+      assert.deepEqual([booking.order, view.paid], [expected, order === false ? undefined : "booking"]);
+    }
+  });
+});
+
+test("markup that only resembles that of a story stays on the device", async () => {
+  await visiting(async (page) => {
+    const markup = linkedData({ "@type": "Article", headline: "Ferry", "@user": "Secret", mainEntityOwner: "Secret" }) + property("parsely-post-id", "Secret");
+    world.ownPages.set("/resembles", `${markup}<p id="userdata">Secret</p>${world.tracker("/resembles")}`);
+    const [post] = await Promise.all([page.waitForRequest((request) => request.method() === "POST"), page.goto(`${world.origin}/resembles`)]);
+    assert.deepEqual(post.postData().match(/Ferry|Secret/g), ["Ferry"]);
+  });
+});
+
 test("a page with the script twice has one view, and the script works under its other name", async () => {
   await visiting(async (page) => {
     await page.goto(`${world.origin}/twice`);

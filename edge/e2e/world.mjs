@@ -81,7 +81,7 @@ export class World {
 
   /** Returns the sites of the edge. */
   sites() {
-    return `${SITE}=${this.origin}`;
+    return `${SITE}=${this.origin},${SITE}=null`;
   }
 
   /** Returns flags of the edge for rates. */
@@ -95,11 +95,12 @@ export class World {
     reply.end(this.ownPages.get(request.url) ?? this.page(request.url));
   }
 
-  /** Passes a request below `/stats/` on to the edge. */
+  /** Passes a request below `/stats/` on to the edge. Like the firewall of a site, it refuses posts of plain text. */
   async pass(request, reply) {
     const parts = [];
     for await (const part of request) parts.push(part);
     const { method, headers } = request;
+    if (method === "POST" && headers["content-type"] !== "application/json") return reply.writeHead(403).end();
     if (this.refusedPosts !== undefined && method === "POST") {
       this.refusedPosts++;
       return reply.writeHead(503, { "cache-control": "no-store", "content-type": "text/html" }).end("<h1>The origin is down</h1>");

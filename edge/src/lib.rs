@@ -196,7 +196,7 @@ impl Edge {
         };
         let (intake, delivery) = Intake::new(&config, intake_parts, shutdown.clone());
         let connections = parts.metrics.connections.clone();
-        let has_subdomains = config.sites.names().any(|site| config.sites.has_subdomains(site));
+        let tracker = PageScript::tracker(config.ignore_do_not_track, &config.sites);
         let app = AppState {
             sites: config.sites.clone(),
             proxies: TrustedProxies {
@@ -229,7 +229,7 @@ impl Edge {
             refused,
             reading: Budget::new(api::http::MAX_BODIES * config.max_body_bytes as u64),
             clock: parts.clock,
-            tracker: PageScript::tracker(config.ignore_do_not_track, has_subdomains),
+            tracker,
             overlay: PageScript::overlay(),
             warnings: api::setting_warnings::SettingWarnings::default(),
             metrics: parts.metrics,

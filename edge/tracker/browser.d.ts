@@ -15,3 +15,5 @@ interface Document {
 interface SVGScriptElement {
   src: string;
 }
+// The edge wraps its script in a function with this parameter (src/api/tracker.rs).
+declare const edgeSettings: { honorsDoNotTrack: boolean; sitesWithSubdomains: number[] };

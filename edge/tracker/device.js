@@ -17,5 +17,5 @@ export function save(key, value, storage = "localStorage") {
 }
 
 export function randomId() {
-  return "" + Date.now() + Math.random();
+  return Date.now() + Math.random().toString(36).slice(2);
 }

@@ -1,19 +1,19 @@
 // The site's own staff: the switch that leaves a browser out, and the start of the overlay. The dashboard opens a page with a command after #.
 
 import { load, save } from "./device.js";
-import { all } from "./elements.js";
+import { exists } from "./elements.js";
 
 const IGNORE = "tidemark_ignore";
 
 function notify(text) {
-  const notice = Object.assign(document.createElement("output"), { textContent: "Tidemark: " + text, popover: "" });
-  all("html")[0].append(notice);
+  const notice = Object.assign(document.createElement("output"), { textContent: `Tidemark: ${text}`, popover: "" });
+  document.documentElement.append(notice);
   if (notice.showPopover) notice.showPopover();
 }
 
 /** Carries out the command in the address. Returns true if this tab is for the overlay. */
 export function obeyDashboard(script) {
-  const command = location.hash.split(/^#tidemark-(count|overlay|ignore)$/)[1];
+  const [, command] = /^#tidemark-(count|ignore|overlay)$/.exec(location.hash) || [];
   // An editor may pass the address on to readers.
   if (command) history.replaceState(history.state, "", location.href.split("#")[0]);
   if (command === "overlay" || window.name === "tidemark-overlay") {
@@ -21,7 +21,7 @@ export function obeyDashboard(script) {
     try {
       // An opener policy takes the opener away, and Trusted Types forbid the script.
       window.tidemarkDashboard = { window: window.opener.window, address: script.dataset.dashboard.trim() };
-      all("html")[0].append(Object.assign(document.createElement("script"), { nonce: script.nonce, onerror: failed, src: new URL("overlay.js", script.src) }));
+      document.documentElement.append(Object.assign(document.createElement("script"), { nonce: script.nonce, onerror: failed, src: new URL("overlay.js", script.src) }));
     } catch (_) {
       failed();
     }
@@ -29,11 +29,11 @@ export function obeyDashboard(script) {
   }
   if (command) {
     save(IGNORE, command === "ignore" || undefined);
-    notify("this browser is " + (load(IGNORE) ? "not " : "") + "counted.");
+    notify(load(IGNORE) ? "this browser is not counted." : "this browser is counted.");
   }
 }
 
 /** Returns true if the switch is set, or if WordPress shows the toolbar of a person who can write. */
 export function isStaff() {
-  return load(IGNORE) || all("#wp-admin-bar-new-post")[0];
+  return load(IGNORE) || exists("#wp-admin-bar-new-post");
 }

@@ -1,15 +1,23 @@
 // Collects what a page says about itself. The edge decides what it means (src/story).
 
-import { all, findStory, heading, ofStory } from "./elements.js";
+import { LINKED_DATA, MAIN_HEADING, all, exists, findStory, heading, ofStory } from "./elements.js";
 
 /** Names of `meta` elements, and properties of schema.org with any prefix, that can describe a story. All others stay on the page, and so does `@context`. */
-const META_NAMES = /^parsely-p|(title|author|creator|byl(ine)?|section|tags?|keywords|date|issued|published(_time)?)$/i;
-const PROPERTIES = /(^|[:/])(^\d?\d?|@[^c]+|url|mainentity.*|publisher|(given|family)?name)$/i;
-const STORY_PROPERTIES = /(^|[:/])(creator|headline|articlesection|author|keywords|date(created|published|posted)|uploaddate)$/i;
+const META_NAMES = /(^parsely-page|title|author|creator|byl|byline|section|tags?|keywords|date|issued|published|published_time)$/i;
+const STORY_PROPERTIES = /(^|[:/])(headline|author|creator|articleSection|keywords|datePublished|dateCreated|datePosted|uploadDate)$/i;
+const NAME_PROPERTIES = /(^|[:/])(name|givenName|familyName)$/i;
+const LINK_PROPERTIES = /(^|[:/])(url|mainEntity|mainEntityOfPage|publisher)$/i;
+/** Keys that hold JSON-LD together: its keywords, the first hundred places of a list, and the empty key of the root. */
+const STRUCTURE = /^(@graph|@type|@id|@value|\d{1,2}|)$/;
+/** This `meta` element has JSON with all facts of a story. */
+const PARSELY_PAGE = /^parsely-page$/i;
+/** Collected names under which a title or an author may stand. */
+const TITLE_NAMES = /title|headline|heading/i;
+const AUTHOR_NAMES = /author|creator|byline|byl$|:line$/i;
 /** Plain elements, for themes without other markup. */
 const ELEMENTS = {
   time: "abbr.published,time.published,time[pubdate]",
-  date: "[class*=date],.published,time,[id*=dat],[class*=time]",
+  date: "time,.published,[class*=date],[class*=time],[id*=date],[id*=datum],#data,#dato,#metadata",
   author: ".author .fn,[itemprop~=author],[rel~=author],[itemprop~=author]>[itemprop~=name]",
   byline: "[class*=author],[class*=byline]",
   line: "[class*=meta],h1+*,#meta",
@@ -17,9 +25,7 @@ const ELEMENTS = {
   // Block themes mark categories as tags.
   tag: "[class^=tags] a,:not(.taxonomy-category)>[rel~=tag]:not([rel~=category])",
 };
-/** A checkout hides from search engines, or asks for a card. */
-const FORM = "[autocomplete*=cc-],[content*=noindex]";
-const ATTRIBUTES = "title|author|section|tags|published";
+const ATTRIBUTES = ["title", "author", "section", "tags", "published"];
 const MAX_TEXT = 1e3;
 /** A plain element with more text is a box, and not a value. */
 const MAX_PLAIN_TEXT = 200;
@@ -38,29 +44,35 @@ function content(element) {
 function metaElements(names) {
   const pairs = [];
   for (const element of all("meta")) {
-    for (const name of (element.getAttribute("property") + " " + element.name).split(" ")) {
+    for (const name of `${element.getAttribute("property") || ""} ${element.name}`.split(" ")) {
       // A cut would spoil all the JSON of `parsely-page`.
-      if (names.test(name)) pairs.push([name, /-page/i.test(name) ? element.content : content(element)]);
+      if (names.test(name)) pairs.push([name, PARSELY_PAGE.test(name) ? element.content : content(element)]);
     }
   }
   return pairs;
 }
 
+/** Returns true if the page hides from search engines or asks for a card, as a checkout does. */
+function isForm() {
+  return exists("[autocomplete*=cc-]") || metaElements(/robots|googlebot|bingbot/i).some(([, rules]) => rules.includes("noindex"));
+}
+
 function linkedData(script) {
+  const isKept = (name) => [STRUCTURE, STORY_PROPERTIES, NAME_PROPERTIES, LINK_PROPERTIES].some((names) => names.test(name));
   // Line breaks within texts are the most common fault.
   const json = script.textContent.replace(/\s+/g, " ");
   try {
-    return JSON.parse(json, (name, value) => (PROPERTIES.test(name) || STORY_PROPERTIES.test(name) ? value : undefined));
+    return JSON.parse(json, (name, value) => (isKept(name) ? value : undefined));
   } catch (_) {
     // The edge may repair it. The body of the article would not fit.
-    return json.replace(/"(\\.|[^"\\]){999,}"/g, '""');
+    return json.replace(/"(\\.|[^"\\])*"/g, (text) => (text.length > MAX_TEXT ? '""' : text));
   }
 }
 
 /** Returns the element with the name of a property's value. An `affiliation` within has its own name, but a `Role` repeats the property. */
 function nameOf(element, property) {
-  const isOwnName = (name) => name.parentNode.closest("[itemscope][itemprop],[itemprop*=" + property + "]").matches("[itemprop*=" + property + "]");
-  return all("[itemprop~=name]", element).filter(isOwnName)[0] || element;
+  const isOwnName = (name) => name.parentNode.closest(`[itemscope][itemprop],[itemprop*=${property}]`).matches(`[itemprop*=${property}]`);
+  return all("[itemprop~=name]", element).find(isOwnName) || element;
 }
 
 /** Returns microdata in the form of JSON-LD. */
@@ -80,10 +92,11 @@ function microdata() {
 
 function plainElements() {
   findStory();
-  const pairs = heading ? [[(heading.closest("article h1,main h1,h1.entry-title") ? "html:" : "loose:") + "heading", content(heading)]] : [];
+  const pairs = heading ? [[heading.closest(MAIN_HEADING) ? "html:heading" : "loose:heading", content(heading)]] : [];
   for (const name in ELEMENTS) {
     for (const element of ofStory(ELEMENTS[name])) {
-      if (content(element).length < MAX_PLAIN_TEXT) pairs.push([(element.closest("article") ? "html:" : "loose:") + name, content(element)]);
+      const text = content(element);
+      if (text.length < MAX_PLAIN_TEXT) pairs.push([element.closest("article") ? `html:${name}` : `loose:${name}`, text]);
     }
   }
   return pairs;
@@ -101,33 +114,48 @@ export function hasOwnTitle(page) {
   return isOwn("title", document.title, page) && !/^(loading[.… ]*)?$/i.test(document.title);
 }
 
+/** Removes the titles or the authors if their attribute is empty, because they may be private. */
+function withoutWithheld({ meta, linked, items }, settings) {
+  const hidesTitle = settings.title === "";
+  const hidesAuthor = settings.author === "";
+  if (!hidesTitle && !hidesAuthor) return { meta, linked, items };
+  const isWithheld = (name) => PARSELY_PAGE.test(name) || (hidesTitle && TITLE_NAMES.test(name)) || (hidesAuthor && AUTHOR_NAMES.test(name));
+  const markup = {
+    meta: meta.filter(([name, text]) => !text || !isWithheld(name)),
+    // Like `parsely-page`, a script that could not be parsed may have both.
+    linked: linked.filter((script) => typeof script !== "string"),
+    items,
+  };
+  return JSON.parse(JSON.stringify(markup), function (name, value) {
+    if (!NAME_PROPERTIES.test(name)) return isWithheld(name) ? undefined : value;
+    // The name of a page is its title, and any other name may be that of an author.
+    const isHidden = /Page|Article|Posting/.test(this["@type"]) ? hidesTitle : hidesAuthor;
+    return isHidden ? undefined : value;
+  });
+}
+
 /** Returns the markup of the current page. `settings` has the attributes of the tracker's element. */
 export function collect(page, settings) {
   const own = (part, values) => (isOwn(part, values, page) ? values : []);
   let room = MAX_MARKUP;
-  // biome-ignore lint/suspicious/noAssignInExpressions: the script has a limit of 6 KB.
-  const fits = (value) => JSON.stringify(value).length < room && (room -= JSON.stringify(value).length);
+  function fits(value) {
+    const size = JSON.stringify(value).length;
+    if (size >= room) return false;
+    room -= size;
+    return true;
+  }
   const meta = [
-    ...ATTRIBUTES.split("|").filter((name) => name in settings).map((name) => ["data-" + name, settings[name]]),
+    ...ATTRIBUTES.filter((name) => name in settings).map((name) => [`data-${name}`, settings[name]]),
     ...(hasOwnTitle(page) ? [["html:title", document.title]] : []),
-    ...metaElements(/^(og:site_|application-)name$/),
-    ["html:kind", all(FORM)[0] ? "form" : ""],
-    ...all("body").map((element) => ["html:class", element.className]),
-    ...all("html").map((element) => ["html:lang", element.lang]),
+    ...metaElements(/^(og:site_name|application-name)$/),
+    ["html:kind", isForm() ? "form" : ""],
+    ...(document.body ? [["html:class", document.body.className]] : []),
+    ["html:lang", document.documentElement.lang],
     ...own("page", metaElements(/^og:(url|type)$/i)),
     ...own("meta", metaElements(META_NAMES)),
     ...own("html", plainElements()),
   ];
-  const linked = () => all("[type*='ld+json']").map(linkedData).filter((script, at) => isOwn(at, script, page));
-  // Titles or authors stay on the device if their attribute is empty, because they may be private.
-  const isWithheld = (name) => (settings.title === "" && /-page|head|title/i.test(name)) || (settings.author === "" && /-page|author|creator|byl|:line|(^|[:/])(given|family)?name/i.test(name));
-  const markup = () => ({
-    meta: meta.filter(fits).filter((pair) => !pair[1] || !isWithheld(pair[0])),
-    // Like `parsely-page`, a script that could not be parsed may have both.
-    linked: linked().filter(fits).filter((script) => script === Object(script) || !isWithheld("-page")),
-    items: own("items", microdata()).filter(fits),
-  });
-  return JSON.parse(JSON.stringify(markup()), function (name, value) {
-    return isWithheld(/name/i.test(name) && /Page|Article|Posting/.test(this["@type"]) ? "title" : name) ? undefined : value;
-  });
+  const linked = all(LINKED_DATA).map(linkedData).filter((script, at) => isOwn(at, script, page));
+  const items = own("items", microdata());
+  return withoutWithheld({ meta: meta.filter(fits), linked: linked.filter(fits), items: items.filter(fits) }, settings);
 }

@@ -12,7 +12,7 @@ let story;
 /** Headline of the story that was measured last, in any view. */
 let headline;
 /** Boxes that may cut off the story. */
-let frames;
+let frames = [];
 /** Pixels of the story that have been on the screen. A percentage would not hold, because late images make a story longer. */
 let seen = 0;
 let depth = 0;
@@ -23,23 +23,32 @@ export function resetDepth() {
   seen = depth = sentDepth = 0;
 }
 
+/** Returns true if a box fills the middle of the screen, or of a lower page, as a pane without the headline does. Menus are at a side, and listings are lower. */
+function fillsMiddle(element) {
+  const isHigh = element.offsetHeight > Math.min(innerHeight, document.documentElement.offsetHeight) / 2;
+  if (!isHigh) return false;
+  const { left, right } = element.getBoundingClientRect();
+  return left < innerWidth / 2 && right > innerWidth / 2;
+}
+
 /** Returns the new value of `story`, and finds the frames. */
 function findText(reader) {
   const texts = ofStory(".entry-content,[itemprop=articleBody]");
   // A short article far below the headline is a card, such as that of the author.
   const isCard = () => heading && article.getBoundingClientRect().top - heading.getBoundingClientRect().top > article.scrollHeight + innerHeight;
   // Several texts are the teasers of a list, or the parts of a story.
-  const outer = (!texts[1] && texts[0]) || (article && !isCard() && article) || all("main").filter((element) => element.scrollHeight).pop() || all("html,main").pop();
+  const outer = (texts.length === 1 && texts[0]) || (article && !isCard() && article) || all("main").filter((element) => element.scrollHeight).pop() || all("main").pop() || document.documentElement;
+  if (!outer.scrollHeight) {
+    // A script has replaced the article.
+    findStory();
+    return undefined;
+  }
+  if (isTeaser(outer, reader)) {
+    seen = depth = 0;
+    return false;
+  }
   const isShort = outer.scrollHeight < MAX_FRAME * innerHeight;
-  // A pane without the headline fills the middle of the screen, or of a lower page. Menus are at a side, and listings are lower.
-  const mayHoldStory = (element) =>
-    element.contains(outer) ||
-    element.contains(heading) ||
-    (isShort &&
-      outer.contains(element) &&
-      element.offsetHeight > Math.min(innerHeight, all("html")[0].offsetHeight) / 2 &&
-      element.getBoundingClientRect().right > innerWidth / 2 &&
-      element.getBoundingClientRect().left < innerWidth / 2);
+  const mayHoldStory = (element) => element.contains(outer) || element.contains(heading) || (isShort && outer.contains(element) && fillsMiddle(element));
   // A high box that cuts off only a little hides decoration.
   const isFrame = (element) => element.scrollHeight > element.offsetHeight * (element.offsetHeight < MAX_FRAME * innerHeight ? 1 : MAX_FRAME) && getComputedStyle(element).overflowY !== "visible";
   const holders = all("*").filter(mayHoldStory);
@@ -49,12 +58,6 @@ function findText(reader) {
   const isLong = (element) => element.scrollHeight > MAX_FRAME * outer.scrollHeight;
   // A script may scroll hidden content, but a little of it is the rest of a picture.
   const scrolls = (element) => isShort && getComputedStyle(element).overflowY !== "hidden";
-  // A script has replaced the article.
-  if (!outer.scrollHeight) return findStory();
-  if (isTeaser(outer, reader)) {
-    seen = depth = 0;
-    return false;
-  }
   const text = panes.find(isLong) || panes.find(scrolls) || outer;
   // For smooth scrolling, a script moves a wrapper within the pane.
   return holders.filter((element) => element.closest("body *") && element.scrollHeight === text.scrollHeight).pop() || text;
@@ -66,20 +69,26 @@ function lowerEdge() {
 }
 
 /** The root tells how far the window has scrolled, which its position includes. */
-const scrolledWithin = () => story.scrollTop !== scrollY && story.scrollTop;
+const scrolledWithin = () => (story.scrollTop === scrollY ? 0 : story.scrollTop);
 
-const heightWithoutComments = () => story.scrollHeight - (all("#comments", story).map((element) => element.offsetHeight)[0] || 0);
+function heightWithoutComments() {
+  const comments = story.querySelector("#comments");
+  return story.scrollHeight - ((comments && comments.offsetHeight) || 0);
+}
 
 /** Notes how much of the story has been on the screen. */
 export function noteDepth(reader, isScrolling) {
   // An offer may come late, or go with a sign-in. The search is too slow for each step of scrolling, which keeps the last result.
   if (!isScrolling || story === undefined) story = findText(reader);
+  if (!story || !story.scrollHeight) return;
+  const { top } = story.getBoundingClientRect();
+  const shownHeadline = (heading || story).textContent;
   // An endless page still has the story of the view before. Only at its top can the same headline be that of a new view.
-  if (story && story.scrollHeight && (depth || headline !== (heading || story).textContent || (story.getBoundingClientRect().top >= 0 && !scrollY))) {
-    headline = (heading || story).textContent;
-    seen = Math.max(seen, lowerEdge() - story.getBoundingClientRect().top + scrolledWithin());
-    depth = Math.round(Math.min(seen / heightWithoutComments(), 1) * 100) || 1;
-  }
+  const isAtTop = top >= 0 && scrollY === 0;
+  if (depth === 0 && shownHeadline === headline && !isAtTop) return;
+  headline = shownHeadline;
+  seen = Math.max(seen, lowerEdge() - top + scrolledWithin());
+  depth = Math.round(Math.min(seen / heightWithoutComments(), 1) * 100) || 1;
 }
 
 /** Returns the values for the depth since the last call. Gains add up to the depth of the view, in any order. */
@@ -87,6 +96,6 @@ export function takeDepth() {
   const sent = sentDepth;
   if (depth > sent) {
     sentDepth = depth;
-    return { depth_gain: depth - sent, depth_start: +!sent };
+    return { depth_gain: depth - sent, depth_start: sent === 0 ? 1 : 0 };
   }
 }

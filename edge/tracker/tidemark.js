@@ -1,14 +1,14 @@
 // Tidemark's tracker: sends views, engaged time, load times and clicked links of a page to an edge. docs/tracker.md describes its use.
 //
-// It runs in browsers of 2017. build.rs joins the modules, so each import and export begins a line.
+// It runs in browsers of 2017. A build without npm joins the modules into one scope (build.rs), so they import names unchanged, on one line.
 
 import { load, save } from "./device.js";
 import { isStaff, obeyDashboard } from "./editors.js";
-import { all } from "./elements.js";
+import { all, exists } from "./elements.js";
 import { collect, hasOwnTitle } from "./markup.js";
 import { askers, outbox } from "./posts.js";
 import { noteDepth, resetDepth, takeDepth } from "./reading.js";
-import { nameSite, site } from "./site.js";
+import { nameSite, site, siteHash } from "./site.js";
 import { addSession, forgetVisit } from "./visit.js";
 
 const CONSENT = "tidemark_consent";
@@ -19,12 +19,16 @@ const TITLE_WAIT_MS = 2.5e3;
 /** Time for which a reader counts as active after any input. */
 const ACTIVE_MS = 5e3;
 const ENGAGED_EVERY_MS = 15e3;
+/** Causes of a view after which the referrer stays, although no link was followed. */
+const RELOAD_OR_BACK = ["reload", "back_forward", "traverse", "popstate"];
 
 /** Listens on the window, which captures the events of the document too. */
 function on(names, act) {
   // Browsers make listeners for touches on the window passive by themselves.
   for (const name of names.split(" ")) window.addEventListener(name, act, true);
 }
+
+const withoutParameters = (url) => url.split(/[?#]/)[0];
 
 const isVisible = () => document.visibilityState === "visible";
 
@@ -41,7 +45,7 @@ function watchLoad() {
     if (!document.prerendering && !isVisible()) hiddenAt = Math.min(performance.now(), hiddenAt);
   };
   // A tag manager may load this script after a background tab has come to the front.
-  if (!document.prerendering && !timing().activationStart && (!isVisible() || performance.getEntriesByName("hidden")[0])) hiddenAt = 0;
+  if (!document.prerendering && !timing().activationStart && (!isVisible() || performance.getEntriesByName("hidden").length > 0)) hiddenAt = 0;
   on("visibilitychange", noteHidden);
   try {
     new PerformanceObserver((list) => {
@@ -50,30 +54,34 @@ function watchLoad() {
   } catch (_) {}
   return () => {
     const end = paint || timing().loadEventEnd;
-    return end < hiddenAt && Math.round(end - (timing().activationStart || 0));
+    return end < hiddenAt ? Math.round(end - (timing().activationStart || 0)) : 0;
   };
+}
+
+function collectorUrl(script) {
+  if (script.dataset.api) return `${script.dataset.api}/v1/collect`;
+  // Served as s.js, the script posts to a path beside it that filter lists do not block.
+  return new URL(new URL(script.src).pathname.includes("/s.js") ? "e" : "v1/collect", script.src).href;
 }
 
 /**
  * Starts the tracker, unless it runs already.
  * @param {{ src: string, nonce?: string, dataset: Record<string, string> }} script Its element.
- * @param {boolean} honorsRequests False to count browsers that ask not to be tracked.
- * @param {boolean} [hasSubdomains] True if the visit may need a cookie before an edge has replied.
+ * @param {boolean} honorsDoNotTrack False to count browsers that ask not to be tracked.
+ * @param {number[]} [sitesWithSubdomains] Hashes of the sites whose visits need a cookie before an edge has replied.
  */
-export function run(script, honorsRequests, hasSubdomains) {
+export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
   /** @type {any} */
   const before = window.tidemark || {};
   if (before.site) return;
   const settings = script.dataset;
   nameSite(settings.site);
-  const isOff = obeyDashboard(script) || (honorsRequests && asksNotToBeTracked());
-  window.tidemark = (kind, details) => (isOff ? undefined : call(kind, details));
+  const isOff = obeyDashboard(script) || (honorsDoNotTrack && asksNotToBeTracked());
+  window.tidemark = isOff ? () => {} : call;
   window.tidemark.site = site;
   if (isOff) return;
 
-  // Served as s.js, the script posts to a path beside it that filter lists do not block.
-  const api = settings.api ? settings.api + "/v1/collect" : new URL(script.src.includes("/s.js") ? "e" : "v1/collect", script.src).href;
-  const send = outbox(api, "storage" in settings, hasSubdomains, () => flush());
+  const posts = outbox(collectorUrl(script), "storage" in settings, sitesWithSubdomains.includes(siteHash()), flush);
   const loadTime = watchLoad();
 
   /** Dimensions of all events. */
@@ -106,7 +114,7 @@ export function run(script, honorsRequests, hasSubdomains) {
   let wasVisible;
 
   function isAnswer(kind) {
-    return kind === Object(kind);
+    return typeof kind === "object" && kind !== null;
   }
 
   function mayCount() {
@@ -133,7 +141,9 @@ export function run(script, honorsRequests, hasSubdomains) {
     if (answer.consent === undefined) return;
     const agrees = !!answer.consent;
     // The default needs nothing on the device.
-    consent = save(CONSENT, agrees === "consent" in settings ? agrees : undefined) ? undefined : agrees;
+    const isDefault = "consent" in settings ? !agrees : agrees;
+    const isStored = save(CONSENT, isDefault ? undefined : agrees);
+    consent = isStored ? undefined : agrees;
     if (agrees) return;
     forgetVisit();
     keepLanding();
@@ -146,6 +156,8 @@ export function run(script, honorsRequests, hasSubdomains) {
     const event = {
       kind,
       id: details.id,
+      // A page may have its whole order under this name.
+      order: typeof details.order === "boolean" ? details.order : undefined,
       url: details.url || page.url || location.href,
       referrer: page.referrer,
       time: Date.now(),
@@ -156,7 +168,7 @@ export function run(script, honorsRequests, hasSubdomains) {
       click,
     };
     // A page that reports an order while it loads is its confirmation. The edge knows the kinds of orders.
-    if (event.id && event.values.revenue_cents && waiting.includes(page.view)) page.view.paid = kind;
+    if (event.id && event.order !== false && event.values.revenue_cents && waiting.includes(page.view)) page.view.paid = kind;
     if ("storage" in settings) addSession(event);
     waiting.push(event);
     if (waiting.length >= MAX_WAITING) flush();
@@ -173,8 +185,8 @@ export function run(script, honorsRequests, hasSubdomains) {
   function describe() {
     Object.assign(page.markup, collect(page.key, settings));
     // Safari tells no status, but WordPress marks its error page.
-    const served = () => timing().responseStatus || (all("body.error404")[0] && 404);
-    page.status = +settings.status || page.status || (page.key === firstPage.key && served()) || undefined;
+    const served = page.key === firstPage.key && (timing().responseStatus || (exists("body.error404") && 404));
+    page.status = Number(settings.status) || page.status || served || undefined;
     page.hasTitle = hasOwnTitle(page.key);
   }
 
@@ -184,10 +196,11 @@ export function run(script, honorsRequests, hasSubdomains) {
 
   /** Returns the URL of the page: its canonical link, or its address. */
   function address() {
-    page.canonical = all("link[rel=canonical]").map((link) => link.href)[0] || "";
+    const [link] = all("link[rel=canonical]");
+    page.canonical = (link && link.href) || "";
     // Single-page apps often keep the canonical link of their first page, and that of an error page does not name the dead link.
     const isValid = page.canonical !== page.staleCanonical && page.canonical.split("/")[2] === location.host && !isError();
-    return (isValid ? page.canonical.split("#")[0].split("?")[0] : page.path) + page.query;
+    return (isValid ? withoutParameters(page.canonical) : page.path) + page.query;
   }
 
   /** Sends the place of a link to another page of the site, and with data-links the target of any link. overlay.js numbers the links in the same way. */
@@ -196,17 +209,17 @@ export function run(script, honorsRequests, hasSubdomains) {
     const link = (event.target.closest && event.target.closest("a")) || event.composedPath().find((element) => element.origin && element.href && element.getAttribute);
     if (!link || event.button > 1 || isError()) return;
     // Parameters can hold tokens. A file that the page has made has only a name, and a link in a drawing only its attribute.
-    if ("links" in settings) add("engage", {}, { url: link.host ? link.origin + link.pathname : (link.href.baseVal || "").split("#")[0].split("?")[0], name: link.getAttribute("download") });
+    if ("links" in settings) add("engage", {}, { url: link.host ? link.origin + link.pathname : withoutParameters(link.href.baseVal || ""), name: link.getAttribute("download") });
     const place = [...document.links].slice(0, 1e3).filter((other) => other.host === location.host).indexOf(link) + 1;
     if (place && link.href.split("#")[0] !== location.href.split("#")[0]) {
-      add("link_click", { dimensions: { link_place: "" + place } });
+      add("link_click", { dimensions: { link_place: String(place) } });
     }
   }
 
   /** Counts a view if the address names another page. A page is its path, with data-hash its route after #, and the parameters in data-params. */
   function view(event, isAgain) {
-    const route = "hash" in settings && location.hash.split(/^#!?(\/.*)/)[1];
-    const path = location.origin + (route ? location.pathname.replace(/\/$/, "") + route : location.pathname);
+    const route = "hash" in settings && /^#!?(\/.*)/.exec(location.hash);
+    const path = location.origin + (route ? location.pathname.replace(/\/$/, "") + route[1] : location.pathname);
     // Some routers drop or add the last slash of a page that has loaded.
     const key = [path.replace(/\/$/, ""), (settings.params || "").split(",").map((name) => new URL(location.href).searchParams.get(name))].join();
     if (key === page.key && !isAgain) {
@@ -216,15 +229,14 @@ export function run(script, honorsRequests, hasSubdomains) {
     }
     addEngaged();
     resetDepth();
-    const cause = () => (firstPage ? event && (event.navigationType || ("hash" in settings ? "" : event.type)) : timing().type);
+    const cause = firstPage ? event && (event.navigationType || ("hash" in settings ? "" : event.type)) : timing().type;
     page = {
       key,
       path,
       query: location.search,
       referrer: (isAgain && !page.isSent ? page.referrer : page.url) || document.referrer,
       staleCanonical: isAgain ? page.staleCanonical : page.canonical,
-      // After a reload or Back the referrer stays, but no link was followed.
-      dimensions: /reload|back|traverse|popstate/.test(cause()) && { previous_url: "" },
+      dimensions: RELOAD_OR_BACK.includes(cause) ? { previous_url: "" } : {},
       status: isAgain && page.status,
       markup: {},
     };
@@ -247,14 +259,16 @@ export function run(script, honorsRequests, hasSubdomains) {
     // Single-page apps change their markup a moment after the address, and this script may run before the markup is loaded.
     if (waiting.includes(page.view)) {
       describe();
-      for (const event of waiting) if (event.url === page.url) event.url = address();
-      page.url = address();
+      const url = address();
+      for (const event of waiting) if (event.url === page.url) event.url = url;
+      page.url = url;
       page.view.status = page.status;
       page.isSent = mayCount();
       // The next page of a single-page app has a status of its own.
       delete settings.status;
     }
-    send(mayCount() && waiting, !wasVisible);
+    if (mayCount()) posts.send(waiting, !wasVisible);
+    else posts.clear();
     waiting = [];
   }
 
@@ -289,16 +303,17 @@ export function run(script, honorsRequests, hasSubdomains) {
   function viewAgain() {
     // Time before the consent would be an event without a visit.
     engaged = activeUntil = 0;
-    view(0, true);
+    view(undefined, true);
   }
 
   function onLoad() {
     // The browser completes its timings after this event, and the largest paint may come a moment later.
     setTimeout(() => {
       isLoaded = true;
-      if (loadTime() > 0) {
-        if (waiting.includes(firstPage.view)) firstPage.view.values.load_ms = loadTime();
-        else firstPage.lateLoad = loadTime();
+      const loadMs = loadTime();
+      if (loadMs > 0) {
+        if (waiting.includes(firstPage.view)) firstPage.view.values.load_ms = loadMs;
+        else firstPage.lateLoad = loadMs;
       }
       flush();
     }, 300);
@@ -369,6 +384,6 @@ export function run(script, honorsRequests, hasSubdomains) {
 
   // `q` has the calls from before this script has loaded. An answer among them holds for the first view.
   for (const early of before.q || []) if (isAnswer(early[0])) noteReader(early[0]);
-  on("visibilitychange", start);
+  on("visibilitychange prerenderingchange", start);
   start();
 }

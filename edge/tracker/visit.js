@@ -2,24 +2,23 @@
 //
 // The device keeps `known`, a text from an edge's reply, and as `steps` the views that no reply covers yet. Each post has both, so it can go to any edge.
 
+import { cookieText, readCookie, writeCookie } from "./cookie.js";
 import { load, randomId, save } from "./device.js";
-import { site } from "./site.js";
 
 const VISIT = "tidemark_visit";
 const VISIT_PAUSE_MS = 30 * 60e3;
 /** A loyal reader came on 5 of the last 14 days. The limit lies between 13 and 14 days, because clocks change. */
 const LOYAL_DAYS = 5;
-const LOYAL_WITHIN_MS = 12e8;
+const LOYAL_WITHIN_MS = 13.9 * 24 * 60 * 60e3;
 /** Characters of a visit as it is stored. A closing page must be able to send it, and servers limit the size of cookies. */
 const MAX_VISIT = 12e3;
 const MAX_COOKIE = 2800;
-const COOKIE_SECONDS = 30 * 86400;
 
 /** Returns a copy within a limit. It lacks the oldest markup, and then the steps after the first one. */
 function shortened(whole, limit, encode) {
   const visit = JSON.parse(JSON.stringify(whole));
-  for (const step of visit.steps) if (encode(JSON.stringify(visit)).length > limit) step.markup = undefined;
-  while (encode(JSON.stringify(visit)).length > limit && visit.steps[2]) {
+  for (const step of visit.steps) if (encode(visit).length > limit) step.markup = undefined;
+  while (encode(visit).length > limit && visit.steps.length > 2) {
     visit.steps.splice(1, 1);
     visit.steps[1].session.gap = true;
   }
@@ -29,15 +28,14 @@ function shortened(whole, limit, encode) {
 /** Changes the newest visit of all hosts. Returns true if the result is stored. */
 function changeVisit(change) {
   let visit = Object.assign({ steps: [], days: [], at: 0 }, load(VISIT));
-  try {
-    const shared = JSON.parse(decodeURIComponent(document.cookie.split("tidemark_" + site + "=")[1].split(";")[0]));
-    if (shared.at > visit.at) visit = Object.assign(shared, { days: visit.days });
-  } catch (_) {}
+  const shared = readCookie();
+  if (shared && shared.at > visit.at) visit = Object.assign(shared, { days: visit.days });
   // The time of the latest change orders copies and steps, so it must rise.
   visit.at = Math.max(Date.now(), visit.at + 1);
   change(visit);
-  if (!visit.id || !save(VISIT, shortened(visit, MAX_VISIT, (text) => text))) return;
-  share(visit.shared && visit);
+  if (!visit.id || !save(VISIT, shortened(visit, MAX_VISIT, JSON.stringify))) return false;
+  // The days stay on the device.
+  writeCookie(visit.shared ? shortened(Object.assign({}, visit, { days: undefined }), MAX_COOKIE, cookieText) : undefined);
   return true;
 }
 
@@ -60,15 +58,6 @@ export function addSession(event) {
     visit.last = event.time;
   });
   if (isStored) Object.assign(event, fields);
-}
-
-/** Sets the cookie by which all hosts of the site share a visit, or removes it. The days stay on the device. */
-function share(visit) {
-  try {
-    const text = () => (visit ? JSON.stringify(shortened(Object.assign(visit, { days: undefined }), MAX_COOKIE, encodeURIComponent)) : "");
-    // biome-ignore lint/suspicious/noDocumentCookie: a page that is being left cannot wait for the Cookie Store API.
-    document.cookie = "tidemark_" + site + "=" + encodeURIComponent(text()) + ";domain=" + site.replace(/^www\./, "") + ";path=/;max-age=" + (visit ? COOKIE_SECONDS : 0);
-  } catch (_) {}
 }
 
 /** Returns what came before the events of a post, and keeps its views as steps. */
@@ -95,5 +84,5 @@ export function confirmTrail(trail, reply) {
 
 export function forgetVisit() {
   save(VISIT);
-  share();
+  writeCookie();
 }

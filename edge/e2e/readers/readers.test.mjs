@@ -125,17 +125,44 @@ for (const { site, walks, end = Infinity } of [...COUNTED, CHECKED[0]].filter(({
   });
 }
 
-test("a reader who leaves before any reply gets a cookie only if the edge has subdomains", async () => {
-  const lone = await cluster.startEdge("lone", ["--sites", "lone.example"]);
-  const cookies = [lone, cluster.edges.first].map(({ script }) => {
-    const browser = new SmallBrowser({ post: () => new Promise(() => {}) }, script, { site: "lone.example", storage: "" });
-    browser.setTime(START);
-    browser.load(sitePages(0).thanks, new URL("http://lone.example/"), "", "navigate");
-    browser.run(`dispatchEvent(new Event("pagehide"))`);
-    return browser.run("document.cookie").split("=")[0];
-  });
-  assert.deepEqual(cookies, ["", "tidemark_lone.example"]);
+/** Returns a browser with storage whose posts get no reply, and these posts. */
+function unansweredBrowser(script, site) {
+  const posts = [];
+  const browser = new SmallBrowser({ post: (_, body) => new Promise(() => posts.push(JSON.parse(body))) }, script, { site, storage: "" });
+  browser.setTime(START);
+  return { browser, posts };
+}
+
+/** Opens a page, leaves it at once, and returns the cookies. */
+function passThrough(browser, url, title = "Ferry") {
+  browser.load({ ...sitePages(0).thanks, title }, new URL(url), "", "navigate");
+  browser.run(`dispatchEvent(new Event("pagehide"))`);
+  return browser.run("document.cookie");
+}
+
+test("a reader who leaves before any reply gets a cookie only if the site itself has subdomains", async () => {
+  const { script } = await cluster.startEdge("mixed", ["--sites", "lone.example,framed.example=null,www.wide.example=*,bücher.example=*"]);
+  const wide = ["wide.example", "www.wide.example", "xn--bcher-kva.example"];
+  const hasCookie = (site) => passThrough(unansweredBrowser(script, site).browser, `http://${site}/`).startsWith(`tidemark_${site}=`);
+  assert.deepEqual(["lone.example", "framed.example", ...wide].filter(hasCookie), wide);
 });
+
+for (const isOld of [false, true]) {
+  test(`a cookie ${isOld ? "of 0.5.0" : "with any letters"} takes the visit to a subdomain, and is then in base64url`, () => {
+    const site = "storage-one-edge.example";
+    const title = 'Fähre "渡轮" ⛴️🌊 ???>>>~~~';
+    const { browser, posts } = unansweredBrowser(cluster.edges.first.script, site);
+    const [name, value] = passThrough(browser, `http://${site}/`, title).split("=");
+    const json = JSON.stringify(JSON.parse(Buffer.from(value, "base64url")));
+    if (isOld) browser.run(`document.cookie = "${name}=${encodeURIComponent(json)};domain=${site}"`);
+    const cookie = passThrough(browser, `http://checkout.${site}/`);
+    assert.match(cookie, /^tidemark_[^=]+=[\w-]+$/);
+    assert.doesNotMatch(cookie, /--/);
+    const { events, trail } = posts.at(-1);
+    assert.equal(events[0].session.id, posts[0].events[0].session.id);
+    assert.equal(new Map(trail.steps[0].markup.meta).get("html:title"), title);
+  });
+}
 
 for (const { site, warning } of CHECKED) {
   test(`the check has ${warning ? `a ${warning}` : "no finding"} about split visits at ${site}`, () => {

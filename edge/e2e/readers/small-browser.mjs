@@ -98,13 +98,16 @@ export class SmallBrowser {
 
   close() {}
 
-  #document({ hostname }, referrer) {
+  #document({ hostname, href }, referrer) {
     const document = {
       ...eventTarget(),
       referrer,
       readyState: "complete",
       visibilityState: "visible",
       currentScript: { src: `http://stats.${this.dataset.site}/tidemark.js`, dataset: { ...this.dataset } },
+      baseURI: href,
+      documentElement: element({ lang: "" }),
+      querySelector: (selector) => select(this.#page, selector)[0] ?? null,
       querySelectorAll: (selector) => select(this.#page, selector),
     };
     return Object.defineProperties(document, {

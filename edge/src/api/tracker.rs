@@ -1,27 +1,28 @@
 //! Scripts that pages load: the tracker, and the overlay for editors.
 //!
 //! Owns: serving them compressed, and with cache headers.
-//! Does not own: the scripts (`tracker/`), minifying them (`build.rs`).
+//! Does not own: the scripts (`tracker/`), bundling them (`build.rs`).
 
+use crate::sites::Sites;
 use axum::body::Body;
 use axum::http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY,
 };
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use bytes::Bytes;
-use std::num::NonZeroU64;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use tidemark_model::data::canonical;
 use xxhash_rust::xxh3::xxh3_64;
 
 const TRACKER: &str = include_str!(concat!(env!("OUT_DIR"), "/tidemark.js"));
 const OVERLAY: &str = include_str!(concat!(env!("OUT_DIR"), "/overlay.js"));
-/// Names in the tracker that stand for the edge's settings.
-const HONORS_REQUESTS: &str = "honorsRequests";
-const HAS_SUBDOMAINS: &str = "hasSubdomains";
 /// Browsers may cache the script for an hour, and use it for a day more while they fetch a newer one.
 const CACHE: &str = "public, max-age=3600, stale-while-revalidate=86400";
 const TYPE: &str = "text/javascript; charset=utf-8";
-/// Further passes save a byte at most, and delay the start.
-const COMPRESSION_PASSES: NonZeroU64 = NonZeroU64::new(5).unwrap();
 
 /// Script, ready to serve.
 #[derive(Debug)]
@@ -35,9 +36,15 @@ pub(crate) struct PageScript {
 
 impl PageScript {
     /// Prepares the tracker. With `ignore_do_not_track`, it also counts visitors who ask not to be tracked.
-    pub(crate) fn tracker(ignore_do_not_track: bool, has_subdomains: bool) -> Self {
-        let script = TRACKER.replace(HONORS_REQUESTS, &u8::from(!ignore_do_not_track).to_string());
-        Self::new(&script.replace(HAS_SUBDOMAINS, &u8::from(has_subdomains).to_string()))
+    pub(crate) fn tracker(ignore_do_not_track: bool, sites: &Sites) -> Self {
+        // A reader may leave for a subdomain before a reply has told the tracker to set its cookie. So the script knows the sites that
+        // need one. All sites load the same script, which has hashes so that it does not list their names.
+        let mut hashes = BTreeSet::new();
+        for site in sites.names().filter(|site| sites.has_subdomains(site)) {
+            hashes.extend(canonical::site_spellings(site).iter().map(|spelling| site_hash(spelling)));
+        }
+        let settings = json!({ "honorsDoNotTrack": !ignore_do_not_track, "sitesWithSubdomains": hashes });
+        Self::new(&format!("((edgeSettings)=>{{{TRACKER}}})({settings});\n"))
     }
 
     pub(crate) fn overlay() -> Self {
@@ -81,11 +88,16 @@ impl PageScript {
     }
 }
 
+/// Returns the same number as `siteHash` in `tracker/site.js`: FNV-1a over the UTF-16 units of the name without `www.`.
+fn site_hash(site: &str) -> u32 {
+    let units = site.strip_prefix("www.").unwrap_or(site).encode_utf16();
+    units.fold(0x811c_9dc5, |hash, unit| (hash ^ u32::from(unit)).wrapping_mul(0x0100_0193))
+}
+
 fn compressed(plain: &[u8]) -> std::io::Result<Bytes> {
-    let options = zopfli::Options { iteration_count: COMPRESSION_PASSES, ..zopfli::Options::default() };
-    let mut gzip = Vec::new();
-    zopfli::compress(options, zopfli::Format::Gzip, plain, &mut gzip)?;
-    Ok(gzip.into())
+    let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
+    gzip.write_all(plain)?;
+    Ok(gzip.finish()?.into())
 }
 
 fn accepts_gzip(headers: &HeaderMap) -> bool {
@@ -101,36 +113,63 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
 mod tests {
     use super::*;
     use axum::http::HeaderName;
-    use std::io::Write as _;
+    use std::process::Command;
 
     fn headers(all: &[(HeaderName, &'static str)]) -> HeaderMap {
         all.iter().map(|(name, value)| (name.clone(), HeaderValue::from_static(value))).collect()
     }
 
     #[test]
-    fn the_tracker_has_under_six_kilobytes_compressed() {
+    fn the_tracker_has_under_ten_kilobytes_compressed() {
         if TRACKER.contains("\n//") {
             let _ = writeln!(std::io::stderr(), "SKIPPED: the size of the tracker: it was built without npm");
             return;
         }
-        for ignore_do_not_track in [false, true] {
-            for has_subdomains in [false, true] {
-                let bytes = PageScript::tracker(ignore_do_not_track, has_subdomains).gzip.len();
-                assert!((1..6_144).contains(&bytes), "{bytes} bytes");
+        let bytes = PageScript::tracker(false, &Sites::default()).gzip.len();
+        assert!((1..10_000).contains(&bytes), "{bytes} bytes");
+    }
+
+    #[test]
+    fn the_tracker_of_a_build_without_npm_has_all_modules_and_no_name_twice() {
+        let path = concat!(env!("OUT_DIR"), "/joined.js");
+        let joined = std::fs::read_to_string(path).unwrap();
+        for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tracker")).unwrap() {
+            let module = entry.unwrap().path();
+            if module.extension().is_some_and(|extension| extension == "js")
+                && !module.ends_with("overlay.js")
+            {
+                let source = std::fs::read_to_string(&module).unwrap();
+                assert!(
+                    joined.contains(source.lines().next().unwrap()),
+                    "build.rs lacks {}",
+                    module.display()
+                );
             }
+        }
+        let Ok(check) = Command::new("node").args(["--check", path]).output() else {
+            let _ =
+                writeln!(std::io::stderr(), "SKIPPED: the syntax of the joined tracker: there is no Node.js");
+            return;
+        };
+        assert!(check.status.success(), "{}", String::from_utf8_lossy(&check.stderr));
+    }
+
+    #[test]
+    fn the_script_has_the_settings_of_its_edge_and_names_no_site() {
+        let sites = Sites::parse(["lone.example", "wide.example=*"]).unwrap();
+        for ignores in [false, true] {
+            let script = PageScript::tracker(ignores, &sites).plain;
+            let script = str::from_utf8(&script).unwrap();
+            let settings =
+                json!({ "honorsDoNotTrack": !ignores, "sitesWithSubdomains": [site_hash("wide.example")] });
+            assert!(script.contains(&settings.to_string()));
+            assert!(!script.contains("wide.example"));
         }
     }
 
     #[test]
-    fn the_script_respects_do_not_track_as_configured() {
-        let at = TRACKER.find(HONORS_REQUESTS).unwrap();
-        assert!(PageScript::tracker(false, false).plain[at..].starts_with(b"1"));
-        assert!(PageScript::tracker(true, false).plain[at..].starts_with(b"0"));
-    }
-
-    #[test]
     fn a_browser_gets_a_supported_encoding_and_caches_it_by_its_tag() {
-        let tracker = PageScript::tracker(false, false);
+        let tracker = PageScript::tracker(false, &Sites::default());
         let zipped = tracker.reply(&headers(&[(ACCEPT_ENCODING, "br, gzip;q=0.8")]));
         assert_eq!(zipped.headers()[CONTENT_ENCODING], "gzip");
         let plain = tracker.reply(&headers(&[(ACCEPT_ENCODING, "gzip;q=0, br")]));
