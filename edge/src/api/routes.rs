@@ -38,6 +38,9 @@ const EVENT: Shape = Object(
         REFERRER,
         VISITOR,
         Field::optional("time", TIME).about("RFC 3339 or Unix milliseconds."),
+        Field::optional("id", Any).about("Text or number. Orders with the same kind and id count once."),
+        Field::optional("order", Shape::Boolean)
+            .about("True if the id names an order, false if it does not."),
         Field::optional("userAgent", Text).about("User agent of the visitor, if a server sends the event."),
         Field::optional("address", Text).about("IP address of the visitor, if a server sends the event."),
         Field::optional("dimensions", Map(&Shape::Either(&[Text, Shape::TEXTS])))

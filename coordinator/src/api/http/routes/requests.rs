@@ -148,6 +148,8 @@ const EVENT: Shape = Object(
         Field::optional("kind", Text).about("By default `view`."),
         Field::optional("visitor", Text).about("Any text. Only its hash is stored."),
         Field::optional("id", Text).about("Events of a site with the same id count once."),
+        Field::optional("order", Shape::Boolean)
+            .about("True if the id names an order, false if it does not."),
         Field::optional("dimensions", Map(&Shape::Either(&[Text, Shape::TEXTS])))
             .about("Only author and tag can be lists."),
         Field::optional("values", Map(&Integer)),
