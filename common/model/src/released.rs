@@ -1,7 +1,7 @@
 //! Items of released versions that Tidemark itself no longer uses.
 //!
 //! Owns: their deprecated forms, so that programs written for `tidemark_rollup` still compile.
-//! Does not own: any rule. `docs/upgrading.md` lists the items that have no such form.
+//! Does not own: any rule. `docs/older-releases.md` lists the items that have no such form.
 #![allow(deprecated, reason = "these items refer to each other")]
 
 use crate::data::blocks::block::{BlockGroup, BlockId, DecodedBlock, ProducerId};

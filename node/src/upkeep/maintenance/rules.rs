@@ -97,7 +97,7 @@ impl RulesKeeper {
             if pending.is_some() {
                 let without_column = schema.dimensions_beyond(&schema.narrow()).join(",");
                 let effect =
-                    "queries read these from raw events until --keep-rollback has passed: docs/upgrading.md";
+                    "queries read these from raw events until --keep-rollback ends: docs/older-releases.md";
                 tracing::warn!(%without_column, until = %end, effect, "files keep 32 dimensions for going back");
             } else {
                 tracing::info!("going back has ended; files get all dimensions");

@@ -36,7 +36,7 @@ pub async fn widen(
     }
     // Losing names or repairing damage is the operator's decision.
     if would_lose || !day.damage().is_empty() {
-        let remedy = "run tidemark rebuild before its raw events expire: docs/upgrading.md";
+        let remedy = "run tidemark rebuild before its raw events expire: docs/older-releases.md";
         tracing::warn!(day = %day.start(), remedy, "a day lacks columns for some dimensions");
         return Ok(None);
     }
