@@ -62,7 +62,11 @@ export class World {
     world.http = world.node.address;
     const nodeAddress = world.node.logged().match(/the node serves.*address=(\S+)/)[1];
     const spool = ["--spool", join(world.folder, "edge"), "--sites", world.sites(), ...world.limits()];
-    world.edge = await start(["edge", "--listen", "127.0.0.1:0", "--to", `http://${nodeAddress}`, ...spool], "the edge is listening");
+    world.edge = await start(["edge", "--listen", "127.0.0.1:0", "--to", `http://${nodeAddress}`, ...spool], "the edge is listening").catch(async (error) => {
+      // The node would keep the test from ending.
+      await world.end();
+      throw error;
+    });
     await until("the edge is ready", async () => (await fetch(world.edgeUrl("/readyz"))).ok);
     return world;
   }

@@ -13,11 +13,11 @@ import { EDGE, HOME, ProxiedWorld, forward, freePort } from "./proxied-world.mjs
 const run = promisify(execFile);
 /** The documentation, with the two names that a user replaces. */
 const GUIDE = readFileSync(new URL("../../../docs/wordpress.md", import.meta.url), "utf8").replaceAll("https://edge.example.com", EDGE).replaceAll("example.com", SITE);
-const PLUGIN = GUIDE.match(/```php\n(.*?)```/s)[1];
-const PLUGIN_PATH = GUIDE.match(/`(wp-content\/.*?\.php)`/)[1];
+export const PLUGIN = GUIDE.match(/```php\n(.*?)```/s)[1];
+export const PLUGIN_PATH = GUIDE.match(/`(wp-content\/.*?\.php)`/)[1];
 const KEEP_PARAMS = GUIDE.match(/^--keep-params .*/m)[0].split(" ");
 
-const configuration = (socket) => `<?php
+const configuration = (socket, allowedUrl) => `<?php
 define('DB_HOST', 'localhost:${socket}');
 define('DB_NAME', 'wordpress');
 define('DB_USER', 'root');
@@ -29,7 +29,8 @@ define('WP_CONTENT_DIR', __DIR__ . '/wp-content');
 define('AUTOMATIC_UPDATER_DISABLED', true);
 define('DISABLE_WP_CRON', true);
 // Unlike WP_HTTP_BLOCK_EXTERNAL, this filter also blocks requests to the site's own host name.
-$wp_filter['pre_http_request'][10][] = ['function' => fn () => new WP_Error('blocked', 'No requests in tests'), 'accepted_args' => 0];
+$block = fn ($reply, $request, $url) => $url === '${allowedUrl}' ? $reply : new WP_Error('blocked', 'No requests in tests');
+$wp_filter['pre_http_request'][10][] = ['function' => $block, 'accepted_args' => 3];
 function wp_mail() { return true; }
 $_SERVER['HTTPS'] = 'on';
 $_SERVER['HTTP_HOST'] = '${SITE}';
@@ -38,10 +39,11 @@ require_once ABSPATH . 'wp-settings.php';
 `;
 
 export class WordPressWorld extends ProxiedWorld {
-  async startWordPress() {
+  /** `allowedUrl` is the only address to which WordPress may send requests. */
+  async startWordPress(allowedUrl = "") {
     this.root = join(this.folder, "wordpress");
     cpSync(process.env.TIDEMARK_WORDPRESS, this.root, { recursive: true });
-    writeFileSync(join(this.root, "wp-config.php"), configuration(await this.startDatabase()));
+    writeFileSync(join(this.root, "wp-config.php"), configuration(await this.startDatabase(), allowedUrl));
     const install = "require ABSPATH . 'wp-admin/includes/upgrade.php'; wp_install('The Harbour Post', 'admin', 'admin@shop.example', false);";
     await this.php(install, "define('WP_INSTALLING', true);");
     mkdirSync(join(this.root, PLUGIN_PATH, ".."), { recursive: true });

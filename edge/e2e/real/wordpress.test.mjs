@@ -88,6 +88,12 @@ describe("WordPress", () => {
     assert.deepEqual(await visit("/sample-page/", ["title", "published_at"]), [["Sample Page", "", 1]]);
   });
 
+  test("a call in a post counts, although the script has not loaded yet", async () => {
+    await world.php(`kses_remove_filters(); wp_insert_post(['post_title' => 'Poll', 'post_status' => 'publish', 'post_content' => '<script>tidemark("vote")</script>']);`);
+    await browser.goto(`${HOME}/poll/`);
+    await eventually(() => world.sum("/poll/", "count(vote)"), 1);
+  });
+
   test("a 404 page is not a view", async () => {
     assert.deepEqual(await visit("/nothing-here/", ["request", "status"]), [["error", "4xx", 0]]);
   });

@@ -23,6 +23,12 @@ fn each_sale_has_the_credit_that_a_plain_model_of_readers_gives_it() {
     run(&["readers/readers.test.mjs"]);
 }
 
+#[test]
+#[ignore = "needs Chromium: `tests/long` runs it"]
+fn the_recipes_for_shopify_and_stripe_give_revenue_by_source() {
+    run(&["shops/shopify.test.mjs", "shops/stripe.test.mjs"]);
+}
+
 fn run(files: &[&str]) {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("edge/e2e");
     let chromium = match ready(&tests, Path::new(env!("CARGO_TARGET_TMPDIR"))) {
