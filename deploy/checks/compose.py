@@ -60,10 +60,12 @@ def services_are_sound():
             source = volume.split(":")[0]
             known = (FOLDER / source).exists() if source.startswith(".") else source in tree["volumes"]
             expect(known, f"{name}: {source} is not there")
+    built = [service["image"] for service in tree["services"].values() if "build" in service]
     found = members()
     kinds = sorted(service["command"][0] for service in found.values() if service["command"][0] != "edge")
     expect(kinds == ["coordinator"] * 2 + ["node"] * 3, f"three nodes and two coordinators, not {kinds}")
     for name, service in found.items():
+        expect(built.count(service["image"]) == 1, f"exactly one service must build the image of {name}")
         expect(service["read_only"] and service["cap_drop"] == ["ALL"], f"{name} may do more than it needs")
         expect(service["healthcheck"]["test"][0] == "CMD", f"{name} has no health check")
         drain = re.match(r"(\d+)s", service["environment"].get("TIDEMARK_DRAIN_TIMEOUT", "0s"))[1]

@@ -8,7 +8,8 @@
 # Settings that all members share.
 x-member: &member
   image: tidemark:0.6.0
-  build: { context: ../.., dockerfile: deploy/Dockerfile, target: tidemark }
+  # node1 builds the image. No registry has it.
+  pull_policy: never
   restart: on-failure
   read_only: true
   cap_drop: [ALL]
@@ -80,6 +81,8 @@ services:
 
   node1:
     <<: *member
+    # Several builds of one tag would end at the same time, and can fail with "image already exists".
+    build: { context: ../.., dockerfile: deploy/Dockerfile, target: tidemark }
     command: [node]
     environment: { <<: [*settings, *node-settings], TIDEMARK_ID: node1, TIDEMARK_ADVERTISE: "10.71.0.11:7100" }
     healthcheck: *node-health
