@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from neighbours.tools import ROOT, TARGET, Neighbour, free_ports, from_conda, main, recipe, run
+from released.cases import COMMITS
 from released.session import Session
 
 VERSION = "1.34"
@@ -19,7 +20,6 @@ PROGRAMS = TARGET / f"kubernetes-{VERSION}/bin"
 KUBECTL = PROGRAMS / "kubectl"
 MANIFESTS = "deploy/kubernetes"
 NAMESPACES = {"base": "tidemark", "overlays/development": "tidemark-development"}
-RELEASES = {"0.1.0": "ec409e9", "0.3.0": "a1bc9359", "0.4.0": "faf0d1fa"}
 
 
 def install() -> None:
@@ -86,7 +86,7 @@ def check_pod(session: Session, namespace: str, spec: dict[str, Any]) -> None:
 
 def released_manifests(session: Session) -> dict[str, Path]:
     folders = {}
-    for version, commit in RELEASES.items():
+    for version, commit in COMMITS.items():
         archive = subprocess.run(["git", "archive", f"--prefix={version}/", commit, MANIFESTS], cwd=ROOT, capture_output=True)
         if archive.returncode != 0:
             print(f"SKIPPED: the upgrade from {version}: {archive.stderr.decode().strip()}")

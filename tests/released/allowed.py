@@ -7,7 +7,7 @@ An entry has the releases that differ, the subject of a row in docs/upgrading.md
 from cases import fields
 from rights import PERSONAL
 
-ALL = "0.1.0 0.3.0 0.4.0"
+UP_TO_0_4 = "0.1.0 0.3.0 0.4.0"
 UP_TO_0_3 = "0.1.0 0.3.0"
 
 DIFFERENCES = [
@@ -17,7 +17,7 @@ DIFFERENCES = [
     (UP_TO_0_3, "`tidemark import`", ["import edited log: *"]),
     (UP_TO_0_3, "commands on the store", ["help segments: --shards.default"]),
     (
-        ALL,
+        UP_TO_0_4,
         "default limits of readers",
         ["help *: --max-queries.default", "help coordinator: --max-subscriptions.default", "help coordinator: --max-connections.default"],
     ),
@@ -74,6 +74,11 @@ DIFFERENCES = [
     ),
     ("0.4.0", "read depth, outbound links", ["command verify *: body.values"]),
     ("0.4.0", "screens", ["access POST /v1/screen with a shared link: status"]),
+    (UP_TO_0_3, "views", ["title *Harbour Gazette*: kind"]),
+    # These three restore the behaviour of 0.4.0, whose comparison checks the new values.
+    ("0.5.0", "filters on campaigns and sources", fields("link and a * with *@: passes", "^=Spring", "=Sale", "^=Morning")),
+    ("0.5.0", "ids of forms, polls and stories", fields("three readers with one id: @", "form_submit", "poll_answer", "paywall_hit")),
+    ("0.5.0", "titles of error pages", fields("title *@: kind", "The Harbour Gazette", "Harbour Gazette Online")),
     # The rest restores the behaviour of 0.3.0, whose comparison checks the new values.
     ("0.4.0", "personal names", fields("field *more.@* with query for *: revealed", *PERSONAL)),
     ("0.4.0", "more than two own dimensions", fields("1* own dimensions: @", "displaced", "advises the given flag")),
@@ -81,7 +86,11 @@ DIFFERENCES = [
     (
         "0.4.0",
         "previews and error pages",
-        ["event *how to fix it*: events.*", *fields('event *preview=true*"@": events.kind', "share", "purchase")],
+        [
+            "event *how to fix it*: events.*",
+            "title *how to fix it: kind",
+            *fields('event *preview=true*"@": events.kind', "share", "purchase"),
+        ],
     ),
     (
         "0.4.0",

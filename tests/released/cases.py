@@ -5,7 +5,7 @@ import json
 import time
 import zlib
 
-COMMITS = {"0.1.0": "ec409e9", "0.3.0": "a1bc9359", "0.4.0": "faf0d1fa"}
+COMMITS = {"0.1.0": "ec409e9", "0.3.0": "a1bc9359", "0.4.0": "faf0d1fa", "0.5.0": "048c572f"}
 
 # A past hour, so that no answer depends on the open bucket. All programs get the same one.
 START = (int(time.time()) // 3600 - 5) * 3600

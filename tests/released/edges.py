@@ -2,6 +2,8 @@
 
 import json
 import re
+from collections import Counter
+from urllib.parse import urlencode
 
 import cases
 from cases import START, at, fields
@@ -67,17 +69,26 @@ def tracker_post(version: str, has_storage: bool) -> dict:
         dimensions = event.setdefault("dimensions", {})
         if version == "0.3.0":
             dimensions |= STORY if is_story else dict.fromkeys(STORY, "") | {"title": "Join"}
-        if version == "0.4.0":
+        if version >= "0.4.0":
             markup = MARKUP if is_story else {"meta": [["html:title", "Join"]], "linked": [], "items": []}
             event |= {"markup": markup, "status": 200} if is_view else {"markup": "same"}
             visit |= {"type": "new", "last": event["time"] - visit["ms"], "story": story if number else ""}
         if has_storage:
             visit["views"] += is_view
             dimensions["visitor_type"] = "new"
-            event["visit"] = dict(visit)
+            event |= {"session": {"id": visit["id"], "ms": visit["ms"]}} if version >= "0.5.0" else {"visit": dict(visit)}
             visit |= {"ms": 1000, "page": event["url"]}
     # Without `sent`, the edge leaves the times as they are.
-    return {"site": "SITE", "id": "m1y", "events": events}
+    post: dict = {"site": "SITE", "id": "m1y", "events": events}
+    if version >= "0.5.0":
+        engage, signup = events[1], events[-1]
+        engage["values"] |= {"depth_gain": 50, "depth_start": 1}
+        events.append(signup | {"kind": "engage", "click": {"url": "https://other.example/terms", "name": None}})
+        events.append(signup | {"kind": "purchase", "id": "order-1", "values": {"revenue_cents": 990}})
+        events[3]["paid"] = "purchase"
+        if has_storage:
+            post["trail"] = {"steps": [], "at": signup["time"]}
+    return post
 
 
 def stored_events(node: Server, site: str, schema: list[str]) -> list[dict]:
@@ -176,7 +187,7 @@ def filters_across_an_upgrade(session: Session) -> None:
     events = [{"url": f"/{number}", "dimensions": dimensions} for number, dimensions in enumerate(sent)]
     node = session.node()
     # A release stands in for all edges: its users expect each of their filters to find both old and new events.
-    for version in ["0.3.0", "0.4.0", "itself"]:
+    for version in ["0.3.0", "0.4.0", "0.5.0", "itself"]:
         site = f"v{version}.example"
         edge = session.edge(node, f"--batch-age 1ms --sites {site}", session.releases.get(version))
         request(edge.http, "POST /v1/collect", {"site": site, "events": events}, {"User-Agent": cases.BROWSER})
@@ -190,4 +201,71 @@ def filters_across_an_upgrade(session: Session) -> None:
         session.record(f"filters after an edge of {version}", found)
 
 
-ALL = [posts_at_an_edge, interpreted_fields, own_names, copied_defaults, filters_across_an_upgrade]
+def visits_across_an_upgrade(session: Session) -> None:
+    """Gives this program the texts of visits that an edge of 0.5.0 has handed to devices and to the servers of shops."""
+    if "0.5.0" not in session.releases:
+        return
+    node = session.node()
+    flags = f"--batch-age 1ms --sites a.example --visitor-key {'k' * 32}"
+    old = session.edge(node, flags, session.releases["0.5.0"])
+    new = session.edge(node, flags)
+    view = {"url": "/a?utm_source=spring"}
+    on_device = {"session": {"id": "m1x", "ms": 0}}
+
+    def send(edge: Server, event: dict, agent: str, **post: object) -> dict:
+        return request(edge.http, "POST /v1/collect", {"site": "a.example", "events": [event], **post}, {"User-Agent": agent})["body"]
+
+    stored = send(old, view | on_device, cases.BROWSER, ask=True, trail={"steps": []})
+    remembered = send(old, view, cases.BROWSER, ask=True)
+    send(new, {"kind": "share", "url": "/device"} | on_device, cases.BROWSER, trail={"known": stored["known"], "steps": []})
+    for url, reply in {"/stored": stored, "/remembered": remembered}.items():
+        send(new, {"kind": "share", "url": url, "visit": reply["visit"]}, "curl/8")
+    new.stop()
+    rows = complete_answer(node, "GET /v1/query?site=a.example&from=-1h&filter=kind=share&measures=shares&groupBy=url,visit_source")["rows"]
+    assert len(rows) == 3, rows
+    session.record("texts of visits of 0.5.0", {url: source for url, source, _ in rows})
+
+
+def ids_of_things(session: Session) -> None:
+    """Lets three readers send the id of the same form, poll or story, from their browsers or through a server."""
+    node = session.node()
+    edge = session.edge(node, "--batch-age 1ms --trusted-proxies 1 --sites a.example")
+    for reader in range(3):
+        event = {"url": f"/{reader}", "id": "contact"}
+        post = {"site": "a.example", "id": f"post-{reader}", "events": [event | {"kind": "form_submit", "markup": {}}]}
+        browser = {"User-Agent": cases.BROWSER, "Origin": "https://a.example", "X-Forwarded-For": f"192.0.2.{reader + 1}"}
+        request(edge.http, "POST /v1/collect", post, browser)
+        events = [event | {"kind": kind, "visitor": f"v{reader}"} for kind in ("poll_answer", "paywall_hit")]
+        request(edge.http, "POST /v1/collect", {"site": "a.example", "events": events}, {"User-Agent": "curl/8"})
+    edge.stop()
+    session.record("three readers with one id", dict(Counter(event["kind"] for event in stored_events(node, "a.example", []))))
+
+
+def error_titles(session: Session) -> None:
+    """Sends titles by Google's tag, which has neither a status nor markup with the name of the site."""
+    titles = {
+        "hgz.example": "Page not found \N{EN DASH} The Harbour Gazette",
+        "harbourgazette.example": "Page not found | Harbour Gazette Online",
+        "howto.example": "Page not found - how to fix it",
+    }
+    node = session.node()
+    edge = session.edge(node, f"--batch-age 1ms --sites {','.join(titles)}")
+    for site, title in titles.items():
+        hit = urlencode({"en": "page_view", "dl": f"https://{site}/a", "dt": title})
+        request(edge.http, "POST /g/collect", hit, {"User-Agent": cases.BROWSER})
+    edge.stop()
+    for site, title in titles.items():
+        [event] = stored_events(node, site, [])
+        session.record(f"title {title}", {"kind": event["kind"]})
+
+
+ALL = [
+    posts_at_an_edge,
+    interpreted_fields,
+    own_names,
+    copied_defaults,
+    filters_across_an_upgrade,
+    visits_across_an_upgrade,
+    ids_of_things,
+    error_titles,
+]

@@ -1,4 +1,4 @@
-"""Releases work with the cold tables of this program, although they do not know its copies of rare events."""
+"""Releases work with the cold tables of this program, although those up to 0.4.0 do not know its copies of rare events."""
 
 import shutil
 from pathlib import Path

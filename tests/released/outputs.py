@@ -15,7 +15,7 @@ from urllib.parse import unquote
 
 import cases
 from cases import RANGE, at, fields
-from scenarios import counted
+from scenarios import complete_answer, counted
 from session import Session, request
 
 from nodes import until
@@ -156,6 +156,42 @@ def exports(session: Session) -> None:
         session.record(f"table {name}", {"exit": status} | (read_table(session.folder / "data/history" / folder) if status == 0 else {}))
 
 
+def tags_of_links(session: Session) -> None:
+    """Records the filters that let a view pass whose link has capital letters: in a query, and at a destination."""
+    # Each filter has the dimensions of a server's event that passes it in every release.
+    filters = {
+        "campaign=Spring_Sale": {"campaign": "Spring_Sale"},
+        "campaign^=Spring": {"campaign": "Spring"},
+        "campaign*=Sale": {"campaign": "Sale"},
+        "source^=Morning": {"source": "Morning"},
+        "campaign!^=Spring": {"campaign": "other"},
+    }
+    node = session.node("--data data --settle 1h")
+    edge = session.edge(node, "--batch-age 1ms --sites a.example")
+    view = {"url": "/offer?utm_campaign=Spring_Sale&utm_source=Morning+Brief", "time": at(0)}
+    request(edge.http, "POST /v1/collect", {"site": "a.example", "events": [view]}, {"User-Agent": cases.BROWSER})
+    edge.stop()
+    query = f"GET /v1/query?site=a.example&{RANGE}&groupBy=url"
+    for text in filters:
+        session.record(f"link and a query with {text}", {"passes": bool(complete_answer(node, f"{query}&filter={text}")["rows"])})
+    # These events share the commit of the view. So a destination that has one of them has also judged the view.
+    control = {"site": "a.example", "url": "/offer", "time": at(0), "kind": "share"}
+    request(node.http, "POST /v1/events", [control | {"dimensions": dimensions} for dimensions in filters.values()])
+    node.stop()
+    (session.folder / "secret").write_text(f"whsec_{base64.b64encode(SECRET).decode()}")
+    settings = ""
+    received = {}
+    for number, text in enumerate(filters):
+        address, received[text] = start_receiver(session)
+        settings += f'[destinations.d{number}]\nkind = "webhook"\naddress = "{address}"\nsecret_file = "secret"\nfilter = ["{text}"]\n'
+    (session.folder / "node.toml").write_text(settings)
+    node = session.node("--data data --settle 100ms --compact-after 2d --config node.toml")
+    node.until("each destination has a post", lambda: all(received.values()))
+    for text, posts in received.items():
+        kinds = [event["kind"] for event in json.loads(posts[0]["body"])["data"]]
+        session.record(f"link and a destination with {text}", {"passes": "view" in kinds})
+
+
 def log_filters(session: Session) -> None:
     """Selects log lines by the paths that their modules have in the releases."""
     messages = ["shard ownership changed", "counted the blocks of the journal", "stopping; Ctrl-C", ": stopped\n"]
@@ -171,4 +207,4 @@ def log_filters(session: Session) -> None:
         session.record(f"log with the paths of {version}", {text.strip(": \n"): True for text in messages if text in node.log})
 
 
-ALL = [exports, log_filters]
+ALL = [exports, tags_of_links, log_filters]

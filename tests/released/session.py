@@ -19,7 +19,7 @@ from nodes import TIMEOUT, Process, until
 # Fields with prose, random values, or values that depend on the moment. Only their presence counts.
 VOLATILE = {
     *("message", "what", "remedy", "problem", "explanation", "text", "version"),
-    *("id", "producer", "seq", "next", "address", "incarnation", "resume", "token"),
+    *("id", "producer", "seq", "next", "address", "incarnation", "resume", "token", "known"),
     *("asOf", "sealedAt", "refusedAt", "receivedAt", "committedAt", "tookMs", "freshnessMs"),
 }
 
