@@ -50,7 +50,8 @@ export class WordPressWorld extends ProxiedWorld {
     writeFileSync(join(this.root, PLUGIN_PATH), PLUGIN);
     const port = await freePort();
     this.phpAddress = `127.0.0.1:${port}`;
-    await this.startServer("php", ["-S", this.phpAddress, "-t", this.root], { host: "127.0.0.1", port });
+    // PHP would not see a changed plug-in for two seconds.
+    await this.startServer("php", ["-d", "opcache.revalidate_freq=0", "-S", this.phpAddress, "-t", this.root], { host: "127.0.0.1", port });
   }
 
   /** Starts MariaDB with an empty database, and returns the path of its socket. */
