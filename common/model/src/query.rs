@@ -299,13 +299,13 @@ impl Predicate {
         }
     }
 
-    /// Adapts a condition as it was written to the values of a field: to the names of sites, to lists, or to the forms of a story.
+    /// Adapts a condition as it was written to the values of a field: to the names of sites, to lists, to spellings, or to the forms of a story.
     #[must_use]
     pub fn for_field(self, field: &Field) -> Self {
         match field.list() {
             Some(list) => Self::List(list, Box::new(self)).with_forms(field),
             None if *field == Field::Site => self.with_site_names(),
-            None => self.with_link_spellings(field).with_forms(field),
+            None => self.with_spellings(field).with_forms(field),
         }
     }
 
@@ -313,7 +313,7 @@ impl Predicate {
     pub fn on_item(&self) -> &Self {
         match self {
             Self::List(_, on_item) => on_item,
-            _ => self.forms().map_or(self, |forms| forms.written().on_item()),
+            _ => self.as_written().map_or(self, Self::on_item),
         }
     }
 

@@ -7,7 +7,7 @@
 
 use super::references::{self, Reference};
 use super::repeats::Repeats;
-use super::{Asker, ScreenService, add_gaps, goals, is_lasting, revenue, usual};
+use super::{Asker, ScreenService, add_gaps, goals, is_lasting, pages, revenue, usual};
 use crate::admission::{Held, rows_bytes, run_in_place};
 use crate::cluster::routing::ReadRouting;
 use crate::query::link_scope::{LinkQuery, LinkScope, redact_error};
@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::SiteSelection;
 use tidemark_model::query::change::EncodedAnswer;
-use tidemark_model::query::stories::codes::{has_codes, has_odd_codes, longer_list};
+use tidemark_model::query::stories::codes::{has_codes, has_odd_codes};
 use tidemark_model::query::stories::hints::may_have_hints;
 use tidemark_model::query::stories::revenue::NetRevenue;
 use tidemark_model::usual::USUAL;
@@ -60,13 +60,12 @@ impl ScreenService {
         let parsed = self.queries.parse(&wire)?;
         self.queries.authorize(&parsed, caller)?;
         let is_plain = stand_in(&wire, self.queries.schema())?.is_none();
-        let may_hide_codes = earlier.is_some() && longer_list(&wire).is_some();
-        let is_direct = is_plain && references.is_empty() && !may_hide_codes;
+        let is_direct = is_plain && references.is_empty();
         let link_scope = LinkScope::for_caller(caller);
         let schema = self.queries.schema();
         let is_bare = is_direct
             && link_scope.is_none()
-            && (earlier.is_none() || !has_codes(&wire))
+            && !has_codes(&wire)
             && NetRevenue::for_query(&wire, schema).is_none()
             && !may_have_hints(&wire, schema);
         Ok(CheckedQuery {
@@ -114,6 +113,7 @@ impl CheckedQuery {
         mut answer: Held<v1::Answer>,
     ) -> Result<Held<v1::Answer>, AnswerError> {
         if (self.is_in_screen && has_odd_codes(&self.wire, &answer.value))
+            || pages::splits_codes(asker, &self.wire, &answer.value).await?
             || revenue::may_have_refunds(asker, &self.wire, &mut answer.value).await?
         {
             drop(answer);

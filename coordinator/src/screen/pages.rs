@@ -3,14 +3,14 @@
 //! Owns: the order of its queries and lookups, and passing on their gaps.
 //! Does not own: the queries and the rows (`tidemark_model::query::stories`), the lookup (`facts`).
 
-use super::{Asker, add_gaps, corrections, facts};
+use super::{Asker, add_gaps, corrections, facts, is_lasting};
 use crate::query::{AnswerError, Merged};
 use futures::future::{BoxFuture, try_join_all};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::query::Query;
 use tidemark_model::query::stories::bylines::Bylines;
-use tidemark_model::query::stories::codes::{cut_list, has_odd_codes, longer_list};
+use tidemark_model::query::stories::codes::{all_codes, has_codes, has_odd_codes, has_split_codes};
 use tidemark_model::query::stories::fields::stand_in;
 use tidemark_model::query::stories::fields::{KnownPages, WantedPages};
 use tidemark_model::query::stories::labels::Labels;
@@ -73,15 +73,25 @@ pub(super) async fn answer_by_bylines(
 
 /// Answers a plain query, with one row for all spellings of a code.
 async fn ask_plain(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
-    let longer = longer_list(query);
-    let mut answer = asker.ask(longer.as_ref().unwrap_or(query)).await?;
-    if !has_odd_codes(query, &answer) {
-        if longer.is_some() {
-            cut_list(query, &mut answer);
-        }
-        return Ok(answer);
+    let answer = asker.ask(query).await?;
+    if has_odd_codes(query, &answer) || splits_codes(asker, query, &answer).await? {
+        return regroup(asker, std::slice::from_ref(query)).await;
     }
-    regroup(asker, std::slice::from_ref(query)).await
+    Ok(answer)
+}
+
+/// Returns true if the nodes have several rows for one code, within the limit of their answer or beyond it.
+pub(super) async fn splits_codes(
+    asker: &Asker,
+    query: &v1::Query,
+    answer: &v1::Answer,
+) -> Result<bool, AnswerError> {
+    // An incomplete answer promises no whole rows, and a second query would wait for the same node again.
+    if !has_codes(query) || !answer.facts.as_ref().is_some_and(|facts| facts.truncated && is_lasting(facts)) {
+        return Ok(has_split_codes(query, answer));
+    }
+    let codes = all_codes(query);
+    Ok(has_split_codes(&codes, &Box::pin(asker.ask(&codes)).await?))
 }
 
 async fn select_and_regroup(

@@ -83,7 +83,11 @@ mod tests {
 
     #[test]
     fn all_conditions_must_hold() {
-        let event = event("/news/1", "signup", &[("device", "mobile")]);
+        let event = event(
+            "/news/1",
+            "signup",
+            &[("device", "mobile"), ("campaign", "spring_sale"), ("currency", "eur")],
+        );
         for (conditions, passes) in [
             (&[][..], true),
             (&["kind=signup,view"], true),
@@ -92,6 +96,8 @@ mod tests {
             (&["kind=signup", "url^=/news/"], true),
             (&["kind=signup", "url^=/sport/"], false),
             (&["device!=mobile"], false),
+            (&["campaign^=Spring", "campaign*=Sale", "campaign$=SALE", "currency=EUR"], true),
+            (&["campaign!^=Spring"], false),
             (&["country="], true),
         ] {
             assert_eq!(filter(conditions).unwrap().passes(&event), passes, "{conditions:?}");

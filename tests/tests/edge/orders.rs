@@ -193,7 +193,7 @@ async fn odd_codes_and_times_are_stored_as_sent_and_not_taken_at_face_value() {
     let (_, reply) = http(&rig).post("/v1/events", json!(events).to_string()).await;
     assert_eq!(reply["ignored"], json!([{"name": "published_at", "why": "not_a_time", "events": 1}]));
     assert_eq!(
-        ask(&rig, "groupBy=country,published_at&filter=country=de").await,
+        ask(&rig, "groupBy=country,published_at&filter=published_at^=12.").await,
         json!([["de", "12.03.2024", 1]])
     );
     let query = json!({"site": SITE, "measures": ["views", "visitors"], "groupBy": ["country"]});

@@ -1,9 +1,13 @@
-//! Filters on the dimensions of a story or a link, whose values have two forms.
+//! Filters on the dimensions of a story, whose values have two forms.
 //!
 //! Owns: matching a value as it was sent (`By Ann Lee`) with its normal form (`Ann Lee`), in both directions.
 //! Does not own: the normal forms (`data::story`), groups, which show values as they are stored.
 //!
 //! Edges of 0.4.0 stored the normal form of what servers sent, and all other versions store the text itself. Saved filters name either.
+
+mod spellings;
+
+pub(super) use spellings::SpellingsPredicate;
 
 use super::{Field, Predicate, UrlPredicate};
 use crate::data::events::event::MAX_DIMENSION_BYTES;
@@ -11,14 +15,10 @@ use crate::data::events::list::{self, ListDimension, SEPARATOR};
 use crate::data::frames::cardinality::OTHER;
 use crate::data::frames::dictionary::hash_text;
 use crate::data::schema::MORE_PREFIX;
-use crate::data::web::enrich::link_spelling;
 use crate::data::web::story::date::Publication;
 use crate::data::web::story::headline::{self, SiteNames};
 use crate::data::web::story::{names, text};
 use std::collections::BTreeSet;
-
-/// Longest list that gains the spellings of links. Nodes count these among the limited values of a query.
-const MAX_RESPELLED: usize = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum StoryField {
@@ -93,27 +93,16 @@ pub(super) struct FormsPredicate {
 }
 
 impl Predicate {
-    /// Returns true if one value of the condition can stand for several stored ones of a story.
+    /// Returns true if one value of the condition can stand for several stored ones.
     pub fn joins_forms(&self) -> bool {
-        self.forms().is_some()
+        self.as_written().is_some()
     }
 
-    pub(super) fn forms(&self) -> Option<&FormsPredicate> {
-        if let Self::Url(spellings) = self { spellings.forms.as_ref() } else { None }
-    }
-
-    /// Adds `spring` to a list with the campaign or source `Spring`, which is how edges up to 0.4.0 stored the same link.
-    pub(super) fn with_link_spellings(mut self, field: &Field) -> Self {
-        if let Self::In(values) | Self::NotIn(values) = &mut self
-            && values.len() <= MAX_RESPELLED
-        {
-            let name = field.name();
-            let name = name.strip_prefix(MORE_PREFIX).unwrap_or(name);
-            let spellings = values.iter().filter_map(|value| link_spelling(name, value));
-            let mut added: BTreeSet<String> = spellings.filter(|value| !value.is_empty()).collect();
-            values.append(&mut added);
-        }
-        self
+    /// Returns the condition as it was written, if it was extended to other forms or spellings.
+    pub(super) fn as_written(&self) -> Option<&Self> {
+        let Self::Url(extended) = self else { return None };
+        let forms = extended.forms.as_ref().map(|forms| &forms.written);
+        forms.or(extended.spellings.as_ref().map(|spellings| &spellings.written))
     }
 
     /// Extends a condition to both forms of values, if the field has them.
@@ -164,10 +153,6 @@ impl FormsPredicate {
             }
         }
         Self { field, written, normal_forms, signed_forms }
-    }
-
-    pub(super) fn written(&self) -> &Predicate {
-        &self.written
     }
 
     pub(super) fn depends_on_site(&self) -> bool {
@@ -245,6 +230,40 @@ mod tests {
     }
 
     #[test]
+    fn every_form_of_filter_finds_the_spellings_of_links_and_codes() {
+        for (dimension, operator, text, stored, is_found) in [
+            ("campaign", "^=", "Spring", "spring_sale", true),
+            ("campaign", "^=", "Spring", "Spring_Sale", true),
+            ("visit_campaign", "*=", "G_Sä", "spring_säle", true),
+            ("more.campaign", "$=", "SALE", "spring_sale", true),
+            ("source", "^=", "Morning  B", "morning brief", true),
+            ("source", "^=", "Morning ", "morningstar", false),
+            ("source", "^=", "Google", "google_partners", true),
+            ("source", "*=", "In", "Bing", false),
+            ("plan", "^=", "Spring", "spring", false),
+            ("currency", "=", "EUR", "eur", true),
+            ("currency", "=", "eur", "Eur", true),
+            ("currency", "=", "EUR", "usd", false),
+            ("currency", "^=", "E", "eur", true),
+            ("subdivision", "^=", "us-", "US-CA", true),
+            ("more.language", "$=", "-US", "en-us", true),
+            ("more.language", "=", "en-US", "EN-us", true),
+            ("country", "=", "Peru", "peru", false),
+            ("country", "=", "DE", "", false),
+        ] {
+            for (not, expected) in [("", is_found), ("!", !is_found)] {
+                let condition = format!("{dimension}{not}{operator}{text}");
+                let filter = crate::query::condition::parse_filter(&condition).unwrap();
+                assert_eq!(
+                    passes(dimension, Predicate::parse(&filter).unwrap(), stored),
+                    expected,
+                    "{condition}"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn other_values_stay_apart() {
         for (dimension, filter, stored) in [
             ("author", "Ann Lee and Bo Chen", "Ann Lee"),
@@ -267,10 +286,8 @@ mod tests {
             assert!(finds(dimension, "Spring", "Spring") && finds(dimension, "Spring", "spring"));
             assert!(!finds(dimension, "spring", "Spring") && !finds(dimension, " ", ""));
         }
-        for count in [MAX_RESPELLED, MAX_RESPELLED + 1] {
-            let list = Predicate::In((0..count).map(|at| format!("C{at}")).collect());
-            assert_eq!(passes("campaign", list, "c0"), count == MAX_RESPELLED);
-        }
+        let long_list = Predicate::In((0..10_000).map(|at| format!("C{at}")).collect());
+        assert!(passes("campaign", long_list, "c0"));
         assert!(!finds("source", "Google", "google") && !finds("plan", "Spring", "spring"));
     }
 }

@@ -13,7 +13,7 @@ mod tests;
 
 pub use lookup::{StoredUrls, UrlLookup};
 
-use super::forms::FormsPredicate;
+use super::forms::{FormsPredicate, SpellingsPredicate};
 use super::{Field, Predicate, Query, SiteSelection};
 use crate::data::schema::PREVIOUS_URL;
 use crate::data::web::canonical::{self, KeepParams};
@@ -36,6 +36,8 @@ pub struct UrlPredicate {
     by_site: BTreeMap<String, UrlSet>,
     /// Takes the place of the other fields. A variant of its own would break programs that match all of [`Predicate`].
     pub(super) forms: Option<FormsPredicate>,
+    /// The same.
+    pub(super) spellings: Option<SpellingsPredicate>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -55,9 +57,16 @@ impl UrlPredicate {
         Self { forms: Some(forms), ..Self::default() }
     }
 
+    pub(super) fn from_spellings(spellings: SpellingsPredicate) -> Self {
+        Self { spellings: Some(spellings), ..Self::default() }
+    }
+
     pub(super) fn passes(&self, site: Option<&str>, url: &str) -> bool {
         if let Some(forms) = &self.forms {
             return forms.passes(site.unwrap_or_default(), url);
+        }
+        if let Some(spellings) = &self.spellings {
+            return spellings.passes(url);
         }
         let of_site =
             site.filter(|_| !self.by_site.is_empty()).and_then(|site| self.by_site.get(&*host_key(site)));

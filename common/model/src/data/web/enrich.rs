@@ -20,7 +20,7 @@ mod tables;
 pub use agent::{AgentCache, ClientHints, UserAgent, agent};
 pub use channel::{TrafficSource, channel, origin};
 pub use link::LinkTags;
-pub(crate) use link::link_spelling;
+pub(crate) use link::{is_link_dimension, link_spelling, lower_with_single_spaces};
 pub use page_load::{
     ERROR, PAGE, PREFETCH, PREFETCH_HEADERS, PREVIEW, PageLoad, means_prefetch, status_class,
 };

@@ -1,18 +1,17 @@
 //! Codes that senders write in either case: `de` and `DE` are one country.
 //!
 //! Owns: the usual spelling of each.
-//! Does not own: merging their rows (`regroup`). Events keep a code as it was sent.
+//! Does not own: merging their rows (`regroup`), filters (`query::forms`). Events keep a code as it was sent.
 
-use super::{first_group, order_and_limit, row_limit, text};
+use super::{first_group, text};
 use crate::data::schema::MORE_PREFIX;
+use crate::query::MAX_LIMIT;
+use std::collections::HashMap;
 use tidemark_proto::v1;
-
-/// Rows that are searched for unusual spellings: all countries, twice.
-const SEARCHED_ROWS: u32 = 500;
 
 /// Dimension whose values are codes.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum CodeField {
+pub(crate) enum CodeField {
     /// A place or a currency: `US`, `US-CA`, `USD`.
     Capitals,
     /// `en`, `en-US`.
@@ -20,7 +19,7 @@ pub(super) enum CodeField {
 }
 
 impl CodeField {
-    pub(super) fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         match name.strip_prefix(MORE_PREFIX).unwrap_or(name) {
             "country" | "subdivision" | "currency" => Some(Self::Capitals),
             "language" => Some(Self::Language),
@@ -28,34 +27,23 @@ impl CodeField {
         }
     }
 
-    /// Returns the usual spelling of a code, if it differs. A name like `Germany` is not a code.
+    /// Returns the usual spelling of a code, if it differs.
     pub(super) fn respell(self, value: &str) -> Option<String> {
-        let (head, tail) = value.split_at(value.find('-').unwrap_or(value.len()));
-        if !(2..=3).contains(&head.len()) || tail.len() > 4 || !value.is_ascii() {
+        if !is_code(value) {
             return None;
         }
         let mut code = value.to_ascii_uppercase();
         if matches!(self, Self::Language) {
-            code[..head.len()].make_ascii_lowercase();
+            code[..value.find('-').unwrap_or(value.len())].make_ascii_lowercase();
         }
         (code != value).then_some(code)
     }
+}
 
-    /// Returns all values that count in the row of a value: up to 64.
-    pub(super) fn spellings(self, value: &str) -> Vec<String> {
-        let mut spellings = vec![value.to_ascii_lowercase()];
-        if self.respell(&spellings[0]).is_none() && self.respell(&value.to_ascii_uppercase()).is_none() {
-            return vec![value.to_owned()];
-        }
-        for (at, _) in value.match_indices(|letter: char| letter.is_ascii_alphabetic()) {
-            let known = spellings.len();
-            spellings.extend_from_within(..);
-            for spelling in &mut spellings[known..] {
-                spelling[at..=at].make_ascii_uppercase();
-            }
-        }
-        spellings
-    }
+/// Returns false for a name like `Germany`.
+pub(crate) fn is_code(value: &str) -> bool {
+    let (head, tail) = value.split_at(value.find('-').unwrap_or(value.len()));
+    (2..=3).contains(&head.len()) && tail.len() <= 4 && value.is_ascii()
 }
 
 /// Returns true if a query groups by codes.
@@ -71,17 +59,21 @@ pub fn has_odd_codes(query: &v1::Query, answer: &v1::Answer) -> bool {
     })
 }
 
-/// Returns a short list of codes with more rows, because a rare spelling of a listed code may be below its limit.
-pub fn longer_list(query: &v1::Query) -> Option<v1::Query> {
-    let is_list =
-        first_group(query) == 0 && matches!(&query.group_by[..], [name] if CodeField::parse(name).is_some());
-    (is_list && row_limit(query) < SEARCHED_ROWS as usize)
-        .then(|| v1::Query { limit: SEARCHED_ROWS, ..query.clone() })
+/// Returns true if an answer has one code in several spellings.
+pub fn has_split_codes(query: &v1::Query, answer: &v1::Answer) -> bool {
+    let groups = (first_group(query)..).zip(&query.group_by);
+    groups.filter(|(_, name)| CodeField::parse(name).is_some()).any(|(column, _)| {
+        let mut spellings = HashMap::new();
+        let mut codes = answer.rows.iter().map(|row| text(row, column)).filter(|value| is_code(value));
+        codes.any(|code| *spellings.entry(code.to_ascii_lowercase()).or_insert(code) != code)
+    })
 }
 
-/// Cuts the answer to a [`longer_list`] to the limit of `query`.
-pub fn cut_list(query: &v1::Query, answer: &mut v1::Answer) {
-    order_and_limit(query, &mut answer.rows, answer.facts.get_or_insert_default());
+/// Returns a cheap query for all codes of a query, because a rare spelling may be below its limit.
+pub fn all_codes(query: &v1::Query) -> v1::Query {
+    let mut codes = query.clone();
+    codes.group_by.retain(|name| CodeField::parse(name).is_some());
+    v1::Query { measures: Vec::new(), order_by: String::new(), limit: MAX_LIMIT as u32, fill: None, ..codes }
 }
 
 #[cfg(test)]

@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_list_asks_only_for_its_own_visitors_in_all_spellings() {
+    fn a_short_list_asks_only_for_its_own_visitors() {
         let schema = Schema::default();
         let rows = ["DE", "Peru"].map(|name| v1::Row {
             values: vec![v1::Value { kind: Some(v1::value::Kind::Text(name.to_owned())) }],
@@ -316,10 +316,7 @@ mod tests {
             let asked = GoalQuery::parse(&table, &schema).unwrap().unwrap();
             let reach = Conversions::plan(asked, &goal("a", "Paid"), &schema).reach.unwrap();
             assert_eq!(reach.all_groups().is_none(), is_short);
-            assert_eq!(
-                reach.listed_groups(&conversions)[0].filters[0].r#in,
-                ["DE", "De", "Peru", "dE", "de"]
-            );
+            assert_eq!(reach.listed_groups(&conversions)[0].filters[0].r#in, ["DE", "Peru", "de"]);
         }
     }
 

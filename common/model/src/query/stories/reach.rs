@@ -6,7 +6,7 @@
 //! The queries name as few fields as they can, because stored totals answer only for one.
 
 use super::bylines::Bylines;
-use super::codes::CodeField;
+use super::codes::{CodeField, is_code};
 use super::fields::{FactField, PAGE_FIELDS};
 use super::goal::{CURRENCY_FIELDS, GoalMeasure, GoalQuery};
 use super::labels::as_label;
@@ -177,11 +177,14 @@ impl Reach {
     }
 }
 
-/// Returns the filter for some rows, with all spellings of their codes if these are at most `most`.
+/// Returns the filter for some rows, with at most `most` values. Nodes of 0.5.0 find a code only in the listed spellings.
 fn listing(name: &str, values: BTreeSet<&str>, most: usize) -> v1::Filter {
-    let Some(field) = CodeField::parse(name) else { return one_of(name, values) };
-    let spellings: BTreeSet<String> = values.iter().flat_map(|value| field.spellings(value)).collect();
-    if spellings.len() <= most { one_of(name, spellings) } else { one_of(name, values) }
+    let mut filter = one_of(name, values.iter().copied());
+    if CodeField::parse(name).is_some() {
+        filter.r#in.extend(values.into_iter().filter(|value| is_code(value)).map(str::to_ascii_lowercase));
+        filter.r#in.truncate(most);
+    }
+    filter
 }
 
 /// Returns the field that selects the visitors who correspond to a field of conversions; `None` if all of them do.

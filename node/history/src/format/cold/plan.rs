@@ -88,7 +88,7 @@ impl NamedField {
         !self.is_grouped && (self.predicates.iter().any(Predicate::joins_forms) || self.lists_spellings())
     }
 
-    /// Returns true if a filter lists one value of a dimension in upper and lower case. Most days have only one of them.
+    /// Returns true if a filter lists one value of a dimension in upper and lower case, as coordinators of 0.5.0 do. Most days have only one of them.
     fn lists_spellings(&self) -> bool {
         let [Predicate::In(values)] = &self.predicates[..] else { return false };
         let mut neighbours = values.iter().zip(values.iter().skip(1));

@@ -131,6 +131,11 @@ impl LinkTags {
     }
 }
 
+/// Returns true if edges fill a dimension from the tags of a link.
+pub(crate) fn is_link_dimension(dimension: &str) -> bool {
+    matches!(dimension, "campaign" | "visit_campaign" | "source" | "visit_source")
+}
+
 /// Returns the value that edges store in a dimension if a link has `written`; `None` if links do not change that dimension's spelling.
 pub(crate) fn link_spelling(dimension: &str, written: &str) -> Option<String> {
     match dimension {
@@ -148,7 +153,15 @@ pub(crate) fn link_spelling(dimension: &str, written: &str) -> Option<String> {
 
 /// Returns a value in lower case and with single spaces. Different people type the links of one campaign.
 fn one_spelling(value: &str) -> String {
-    value.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase()
+    lower_with_single_spaces(value.trim())
+}
+
+/// Does the same for a part of a value, which may begin or end with a space.
+pub(crate) fn lower_with_single_spaces(text: &str) -> String {
+    let mut lower = text.to_lowercase().replace(char::is_whitespace, " ");
+    let mut previous = None;
+    lower.retain(|letter| previous.replace(letter) != Some(' ') || letter != ' ');
+    lower
 }
 
 #[cfg(test)]
