@@ -126,7 +126,7 @@ impl Markup {
         let page = OwnMarkup::new(self, url);
         let site_names = page.site_names(site, url);
         let title = shortened(&page.headline(&site_names)).to_owned();
-        let says_not_found = SiteNames::new(site, url).says_not_found(&title);
+        let says_not_found = site_names.says_not_found(&title);
         let published = page.published(says_not_found);
         let is_story = published.is_some();
         let mut tags = page.tags(&site_names, is_story);

@@ -99,14 +99,7 @@ impl<'cache, 'post> StoryReader<'cache, 'post> {
 
     /// Sets an event's story, and the status of a page that says that it was not found.
     pub(crate) fn describe(&mut self, event: &mut PostedEvent<'post>, site: &str) {
-        // The title is all the markup that another product's script collects. Nodes report a longer one as ignored.
-        if event.is_from_page
-            && let Some(title) =
-                event.dimensions.get_mut("title").filter(|title| title.len() <= MAX_DIMENSION_BYTES)
-        {
-            let headline = SiteNames::new(site, &event.url).remove_from(&text::readable(title)).to_owned();
-            *title = headline.into();
-        }
+        let is_from_other_script = event.is_from_page;
         if !event.markup.is_empty() {
             event.is_from_page = true;
             self.remember(std::mem::take(&mut event.markup));
@@ -115,6 +108,14 @@ impl<'cache, 'post> StoryReader<'cache, 'post> {
         // Safari, single-page apps and other trackers report no status.
         if event.status == 0 && event.is_view() && says_not_found(event, site) {
             event.status = 404;
+        }
+        // The title is all the markup that another product's script collects. Nodes report a longer one as ignored.
+        if is_from_other_script
+            && let Some(title) =
+                event.dimensions.get_mut("title").filter(|title| title.len() <= MAX_DIMENSION_BYTES)
+        {
+            let headline = SiteNames::new(site, &event.url).remove_from(&text::readable(title)).to_owned();
+            *title = headline.into();
         }
     }
 }

@@ -12,6 +12,9 @@ const BARS: [char; 2] = ['|', '｜'];
 const MAX_CANDIDATES: usize = 16;
 /// A longer part of a title is not compared with a host.
 const MAX_HOST_NAME_BYTES: usize = 100;
+const MAX_NAME_WORDS: usize = 6;
+/// Words of articles about error pages, whose headlines may have capitals like a name.
+const ADVICE: [&str; 6] = ["explained", "fix", "fixes", "how", "what", "why"];
 
 /// Titles of the error pages of common systems, folded.
 const NOT_FOUND: [&str; 12] = [
@@ -90,9 +93,13 @@ impl<'a> SiteNames<'a> {
             return true;
         }
         let title = if is_readable(title) { Cow::Borrowed(title) } else { Cow::Owned(readable(title)) };
+        let headline = self.remove_from(&title);
+        // Without markup, a name that is unlike the host can only be told by its shape.
+        let is_name_unknown = self.declared.is_empty() && headline == title;
         is_not_found(&title)
             || signed_titles(&title).into_iter().any(|(headline, name)| {
-                is_not_found(headline) && (self.contains(name) || self.resembles(name))
+                is_not_found(headline)
+                    && (self.contains(name) || self.resembles(name) || (is_name_unknown && may_be_name(name)))
             })
     }
 
@@ -186,6 +193,16 @@ pub fn as_heading<'a>(title: &'a str, heading: &str) -> Option<&'a str> {
 pub fn as_last_heading<'a>(title: &'a str, heading: &str) -> Option<&'a str> {
     let heading = folded(heading);
     marks(title).iter().map(|mark| title[mark.end..].trim_start()).find(|end| folded(end) == heading)
+}
+
+/// Returns true for `The Harbour Gazette` and `taz`, and false for the rest of a headline, like `how to fix it`.
+fn may_be_name(text: &str) -> bool {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let lower_case = words.iter().filter(|word| word.starts_with(char::is_lowercase)).count();
+    (1..=MAX_NAME_WORDS).contains(&words.len())
+        && (words.len() == 1 || 2 * lower_case <= words.len())
+        && !text.contains('?')
+        && !words.iter().any(|word| ADVICE.contains(&folded(word).as_str()))
 }
 
 fn is_not_found(headline: &str) -> bool {
