@@ -28,7 +28,7 @@ use tonic::Code;
 /// Answers a query that may name a goal.
 pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
     let Some(asked) = GoalQuery::parse(query, asker.schema())? else {
-        return revenue::answer(asker, query, NetRevenue::for_query(query, asker.schema())).await;
+        return revenue::answer(asker, query, NetRevenue::for_query(query, asker.schema()), &[]).await;
     };
     let site = asker.parse(query)?.site;
     let goals = site_goals(asker, site.name()).await?;
@@ -40,7 +40,9 @@ pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answe
     // Both sides of the rate come from one snapshot.
     let reaching =
         plan.reach.as_ref().and_then(|reach| Some(ask_visitors(asker, reach, reach.all_groups()?)));
-    let converting = revenue::answer(asker, &plan.events, plan.net_revenue(goal, &goals, asker.schema()));
+    // Later goals are never looked at, so a new one changes no other.
+    let up_to_goal = goals.split_inclusive(|other| other == goal).next().unwrap_or_default();
+    let converting = revenue::answer(asker, &plan.events, plan.net_revenue(goal, asker.schema()), up_to_goal);
     let (answer, all_groups) = tokio::join!(converting, OptionFuture::from(reaching));
     let mut answer = answer?;
     if plan.needs_all_rows() && is_truncated(&answer) {
@@ -92,7 +94,7 @@ async fn site_goals(asker: &Asker, site: &str) -> Result<Arc<Vec<v1::Goal>>, Ans
 }
 
 /// Returns a goal's pattern without the parameters that its pages lose, and the answers that tell so.
-async fn stored_pattern(
+pub(super) async fn stored_pattern(
     asker: &Asker,
     site: &str,
     url: &str,

@@ -3,28 +3,60 @@
 //! Owns: the order of its queries.
 //! Does not own: these queries and the subtraction (`tidemark_model::query::stories::revenue`).
 
+use super::goals::stored_pattern;
 use super::{Asker, add_gaps, is_lasting, pages};
 use crate::admission::{rows_bytes, run_in_place};
 use crate::query::AnswerError;
 use futures::future::{try_join, try_join_all};
 use tidemark_model::query::MAX_PART_LIMIT;
 use tidemark_model::query::partial::ASK_FOR_LESS;
-use tidemark_model::query::stories::revenue::{NetRevenue, has_numbers};
+use tidemark_model::query::stories::revenue::{NetRevenue, has_numbers, sales_queries};
 use tidemark_proto::v1;
 
-/// Answers a query, less the refunds of `net`.
+/// Answers a query, less the refunds of `net`. For a goal, `goals` are those of the site up to that one.
 pub(super) async fn answer(
     asker: &Asker,
     query: &v1::Query,
     net: Option<NetRevenue>,
+    goals: &[v1::Goal],
 ) -> Result<v1::Answer, AnswerError> {
-    let Some(net) = net else { return pages::answer(asker, query).await };
-    let (mut answer, probed) = try_join(pages::answer(asker, query), probe(asker, &net)).await?;
+    let Some(mut net) = net else { return pages::answer(asker, query).await };
+    let (mut answer, mut probed) = try_join(pages::answer(asker, query), probe(asker, &net)).await?;
     if has_numbers(&probed) {
+        if let Some(unnamed) = net.unnamed_refunds.take()
+            && Box::pin(first_with_sales(asker, query, goals, &mut probed)).await? == goals.last()
+        {
+            net.refunds.push(unnamed);
+        }
         answer = subtract(asker, &net).await?;
     }
     add_temporary_gaps(&mut answer, &probed);
     Ok(answer)
+}
+
+/// Returns the first goal that has ever had revenue. Adds the gaps of the search to `probed`.
+async fn first_with_sales<'a>(
+    asker: &Asker,
+    query: &v1::Query,
+    goals: &'a [v1::Goal],
+    probed: &mut v1::Answer,
+) -> Result<Option<&'a v1::Goal>, AnswerError> {
+    let mut query = asker.parse(query)?;
+    query.calendar = asker.calendar(query.site.name());
+    for goal in goals {
+        let (url, probes) = stored_pattern(asker, query.site.name(), &goal.url).await?;
+        for probe in &probes {
+            add_temporary_gaps(probed, probe);
+        }
+        for sales in sales_queries(&query, &v1::Goal { url, ..goal.clone() }, asker.schema()) {
+            let sales = asker.ask(&sales).await?;
+            if has_numbers(&sales) {
+                return Ok(Some(goal));
+            }
+            add_temporary_gaps(probed, &sales);
+        }
+    }
+    Ok(None)
 }
 
 /// Returns true if the answer of the nodes may have added refunds to the revenue.

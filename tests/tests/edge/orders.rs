@@ -103,8 +103,8 @@ async fn a_refund_of_either_sign_lowers_the_revenue_of_one_goal() {
         assert_eq!(ask(&rig, "measures=revenue_cents,sum(revenue_cents,refund)").await, json!([[990, 990]]));
         let gifts = [sale("donate", "", "/give", 5_000), sale("refund:donate", "", "/give", -4_500)];
         http(&rig).post("/v1/events", json!({"site": SITE, "events": gifts}).to_string()).await;
-        add_goal(&rig, "kind", "donate").await;
         add_goal(&rig, "kind", "purchase").await;
+        add_goal(&rig, "kind", "donate").await;
         for (query, rows) in [
             ("measures=revenue_cents&groupBy=url&limit=1", json!([["/thanks", 1_980]])),
             ("filter=goal=donate&measures=revenue", json!([[500]])),

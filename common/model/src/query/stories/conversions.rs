@@ -68,11 +68,11 @@ impl Conversions {
         Self { events, reach, asked, columns, conversions, converting }
     }
 
-    /// Returns the refunds to subtract from [`events`](Self::events), if the query has the revenue. `goals` are those of the site.
-    pub fn net_revenue(&self, goal: &v1::Goal, goals: &[v1::Goal], schema: &Schema) -> Option<NetRevenue> {
+    /// Returns the refunds to subtract from [`events`](Self::events), if the query has the revenue.
+    pub fn net_revenue(&self, goal: &v1::Goal, schema: &Schema) -> Option<NetRevenue> {
         let mut filters = self.asked.wire.filters.clone();
         filters.remove(self.asked.filter);
-        NetRevenue::for_goal(&self.events, filters, goal, goals, schema)
+        NetRevenue::for_goal(&self.events, filters, goal, schema)
     }
 
     /// Returns true if nodes cannot order the rows, so that the answer needs all of them.
@@ -172,7 +172,7 @@ impl Column {
 }
 
 /// Returns the filters for a goal's events.
-fn goal_filters(goal: &v1::Goal, schema: &Schema) -> Vec<v1::Filter> {
+pub(super) fn goal_filters(goal: &v1::Goal, schema: &Schema) -> Vec<v1::Filter> {
     if goal.url.is_empty() {
         return vec![one_of(kind_filter_name(schema), [&goal.kind])];
     }

@@ -5,22 +5,21 @@
 //!
 //! Nodes only add, and a refund has its amount in the same value as a sale. So refunds are a second sum, which only ranges with some need.
 
+use super::conversions::goal_filters;
 use super::{
     first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, row_limit, text,
     with_all_rows,
 };
 use crate::data::events::refund::{COMMON_TEXTS, KINDS, PREFIXES, is_refund};
 use crate::data::schema::{Aggregate, REVENUE, Schema};
-use crate::query::{MAX_LIMIT, kind_filter_name, split_ratio};
+use crate::pages::{Days, FactSource};
+use crate::query::{MAX_LIMIT, Query, kind_filter_name, split_ratio};
 use std::collections::BTreeMap;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
 /// Sum of the stored amounts.
 pub(super) const AMOUNTS: &str = "sum(revenue_cents)";
-
-/// Words in the goals of sales, the most certain one first.
-const SALES: [&str; 4] = ["purchase", "order", "subscri", "donat"];
 
 /// Query with a measure that refunds lower.
 #[derive(Debug)]
@@ -30,6 +29,8 @@ pub struct NetRevenue {
     revenue: &'static str,
     /// Queries for the amounts to subtract. A sum that includes refunds has their query twice.
     pub refunds: Vec<v1::Query>,
+    /// Set for a goal: the query for the refunds that name no kind. They lower only the site's first goal [with sales](sales_queries).
+    pub unnamed_refunds: Option<v1::Query>,
 }
 
 /// Refunded amounts of the range and of the earlier one, by time and groups.
@@ -53,28 +54,27 @@ impl NetRevenue {
         events: &v1::Query,
         filters: Vec<v1::Filter>,
         goal: &v1::Goal,
-        goals: &[v1::Goal],
         schema: &Schema,
     ) -> Option<Self> {
-        let mut net = Self::new(events, AMOUNTS).filter(|_| !is_refund(&goal.kind))?;
-        let mut kinds = Vec::new();
+        if is_refund(&goal.kind) {
+            return None;
+        }
+        // A goal's page may have refunds, which `revenue_cents` must not add.
+        let Some(mut net) = Self::new(events, AMOUNTS) else { return Self::for_query(events, schema) };
+        let dimension = kind_filter_name(schema);
+        let unnamed = [filters.clone(), vec![one_of(dimension, KINDS.iter())]].concat();
+        net.unnamed_refunds = Some(with_all_rows(net.amounts(unnamed)));
         if goal.url.is_empty() {
-            kinds.extend(PREFIXES.map(|prefix| format!("{prefix}{}", goal.kind)));
+            net.subtract(filters, one_of(dimension, PREFIXES.map(|prefix| format!("{prefix}{}", goal.kind))));
         } else {
             net.subtract_included(schema);
-        }
-        if main_goal(goals) == Some(goal) {
-            kinds.extend(KINDS.iter().cloned());
-        }
-        if !kinds.is_empty() {
-            net.subtract(filters, one_of(kind_filter_name(schema), kinds));
         }
         Some(net)
     }
 
     fn new(query: &v1::Query, revenue: &'static str) -> Option<Self> {
         let is_asked = query.measures.iter().any(|name| sides(name).contains(&revenue));
-        is_asked.then(|| Self { asked: query.clone(), revenue, refunds: Vec::new() })
+        is_asked.then(|| Self { asked: query.clone(), revenue, refunds: Vec::new(), unnamed_refunds: None })
     }
 
     /// Subtracts the refunds that the query's own filters select.
@@ -222,32 +222,30 @@ pub fn has_numbers(answer: &v1::Answer) -> bool {
     answer.rows.iter().flat_map(|row| &row.values).any(is_nonzero)
 }
 
-/// Returns the goal that gets the refunds which name no kind. The choice must not depend on the range, or days would not add up.
-fn main_goal(goals: &[v1::Goal]) -> Option<&v1::Goal> {
-    goals.iter().filter(|goal| !is_refund(&goal.kind)).min_by_key(|goal| {
-        let target = format!("{}{}", goal.kind, goal.url).to_lowercase();
-        let word = SALES.iter().position(|word| target.contains(*word));
-        // `subscribe` comes before `newsletter_subscribe`.
-        word.map_or((SALES.len(), 0), |word| (word, target.len()))
+/// Returns queries of which one [has numbers](has_numbers) if a goal has ever had a sale. With a shorter range, days would not add up.
+/// The first one mostly settles it, and its answer lasts for a day.
+pub fn sales_queries(query: &Query, goal: &v1::Goal, schema: &Schema) -> [v1::Query; 3] {
+    let source = FactSource::new(query.site.name(), schema, query.calendar.clone(), query.as_of);
+    [Days::Week, Days::Today, Days::Older].map(|days| v1::Query {
+        site: query.site.name().to_owned(),
+        from: source.range(days).start.to_string(),
+        to: source.range(days).end.to_string(),
+        measures: vec![AMOUNTS.to_owned()],
+        filters: sales_filters(goal, schema),
+        ..v1::Query::default()
     })
+}
+
+fn sales_filters(goal: &v1::Goal, schema: &Schema) -> Vec<v1::Filter> {
+    let mut filters = goal_filters(goal, schema);
+    let kinds = v1::Filter { dimension: kind_filter_name(schema).to_owned(), ..v1::Filter::default() };
+    filters
+        .extend(PREFIXES.map(|prefix| v1::Filter { not_prefix: Some(prefix.to_owned()), ..kinds.clone() }));
+    filters.push(v1::Filter { not_in: KINDS.iter().cloned().collect(), ..kinds });
+    filters
 }
 
 /// Returns both sides of a ratio, and any other measure twice.
 fn sides(measure: &str) -> [&str; 2] {
     split_ratio(measure).map_or([measure; 2], |(sum, per)| [sum, per])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn plain_refunds_go_to_the_goal_that_sounds_most_like_a_sale() {
-        let goals = ["Order Refunded", "signup", "newsletter_subscribe", "subscribe", "Purchase"]
-            .map(|kind| v1::Goal { kind: kind.to_owned(), ..v1::Goal::default() });
-        assert_eq!(main_goal(&goals[..1]), None);
-        for last in 1..goals.len() {
-            assert_eq!(main_goal(&goals[..=last]), Some(&goals[last]));
-        }
-    }
 }
