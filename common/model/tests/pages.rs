@@ -194,10 +194,33 @@ fn three_readers_decide_for_a_page_that_is_rarely_read() {
 }
 
 #[test]
-fn views_without_a_value_outvote_only_single_readers() {
-    assert_eq!(title(&[(0, 0..30, ""), (0, 30..31, "Ferry")]), "");
-    assert_eq!(title(&[(0, 0..30, ""), (0, 30..32, "Ferry")]), "Ferry");
-    assert_eq!(title(&[(0, 0..1, ""), (0, 30..31, "Ferry")]), "Ferry");
+fn a_view_without_any_fact_has_no_vote() {
+    for age in [0, 3, 2 * DAY, 21 * DAY, 500 * DAY] {
+        for app in [0, age / 2, age] {
+            assert_eq!(title(&[(age, 0..1, "Ferry"), (app, 50..80, "")]), "Ferry", "{age} {app}");
+            let corrected = [(age + 1, 0..40, "Typo"), (age, 0..10, "Ann+Bo"), (app, 50..80, "")];
+            assert_eq!(chosen(Fact::Author, &corrected), "Ann+Bo", "{age} {app}");
+            // The readers of the app give one sender no quorum.
+            assert_eq!(title(&[(age + 1, 0..40, "Real"), (app, 50..80, ""), (app, 90..92, "Fake")]), "Real");
+        }
+    }
+}
+
+#[test]
+fn views_with_only_other_facts_outvote_single_readers_and_remove_an_old_value() {
+    for wanted in [&Fact::ALL[..], &[Fact::Author]] {
+        for (age, readers, expected) in [(1, 30..31, ""), (1, 30..32, "Ann"), (DAY, 30..90, "")] {
+            for app in [0..0, 100..120] {
+                let mut all = events("/a", Fact::Title, &[(1, 0..30, "Ferry"), (0, app, "")]);
+                all.extend(events("/a", Fact::Author, &[(age, readers.clone(), "Ann")]));
+                assert_eq!(Site { facts: wanted, ..Site::new(&all) }.chosen(Fact::Author), expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_rest_beyond_the_limit_on_values_never_wins() {
     assert_eq!(title(&[(0, 0..30, "(other)"), (0, 30..31, "Ferry")]), "Ferry");
     assert_eq!(title(&[(0, 0..30, "(other)")]), "");
 }
@@ -300,6 +323,13 @@ proptest! {
     #[test]
     fn a_stored_time_reads_as_a_written_one(text in "2[02][0-9]{2}-(0[0-9]|1[0-3])-(0[01]|2[89]|3[0-2])T[02][034]:[056][09]:[056]0Z") {
         prop_assert_eq!(publication_time(&text), Publication::parse(&text).map(Publication::time));
+    }
+
+    #[test]
+    fn facts_are_the_same_without_the_views_that_have_none(mut views in any_views()) {
+        let with_blanks = chosen(Fact::Author, &views);
+        views.retain(|(_, _, value)| !value.is_empty());
+        prop_assert_eq!(with_blanks, chosen(Fact::Author, &views));
     }
 
     #[test]

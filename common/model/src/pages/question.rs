@@ -34,6 +34,8 @@ pub struct FactSource {
     pub(super) now: EventTime,
     /// Wanted facts that the schema has.
     pub(super) facts: Vec<Fact>,
+    /// All facts that the schema has.
+    all_facts: Vec<Fact>,
     views: String,
     visitors: String,
     /// False if another measure stands in for views.
@@ -48,9 +50,11 @@ pub struct Question {
     pub(super) range: Range<EventTime>,
     /// Positions among the pages of the search, ascending.
     pub(super) pages: Vec<usize>,
+    /// Conditions on the facts of the views.
+    filters: Vec<v1::Filter>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     /// Readers by step.
     Readers,
@@ -58,6 +62,8 @@ pub(super) enum Topic {
     Variants,
     /// All views.
     Views,
+    /// Views without any fact.
+    Blanks,
     /// Readers by step and by the value of a fact.
     Votes(Fact),
     /// The same for the days before an undecided vote.
@@ -75,6 +81,15 @@ pub(super) struct Row<'a> {
 }
 
 impl Question {
+    pub(super) fn new(
+        topic: Topic,
+        granularity: Granularity,
+        range: Range<EventTime>,
+        pages: Vec<usize>,
+    ) -> Self {
+        Self { topic, granularity, range, pages, filters: Vec::new() }
+    }
+
     /// Divides a question that is too large; `None` if it is about one page.
     pub fn halves(&self) -> Option<[Self; 2]> {
         let (first, second) = self.pages.split_at(self.pages.len() / 2);
@@ -82,21 +97,21 @@ impl Question {
     }
 
     fn about(&self, pages: Vec<usize>) -> Self {
-        Self { pages, range: self.range.clone(), ..*self }
+        Self { pages, range: self.range.clone(), filters: self.filters.clone(), ..*self }
     }
 }
 
 impl FactSource {
     /// Describes the views of a site, which has this calendar.
     pub fn new(site: &str, schema: &Schema, calendar: Calendar, now: EventTime) -> Self {
+        let all_facts: Vec<Fact> =
+            Fact::ALL.into_iter().filter(|fact| schema.dimension_index(fact.name()).is_some()).collect();
         Self {
             site: site.to_owned(),
             calendar,
             now,
-            facts: Fact::ALL
-                .into_iter()
-                .filter(|fact| schema.dimension_index(fact.name()).is_some())
-                .collect(),
+            facts: all_facts.clone(),
+            all_facts,
             views: measure_name(schema, "count(view)", &Aggregate::Count),
             visitors: measure_name(schema, "unique(visitor)", &Aggregate::Unique),
             has_views: viewers_measure(schema).is_some(),
@@ -167,12 +182,31 @@ impl FactSource {
         self.step(Granularity::Day, day.minus(Duration::from_secs(1))).start.max(FIRST_DAY)
     }
 
+    /// Divides a question into several that leave out the views without any fact. Filters have no "or", so each is about the views whose first
+    /// fact is a certain one.
+    pub(super) fn without_blanks(&self, question: &Question) -> Vec<Question> {
+        let mut facts = self.all_facts.clone();
+        // All readers of a value are then in one answer.
+        facts.sort_by_key(|fact| self.grouped_facts(question) != [*fact]);
+        let mut questions = Vec::new();
+        for (at, &fact) in facts.iter().enumerate() {
+            let stated = v1::Filter { r#in: Vec::new(), not_in: vec![String::new()], ..unset(fact) };
+            let filters = facts[..at].iter().copied().map(unset).chain([stated]).collect();
+            questions.push(Question { filters, ..question.clone() });
+        }
+        questions
+    }
+
     pub(super) fn query(&self, question: &Question, urls: Vec<String>) -> v1::Query {
         let listed = v1::Filter { dimension: "url".to_owned(), r#in: urls, ..v1::Filter::default() };
         let mut query = self.views_by_url(&question.range, vec![listed]);
+        query.filters.extend_from_slice(&question.filters);
+        if question.topic == Topic::Blanks {
+            query.filters.extend(self.all_facts.iter().copied().map(unset));
+        }
         query.granularity = question.granularity.name().to_owned();
         query.group_by.extend(self.grouped_facts(question).iter().map(|fact| fact.name().to_owned()));
-        if !matches!(question.topic, Topic::Variants | Topic::Views | Topic::FirstViews(_)) {
+        if !matches!(question.topic, Topic::Variants | Topic::Views | Topic::Blanks | Topic::FirstViews(_)) {
             let reads_events = question.topic != Topic::Readers
                 || question.granularity == Granularity::Hour
                 || question.range.start >= self.today().start;
@@ -208,7 +242,7 @@ impl FactSource {
 
     fn grouped_facts<'a>(&'a self, question: &'a Question) -> &'a [Fact] {
         match &question.topic {
-            Topic::Readers | Topic::Views => &[],
+            Topic::Readers | Topic::Views | Topic::Blanks => &[],
             Topic::Variants => &self.facts,
             Topic::Votes(fact) | Topic::EarlierVotes(fact) | Topic::FirstViews(fact) => {
                 std::slice::from_ref(fact)
@@ -229,6 +263,10 @@ impl FactSource {
             ..v1::Query::default()
         }
     }
+}
+
+fn unset(fact: Fact) -> v1::Filter {
+    v1::Filter { dimension: fact.name().to_owned(), r#in: vec![String::new()], ..v1::Filter::default() }
 }
 
 /// Returns the measure for the visitors with a view, if the schema counts views.

@@ -1,4 +1,4 @@
-//! The rule that chooses the facts of a page: its latest readers decide.
+//! The rule that chooses the facts of a page: its latest readers decide. A view without any fact counts in none of the steps.
 //!
 //! 1. Go back through the page's days until they have ten readers. A day with a single reader does not count toward them.
 //! 2. If no value had two readers on one of these days, the last day on which one had takes their place.
@@ -43,6 +43,11 @@ impl Tally {
             views,
             unnamed: u64::from(visitors == 0),
         }
+    }
+
+    /// Joins other views of the same step. Their readers may be the same ones.
+    pub(super) fn union(self, other: Self) -> Self {
+        Self { views: self.views.saturating_add(other.views), ..self.max(other) }
     }
 
     /// Returns false if one stranger can have sent all the views.
@@ -239,7 +244,7 @@ impl Ballot {
         let mut ranking: Vec<_> = named.map(|(value, &tally)| (Reverse(tally), value.as_str())).collect();
         ranking.sort_unstable();
         let Some(&(Reverse(best), _)) = ranking.first() else { return Vec::new() };
-        // Apps and logs often state no facts, so views without a value outvote only single readers.
+        // Other trackers state only the title, so views without a value outvote only single readers.
         if best.confirmed == 0 && votes.get("").is_some_and(|unset| unset.readers > best.readers) {
             return Vec::new();
         }

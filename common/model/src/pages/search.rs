@@ -5,11 +5,14 @@
 //!
 //! Each round is about the pages that still need it. Most lists need two: one finds the periods, and one reads their values.
 //! The period of a quiet page can be years. If all its views agree, the search need not know where it ends.
+//!
+//! Totals also count *blanks*: views without any fact, as from an app. These have no vote. So a page whose period has some gets a second pass of all
+//! rounds, which leaves them out, and must read events for that.
 
 use super::question::{FEW_PAGES, FactSource, Question, Row, Topic, WEEK_DAYS};
 use super::rule::{Ballot, Period, Tally};
 use super::variants::Variants;
-use super::{Fact, PageFacts};
+use super::{ByFact, Fact, PageFacts};
 use crate::data::time::{EventTime, Granularity};
 use crate::query::MAX_FILTER_VALUES;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -24,8 +27,8 @@ const AGES: [i64; 6] = [1, WEEK_DAYS, QUIET_AGE, 90, 180, 400];
 const QUIET_AGE: i64 = 35;
 /// Ages in days that divide the questions about events, as months do. Pages that are still read have many events on the days before their period.
 const RECENT_AGES: [i64; 3] = [0, 2, WEEK_DAYS + 1];
-/// Limits on the URLs of a query. A shared link adds a value of its own.
-const MAX_URLS: usize = MAX_FILTER_VALUES - 1;
+/// Limits on the URLs of a query. A shared link adds a value of its own, and so may each fact.
+const MAX_URLS: usize = MAX_FILTER_VALUES - 1 - Fact::ALL.len();
 const MAX_URL_BYTES: usize = 1 << 20;
 
 /// Days that a search reads. Findings about earlier days stay valid while later ones change.
@@ -85,7 +88,7 @@ impl Finding {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Round {
     /// Finds periods, going back in time.
     Readers(Granularity, Range<EventTime>),
@@ -93,7 +96,7 @@ enum Round {
     Variants(Option<Range<EventTime>>),
     /// Drops the values of quiet pages, unless they agree.
     Agreement,
-    /// Counts the views of pages with several authors or tags, in the ranges of these questions.
+    /// Counts the views of pages with several authors or tags, and the blanks, in the ranges of these questions.
     Views(Vec<Question>),
     /// Opens a vote for each fact whose values differ.
     Ballots,
@@ -113,8 +116,22 @@ struct Page {
     variants: Variants,
     /// True if neither its period nor its variants need to grow.
     has_variants: bool,
+    /// True if the page needs the second pass.
+    has_blanks: bool,
+    /// Set in the second pass, if the first one was enough.
+    settled: Option<Finding>,
     /// Without the facts on which all views agree.
     ballots: BTreeMap<Fact, Ballot>,
+}
+
+/// Row of the second pass, whose views come in several answers.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct RowKey {
+    step: EventTime,
+    page: usize,
+    topic: Topic,
+    is_hour: bool,
+    values: ByFact<String>,
 }
 
 /// Search in progress. Answer all questions of a round before asking for the next.
@@ -124,6 +141,10 @@ pub struct Search<'a> {
     urls: &'a [&'a str],
     pages: Vec<Page>,
     rounds: VecDeque<Round>,
+    /// Rounds of the second pass, until it begins.
+    second_pass: Option<VecDeque<Round>>,
+    /// Rows of the current round of that pass.
+    pending: BTreeMap<RowKey, Tally>,
     /// Causes for which variants are incomplete.
     gaps: BTreeSet<Cause>,
 }
@@ -160,6 +181,8 @@ impl<'a> Search<'a> {
             source,
             urls,
             pages: urls.iter().map(|_| Page::default()).collect(),
+            second_pass: Some(rounds.clone()),
+            pending: BTreeMap::new(),
             rounds,
             gaps: BTreeSet::new(),
         }
@@ -167,11 +190,32 @@ impl<'a> Search<'a> {
 
     /// Returns the questions of the next round, which may have none; `None` after the last round.
     pub fn next_round(&mut self) -> Option<Vec<Question>> {
+        for (key, tally) in std::mem::take(&mut self.pending).into_iter().rev() {
+            let values = key.values.each_ref().map(String::as_str);
+            let row = Row { step: key.step, url: self.urls[key.page], values, tally };
+            self.pages[key.page].take(key.topic, key.is_hour, &row);
+        }
+        if self.rounds.is_empty() && self.pages.iter().any(|page| page.has_blanks) {
+            self.rounds = self.second_pass.take()?;
+            for page in &mut self.pages {
+                *page = Page { settled: (!page.has_blanks).then(|| page.finding()), ..Page::default() };
+            }
+        }
+        let round = self.rounds.pop_front()?;
+        let mut questions = self.begin(round);
+        if self.second_pass.is_none() {
+            questions.retain(|question| question.topic != Topic::Blanks);
+            questions = questions.iter().flat_map(|question| self.source.without_blanks(question)).collect();
+        }
+        Some(questions.iter().flat_map(|question| self.within_limits(question)).collect())
+    }
+
+    fn begin(&mut self, round: Round) -> Vec<Question> {
         let mut questions = Vec::new();
-        match self.rounds.pop_front()? {
+        match round {
             Round::Readers(granularity, range) => {
                 let pages = self.positions(|page| page.period.is_open() && !page.has_variants);
-                questions.push(Question { topic: Topic::Readers, granularity, range, pages });
+                questions.push(Question::new(Topic::Readers, granularity, range, pages));
             }
             Round::Variants(earlier) => {
                 questions = self.about_periods(Topic::Variants, Granularity::All, |page| {
@@ -179,12 +223,7 @@ impl<'a> Search<'a> {
                 });
                 if let Some(range) = earlier {
                     let pages = self.positions(|page| page.period.is_open());
-                    questions.push(Question {
-                        topic: Topic::Variants,
-                        granularity: Granularity::All,
-                        range,
-                        pages,
-                    });
+                    questions.push(Question::new(Topic::Variants, Granularity::All, range, pages));
                 }
                 self.rounds.push_front(Round::Views(questions.clone()));
             }
@@ -195,13 +234,17 @@ impl<'a> Search<'a> {
             }
             Round::FirstViews => questions = self.about_first_days(),
             Round::Views(about_variants) => {
-                for mut question in about_variants {
-                    question.pages.retain(|&at| self.pages[at].variants.needs_views());
-                    questions.push(Question { topic: Topic::Views, ..question });
+                for mut views in about_variants {
+                    let mut blanks = views.clone();
+                    blanks.topic = Topic::Blanks;
+                    blanks.pages.retain(|&at| self.pages[at].variants.may_have_blanks());
+                    views.topic = Topic::Views;
+                    views.pages.retain(|&at| self.pages[at].variants.needs_views());
+                    questions.extend([views, blanks]);
                 }
             }
             Round::Ballots => {
-                for page in &mut self.pages {
+                for page in self.pages.iter_mut().filter(|page| !page.has_blanks) {
                     page.open_ballots(&self.source.facts);
                 }
             }
@@ -219,12 +262,7 @@ impl<'a> Search<'a> {
                         page.ballots.get(&fact).is_some_and(|ballot| ballot.needs_day_from(range.start))
                     });
                     let topic = Topic::EarlierVotes(fact);
-                    questions.push(Question {
-                        topic,
-                        granularity: Granularity::Day,
-                        range: range.clone(),
-                        pages,
-                    });
+                    questions.push(Question::new(topic, Granularity::Day, range.clone(), pages));
                 }
             }
             Round::Hours => {
@@ -233,7 +271,7 @@ impl<'a> Search<'a> {
                 });
             }
         }
-        Some(questions.iter().flat_map(|question| self.within_limits(question)).collect())
+        questions
     }
 
     /// Returns the query of a question.
@@ -254,7 +292,18 @@ impl<'a> Search<'a> {
         let mut bytes = 0;
         for row in self.source.rows(question, answer) {
             let Some(&at) = positions.get(row.url) else { continue };
-            self.pages[at].take(question, &row);
+            let is_hour = question.granularity == Granularity::Hour;
+            if self.second_pass.is_some() {
+                self.pages[at].take(question.topic, is_hour, &row);
+                // No round has looked for blanks on these days.
+                self.pages[at].has_blanks |= matches!(question.topic, Topic::EarlierVotes(fact) if row.values[fact as usize].is_empty());
+            } else {
+                let values = row.values.map(str::to_owned);
+                let key = RowKey { step: row.step, page: at, topic: question.topic, is_hour, values };
+                let tally = self.pending.entry(key).or_default();
+                *tally = tally.union(row.tally);
+                bytes += size_of::<(RowKey, Tally)>();
+            }
             let values = row.values.iter().filter(|value| !value.is_empty());
             bytes += values.map(|value| value.len() + size_of::<(String, Tally)>()).sum::<usize>();
         }
@@ -274,7 +323,7 @@ impl<'a> Search<'a> {
 
     /// Returns a finding for each URL, in their order.
     pub fn finish(self) -> Vec<Finding> {
-        self.pages.iter().map(Page::finding).collect()
+        self.pages.iter().map(|page| page.settled.clone().unwrap_or_else(|| page.finding())).collect()
     }
 
     /// Returns questions whose ranges include the periods of some pages. A month is one file, whose texts each query must decode, so its
@@ -304,7 +353,7 @@ impl<'a> Search<'a> {
         for ((is_hour, start), pages) in by_step {
             let month = self.source.step(Granularity::Month, start).start;
             let first = recent.into_iter().filter(|&day| day <= start).fold(month, Ord::max);
-            let empty = Question { topic, granularity, range: start..start, pages: Vec::new() };
+            let empty = Question::new(topic, granularity, start..start, Vec::new());
             let question = questions.entry((is_hour, first)).or_insert(empty);
             let step = if is_hour { Granularity::Hour } else { Granularity::Day };
             question.range.end = self.source.step(step, start).end;
@@ -326,17 +375,21 @@ impl<'a> Search<'a> {
                 }
             }
         }
-        let questions = by_day.into_iter().map(|((fact, start), pages)| Question {
-            topic: Topic::FirstViews(fact),
-            granularity: Granularity::FiveMinutes,
-            range: self.source.step(Granularity::Day, start),
-            pages,
+        let questions = by_day.into_iter().map(|((fact, start), pages)| {
+            Question::new(
+                Topic::FirstViews(fact),
+                Granularity::FiveMinutes,
+                self.source.step(Granularity::Day, start),
+                pages,
+            )
         });
         questions.collect()
     }
 
     fn positions(&self, is_wanted: impl Fn(&Page) -> bool) -> Vec<usize> {
-        (0..self.pages.len()).filter(|&at| is_wanted(&self.pages[at])).collect()
+        let open =
+            self.pages.iter().enumerate().filter(|(_, page)| page.settled.is_none() && !page.has_blanks);
+        open.filter(|(_, page)| is_wanted(page)).map(|(at, _)| at).collect()
     }
 
     fn within_limits(&self, question: &Question) -> Vec<Question> {
@@ -365,9 +418,10 @@ fn past_windows(source: &FactSource, days: Days) -> Vec<Range<EventTime>> {
 }
 
 impl Page {
-    fn take(&mut self, question: &Question, row: &Row<'_>) {
-        match question.topic {
-            Topic::Readers if question.granularity == Granularity::Hour => {
+    fn take(&mut self, topic: Topic, is_hour: bool, row: &Row<'_>) {
+        match topic {
+            Topic::Blanks => self.has_blanks = true,
+            Topic::Readers if is_hour => {
                 self.period.offer_hour(row.step, row.tally);
                 for ballot in self.ballots.values_mut() {
                     ballot.offer_hour(row.step, row.tally);

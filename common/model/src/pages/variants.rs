@@ -18,6 +18,7 @@ pub(super) struct Variants {
     /// All views, if [`needs_views`](Self::needs_views).
     views: u64,
     are_too_many: bool,
+    has_empty_row: bool,
 }
 
 impl Variants {
@@ -25,6 +26,7 @@ impl Variants {
         if self.are_too_many {
             return;
         }
+        self.has_empty_row |= row.iter().all(|value| value.is_empty());
         let mut positions = [0; Fact::ALL.len()];
         for ((values, value), position) in self.values.iter_mut().zip(row).zip(&mut positions) {
             *position = values.iter().position(|known| known == value).unwrap_or(values.len());
@@ -46,6 +48,11 @@ impl Variants {
     /// Returns true if only the number of all views tells co-authors from a corrected name.
     pub(super) fn needs_views(&self) -> bool {
         self.pairs.len() > 1 && !self.are_too_many
+    }
+
+    /// Returns false if each view states one of the wanted facts.
+    pub(super) fn may_have_blanks(&self) -> bool {
+        self.has_empty_row || self.are_too_many
     }
 
     pub(super) fn add_views(&mut self, views: u64) {
