@@ -119,7 +119,7 @@ impl CoordinatorConfig {
             schema: Arc::clone(&self.schema),
             shard_count: self.shards.get(),
             dimension_values: self.dimension_values,
-            calendars: self.calendars.clone(),
+            calendars: self.calendars.clone().into(),
             timeout: self.query_timeout,
             max_queries: self.max_queries,
             memory_bytes: self.memory_budget_bytes.saturating_sub(self.post_budget_bytes()),

@@ -502,7 +502,7 @@ const MARKUP = [
     `<script type="application/ld+json">/*<![CDATA[*/{"@type": "Article", "articleBody": "${"long ".repeat(9_000)}", "headline": "&quot;It&rsquo;s\n late&quot;",
       "author": {"name": "Ren&eacute;e O&#x27;Hara"}, "datePublished": "March 12, 2024",}/*]]>*/</script>`,
     "",
-    ['"It’s late"', "Renée O'Hara", "", "2024-03-12T00:00:00Z"],
+    ['"It’s late"', "Renée O'Hara", "", "2024-03-12"],
   ],
   [
     "microdata",
@@ -516,7 +516,7 @@ const MARKUP = [
     "parsely",
     property("parsely-title", "Ferry - Harbour News") + property("og:site_name", "Harbour News") + property("parsely-author", "Ann") + property("parsely-author", "Bo") + property("parsely-pub-date", "2024-03-12"),
     "",
-    ["Ferry", ["Ann", "Bo"], "", "2024-03-12T00:00:00Z"],
+    ["Ferry", ["Ann", "Bo"], "", "2024-03-12"],
   ],
   [
     "long-parsely",

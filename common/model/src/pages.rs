@@ -14,6 +14,7 @@ pub(crate) use question::viewers_measure;
 pub use question::{FactSource, Question};
 pub use search::{Days, Finding, Search};
 
+use crate::data::calendar::SiteCalendars;
 use crate::data::events::list::ListDimension;
 use crate::data::events::timestamp::parse_plain_utc;
 use crate::data::frames::cardinality::OTHER;
@@ -84,11 +85,6 @@ impl PageFacts {
         self.values(fact).first().map_or("", String::as_str)
     }
 
-    /// Returns the time of publication, if it is readable.
-    pub fn published(&self) -> Option<EventTime> {
-        publication_time(self.value(Fact::PublishedAt))
-    }
-
     /// Returns true if an event with these facts would satisfy a condition, which comes from [`Predicate::for_field`].
     pub fn passes(&self, site: &str, fact: Fact, predicate: &Predicate) -> bool {
         match fact.list() {
@@ -119,7 +115,7 @@ impl<'a> FromIterator<(Fact, &'a str)> for PageFacts {
     }
 }
 
-/// Reads a stored time of publication.
+/// Reads a stored time of publication as on a site in UTC. Summaries keep this time, so that they depend on no setting.
 pub fn publication_time(text: &str) -> Option<EventTime> {
     // A count of a year's stories reads millions, nearly all in the form that an edge writes.
     if text.starts_with("20")
@@ -129,6 +125,14 @@ pub fn publication_time(text: &str) -> Option<EventTime> {
     }
     // The parser would try all its forms on these.
     if is_name(text) { Publication::parse(text).map(Publication::time) } else { None }
+}
+
+/// Reads a stored time of publication of a site.
+pub fn publication_time_on(site: &str, calendars: &SiteCalendars, text: &str) -> Option<EventTime> {
+    if text.ends_with('Z') || !is_name(text) {
+        return publication_time(text);
+    }
+    Some(Publication::parse(text)?.time_in(&calendars.of(site).timezone))
 }
 
 /// Returns false for the texts that stand for no value or for many.

@@ -299,7 +299,7 @@ fn facts_are_understood_in_the_form_in_which_a_server_sent_them() {
         (Fact::Author, "Ann Lee and Bo Chen"),
         (Fact::PublishedAt, "12.03.2024 10:15 CET"),
     ]);
-    assert_eq!(facts.published().unwrap().to_string(), "2024-03-12T09:15:00Z");
+    assert_eq!(publication_time(facts.value(Fact::PublishedAt)).unwrap().to_string(), "2024-03-12T09:15:00Z");
     for (fact, value, passes) in
         [(Fact::Author, "Bo Chen", true), (Fact::Author, "", false), (Fact::Tag, "", true)]
     {

@@ -86,7 +86,7 @@ pub(crate) struct QuerySettings {
     pub(crate) schema: Arc<Schema>,
     pub(crate) shard_count: u32,
     pub(crate) dimension_values: u32,
-    pub(crate) calendars: SiteCalendars,
+    pub(crate) calendars: Arc<SiteCalendars>,
     pub(crate) timeout: Duration,
     pub(crate) max_queries: NonZeroUsize,
     pub(crate) memory_bytes: u64,
@@ -342,6 +342,10 @@ impl QueryService {
 
     pub(crate) fn calendar(&self, site: &str) -> Calendar {
         self.settings.calendars.of(site)
+    }
+
+    pub(crate) fn calendars(&self) -> &Arc<SiteCalendars> {
+        &self.settings.calendars
     }
 
     pub(crate) fn now(&self) -> EventTime {

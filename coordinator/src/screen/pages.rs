@@ -8,6 +8,7 @@ use crate::query::{AnswerError, Merged};
 use futures::future::{BoxFuture, try_join_all};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::query::Query;
 use tidemark_model::query::stories::bylines::Bylines;
 use tidemark_model::query::stories::codes::{all_codes, has_codes, has_odd_codes, has_split_codes};
@@ -171,6 +172,7 @@ type Reserve<'a> = &'a dyn Fn(usize) -> Result<(), AnswerError>;
 struct RowsByPage {
     plan: Regrouping,
     merged: Arc<Merged>,
+    calendars: Arc<SiteCalendars>,
     pages: KnownPages,
     gaps: Vec<v1::Facts>,
 }
@@ -180,7 +182,8 @@ impl RowsByPage {
         let plain = stand_in(query, asker.schema())?;
         let plain = plain.as_ref().unwrap_or(query);
         let mut plan = Regrouping::plan(query, plain, asker.parse(plain)?, asker.schema());
-        let merged = asker.partial(&plan.by_page, plan.packs_pages()).await?;
+        let calendars = Arc::clone(asker.service().calendars());
+        let merged = asker.partial(&plan.by_page, plan.packs_pages(&calendars)).await?;
         let found = corrections::in_rows(asker, &plan.by_page, &merged, &plan.counted_facts()).await?;
         plan.corrections = found.corrections;
         let mut wanted = WantedPages::default();
@@ -189,12 +192,12 @@ impl RowsByPage {
             plan.add_pages(&probed.partial, &mut wanted);
         }
         let Lookup { pages, gaps, lost } = Lookup::run(asker, wanted).await?;
-        Ok(Self { plan, merged, pages, gaps: [found.gaps, gaps, lost].concat() })
+        Ok(Self { plan, merged, calendars, pages, gaps: [found.gaps, gaps, lost].concat() })
     }
 
     fn regroup(&self, reserve: Reserve<'_>) -> Result<Regrouped, AnswerError> {
-        let probed = self.merged.probe.as_deref().map(page_rows);
-        self.plan.regroup(page_rows(&self.merged), probed, &self.pages, reserve)
+        let probed = self.merged.probe.as_deref().map(|probed| page_rows(probed, &self.calendars));
+        self.plan.regroup(page_rows(&self.merged, &self.calendars), probed, &self.pages, reserve)
     }
 }
 
@@ -202,8 +205,8 @@ pub(super) fn regrouped_bytes(merged: &Merged) -> usize {
     merged.partial.counted_bytes().max(merged.partial.len() * ROW_BYTES)
 }
 
-pub(super) fn page_rows(merged: &Merged) -> PageRows<'_> {
-    PageRows { query: &merged.query, partial: &merged.partial }
+pub(super) fn page_rows<'a>(merged: &'a Merged, calendars: &'a SiteCalendars) -> PageRows<'a> {
+    PageRows { query: &merged.query, partial: &merged.partial, calendars }
 }
 
 /// Facts of pages of any sites.

@@ -100,14 +100,14 @@ fn values_that_a_template_has_joined_or_encoded_are_read() {
         json!([{"@type": "Article", "author": r#"{"name": "Ann"}"#, "articleSection": "News,Local"}]);
     assert_eq!(
         story(&json!({"linked": linked, "meta": [["DC.date", "2024-03-12"]]})),
-        "|Ann|News||2024-03-12T00:00:00Z"
+        "|Ann|News||2024-03-12"
     );
 }
 
 #[test]
 fn a_day_gives_way_only_to_a_time_of_that_day() {
     for (other, expected) in
-        [("2024-03-12T10:15:00Z", "2024-03-12T10:15:00Z"), ("2024-05-01T10:15:00Z", "2024-03-12T00:00:00Z")]
+        [("2024-03-12T10:15:00Z", "2024-03-12T10:15:00Z"), ("2024-05-01T10:15:00Z", "2024-03-12")]
     {
         let linked = json!([{"@type": "Article", "datePublished": "March 12, 2024"}]);
         assert_eq!(
@@ -129,7 +129,7 @@ fn both_forms_of_parsely_are_read() {
         ["parsely-pub-date", "2024-03-12"]
     ]);
     for meta in [elements, json!([["parsely-page", page.to_string()]])] {
-        assert_eq!(story(&json!({"meta": meta})), "Ferry|Ann+Bo|Travel|a+b|2024-03-12T00:00:00Z");
+        assert_eq!(story(&json!({"meta": meta})), "Ferry|Ann+Bo|Travel|a+b|2024-03-12");
     }
 }
 
@@ -162,7 +162,7 @@ fn other_types_have_a_time_except_on_the_home_page() {
         json!({"meta": [["html:time", "2024-03-12"], ["date", "2020-01-01"]]}),
         json!({"items": [{"datePublished": ["2024-03-12"]}]}),
     ] {
-        assert_eq!(story(&markup), "||||2024-03-12T00:00:00Z", "{markup}");
+        assert_eq!(story(&markup), "||||2024-03-12", "{markup}");
         assert_eq!(story_at("https://harbour.example/?utm_source=x", &markup), "", "{markup}");
     }
 }
@@ -171,7 +171,7 @@ fn other_types_have_a_time_except_on_the_home_page() {
 fn a_dated_page_is_a_story_only_if_the_tracker_has_looked_at_its_kind() {
     let linked = json!([{"@type": "WebPage", "@id": URL, "datePublished": "2024-03-12"}]);
     for (meta, expected) in [
-        (json!([["og:type", "article"], KIND]), "||||2024-03-12T00:00:00Z"),
+        (json!([["og:type", "article"], KIND]), "||||2024-03-12"),
         (json!([["og:type", "article"], KIND, ["html:class", "single single-product"]]), ""),
         (json!([["og:type", "article"]]), ""),
     ] {
@@ -226,9 +226,9 @@ fn the_address_or_the_language_tells_the_order_of_day_and_month() {
 #[test]
 fn a_permalink_dates_a_post_but_no_archive_or_error() {
     for (url, title, time) in [
-        ("/blog/2024/03/12/ferry/", "Ferry", "||||2024-03-12T00:00:00Z"),
-        ("/2024/03/12/local/ferry/index.html", "Ferry", "||||2024-03-12T00:00:00Z"),
-        ("/2024/local/03/12/ferry", "Ferry", "||||2024-03-12T00:00:00Z"),
+        ("/blog/2024/03/12/ferry/", "Ferry", "||||2024-03-12"),
+        ("/2024/03/12/local/ferry/index.html", "Ferry", "||||2024-03-12"),
+        ("/2024/local/03/12/ferry", "Ferry", "||||2024-03-12"),
         ("/2024/03/12/index.html", "March", ""),
         ("/2024/03/12/", "March", ""),
         ("/2024/03/12/page/2", "March", ""),
@@ -249,7 +249,7 @@ fn the_line_below_a_headline_has_the_day_and_the_author() {
         ("12 March 2024 | Local News | 3 comments", ""),
     ] {
         let markup = json!({"meta": [KIND, POST, ["loose:line", line]]});
-        assert_eq!(story(&markup), format!("|{author}|||2024-03-12T00:00:00Z"));
+        assert_eq!(story(&markup), format!("|{author}|||2024-03-12"));
     }
 }
 
@@ -257,8 +257,8 @@ fn the_line_below_a_headline_has_the_day_and_the_author() {
 fn a_single_signed_line_below_a_headline_makes_a_story() {
     let signed = "By Ann Lee on March 12, 2024";
     for (heading, lines, expected) in [
-        ("Ferry line opens today", [signed, ""], "|Ann Lee|||2024-03-12T00:00:00Z"),
-        ("Ferry line opens today", ["Published 12 March 2024", ""], "||||2024-03-12T00:00:00Z"),
+        ("Ferry line opens today", [signed, ""], "|Ann Lee|||2024-03-12"),
+        ("Ferry line opens today", ["Published 12 March 2024", ""], "||||2024-03-12"),
         ("All about our ferries", [signed, "By Bo Chen on March 11, 2024"], ""),
         ("Category: Local News", [signed, ""], ""),
         ("How to book tickets", ["Last updated on March 12, 2024 by Ann Lee", ""], ""),
@@ -330,7 +330,7 @@ fn a_word_for_by_that_is_also_a_name_needs_the_language_of_the_page() {
 fn neither_the_header_nor_a_summary_dates_a_post() {
     for (date, line) in [("5 August 2024", "12 March 2024"), ("12 March 2024", "It sank on 1 May 1999.")] {
         let markup = json!({"meta": [KIND, POST, ["loose:date", date], ["loose:line", line]]});
-        assert_eq!(story(&markup), "||||2024-03-12T00:00:00Z");
+        assert_eq!(story(&markup), "||||2024-03-12");
     }
 }
 

@@ -42,6 +42,12 @@ impl Timezone {
         self.0.iana_name().unwrap_or("UTC")
     }
 
+    /// Returns the time that clocks of this zone show, as if they showed UTC.
+    pub(crate) fn local_time(&self, time: EventTime) -> EventTime {
+        let ahead_ms = i64::from(self.0.to_offset(timestamp(time)).seconds()) * 1000;
+        EventTime::from_unix_ms(time.as_unix_ms().saturating_add(ahead_ms))
+    }
+
     /// Returns the time at which clocks of this zone show `shown`, which is given as if they showed UTC. Of an hour that they show twice, the
     /// first one counts.
     pub fn time_of_local(&self, shown: EventTime) -> EventTime {

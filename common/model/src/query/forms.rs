@@ -69,7 +69,7 @@ impl StoryField {
                 value.split(SEPARATOR).map(text::readable).collect::<Vec<_>>().join(&SEPARATOR.to_string())
             }
             Self::PublishedAt if !value.is_empty() && value.parse::<jiff::Timestamp>().is_err() => {
-                Publication::parse(value)?.to_string()
+                Publication::parse(value)?.as_utc().to_string()
             }
             Self::Author | Self::Section | Self::Tag | Self::PublishedAt => return None,
         };
@@ -165,10 +165,12 @@ impl FormsPredicate {
         let is_named = self.written.passes(value) != is_negated
             || self.normal_forms.contains(value)
             || self.is_signed_form(site, value)
-            || self
-                .field
-                .normal_form(site, value)
-                .is_some_and(|normal| self.written.passes(&normal) != is_negated);
+            || self.field.normal_form(site, value).is_some_and(|normal| {
+                // Markup stores `March 12, 2024` as `2024-03-12`, and neither is the normal form.
+                let is_same_time =
+                    self.field == StoryField::PublishedAt && self.normal_forms.contains(&normal);
+                is_same_time || self.written.passes(&normal) != is_negated
+            });
         is_named != is_negated
     }
 
@@ -207,6 +209,7 @@ mod tests {
             ("author", "Ren&eacute;e\u{1f}Bo", "Renée\u{1f}Bo"),
             ("published_at", "2024-03-12", "2024-03-12T00:00:00Z"),
             ("published_at", "12.03.2024 10:15 CET", "2024-03-12T09:15:00Z"),
+            ("published_at", "March 12, 2024", "2024-03-12"),
             ("title", "Ferry | Harbour", "Ferry"),
             ("title", "Dover - Calais - www.harbour.example - All that floats", "Dover - Calais"),
             ("title", "The Harbour » Fish &amp; ships", "Fish & ships"),

@@ -6,7 +6,7 @@
 //! Such a query selects its data like one with steps of five minutes, and then divides each bucket.
 
 use super::Query;
-use crate::data::time::{BUCKET_SECONDS, BucketStart, EventTime};
+use crate::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
 use std::ops::Range;
 
 /// Name of this granularity on the wire.
@@ -33,6 +33,18 @@ impl Query {
     /// Returns the range of the answer. With steps of a minute, [`from`](Self::from) and [`to`](Self::to) are the buckets around it.
     pub fn range(&self) -> Range<EventTime> {
         self.minutes.clone().unwrap_or(self.from..self.to)
+    }
+
+    /// Returns the time of a step of the answer, given its start.
+    pub(super) fn step_range(&self, step: u32) -> Range<EventTime> {
+        let start = EventTime::from_unix_ms(i64::from(step) * 1000);
+        if self.granularity == Granularity::All {
+            self.range()
+        } else if self.has_minute_steps() {
+            start..EventTime::from_unix_ms(start.as_unix_ms() + MINUTE_MS)
+        } else {
+            start..self.calendar.step_end(self.granularity, BucketStart::containing(start))
+        }
     }
 
     /// Returns the start of the open bucket; with steps of a minute, that of the current minute.

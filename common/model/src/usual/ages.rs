@@ -16,10 +16,12 @@ use super::{
     BUCKET, Curve, DAY, HOUR, Judgement, LONGEST_TOTAL, Mode, Reason, STORY_COLUMNS, WEEK, elapsed, floor,
     has_steps, url_filter, with_range,
 };
+use crate::data::calendar::Timezone;
 use crate::data::canonical::{self, KeepParams};
 use crate::data::frames::dictionary::hash_text;
 use crate::data::schema::Schema;
 use crate::data::time::EventTime;
+use crate::data::web::story::date::Publication;
 use crate::pages::{Fact, PageFacts};
 use crate::query::stories::goal::has_goal;
 use crate::query::{MAX_LIMIT, Query};
@@ -36,6 +38,10 @@ const PEERS_PER_DAY: usize = 40;
 const MIN_AGE: Duration = Duration::from_secs(60);
 /// Steps of the curve of a story, at most.
 const CURVE_STEPS: u32 = 144;
+/// Most time by which clocks differ from UTC.
+const MAX_OFFSET: Duration = Duration::from_secs(14 * 3_600);
+/// Time before the stated publication in which the first view is sought. It exceeds [`MAX_AGE`], so that an old page with a new date is noticed.
+const LOOKBACK: Duration = Duration::from_secs(3 * 86_400);
 
 /// Returns true if each row of the answer is a page.
 pub fn lists_pages(query: &v1::Query) -> bool {
@@ -56,10 +62,20 @@ impl Story {
     /// Facts that [`from_facts`](Self::from_facts) reads.
     pub const FACTS: [Fact; 2] = [Fact::Section, Fact::PublishedAt];
 
-    /// Returns a page as a story without views; `None` if it has no time of publication.
-    pub fn from_facts(url: &str, facts: &PageFacts) -> Option<Self> {
+    /// Returns a page as a story without views; `None` if it has no time of publication. `zone` is that of the site.
+    pub fn from_facts(url: &str, facts: &PageFacts, zone: &Timezone) -> Option<Self> {
+        let publication = Publication::parse(facts.value(Fact::PublishedAt))?;
+        let published = publication.time_in(zone);
+        // The day may be one of a later zone, if the site has set none.
+        let latest = if publication.may_be_only_day() { published.plus(DAY + MAX_OFFSET) } else { published };
         let section = facts.value(Fact::Section).to_owned();
-        Some(Self { url: url.to_owned(), published: facts.published()?, section, views: Curve::default() })
+        Some(Self {
+            url: url.to_owned(),
+            stated: published..latest,
+            published,
+            section,
+            views: Curve::default(),
+        })
     }
 
     /// Returns the start of the day of publication, in UTC.
@@ -164,24 +180,70 @@ impl<'a> Ages<'a> {
         Some(canonical.map_or_else(|| typed.to_owned(), |page| page.url.into_owned()))
     }
 
-    /// Returns a page as a story to judge; `None` if it is not compared by age.
+    /// Returns true if a story with this time of publication is compared by age.
     ///
     /// # Errors
-    /// The reason for which the story has no verdict.
-    pub fn select(&self, url: &str, facts: &PageFacts) -> Result<Option<Story>, Reason> {
-        let Some(story) = Story::from_facts(url, facts) else { return Ok(None) };
-        let age_at_start = self.query.from.since(story.published);
+    /// If it is too old for a verdict.
+    pub fn selects(&self, published: EventTime) -> Result<bool, Reason> {
+        let age_at_start = self.query.from.since(published);
         if self.mode == Mode::Weeks && age_at_start > MAX_WEEKS as u32 * WEEK {
             // By now it is a page like any other. Before, its earlier weeks would include its first days.
-            Ok(None)
+            Ok(false)
         } else if lists_pages(self.wire) && age_at_start > MAX_AGE {
             Err(Reason::OldStory)
-        } else if story.published < EventTime::EPOCH.plus(WEEK) {
+        } else if published < EventTime::EPOCH.plus(WEEK) {
             Err(Reason::BeforeCounting)
-        } else if self.age(&story) < MIN_AGE {
-            Err(Reason::TooYoung)
         } else {
-            Ok(Some(story))
+            Ok(true)
+        }
+    }
+
+    /// Returns the reason for which a selected story has no verdict, once it is [placed](Self::place).
+    pub fn story_obstacle(&self, story: &Story) -> Option<Reason> {
+        self.selects(story.published)
+            .err()
+            .or((!self.has_known_start(story)).then_some(Reason::BeforeCounting))
+            .or((self.age(story) < MIN_AGE).then_some(Reason::TooYoung))
+    }
+
+    /// Returns false if a placed story may have views before those that were sought.
+    pub fn has_known_start(&self, story: &Story) -> bool {
+        story.published >= self.first_view_range(story).start.plus(LOOKBACK).minus(MAX_AGE)
+    }
+
+    /// Returns the buckets in which a first view takes the place of the stated time.
+    fn first_view_range(&self, story: &Story) -> Range<EventTime> {
+        let Range { start, end } = story.stated;
+        let running_hour_end = floor(self.query.as_of, HOUR).plus(HOUR);
+        floor(start.min(running_hour_end), HOUR).minus(LOOKBACK)..floor(end, BUCKET).min(running_hour_end)
+    }
+
+    /// Returns the queries for the first views of the stories that state one day. The age of a story depends on no filter.
+    pub fn first_view_queries(&self, stories: &[Story]) -> Vec<v1::Query> {
+        let ranges = stories.iter().map(|story| self.first_view_range(story));
+        let Some(Range { start, end }) = ranges.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)) else {
+            return Vec::new();
+        };
+        let spans = [(start..end.min(self.settled), BUCKET), (self.settled..end, BUCKET)];
+        let mut queries = Vec::new();
+        for ViewsQuery { mut wire, .. } in self.views_queries(stories, spans) {
+            wire.filters.retain(selects_pages);
+            queries.push(wire);
+        }
+        queries
+    }
+
+    /// Lets stories begin with their first view, if they state a later time or only a day. `answers` are those to these queries.
+    pub fn place(&self, stories: &mut [Story], answers: &[v1::Answer]) {
+        let mut unplaced: BTreeMap<String, &mut Story> =
+            stories.iter_mut().map(|story| (story.url.clone(), story)).collect();
+        for row in answers.iter().flat_map(|answer| &answer.rows).filter(|row| number(row, 2) > Some(0.0)) {
+            if let Some(story) = unplaced.get_mut(text(row, 1))
+                && let Some(start) = time(row).filter(|start| self.first_view_range(story).contains(start))
+            {
+                story.published = start;
+                unplaced.remove(text(row, 1));
+            }
         }
     }
 
@@ -200,7 +262,8 @@ impl<'a> Ages<'a> {
     /// Returns the range of the events that the sample of these days depends on, and a name that only equal samples have.
     pub fn sample_identity(&self, days: &[EventTime]) -> (Range<EventTime>, String) {
         let start = days.first().copied().unwrap_or(self.settled);
-        let range = start..self.life_end(days.last().copied().unwrap_or(start));
+        let range =
+            start.minus(LOOKBACK).max(EventTime::EPOCH)..self.life_end(days.last().copied().unwrap_or(start));
         let name = format!("stories of {} in {range:?} with {:?}", self.site(), self.views.filters);
         (range, name)
     }
@@ -222,7 +285,7 @@ impl<'a> Ages<'a> {
         }
     }
 
-    /// Returns queries for the stories of a day, each for a smaller part of them. The first one whose answer is not cut gives a fair sample.
+    /// Returns queries for the stories that state a date, each for a smaller part of them. The first one whose answer is not cut gives a fair sample.
     pub fn candidate_queries(&self, day: EventTime) -> [v1::Query; 3] {
         let date = day.to_string().split('T').next().map(str::to_owned);
         let published = v1::Filter {
@@ -230,6 +293,7 @@ impl<'a> Ages<'a> {
             prefix: date,
             ..v1::Filter::default()
         };
+        let in_any_zone = day.minus(MAX_OFFSET)..day.plus(DAY + MAX_OFFSET).min(self.settled);
         [None, Some("0/64"), Some("0/4096")].map(|part| {
             let part = part.map(|part| v1::Filter {
                 dimension: "url".to_owned(),
@@ -240,7 +304,7 @@ impl<'a> Ages<'a> {
                 group_by: vec!["url".to_owned()],
                 // A story that the selected readers did not open belongs to the sample, too.
                 filters: std::iter::once(published.clone()).chain(part).collect(),
-                ..with_range(&self.views, &(day..self.youth_end(day)))
+                ..with_range(&self.views, &in_any_zone)
             }
         })
     }
@@ -253,10 +317,13 @@ impl<'a> Ages<'a> {
 
     /// Returns the same for the judged stories of a day.
     pub fn story_queries(&self, day: EventTime, stories: &[Story]) -> Vec<ViewsQuery> {
-        let step = if lists_pages(self.wire) { HOUR } else { BUCKET };
         let start = stories.iter().map(|story| floor(story.published, HOUR)).min().unwrap_or(day);
         let end = day.plus(DAY + MAX_AGE).min(floor(self.query.as_of, HOUR).plus(HOUR));
-        self.views_queries(stories, [(start..self.life_end(day), step), (self.settled..end, step)])
+        // The last hour of a range that has ended has later views, too.
+        let has_ended = self.judged_at < self.query.as_of;
+        let step = if lists_pages(self.wire) && !has_ended { HOUR } else { BUCKET };
+        let end = if has_ended { end.min(self.judged_at) } else { end };
+        self.views_queries(stories, [(start..end.min(self.settled), step), (self.settled..end, step)])
     }
 
     fn views_queries(&self, stories: &[Story], spans: [(Range<EventTime>, Duration); 2]) -> Vec<ViewsQuery> {

@@ -13,6 +13,7 @@ use super::rule::{against_stories, median};
 use super::{BUCKET, Curve, HOUR, Judgement, Reason, floor};
 use crate::data::time::EventTime;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 /// Age until which a story is compared.
@@ -29,7 +30,9 @@ const QUIETEST_HOUR: f64 = 0.03;
 pub struct Story {
     /// Address of the page.
     pub url: String,
-    /// Time of publication.
+    /// Time of publication as the page states it. It has a length if only the day is known.
+    pub stated: Range<EventTime>,
+    /// Start of the story's life: the stated time, unless its first view tells better.
     pub published: EventTime,
     /// Empty if it has none.
     pub section: String,
@@ -68,7 +71,7 @@ impl Sample {
     /// Makes a sample of stories whose views are known until a time. `traffic` has the site's views by bucket.
     pub fn new(mut stories: Vec<Story>, traffic: &BTreeMap<EventTime, f64>, known_until: EventTime) -> Self {
         let counted_from = traffic.keys().next().map(|first| first.plus(BUCKET));
-        stories.retain(|story| Some(story.published) >= counted_from);
+        stories.retain(|story| Some(story.published.min(story.stated.start)) >= counted_from);
         let mut sample = Self {
             peers: Vec::new(),
             counted_from,
@@ -124,7 +127,7 @@ impl Sample {
         let mut yardstick = Yardstick {
             story,
             exposure: self.exposure(story.published),
-            is_counted: Some(story.published) >= self.counted_from,
+            is_counted: Some(story.published.min(story.stated.start)) >= self.counted_from,
             peers: Vec::new(),
             section: "",
             until: horizon(age),

@@ -5,7 +5,7 @@
 import { type Entry, entries, text } from "../answers/answer";
 import type { Answer } from "../live";
 import type { Schema } from "../state/schema";
-import { publicationOf } from "../text/names";
+import { publicationDay, publicationOf } from "../text/names";
 
 export const TITLE = "url.title";
 export const BYLINE = ["title", "author", "section", "published_at"];
@@ -20,6 +20,8 @@ export interface Byline {
   title: string;
   /** Unix seconds. Only stories have it. */
   published: number | undefined;
+  /** The day in words, if the story states no time. */
+  day?: string | undefined;
   section: string;
   authors: string[];
 }
@@ -59,6 +61,7 @@ export function readByline(row: Entry, page = "url"): Byline {
   return {
     title: text(row, `${page}.title`),
     published: publicationOf(text(row, `${page}.published_at`)),
+    day: publicationDay(text(row, `${page}.published_at`)),
     section: text(row, `${page}.section`),
     authors: [...authors].map(([plain, quoted]) => quoted?.replaceAll('""', '"') ?? plain),
   };

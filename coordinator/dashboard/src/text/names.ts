@@ -2,6 +2,7 @@
 
 import { own } from "../data/own";
 import { OPERATORS, parseCondition } from "../state/address";
+import { momentOf, siteFormat } from "../state/zone";
 import { dateAndTime } from "./format";
 import { inWords } from "./measures";
 import { placeName } from "./places";
@@ -99,7 +100,7 @@ export function valueName(dimension: string, value: string): string {
     return readableUrl(value);
   if (dimension === "published_at") {
     const published = publicationOf(value);
-    return published === undefined ? value : dateAndTime(published);
+    return published === undefined ? value : (publicationDay(value) ?? dateAndTime(published));
   }
   if (!WORDS.has(dimension)) return placeName(dimension, value) ?? value;
   return own(VALUES[dimension], value) ?? inWords(value);
@@ -107,13 +108,21 @@ export function valueName(dimension: string, value: string): string {
 
 /**
  * Converts a value of `published_at` to Unix seconds. Only ISO 8601 counts, because browsers guess a time for almost
- * any text. The default zone is UTC.
+ * any text. The default zone is that of the site.
  */
 export function publicationOf(value: string): number | undefined {
-  const [, day, clock = "00:00", zone = "Z"] =
+  const [, day, clock = "00:00", zone] =
     /^([1-9]\d{3}-\d\d-\d\d)(?:[T ]([\d:.]+)(Z|[+-]\d\d:\d\d)?)?$/.exec(value) ?? [];
-  const time = day ? Date.parse(`${day}T${clock}${zone}`) : Number.NaN;
-  return Number.isNaN(time) ? undefined : time / 1_000;
+  if (!day) return undefined;
+  const time = zone ? Date.parse(`${day}T${clock}${zone}`) / 1_000 : momentOf(day, clock);
+  return Number.isNaN(time) ? undefined : time;
+}
+
+/** Formats a value of `published_at` that has no time of day, and so no age in hours. */
+export function publicationDay(value: string): string | undefined {
+  const midnight = value.includes(":") ? undefined : publicationOf(value);
+  if (midnight === undefined) return undefined;
+  return siteFormat({ day: "numeric", month: "short", year: "numeric" }).format(midnight * 1_000);
 }
 
 /** Decodes a URL. Invisible characters and those that change the direction of text stay encoded. */

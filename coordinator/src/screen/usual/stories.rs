@@ -38,24 +38,33 @@ pub(super) async fn judge(
     let pages = facts::lookup(asker, ages.site(), &urls, &Story::FACTS).await?;
     pages.add_gaps_to(&mut own);
     let is_complete = Completeness::from(&own) == Completeness::Complete;
-    let mut by_day: BTreeMap<EventTime, Vec<Story>> = BTreeMap::new();
-    let mut room = MAX_STORIES;
+    let zone = asker.calendar(ages.site()).timezone;
+    let mut selected = Vec::new();
     for url in urls {
-        let reason = match ages.select(url, pages.get(url)) {
+        let story = Story::from_facts(url, pages.get(url), &zone);
+        let reason = match story.as_ref().map_or(Ok(false), |story| ages.selects(story.stated.end)) {
             _ if !is_complete => Reason::Incomplete,
-            Ok(None) => continue,
-            Ok(Some(_)) if room == 0 => Reason::TooManyRows,
-            Ok(Some(story)) => {
-                room -= 1;
-                by_day.entry(story.day()).or_default().push(story);
+            Ok(false) => continue,
+            Ok(true) if selected.len() == MAX_STORIES => Reason::TooManyRows,
+            Ok(true) => {
+                selected.extend(story);
                 continue;
             }
             Err(reason) => reason,
         };
         standings.insert(url.to_owned(), vec![reason.into()]);
     }
+    let WithGaps { value: mut stories, gaps } = place(asker, ages, selected).await?;
+    for gap in &gaps {
+        add_gaps(&mut own, gap);
+    }
+    stories.retain(|story| {
+        let obstacle = if gaps.is_empty() { ages.story_obstacle(story) } else { Some(Reason::Incomplete) };
+        standings.extend(obstacle.map(|reason| (story.url.clone(), vec![reason.into()])));
+        obstacle.is_none()
+    });
     let judging: Vec<_> =
-        by_day.into_iter().map(|(day, stories)| judge_day(asker, ages, day, stories)).collect();
+        by_day(stories).into_iter().map(|(day, stories)| judge_day(asker, ages, day, stories)).collect();
     for judged in try_join_all(judging).await? {
         standings.extend(judged.value);
         for gap in &judged.gaps {
@@ -63,6 +72,33 @@ pub(super) async fn judge(
         }
     }
     Ok(ages.finish(own, &standings))
+}
+
+fn by_day(stories: Vec<Story>) -> BTreeMap<EventTime, Vec<Story>> {
+    let mut days: BTreeMap<EventTime, Vec<Story>> = BTreeMap::new();
+    for story in stories {
+        days.entry(story.day()).or_default().push(story);
+    }
+    days
+}
+
+/// See [`Ages::place`].
+async fn place(
+    asker: &Asker,
+    ages: &Ages<'_>,
+    stories: Vec<Story>,
+) -> Result<WithGaps<Vec<Story>>, AnswerError> {
+    let days = by_day(stories);
+    let queries: Vec<_> = days.values().map(|stories| ages.first_view_queries(stories)).collect();
+    let asking: Vec<_> = queries.iter().map(|queries| ask_all(asker, queries)).collect();
+    let answers = try_join_all(asking).await?;
+    let mut placed: WithGaps<Vec<Story>> = WithGaps::default();
+    for (mut stories, answers) in days.into_values().zip(answers) {
+        ages.place(&mut stories, &answers);
+        placed.value.extend(stories);
+        placed.gaps.extend(incomplete_facts(&answers).into_iter().filter(|facts| !is_lasting(facts)));
+    }
+    Ok(placed)
 }
 
 async fn judge_day(
@@ -111,14 +147,20 @@ async fn load_sample(
     for listed in &candidates {
         urls.extend(listed.value.iter().map(String::as_str));
     }
+    urls.sort_unstable();
+    urls.dedup();
     let pages = facts::lookup(asker, ages.site(), &urls, &Story::FACTS).await?;
 
     let mut gaps = [incomplete_facts(&traffic), pages.gaps.clone()].concat();
+    gaps.extend(candidates.iter().flat_map(|listed| listed.gaps.clone()));
+    let zone = asker.calendar(ages.site()).timezone;
+    let stated = urls.iter().filter_map(|url| Story::from_facts(url, pages.get(url), &zone));
+    let stated = stated.filter(|story| days.contains(&story.day())).collect();
+    let mut placed = place(asker, ages, stated).await?;
+    placed.value.retain(|story| days[1..].contains(&story.day()) && ages.has_known_start(story));
+    gaps.extend(placed.gaps);
     let mut loading = Vec::new();
-    for (&day, listed) in days.iter().skip(1).zip(&candidates) {
-        gaps.extend_from_slice(&listed.gaps);
-        let stories = listed.value.iter().filter_map(|url| Story::from_facts(url, pages.get(url)));
-        let stories: Vec<Story> = stories.filter(|story| story.day() == day).collect();
+    for (day, stories) in by_day(placed.value) {
         let queries = ages.peer_queries(day, &stories);
         loading.push(load_views(asker, ages, stories, queries));
     }

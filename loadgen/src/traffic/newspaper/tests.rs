@@ -288,10 +288,12 @@ fn stories_and_traffic(from: EventTime, now: EventTime) -> (Vec<Story>, BTreeMap
         let time = EventTime::from_unix_ms(time_ms);
         *traffic.entry(BucketStart::containing(time).time()).or_default() += 1.0;
         let (Some(byline), Some(section)) = (&page.byline, &page.section) else { continue };
+        let published =
+            EventTime::parse_rfc3339(&String::from_utf8_lossy(&byline.published_at.value)).unwrap();
         let story = stories.entry(page.url.to_vec()).or_insert_with(|| Story {
             url: String::from_utf8_lossy(&page.url).into_owned(),
-            published: EventTime::parse_rfc3339(&String::from_utf8_lossy(&byline.published_at.value))
-                .unwrap(),
+            stated: published..published,
+            published,
             section: String::from_utf8_lossy(&section.value).into_owned(),
             views: Curve::default(),
         });

@@ -79,11 +79,19 @@ impl PageList {
     }
 
     fn entries(&self, query: &Query) -> Vec<CountedPage> {
-        let range = query.range();
+        let range = query.step_range(query.step_of(self.start.time()));
+        // A list does not tell if a time had a zone. That matters only near the ends of the range.
+        let zone = &query.calendar.timezone;
+        let local_range = zone.local_time(range.start)..zone.local_time(range.end);
         let entries = self.hashes.iter().zip(&self.published).map(|(&hash, &minute)| {
             let time =
                 (minute != Self::UNPUBLISHED).then(|| EventTime::from_unix_ms(i64::from(minute) * MINUTE_MS));
-            CountedPage::new(hash, PageCount::narrowest(time, &range))
+            let count = PageCount::narrowest(time, &range);
+            if count == PageCount::narrowest(time, &local_range) {
+                CountedPage::new(hash, count)
+            } else {
+                CountedPage::disputed(hash)
+            }
         });
         entries.collect()
     }

@@ -12,7 +12,7 @@ use crate::data::web::canonical::site_name;
 use crate::pages::{Fact, is_name};
 use crate::query::MAX_FILTER_VALUES;
 use crate::query::partial::counted_hash;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
 
 /// Most pages that a query [seeks](crate::query::Query::sought_pages).
@@ -111,25 +111,43 @@ pub fn find_names(rows: PageRows<'_>, hashes: &[u64]) -> PageNames {
     names
 }
 
-/// Returns the hashes of pages, ascending, each with a number for one of its values. Times differ only if they change a count.
-fn stated_values(rows: PageRows<'_>, fact: Fact) -> Vec<(u64, u32)> {
+/// Value that some views of a page have.
+#[derive(PartialEq)]
+struct StatedValue {
+    page: u64,
+    /// A story is new in one step and old in the next, so times are compared within a step. It is 0 for other facts.
+    step: u32,
+    value: u32,
+}
+
+/// Returns the values by page and step. Times differ only if they change a count.
+fn stated_values(rows: PageRows<'_>, fact: Fact) -> Vec<StatedValue> {
     let mut values = Vec::new();
     let Some(group) = rows.group(fact.name()) else { return values };
     for row in 0..rows.partial.len() {
         if fact == Fact::PublishedAt {
+            let step = rows.partial.time[row];
             for page in rows.counted_pages(row) {
-                values.extend(page.story_counts().map(|count| (page.hash(), count as u32)));
+                values.extend(page.story_counts().map(|count| StatedValue {
+                    page: page.hash(),
+                    step,
+                    value: count as u32,
+                }));
             }
         } else if is_name(value(rows.partial, group, row)) {
-            let id = rows.partial.groups[group].ids[row];
-            values.extend(rows.counted_pages(row).map(|page| (page.hash(), id)));
+            let value = rows.partial.groups[group].ids[row];
+            values.extend(rows.counted_pages(row).map(|page| StatedValue {
+                page: page.hash(),
+                step: 0,
+                value,
+            }));
         }
     }
-    values.sort_unstable_by_key(|&(hash, _)| hash);
+    values.sort_unstable_by_key(|stated| (stated.page, stated.step));
     values
 }
 
-fn differing_pages(values: &[(u64, u32)]) -> Vec<u64> {
-    let pages = values.chunk_by(|a, b| a.0 == b.0);
-    pages.filter(|page| page.iter().any(|stated| *stated != page[0])).map(|page| page[0].0).collect()
+fn differing_pages(values: &[StatedValue]) -> BTreeSet<u64> {
+    let steps = values.chunk_by(|a, b| (a.page, a.step) == (b.page, b.step));
+    steps.filter(|step| step.iter().any(|stated| *stated != step[0])).map(|step| step[0].page).collect()
 }

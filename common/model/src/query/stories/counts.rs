@@ -9,7 +9,7 @@ use super::regroup::{PageRows, value};
 use super::{SITE, URL};
 use crate::data::time::EventTime;
 use crate::data::web::canonical::site_name;
-use crate::pages::{Fact, publication_time};
+use crate::pages::{Fact, publication_time_on};
 use crate::query::Statistic;
 use crate::query::partial::{PageSet, counted_hash};
 use crate::query::statistic::read;
@@ -26,7 +26,7 @@ pub enum PageCount {
     Pages,
     /// Pages with a time of publication.
     Stories,
-    /// Pages that were published within the range.
+    /// Pages that were published within the range, or within the time step.
     NewStories,
 }
 
@@ -76,6 +76,11 @@ impl CountedPage {
         Self((hash & !COUNT_BITS) | count as u64)
     }
 
+    /// Returns a story that may be new or not, so that its facts must decide.
+    pub(crate) const fn disputed(hash: u64) -> Self {
+        Self(hash | COUNT_BITS)
+    }
+
     /// Returns the page's [`counted_hash`].
     pub(crate) const fn hash(self) -> u64 {
         self.0 & !COUNT_BITS
@@ -106,11 +111,14 @@ impl<'a> PageRows<'a> {
         // Files and errors have rows too, but no views.
         let has_views = read(&self.partial.measures[0], row, Statistic::Count) != Some(Kind::Integer(0));
         let own = self.page(row).filter(|_| has_views).map(|(site, url)| {
+            let site = site_name(site);
             let group = self.group(Fact::PublishedAt.name());
-            let published = group.and_then(|group| publication_time(value(self.partial, group, row)));
+            let published = group.and_then(|group| {
+                publication_time_on(&site, self.calendars, value(self.partial, group, row))
+            });
             CountedPage::new(
-                counted_hash(&site_name(site), url),
-                PageCount::narrowest(published, &self.query.range()),
+                counted_hash(&site, url),
+                PageCount::narrowest(published, &self.query.step_range(self.partial.time[row])),
             )
         });
         self.partial.packed_pages(row).into_iter().flat_map(PageSet::pages).chain(own)

@@ -10,11 +10,13 @@ use super::corrections::{Corrections, PageName};
 use super::counts::{CountedPage, PageCount};
 use super::fields::{FactCondition, FactField, KnownPages, WantedPages, plain_filters};
 use super::{SITE, URL, field_names, first_group, include, with_all_rows};
+use crate::data::calendar::SiteCalendars;
 use crate::data::events::list::{Items, ListDimension, SEPARATOR};
 use crate::data::frames::dictionary::hash_text;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW};
 use crate::data::schema::{Aggregate, Schema};
-use crate::pages::Fact;
+use crate::data::web::canonical::site_name;
+use crate::pages::{Fact, publication_time_on};
 use crate::query::answer::answer_within;
 use crate::query::answer::size::row_bytes;
 use crate::query::derived::DerivedQuery;
@@ -36,6 +38,8 @@ pub struct PageRows<'a> {
     pub query: &'a Query,
     /// All its rows.
     pub partial: &'a Partial,
+    /// For times of publication without a zone.
+    pub calendars: &'a SiteCalendars,
 }
 
 /// Query that is answered from the rows of all its pages. Its positions are those of the groups of `by_page`.
@@ -140,7 +144,18 @@ impl Regrouping {
     }
 
     /// Returns true if the answer needs only the number of the pages, see [`Query::packs_pages`].
-    pub fn packs_pages(&self) -> bool {
+    pub fn packs_pages(&self, calendars: &SiteCalendars) -> bool {
+        // Nodes tell new stories by the zone of the query.
+        let Query { site, calendar, measures, .. } = &self.query;
+        let has_other_zone = calendars.of(site.name()).timezone != calendar.timezone
+            || (site.only().is_none() && calendars.timezones().any(|(_, zone)| *zone != calendar.timezone));
+        if has_other_zone
+            && measures
+                .iter()
+                .any(|measure| PageCount::from_stand_in(&measure.name) == Some(PageCount::NewStories))
+        {
+            return false;
+        }
         let grouped = self.groups.iter().map(|group| group.source);
         let mut sources = grouped.chain(self.conditions.iter().map(|(source, _)| *source));
         self.counts_pages
@@ -386,10 +401,9 @@ impl<'a> Merger<'a> {
         let mut choices = choices.to_vec();
         for &fact in disputed {
             if fact == Fact::PublishedAt {
-                page = CountedPage::new(
-                    page.hash(),
-                    PageCount::narrowest(facts.published(), &plan.query.range()),
-                );
+                let published = publication_time_on(&site_name(site), source.calendars, facts.value(fact));
+                let step = source.query.step_range(source.partial.time[row]);
+                page = CountedPage::new(page.hash(), PageCount::narrowest(published, &step));
             }
             let mut items = FactField { page: URL, fact }.values(known, site, url);
             for filter in source.query.filters.iter().filter(|filter| filter.field.name() == fact.name()) {

@@ -14,13 +14,14 @@ interface Props {
   navigate: Navigate;
 }
 
-export function StoryName({ page: { site, url, title, authors = [], section, published }, address, navigate }: Props) {
+export function StoryName({ page, address, navigate }: Props) {
+  const { site, url, title, authors = [], section, published, day } = page;
   const path = valueName("url", url);
   const details = [
     site,
     authors.join(", "),
     section,
-    published !== undefined && ago(Date.now() / 1_000 - published),
+    published !== undefined && (day ?? ago(Date.now() / 1_000 - published)),
   ].filter(Boolean);
   return (
     <span class="story-name">

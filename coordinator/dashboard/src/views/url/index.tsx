@@ -155,7 +155,9 @@ function BylineLinks({ byline, address, navigate }: { byline: Byline } & Pick<Vi
     <>
       {byline.authors.map((author) => link("author", author))}
       {byline.section !== "" && link("section", byline.section)}
-      {byline.published !== undefined && <span data-testid="published">Published {dateAndTime(byline.published)}</span>}
+      {byline.published !== undefined && (
+        <span data-testid="published">Published {byline.day ?? dateAndTime(byline.published)}</span>
+      )}
     </>
   );
 }

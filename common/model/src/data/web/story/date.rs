@@ -4,7 +4,8 @@
 //!
 //! A date with two readings, like `03/04/2024`, has none.
 
-use crate::data::events::timestamp::parse_unix_ms;
+use crate::data::calendar::Timezone;
+use crate::data::events::timestamp::{parse_plain_utc, parse_unix_ms};
 use crate::data::time::EventTime;
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
@@ -75,12 +76,12 @@ fn constant_pattern(pattern: &str) -> Regex {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Precision {
     Day,
-    /// The zone is unknown, and read as UTC.
+    /// The text has no zone, so the time is one of the site's clocks.
     Local,
     Exact,
 }
 
-/// Time of publication. It displays in whole minutes of UTC.
+/// Time of publication. It displays in whole minutes, and claims no more than its text: `2024-03-12T10:15:00Z`, `2024-03-12T10:15:00` or `2024-03-12`.
 #[derive(Clone, Copy, Debug)]
 pub struct Publication {
     time: Timestamp,
@@ -90,7 +91,11 @@ pub struct Publication {
 impl fmt::Display for Publication {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = Offset::UTC.to_datetime(self.time);
-        write!(f, "{}T{:02}:{:02}:00Z", time.date(), time.hour(), time.minute())
+        match self.precision {
+            Precision::Day => write!(f, "{}", time.date()),
+            Precision::Local => write!(f, "{}T{:02}:{:02}:00", time.date(), time.hour(), time.minute()),
+            Precision::Exact => write!(f, "{}T{:02}:{:02}:00Z", time.date(), time.hour(), time.minute()),
+        }
     }
 }
 
@@ -100,7 +105,8 @@ impl Publication {
         let text = Some(text.trim()).filter(|text| text.len() <= MAX_BYTES)?;
         let publication = match text.parse().ok().or_else(|| unix_time(text)) {
             Some(time) => Self { time, precision: Precision::Exact },
-            None => Self::from_words(&WHOLE_HOUR.replace(&text.to_lowercase(), "$1:00$2"))?,
+            None => Self::from_stored(text)
+                .or_else(|| Self::from_words(&WHOLE_HOUR.replace(&text.to_lowercase(), "$1:00$2")))?,
         };
         YEARS.contains(&Offset::UTC.to_datetime(publication.time).year()).then_some(publication)
     }
@@ -123,9 +129,32 @@ impl Publication {
         Some(best)
     }
 
-    /// Returns the time. A date alone stands for its midnight in UTC.
+    /// Returns the time as on a site in UTC. A date alone stands for its midnight.
     pub fn time(self) -> EventTime {
         EventTime::from_unix_ms(self.time.as_millisecond())
+    }
+
+    /// Returns the time on a site with this zone.
+    pub fn time_in(self, zone: &Timezone) -> EventTime {
+        if self.precision == Precision::Exact { self.time() } else { zone.time_of_local(self.time()) }
+    }
+
+    /// Returns true if the time of day may be unknown. Many systems write midnight for it, as edges up to 0.5.0 did.
+    pub(crate) fn may_be_only_day(self) -> bool {
+        self.time.as_second() % 86_400 == 0
+    }
+
+    /// Returns the form that edges up to 0.5.0 stored, which took any time for one of UTC.
+    pub(crate) fn as_utc(self) -> Self {
+        Self { precision: Precision::Exact, ..self }
+    }
+
+    /// Reads the two forms without a zone that edges store. A count of stories reads too many for the patterns.
+    fn from_stored(text: &str) -> Option<Self> {
+        let (precision, rest) =
+            if text.contains('T') { (Precision::Local, "Z") } else { (Precision::Day, "T00:00:00Z") };
+        let ms = parse_plain_utc([text, rest].concat().as_bytes())?;
+        Some(Self { time: Timestamp::from_millisecond(ms - ms.rem_euclid(60_000)).ok()?, precision })
     }
 
     fn from_words(text: &str) -> Option<Self> {
@@ -229,7 +258,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn parsed(text: &str) -> Option<String> {
-        Publication::parse(text).map(|time| time.to_string())
+        Publication::parse(text).map(|time| time.as_utc().to_string())
     }
 
     #[test]
@@ -259,6 +288,19 @@ mod tests {
             "1710256500000",
         ] {
             assert_eq!(parsed(text).as_deref(), Some("2024-03-12T15:15:00Z"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_time_without_a_zone_is_stored_without_one_and_read_in_that_of_the_site() {
+        for (text, stored, in_berlin) in [
+            ("March 12, 2024", "2024-03-12", "2024-03-11T23:00:00Z"),
+            ("12.07.2024 10:15", "2024-07-12T10:15:00", "2024-07-12T08:15:00Z"),
+            ("12.03.2024 10:15 EST", "2024-03-12T15:15:00Z", "2024-03-12T15:15:00Z"),
+        ] {
+            assert_eq!(Publication::parse(text).unwrap().to_string(), stored);
+            let time = Publication::parse(stored).unwrap().time_in(&"Europe/Berlin".parse().unwrap());
+            assert_eq!(time.to_string(), in_berlin);
         }
     }
 
