@@ -7,6 +7,7 @@
 //! their [`ages`]. Only days that were [`counted`] are a basis. Alerts need far more than a verdict: see [`surges`].
 
 pub mod ages;
+pub mod births;
 mod columns;
 pub mod counted;
 mod curve;
@@ -24,7 +25,7 @@ mod weeks;
 pub use columns::{Completeness, Part, STORY_COLUMNS};
 pub use curve::Curve;
 pub use rule::{Judgement, MIN_WEEKS, UsualRange};
-pub use weeks::MAX_WEEKS;
+pub use weeks::{EarlierWeeks, MAX_WEEKS};
 
 use crate::data::excerpt::quoted;
 use crate::data::schema::Schema;

@@ -6,16 +6,16 @@
 mod stories;
 
 use super::{Asker, add_gaps, goals};
-use crate::admission::{rows_bytes, run_in_place};
+use crate::admission::{Lease, rows_bytes, run_in_place};
 use crate::query::AnswerError;
-use futures::future::{BoxFuture, try_join, try_join_all};
-use tidemark_model::query::Query;
+use futures::future::{BoxFuture, join_all, try_join, try_join_all};
 use tidemark_model::query::answer::size::VALUE_BYTES;
+use tidemark_model::query::{MAX_PARTS, Query};
 use tidemark_model::usual::ages::{Ages, lists_pages};
 use tidemark_model::usual::counted::Doubt;
 use tidemark_model::usual::period::{Period, Plan};
 use tidemark_model::usual::shares::Shares;
-use tidemark_model::usual::{Completeness, Mode, Part};
+use tidemark_model::usual::{Completeness, EarlierWeeks, Mode, Part};
 use tidemark_proto::v1;
 
 pub(super) async fn answer(asker: &Asker, wire: &v1::Query) -> Result<v1::Answer, AnswerError> {
@@ -24,7 +24,7 @@ pub(super) async fn answer(asker: &Asker, wire: &v1::Query) -> Result<v1::Answer
     match mode {
         Mode::Weeks | Mode::Sum => {
             let period = Period::new(mode, wire, &query, asker.schema())?;
-            let answer = compare_weeks(asker, &period).await?;
+            let answer = Box::pin(compare_weeks(asker, period)).await?;
             if !lists_pages(wire) {
                 return Ok(answer);
             }
@@ -53,21 +53,83 @@ pub(super) async fn check_basis(asker: &Asker, wire: &v1::Query, answer: &mut v1
     }
 }
 
-async fn compare_weeks(asker: &Asker, period: &Period<'_>) -> Result<v1::Answer, AnswerError> {
-    let own_query = period.own_query();
-    let days_query = period.days_query();
-    let (mut own, days) = try_join(ask(asker, &own_query), ask_all(asker, days_query.as_slice())).await?;
-    add_temporary_gaps(&mut own, &days);
-    let plan = match days.first() {
-        Some(days) if Completeness::from(&own) == Completeness::Complete => period.plan(&own, days),
-        _ => Plan::default(),
-    };
-    let earlier = ask_all(asker, &plan.queries()).await?;
-    add_temporary_gaps(&mut own, &earlier);
-    let index_bytes = 2 * rows_bytes(earlier.iter().flat_map(|answer| &answer.rows));
-    let _index = asker.job().lease(index_bytes)?;
+async fn compare_weeks(asker: &Asker, mut period: Period<'_>) -> Result<v1::Answer, AnswerError> {
+    let (mut weeks, total) = try_join(Weeks::load(asker, &period), total_lumps(asker, &period)).await?;
+    if let Some((lumps, total)) = total {
+        period.total_lumps = lumps;
+        add_temporary_gaps(&mut weeks.own, &[total]);
+    }
+    weeks.find_births(asker, &period).await?;
+    let Weeks { own, plan, earlier, memory } = weeks;
     let bytes = reserve_columns(asker, &own, period.row_count(&own))?;
-    Ok(run_in_place(bytes + index_bytes, || period.finish(own, &plan, &earlier)))
+    Ok(run_in_place(bytes + memory.bytes(), || period.finish(own, &plan, &earlier)))
+}
+
+/// Returns the lumps of a running sum, and the total that tells them.
+async fn total_lumps(
+    asker: &Asker,
+    sums: &Period<'_>,
+) -> Result<Option<(Vec<f64>, v1::Answer)>, AnswerError> {
+    let Some(wire) = sums.total_query() else { return Ok(None) };
+    let query = asker.parse(&wire)?;
+    let total = Period::new(Mode::Weeks, &wire, &query, asker.schema())?;
+    let weeks = Weeks::load(asker, &total).await?;
+    Ok(Some((total.lumps(&weeks.own, &weeks.earlier), weeks.own)))
+}
+
+/// Both sides of a comparison with earlier weeks.
+struct Weeks {
+    own: v1::Answer,
+    plan: Plan,
+    earlier: EarlierWeeks,
+    memory: Lease,
+}
+
+impl Weeks {
+    async fn load(asker: &Asker, period: &Period<'_>) -> Result<Self, AnswerError> {
+        let own_query = period.own_query();
+        let days_query = period.days_query();
+        let lumps = period.lump_measures();
+        let (mut own, days) =
+            try_join(ask_with(asker, &own_query, &lumps), ask_all(asker, days_query.as_slice())).await?;
+        add_temporary_gaps(&mut own, &days);
+        let plan = match days.first() {
+            Some(days) if Completeness::from(&own) == Completeness::Complete => period.plan(&own, days),
+            _ => Plan::default(),
+        };
+        let answers = ask_all_with(asker, &plan.queries(), &lumps).await?;
+        add_temporary_gaps(&mut own, &answers);
+        let memory = asker
+            .job()
+            .lease(2 * rows_bytes(answers.iter().chain([&own]).flat_map(|answer| &answer.rows)))?;
+        let earlier = run_in_place(memory.bytes(), || period.read(&own, &plan, &answers));
+        Ok(Self { own, plan, earlier, memory })
+    }
+
+    async fn find_births(&mut self, asker: &Asker, period: &Period<'_>) -> Result<(), AnswerError> {
+        for round in period.birth_rounds(&self.earlier) {
+            if Completeness::from(&self.own) != Completeness::Complete {
+                break;
+            }
+            let (searched, queries): (Vec<_>, Vec<_>) = round
+                .iter()
+                .filter_map(|days| Some((days, period.birth_query(&self.plan, &self.earlier, days)?)))
+                .unzip();
+            let asking: Vec<_> = queries.iter().map(|query| ask(asker, query)).collect();
+            for (days, answer) in searched.into_iter().zip(join_all(asking).await) {
+                let answer = match answer {
+                    // The weeks that these days would have added stay out, and the samples say so.
+                    Err(error) if error.is_too_large() => continue,
+                    answer => answer?,
+                };
+                run_in_place(rows_bytes(&answer.rows), || {
+                    period.add_births(&mut self.earlier, days, &answer)
+                });
+                add_temporary_gaps(&mut self.own, &[answer]);
+            }
+        }
+        Ok(())
+    }
 }
 
 async fn compare_shares(
@@ -77,12 +139,14 @@ async fn compare_shares(
     query: &Query,
 ) -> Result<v1::Answer, AnswerError> {
     let shares = Shares::new(mode, wire, query, asker.schema());
+    let lumps = shares.lump_measures();
     let (mut own, earlier) =
-        try_join(ask(asker, &shares.own_query), ask_basis(asker, &shares.earlier_query)).await?;
+        try_join(ask_with(asker, &shares.own_query, &lumps), ask_basis(asker, &shares.earlier_query, &lumps))
+            .await?;
     add_temporary_gaps(&mut own, std::slice::from_ref(&earlier));
     let bytes = reserve_columns(asker, &own, own.rows.len())? + rows_bytes(&earlier.rows);
     let growth = if let Some(queries) = shares.whole_queries(&own) {
-        let whole = ask_all(asker, &queries).await?;
+        let whole = ask_all_with(asker, &queries, &lumps).await?;
         add_temporary_gaps(&mut own, &whole);
         run_in_place(rows_bytes(whole.iter().flat_map(|answer| &answer.rows)), || {
             shares.growth(&whole[0], &whole[1])
@@ -97,9 +161,27 @@ fn ask<'a>(asker: &'a Asker, query: &'a v1::Query) -> BoxFuture<'a, Result<v1::A
     Box::pin(goals::answer(asker, query))
 }
 
+/// Asks a query with further measures. It does without those that exceed a limit, or that days with only totals lack.
+async fn ask_with(asker: &Asker, query: &v1::Query, optional: &[String]) -> Result<v1::Answer, AnswerError> {
+    let mut wider = query.clone();
+    for measure in optional {
+        if !wider.measures.contains(measure) && wider.measures.len() < MAX_PARTS {
+            wider.measures.push(measure.clone());
+        }
+    }
+    if wider.measures != query.measures {
+        match ask(asker, &wider).await {
+            Ok(answer) if Completeness::from(&answer) == Completeness::Gone => {}
+            Err(error) if error.is_too_large() || matches!(error, AnswerError::Invalid(_)) => {}
+            answer => return answer,
+        }
+    }
+    ask(asker, query).await
+}
+
 /// Asks for the other side of a comparison. If that is too large, the caller still gets the own numbers, with a gap.
-async fn ask_basis(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
-    match ask(asker, query).await {
+async fn ask_basis(asker: &Asker, query: &v1::Query, optional: &[String]) -> Result<v1::Answer, AnswerError> {
+    match ask_with(asker, query, optional).await {
         Err(error) if error.is_too_large() => {
             let gap = v1::Missing {
                 node: "the usual".to_owned(),
@@ -115,7 +197,15 @@ async fn ask_basis(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, Answe
 }
 
 async fn ask_all(asker: &Asker, queries: &[v1::Query]) -> Result<Vec<v1::Answer>, AnswerError> {
-    let asking: Vec<_> = queries.iter().map(|query| ask_basis(asker, query)).collect();
+    ask_all_with(asker, queries, &[]).await
+}
+
+async fn ask_all_with(
+    asker: &Asker,
+    queries: &[v1::Query],
+    optional: &[String],
+) -> Result<Vec<v1::Answer>, AnswerError> {
+    let asking: Vec<_> = queries.iter().map(|query| ask_basis(asker, query, optional)).collect();
     try_join_all(asking).await
 }
 

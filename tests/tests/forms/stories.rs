@@ -4,6 +4,7 @@
 use super::runner::{Case, Form};
 use super::support::{clock, days_before, relax_timeouts};
 use serde_json::{Value, json};
+use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::query::{MAX_FILTER_VALUES, MAX_LIMIT, MAX_PART_LIMIT};
 use tidemark_tests::clusters::in_process::Cluster;
@@ -26,8 +27,13 @@ fn subscription(visitor: &str, time: EventTime, dimensions: &Value) -> Value {
 }
 
 async fn start(events: &[Value]) -> Cluster {
+    start_in(events, &SiteCalendars::default()).await
+}
+
+async fn start_in(events: &[Value], calendars: &SiteCalendars) -> Cluster {
     let cluster = Cluster::start(2, 4, clock(), |node, coordinator| {
         relax_timeouts(node, coordinator);
+        coordinator.calendars = calendars.clone();
         node.verify_every = None;
         node.keep = 50 * DAY;
     })
@@ -368,4 +374,104 @@ async fn stories_and_authors_can_exceed_the_limits_of_rows_and_filters() {
     let (_, csv) = cluster.http.get(&export).await;
     assert_eq!(csv.lines().filter(|line| line.ends_with(",1,1")).count(), stories);
     assert_eq!(csv.lines().count(), stories + 2, "the header, and Desk once");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_story_is_new_in_the_step_of_its_time_in_the_zone_of_its_site() {
+    let day = days_before(clock().now(), 40);
+    let [before, date, end] =
+        [day.minus(DAY), day, day.plus(DAY)].map(|day| day.to_string()[..10].to_owned());
+    let noon = day.plus(720 * MINUTE);
+    let mut events: Vec<Value> =
+        (0..PLAIN_VIEWS).map(|at| view(&format!("/{}", at % 1_100), "", noon, &json!({}))).collect();
+    // Bogotá is five hours behind UTC, so the last story is one of the evening before.
+    for (url, clock) in
+        [("/day", ""), ("/local", "T01:00:00"), ("/noon", "T12:00:00Z"), ("/evening", "T01:00:00Z")]
+    {
+        let facts = json!({"author": "Ann Lee", "published_at": format!("{date}{clock}")});
+        events.push(view(url, "a", noon, &facts));
+        events.extend((url == "/evening").then(|| view(url, "a", day.plus(90 * MINUTE), &facts)));
+    }
+    let calendars = SiteCalendars::new([(SITE.to_owned(), "America/Bogota".parse().unwrap())], []);
+    let mut cluster = start_in(&events, &calendars).await;
+    let check = async |cluster: &Cluster, _: Form| {
+        for (parameters, expected) in [
+            (format!("from={date}"), vec![3]),
+            (format!("from={before}&groupBy=author"), vec![4, 0]),
+            (format!("from={before}&granularity=1d"), vec![1, 3]),
+            (format!("from={date}&granularity=1m"), vec![1]),
+            (format!("from={date}T05:00:00Z&timezone=UTC"), vec![3]),
+            (format!("from={date}T05:00:00Z&site=*"), vec![3]),
+        ] {
+            let answer = ask(&cluster.http, &format!("{parameters}&to={end}&measures=url.new_stories")).await;
+            let counts: Vec<_> =
+                answer["rows"].as_array().unwrap().iter().map(|row| row.as_array().unwrap().last()).collect();
+            assert_eq!(json!(counts), json!(expected), "{parameters}");
+        }
+    };
+    Case { forms: &[Form::Shards, Form::NewDays, Form::Months], ..Case::ONE_DAY }
+        .run(&mut cluster, check)
+        .await;
+}
+
+fn sale(kind: &str, url: &str, currency: &str, cents: u64, time: EventTime) -> Value {
+    let mut event = view(url, "a", time, &json!({"currency": currency}));
+    event["kind"] = json!(kind);
+    event["values"] = json!({"revenue_cents": cents});
+    event
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_code_has_the_same_numbers_in_its_row_and_with_its_filter() {
+    let day = days_before(clock().now(), 40);
+    let mut events = vec![view("/", "", day, &json!({})); PLAIN_VIEWS];
+    events.extend(
+        [("EUR", 900), ("USD", 500), ("eur", 30), ("Eur", 1)]
+            .map(|(code, cents)| sale("subscribe", "/", code, cents, day)),
+    );
+    let mut cluster = start(&events).await;
+    let cases = [
+        ("groupBy=currency&limit=1", json!([["EUR", 931, 1]])),
+        ("groupBy=url,currency&limit=1&filter=goal=Paid", json!([["/", "EUR", 931, 1]])),
+        ("groupBy=currency&filter=currency=EUR", json!([["EUR", 931, 1]])),
+        ("filter=currency=EUR", json!([[931, 1]])),
+        ("filter=currency^=e", json!([[931, 1]])),
+        ("filter=currency!=EUR", json!([[500, 1]])),
+    ];
+    let check = async |cluster: &Cluster, _: Form| {
+        check(&cluster.http, &format!("from={day}&measures=revenue_cents,visitors"), &cases).await;
+    };
+    Case { forms: &[Form::Shards, Form::NewDays, Form::Months], ..Case::ONE_DAY }
+        .run(&mut cluster, check)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn plain_refunds_lower_the_first_goal_with_revenue_and_a_new_goal_changes_no_other() {
+    let now = clock().now().minus(10 * MINUTE);
+    let events = [
+        sale("checkout_completed", "/", "EUR", 10_000, days_before(now, 30)),
+        sale("purchase", "/", "EUR", 500, now),
+        sale("newsletter_subscribe", "/", "EUR", 0, now),
+        sale("refund", "/thanks", "EUR", 300, now),
+    ];
+    for goals in [
+        [("checkout_completed", -300.0), ("newsletter_subscribe", 0.0), ("purchase", 500.0)],
+        [("newsletter_subscribe", 0.0), ("checkout_completed", -300.0), ("purchase", 500.0)],
+        [("refund", 300.0), ("purchase", 200.0), ("checkout_completed", 0.0)],
+    ] {
+        // The site begins with two goals without sales, and the page of one has the refund.
+        let cluster = start(&events).await;
+        for (at, (kind, _)) in goals.iter().enumerate() {
+            let goal = json!({"name": kind, "kind": kind}).to_string();
+            assert_eq!(cluster.http.post(&format!("/v1/goals?site={SITE}"), goal).await.0, 200);
+            for (name, revenue) in goals[..=at].iter().chain(&[("Paid", 0.0), ("Thanks", 0.0)]) {
+                let answer =
+                    ask(&cluster.http, &format!("filter=goal={name}&filter=currency=EUR&measures=revenue"))
+                        .await;
+                assert_eq!(answer["rows"][0][0].as_f64(), Some(*revenue), "{name} after {kind}");
+            }
+        }
+        check(&cluster.http, "filter=goal=Thanks", &[("measures=revenue_cents", json!([[-300.0]]))]).await;
+    }
 }

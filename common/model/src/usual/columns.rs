@@ -94,6 +94,11 @@ pub(super) fn number(row: &v1::Row, column: usize) -> Option<f64> {
     }
 }
 
+pub(super) fn named_number(columns: &[String], row: &v1::Row, measure: &str) -> Option<f64> {
+    // A user's dimension may have the name of a derived measure.
+    number(row, columns.iter().rposition(|column| column == measure)?)
+}
+
 pub(super) fn text(row: &v1::Row, column: usize) -> &str {
     match row.values.get(column).and_then(|value| value.kind.as_ref()) {
         Some(Kind::Text(text)) => text,
@@ -148,7 +153,11 @@ impl JudgedMeasure {
 impl JudgedMeasures {
     /// Puts the columns of the comparison after the `keys` and the user's measures, in the place of any further ones.
     pub(super) fn set_columns(&self, answer: &mut v1::Answer, keys: usize) {
-        answer.columns.truncate(keys + self.0.len());
+        for input in answer.columns.drain(answer.columns.len().min(keys + self.0.len())..) {
+            if let Some(facts) = &mut answer.facts {
+                facts.errors.remove(&input);
+            }
+        }
         for measure in &self.0 {
             answer.columns.extend(Part::ALL.map(|part| part.column(&measure.name)));
         }

@@ -41,7 +41,7 @@ pub(super) fn days_query(query: &Query, schema: &Schema, range: &Range<EventTime
     (start < end).then(|| with_range(&days, &(start..end)))
 }
 
-fn day_start(calendar: &Calendar, time: EventTime) -> EventTime {
+pub(super) fn day_start(calendar: &Calendar, time: EventTime) -> EventTime {
     calendar.step_start(Granularity::Day, BucketStart::containing(time)).time()
 }
 

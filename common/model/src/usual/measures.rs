@@ -2,9 +2,10 @@
 //!
 //! Owns: the scale of each measure, its good direction, and the further measures that count the events behind it.
 
-use super::columns::number;
+use super::columns::named_number;
+use super::rule::lumps::{Amounts, PERCENTILES};
 use super::rule::{Observed, Scale, VALUE_VARIANCE};
-use crate::data::schema::{Aggregate, Measure, Schema};
+use crate::data::schema::{Aggregate, Measure, REVENUE, Schema};
 use crate::query::derived::Formula;
 use crate::query::stories::goal::{GoalMeasure, has_goal};
 use crate::query::{MAX_PARTS, split_ratio, split_statistic};
@@ -27,19 +28,60 @@ pub(super) fn traffic_measure(schema: &Schema) -> &str {
         .map_or("count(view)", |measure| measure.name.as_str())
 }
 
+/// Source of the [lumps](super::rule::lumps) of a measure.
+#[derive(Clone, Debug)]
+enum Lumps {
+    Unknown,
+    /// The measure of visitors.
+    Visits(String),
+    /// The measures for the fields of [`Amounts`], in their order.
+    Amounts(Vec<String>),
+}
+
+impl Lumps {
+    fn visits(schema: &Schema) -> Self {
+        let has_visitors =
+            schema.measure("visitors").is_some_and(|measure| measure.aggregate == Aggregate::Unique);
+        Self::Visits(if has_visitors { "visitors" } else { "unique(visitor)" }.to_owned())
+    }
+
+    fn amounts(distribution: &str) -> Self {
+        let statistics = ["count", "mean", "max"]
+            .map(str::to_owned)
+            .into_iter()
+            .chain(PERCENTILES.map(|percent| format!("p{percent}")));
+        Self::Amounts(statistics.map(|statistic| format!("{distribution}.{statistic}")).collect())
+    }
+
+    fn measures(&self) -> &[String] {
+        match self {
+            Self::Unknown => &[],
+            Self::Visits(visitors) => std::slice::from_ref(visitors),
+            Self::Amounts(statistics) => statistics,
+        }
+    }
+}
+
 /// Properties of a measure that can be compared.
 #[derive(Clone, Debug)]
 struct Nature {
     scale: Scale,
     /// Measure for [`Observed::events`].
     evidence: String,
+    lumps: Lumps,
     adds_up: bool,
     is_less_better: bool,
 }
 
 impl Nature {
     fn new(scale: Scale, evidence: &str) -> Self {
-        Self { scale, evidence: evidence.to_owned(), adds_up: scale.is_total(), is_less_better: false }
+        Self {
+            scale,
+            evidence: evidence.to_owned(),
+            lumps: Lumps::Unknown,
+            adds_up: scale.is_total(),
+            is_less_better: false,
+        }
     }
 
     fn find(name: &str, schema: &Schema) -> Option<Self> {
@@ -48,7 +90,10 @@ impl Nature {
                 GoalMeasure::Conversions => Self::new(Scale::Count, name),
                 GoalMeasure::Converting | GoalMeasure::Reached => Self::for_visitors(name),
                 GoalMeasure::Rate => Self::new(Scale::Fraction, "goal.reached_visitors"),
-                GoalMeasure::Revenue => Self::new(Scale::Amount, "goal.conversions"),
+                GoalMeasure::Revenue => Self {
+                    lumps: Lumps::amounts(&format!("distribution({REVENUE}, *)")),
+                    ..Self::new(Scale::Amount, "goal.conversions")
+                },
             });
         }
         let formula = Formula::parse(name, schema);
@@ -66,7 +111,11 @@ impl Nature {
             (sum, Some(per)) => {
                 let sum = Self::find(sum, schema)?;
                 let has_counts = sum.scale == Scale::Count && Self::find(per, schema)?.scale == Scale::Count;
-                if has_counts { Self::new(Scale::Rate, per) } else { Self::new(MEAN, &sum.evidence) }
+                match sum.lumps {
+                    _ if has_counts => Self::new(Scale::Rate, per),
+                    Lumps::Amounts(_) => Self { lumps: sum.lumps, ..Self::new(MEAN, &sum.evidence) },
+                    Lumps::Unknown | Lumps::Visits(_) => Self::new(MEAN, &sum.evidence),
+                }
             }
         };
         Some(Self { is_less_better: LESS_IS_BETTER.contains(&name), ..nature })
@@ -81,15 +130,22 @@ impl Nature {
         let measure = schema.measure(column).cloned().or_else(|| Measure::from_definition(column))?;
         Some(match (&measure.aggregate, statistic) {
             (Aggregate::Active, _) | (_, Some("max")) => return None,
+            (Aggregate::Count, _) if matches!(measure.event_kind.as_deref(), None | Some("view")) => {
+                Self { lumps: Lumps::visits(schema), ..Self::new(Scale::Count, name) }
+            }
             (Aggregate::Count, _) | (_, Some("count")) => Self::new(Scale::Count, name),
             (Aggregate::Unique, _) => Self::for_visitors(name),
             (Aggregate::Sum(value), _) if FLAGS.contains(&value.as_str()) => Self::new(Scale::Count, name),
             (Aggregate::Sum(value), _) if VALUES_OF_VIEWS.contains(&value.as_str()) => {
-                Self::new(Scale::Amount, traffic_measure(schema))
+                Self { lumps: Lumps::visits(schema), ..Self::new(Scale::Amount, traffic_measure(schema)) }
             }
             (Aggregate::Sum(value), _) => {
                 let kinds = measure.event_kind.as_deref().unwrap_or("*");
-                Self::new(Scale::Amount, &format!("distribution({value}, {kinds}).count"))
+                let distribution = format!("distribution({value}, {kinds})");
+                Self {
+                    lumps: Lumps::amounts(&distribution),
+                    ..Self::new(Scale::Amount, &format!("{distribution}.count"))
+                }
             }
             (Aggregate::Distribution(value), _) => {
                 // An outer percentile rests on the few values beyond it.
@@ -97,7 +153,8 @@ impl Nature {
                     statistic.and_then(|text| text.strip_prefix('p')?.parse().ok()).unwrap_or(50.0);
                 let variance = VALUE_VARIANCE.max(15.0 / percent.min(100.0 - percent));
                 let nature = Self::new(Scale::Mean { variance }, &format!("{column}.count"));
-                Self { is_less_better: LESS_IS_BETTER.contains(&value.as_str()), ..nature }
+                let lumps = if statistic == Some("mean") { Lumps::amounts(column) } else { Lumps::Unknown };
+                Self { lumps, is_less_better: LESS_IS_BETTER.contains(&value.as_str()), ..nature }
             }
         })
     }
@@ -109,6 +166,8 @@ pub(super) struct JudgedMeasure {
     pub(super) name: String,
     nature: Option<Nature>,
     is_conversion_rate: bool,
+    /// Cheapest measure that is not 0 if this one is not.
+    pub(super) sign_of_life: String,
 }
 
 impl JudgedMeasure {
@@ -116,7 +175,11 @@ impl JudgedMeasure {
         // A group without conversions has no row. Its rate is 0, but its visitors are unknown.
         let in_list = GoalMeasure::parse(&name, schema).filter(|_| !query.group_by.is_empty());
         let nature = Nature::find(&name, schema).filter(|_| in_list != Some(GoalMeasure::Reached));
-        Self { name, nature, is_conversion_rate: in_list == Some(GoalMeasure::Rate) }
+        let sign_of_life = match GoalMeasure::parse(&name, schema) {
+            Some(GoalMeasure::Converting | GoalMeasure::Rate) => GoalMeasure::Conversions.name_in(schema),
+            _ => name.clone(),
+        };
+        Self { name, nature, sign_of_life, is_conversion_rate: in_list == Some(GoalMeasure::Rate) }
     }
 
     /// Returns `None` if the measure cannot be compared.
@@ -138,11 +201,30 @@ impl JudgedMeasure {
     }
 
     pub(super) fn read(&self, columns: &[String], row: &v1::Row) -> Option<Observed> {
-        let evidence = &self.nature.as_ref()?.evidence;
-        // A user's dimension may have the name of a derived measure.
-        let [value, events] = [&self.name, evidence]
-            .map(|name| number(row, columns.iter().rposition(|column| column == name)?));
-        Some(Observed { value: value?, events: events? })
+        let Nature { evidence, lumps, .. } = self.nature.as_ref()?;
+        let mut observed =
+            Observed::new(named_number(columns, row, &self.name)?, named_number(columns, row, evidence)?);
+        match lumps {
+            Lumps::Unknown => {}
+            Lumps::Visits(visitors) => {
+                observed.readers = named_number(columns, row, visitors).unwrap_or_default()
+            }
+            Lumps::Amounts(statistics) => {
+                let numbers: Vec<f64> =
+                    statistics.iter().map_while(|name| named_number(columns, row, name)).collect();
+                observed.dispersion = self.dispersion(observed, &numbers);
+            }
+        }
+        Some(observed)
+    }
+
+    fn dispersion(&self, observed: Observed, statistics: &[f64]) -> Option<f64> {
+        let (&[count, mean, max], percentiles) = statistics.split_first_chunk()?;
+        let amounts = Amounts { count, mean, max, percentiles: percentiles.try_into().ok()? };
+        let gross = count * mean;
+        // Refunds lower a sum, but not its variance.
+        let sum = if self.is_total() { observed.value.abs().max(gross / 4.0) } else { gross };
+        (gross > 0.0).then(|| observed.events.max(1.0) * amounts.squares() / sum.powi(2))
     }
 }
 
@@ -174,6 +256,12 @@ impl JudgedMeasures {
 
     pub(super) fn names(&self) -> Vec<String> {
         self.0.iter().map(|measure| measure.name.clone()).collect()
+    }
+
+    /// Returns the measures that tell how much the numbers vary. A comparison can do without them.
+    pub(super) fn lump_measures(&self) -> Vec<String> {
+        let natures = self.0.iter().filter_map(|measure| measure.nature.as_ref());
+        natures.flat_map(|nature| nature.lumps.measures()).cloned().collect()
     }
 
     /// Appends the measures that a comparison reads, unless the list has them.

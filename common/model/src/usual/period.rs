@@ -8,8 +8,9 @@
 use super::columns::{is_complete, is_truncated, text, texts, time};
 use super::counted::{self, CountedDays};
 use super::measures::{JudgedMeasures, traffic_measure};
+use super::rule::lumps::lump;
 use super::rule::{Observed, Place, against_weeks};
-use super::weeks::{EarlierWeeks, MAX_WEEKS, Silence, Week};
+use super::weeks::{EarlierWeeks, MAX_WEEKS, Series, Silence, Week};
 use super::{
     BUCKET, DAY, HOUR, Judgement, LONGEST_TOTAL, Mode, Reason, Verdict, WEEK, elapsed, floor, url_filter,
     with_range,
@@ -18,7 +19,7 @@ use crate::data::cardinality::OTHER;
 use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::query::stories::fields::PAGE_FIELDS;
-use crate::query::stories::goal::has_goal;
+use crate::query::stories::goal::{CURRENCY_FIELDS, has_goal};
 use crate::query::{MAX_LIMIT, Query, QueryError, kind_filter_name};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -29,8 +30,8 @@ const MAX_NAMED_PAGES: usize = 2_000;
 
 /// Comparison of a query with earlier weeks.
 ///
-/// Ask [`own_query`](Self::own_query) and [`days_query`](Self::days_query), then the queries of the [`plan`](Self::plan), and
-/// [`finish`](Self::finish).
+/// Ask [`own_query`](Self::own_query) and [`days_query`](Self::days_query), then the queries of the [`plan`](Self::plan).
+/// [`read`](Self::read) their answers, search for [`births`](super::births), and [`finish`](Self::finish).
 #[derive(Debug)]
 pub struct Period<'a> {
     wire: &'a v1::Query,
@@ -38,12 +39,16 @@ pub struct Period<'a> {
     schema: &'a Schema,
     pub(super) measures: JudgedMeasures,
     is_sum: bool,
+    /// For running sums: the [lumps](Self::lumps) of their [total](Self::total_query), by measure.
+    pub total_lumps: Vec<f64>,
 }
 
 /// Queries for the earlier weeks that were counted.
 #[derive(Debug, Default)]
 pub struct Plan {
     counted: CountedDays,
+    /// The query of these weeks, apart from its range.
+    pub(super) template: v1::Query,
     weeks: Vec<PlannedWeek>,
 }
 
@@ -79,6 +84,7 @@ impl<'a> Period<'a> {
             schema,
             measures: JudgedMeasures::new(wire, schema),
             is_sum: mode == Mode::Sum,
+            total_lumps: Vec::new(),
         };
         if period.is_sum && period.steps().nth(MAX_LIMIT).is_some() {
             let message =
@@ -93,6 +99,34 @@ impl<'a> Period<'a> {
         let names = self.measures.names();
         let measures = if self.obstacle().is_some() { names } else { self.measures.with_inputs(names) };
         v1::Query { measures, versus: String::new(), ..self.wire.clone() }
+    }
+
+    /// Returns further measures for that query and those of the plan, which tell how much the numbers vary by chance.
+    pub fn lump_measures(&self) -> Vec<String> {
+        if self.is_sum || self.obstacle().is_some() { Vec::new() } else { self.measures.lump_measures() }
+    }
+
+    /// Returns the total of a running sum, if it needs one. Visitors and percentiles do not add up, so only the total has them.
+    pub fn total_query(&self) -> Option<v1::Query> {
+        let is_needed = self.is_sum && self.obstacle().is_none() && !self.measures.lump_measures().is_empty();
+        // The last of eight days would make the total too long.
+        let range = self.query.from..self.query.to.min(self.shift(self.query.from, -1));
+        is_needed.then(|| v1::Query {
+            granularity: String::new(),
+            fill: None,
+            versus: String::new(),
+            ..with_range(self.wire, &range)
+        })
+    }
+
+    /// Returns the typical lump of each measure of a total.
+    pub fn lumps(&self, own: &v1::Answer, earlier: &EarlierWeeks) -> Vec<f64> {
+        let lumps = self.measures.0.iter().enumerate().map_while(|(at, measure)| {
+            let own = own.rows.first().and_then(|row| measure.read(&own.columns, row));
+            let weeks: Vec<Observed> = earlier.series(&[], at)?.numbers.values().copied().collect();
+            Some(lump(measure.scale()?, own.unwrap_or_default(), &weeks))
+        });
+        lumps.collect()
     }
 
     /// Returns the query for the site's days; `None` if the period has no usual anyway.
@@ -136,7 +170,7 @@ impl<'a> Period<'a> {
             let whole = (1..=MAX_WEEKS).filter_map(|weeks_ago| self.plan_whole(&template, weeks_ago));
             weeks.extend(whole.filter(|week| counted.covers(&week.range)));
         }
-        Plan { counted, weeks }
+        Plan { counted, template, weeks }
     }
 
     /// Returns `None` for an empty list of pages.
@@ -220,9 +254,13 @@ impl<'a> Period<'a> {
         if self.is_sum { self.steps().count() } else { own.rows.len() }
     }
 
-    /// Adds the comparison to the period's answer. `answers` are those to the queries of the plan. An incomplete `own` gets no verdicts.
-    pub fn finish(&self, mut own: v1::Answer, plan: &Plan, answers: &[v1::Answer]) -> v1::Answer {
+    /// Reads the answers to the queries of the plan.
+    pub fn read(&self, own: &v1::Answer, plan: &Plan, answers: &[v1::Answer]) -> EarlierWeeks {
         let mut earlier = EarlierWeeks::default();
+        let total = self.wire.group_by.is_empty().then(Vec::new);
+        for group in own.rows.iter().map(|row| texts(row, self.group_columns())).chain(total) {
+            earlier.groups.entry(group).or_insert_with(|| vec![Series::default(); self.measures.0.len()]);
+        }
         let mut answers = answers.iter();
         for week in &plan.weeks {
             let weighted: Vec<_> = week
@@ -233,11 +271,16 @@ impl<'a> Period<'a> {
                 .collect();
             earlier.add(week.weeks_ago, week.range.clone(), &weighted, &self.group_columns(), &self.measures);
         }
+        earlier
+    }
+
+    /// Adds the comparison to the period's answer. An incomplete `own` gets no verdicts.
+    pub fn finish(&self, mut own: v1::Answer, plan: &Plan, earlier: &EarlierWeeks) -> v1::Answer {
         let obstacle = self.obstacle().or((!is_complete(&own)).then_some(Reason::Incomplete));
         if self.is_sum {
-            own.rows = self.added_up(&own, &earlier, &plan.counted, obstacle);
+            own.rows = self.added_up(&own, earlier, &plan.counted, obstacle);
         } else {
-            let basis = Basis { period: self, earlier: &earlier, counted: &plan.counted, obstacle };
+            let basis = Basis { period: self, earlier, counted: &plan.counted, obstacle };
             basis.judge_rows(&mut own);
             if !self.has_steps() && is_complete(&own) && !is_truncated(&own) {
                 basis.add_empty_rows(&mut own);
@@ -251,7 +294,7 @@ impl<'a> Period<'a> {
         let groups = &self.wire.group_by;
         if self.is_whole_site() && measure == traffic_measure(self.schema) {
             Silence::Zero
-        } else if groups.is_empty()
+        } else if self.place() == Place::Alone
             || groups.iter().any(|field| PAGE_FIELDS.contains(&field.as_str()) || field == "site")
         {
             Silence::Unborn
@@ -270,10 +313,9 @@ impl<'a> Period<'a> {
     ) -> Judgement {
         let measure = &self.measures.0[at];
         let Some(scale) = measure.scale() else { return Judgement::none(Reason::NotComparable) };
-        // A site has the same verdict in a list of sites as by itself.
-        let place =
-            if self.wire.group_by.iter().all(|field| field == "site") { Place::Alone } else { Place::InList };
-        let judgement = against_weeks(scale, place, own, weeks);
+        // Without any amount until now, the total has no lump for the steps that lie ahead.
+        let lump = self.total_lumps.get(at).copied().filter(|&lump| lump > 0.0);
+        let judgement = against_weeks(scale, self.place(), own, weeks, lump);
         let busiest = weeks.iter().map(|week| week.events).fold(0.0, f64::max);
         if self.is_whole_site()
             && judgement.range.is_some()
@@ -282,6 +324,16 @@ impl<'a> Period<'a> {
             return Judgement::none(Reason::HardlyCounted);
         }
         judgement
+    }
+
+    /// Neither sites nor currencies add up, so each is a total, with the same verdict in a list as by itself.
+    fn place(&self) -> Place {
+        let mut groups = self.wire.group_by.iter();
+        if groups.all(|field| field == "site" || CURRENCY_FIELDS.contains(&field.as_str())) {
+            Place::Alone
+        } else {
+            Place::InList
+        }
     }
 
     pub(super) fn shift(&self, time: EventTime, weeks_ago: i64) -> EventTime {
@@ -303,7 +355,7 @@ impl<'a> Period<'a> {
         self.query.granularity != Granularity::All
     }
 
-    fn group_columns(&self) -> Range<usize> {
+    pub(super) fn group_columns(&self) -> Range<usize> {
         let first = usize::from(self.has_steps());
         first..first + self.wire.group_by.len()
     }
@@ -398,12 +450,11 @@ impl Basis<'_> {
         let series = self.earlier.series(group, at);
         let silence = self.period.silence(&measure.name);
         let mut numbers = Vec::new();
-        for &(week, time) in partners {
-            match week.number(series, time) {
-                Ok(number) if week.counts_for(series, silence) => numbers.extend(number.or(measure.absent())),
-                Ok(_) => {}
-                Err(reason) => return Judgement::none(reason),
-            }
+        if let Some(reason) = partners.iter().find_map(|&(week, time)| week.number(series, time).err()) {
+            return Judgement::none(reason);
+        }
+        for (week, time) in silence.select(series, partners) {
+            numbers.extend(week.number(series, time).ok().flatten().or(measure.absent()));
         }
         self.period.judge(at, own, &numbers, self.counted)
     }

@@ -3,10 +3,12 @@
 //! Owns: the usual range of a number, and its verdict.
 //! Does not own: the choice of the numbers that it is compared with.
 //!
-//! A count of `n` events varies by `√n`, and its level drifts by some percent from day to day. The usual range covers both, and the error of the
+//! A count of `n` events varies by `√n`, or by more if they come in [`lumps`]. Its level drifts by some percent from day to day. The usual range covers both, and the error of the
 //! median. A few weeks are too few to measure that spread, so they only widen the range, if they clearly vary by more.
 //!
 //! Invariant: a verdict is `usual` exactly if the number lies in the range, as answers show both.
+
+pub(super) mod lumps;
 
 use super::{Reason, Verdict};
 
@@ -14,9 +16,11 @@ use super::{Reason, Verdict};
 pub const MIN_WEEKS: usize = 3;
 /// Events that a number or its usual must have for a verdict.
 const MIN_EVENTS: f64 = 10.0;
+/// Divided by the lumps of a number, it gives the further deviations that keep the verdicts of chance under one in twenty.
+const FEW_LUMPS: f64 = 4.0;
 /// Variance of the median of a few numbers, as a multiple of that of their mean.
 const MEDIAN_VARIANCE: f64 = 1.35;
-/// Variance of a sum of prices or times, as a multiple of that of equal values.
+/// Variance of a sum of prices or times, as a multiple of that of equal values, if their distribution is unknown.
 pub(super) const VALUE_VARIANCE: f64 = 2.0;
 
 /// Differences that get no verdict.
@@ -72,6 +76,16 @@ pub(super) struct Observed {
     pub(super) value: f64,
     /// Events behind the value; for a rate, its denominator.
     pub(super) events: f64,
+    /// Visitors behind these events; 0 if they are unknown.
+    pub(super) readers: f64,
+    /// Variance of the sum of the events' amounts, as a multiple of that of equal ones.
+    pub(super) dispersion: Option<f64>,
+}
+
+impl Observed {
+    pub(super) fn new(value: f64, events: f64) -> Self {
+        Self { value, events, ..Self::default() }
+    }
 }
 
 /// Numbers that are usual, with both ends.
@@ -155,6 +169,8 @@ impl Chance {
     fn range(&self, median: f64, spread: f64) -> UsualRange {
         let Tolerance { deviations, factor, .. } = self.tolerance;
         let centre = self.stabilize(median);
+        // The tails of a few events are longer than those of a normal distribution.
+        let deviations = deviations.max(TOTALS.deviations + (FEW_LUMPS * self.unit / median.abs()).min(0.3));
         UsualRange {
             low: self.restore(centre - deviations * spread).min(median / factor),
             median,
@@ -179,20 +195,23 @@ impl Chance {
 }
 
 /// Compares a number with those of earlier weeks. Without a number there is only the range.
+///
+/// `lump` is that of a total whose numbers do not tell it themselves.
 pub(super) fn against_weeks(
     scale: Scale,
     place: Place,
     own: Option<Observed>,
     weeks: &[Observed],
+    lump: Option<f64>,
 ) -> Judgement {
     let samples = weeks.len();
     if samples < MIN_WEEKS {
         return Judgement { samples, ..Judgement::none(Reason::TooFewWeeks) };
     }
-    let usual = Observed {
-        value: median(weeks.iter().map(|week| week.value)),
-        events: median(weeks.iter().map(|week| week.events)),
-    };
+    let usual = Observed::new(
+        median(weeks.iter().map(|week| week.value)),
+        median(weeks.iter().map(|week| week.events)),
+    );
     let current = own.unwrap_or(usual);
     // A rate or a mean is as uncertain as the side with fewer events. For a total, their absence is evidence too.
     let fewer = usual.events.min(current.events).max(1.0);
@@ -200,11 +219,14 @@ pub(super) fn against_weeks(
     let hits = usual.value.max(current.value).min(1.0) * fewer;
     let priced = if usual.value > 0.0 { usual } else { current };
     let (unit, events) = match scale {
-        Scale::Count => (1.0, more),
-        Scale::Amount => (VALUE_VARIANCE * priced.value / priced.events.max(1.0), more),
+        Scale::Count | Scale::Amount => (lump.unwrap_or_else(|| lumps::lump(scale, current, weeks)), more),
         Scale::Rate => (usual.value.max(1.0) / fewer, hits),
         Scale::Fraction => ((1.0 - usual.value).max(0.25) / fewer, hits),
-        Scale::Mean { variance } => (variance * priced.value / fewer, fewer),
+        Scale::Mean { variance } => {
+            let variance = variance.max(median(weeks.iter().filter_map(|week| week.dispersion)));
+            let own = (current.dispersion.unwrap_or(1.0) - 1.0) * current.value.abs();
+            (own.max(variance * priced.value.abs()) / fewer, fewer)
+        }
     };
     let mut tolerance = if scale.is_total() { TOTALS } else { RATES };
     if place == Place::InList {
@@ -236,8 +258,8 @@ pub(super) fn against_stories(views: f64, mut others: Vec<f64>) -> Judgement {
 }
 
 /// Compares a count with `growth` times an earlier one, which is random too.
-pub(super) fn against_share(count: f64, earlier: f64, growth: f64) -> Judgement {
-    let chance = Chance { unit: 1.0, tolerance: STORIES };
+pub(super) fn against_share(count: f64, earlier: f64, growth: f64, lump: f64) -> Judgement {
+    let chance = Chance { unit: lump, tolerance: STORIES };
     Judgement::for_count(count, chance.range(earlier * growth, (1.0 + growth).sqrt()), 1)
 }
 

@@ -4,8 +4,10 @@
 
 use super::columns::{is_complete, is_truncated, number, texts};
 use super::measures::JudgedMeasures;
-use super::rule::against_share;
+use super::rule::lumps::lump;
+use super::rule::{Observed, Scale, against_share};
 use super::{BUCKET, DAY, HOUR, Judgement, Mode, Reason, Verdict, floor, with_range};
+use crate::data::cardinality::OTHER;
 use crate::data::schema::Schema;
 use crate::data::time::EventTime;
 use crate::query::{MAX_LIMIT, Query};
@@ -42,11 +44,29 @@ struct Pairs {
 struct Counts {
     now: f64,
     earlier: f64,
+    lump: f64,
+    /// True for the rest beyond the limit on values, which is another one in each period.
+    is_rest: bool,
+    /// True if `earlier` is only an upper bound.
+    is_bound: bool,
 }
 
 impl Counts {
+    fn new(group: &[String], now: Observed, earlier: Observed) -> Self {
+        let lump = lump(Scale::Count, now, &[earlier]);
+        let is_rest = group.iter().any(|value| value == OTHER);
+        Self { now: now.value, earlier: earlier.value, lump, is_rest, is_bound: false }
+    }
+
     fn judge(self, growth: f64) -> Judgement {
-        against_share(self.now, self.earlier.max(FEWEST), growth)
+        let judgement = against_share(self.now, self.earlier.max(FEWEST), growth, self.lump);
+        if self.is_rest {
+            Judgement::none(Reason::NotComparable)
+        } else if self.is_bound && judgement.verdict != Ok(Verdict::Better) {
+            Judgement::none(Reason::TooManyRows)
+        } else {
+            judgement
+        }
     }
 }
 
@@ -71,6 +91,14 @@ impl Shares {
             ..with_range(&own_query, &(end.minus(length)..end))
         };
         Self { own_query, earlier_query, measures, limit: query.limit, elapsed }
+    }
+
+    /// Returns further measures for all queries, which tell how much the counts vary by chance. A visit views a page about once.
+    pub fn lump_measures(&self) -> Vec<String> {
+        if self.own_query.group_by.iter().any(|field| field == "url") {
+            return Vec::new();
+        }
+        JudgedMeasures(self.measures.0[..1].to_vec()).lump_measures()
     }
 
     /// Returns the queries for all rows of both periods, if the answer has only some: the first ones, or a page of an export.
@@ -126,23 +154,27 @@ impl Shares {
 
     fn pair(&self, own: &v1::Answer, earlier: &v1::Answer) -> Pairs {
         let keys = self.own_query.group_by.len();
-        let mut before: BTreeMap<Vec<String>, f64> = earlier
-            .rows
-            .iter()
-            .map(|row| (texts(row, 0..keys), number(row, keys).unwrap_or_default()))
-            .collect();
+        let has_lumps = !self.lump_measures().is_empty();
+        let read = |answer: &v1::Answer, row: &v1::Row| {
+            let count = self.measures.0[0].read(&answer.columns, row).unwrap_or_default();
+            if has_lumps { count } else { Observed::new(count.value, count.events) }
+        };
+        let mut before: BTreeMap<Vec<String>, Observed> =
+            earlier.rows.iter().map(|row| (texts(row, 0..keys), read(earlier, row))).collect();
         // A row that a cut list lacks had at most the events of its last row.
-        let unlisted =
-            earlier.rows.last().filter(|_| is_truncated(earlier)).and_then(|row| number(row, keys));
+        let unlisted = earlier.rows.last().filter(|_| is_truncated(earlier)).map(|row| read(earlier, row));
         let mut counts = Vec::new();
         for row in &own.rows {
-            let earlier = before.remove(&texts(row, 0..keys)).or(unlisted).unwrap_or_default();
-            counts.push(Counts { now: number(row, keys).unwrap_or_default(), earlier });
+            let group = texts(row, 0..keys);
+            let listed = before.remove(&group);
+            let pair = Counts::new(&group, read(own, row), listed.or(unlisted).unwrap_or_default());
+            counts.push(Counts { is_bound: listed.is_none() && unlisted.is_some(), ..pair });
         }
         if is_truncated(own) {
             before.clear();
         }
-        counts.extend(before.values().map(|&earlier| Counts { now: 0.0, earlier }));
+        counts
+            .extend(before.iter().map(|(group, &earlier)| Counts::new(group, Observed::default(), earlier)));
         Pairs { counts, vanished: before.into_keys().collect() }
     }
 
@@ -159,7 +191,10 @@ fn check_complete(own: &v1::Answer, earlier: &v1::Answer) -> Result<(), Reason> 
 /// Returns the growth of the rows that do not stand out. One very successful story must not make all others look weak.
 fn ordinary_growth(rows: &[Counts]) -> f64 {
     let overall = growth(rows.iter());
-    growth(rows.iter().filter(|row| row.judge(overall).verdict != Ok(Verdict::Better)))
+    growth(
+        rows.iter()
+            .filter(|&&row| Counts { is_rest: false, ..row }.judge(overall).verdict != Ok(Verdict::Better)),
+    )
 }
 
 fn growth<'a>(rows: impl Iterator<Item = &'a Counts> + Clone) -> f64 {

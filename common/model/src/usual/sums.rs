@@ -7,8 +7,9 @@ use super::counted::CountedDays;
 use super::period::Period;
 use super::rule::{Observed, SumPoint, remove_falls};
 use super::weeks::EarlierWeeks;
-use super::{Curve, DAY, Judgement, Reason};
+use super::{BUCKET, Curve, DAY, Judgement, Reason};
 use crate::data::time::{BucketStart, EventTime, Granularity};
+use crate::query::Query;
 use std::collections::BTreeMap;
 use tidemark_proto::v1;
 
@@ -101,7 +102,12 @@ impl Period<'_> {
         let series = earlier.series(&[], at);
         let silence = self.silence(&self.measures.0[at].name);
         let mut sums = Vec::new();
-        for week in earlier.weeks.iter().filter(|week| week.counts_for(series, silence)) {
+        // As for the total, a week counts if the group existed by the time that has passed.
+        let Query { from, to, as_of, .. } = *self.query;
+        let reached = to.minus(BUCKET).min(as_of).max(from);
+        let weeks: Vec<_> =
+            earlier.weeks.iter().map(|week| (week, self.shift(reached, week.weeks_ago))).collect();
+        for (week, _) in silence.select(series, &weeks) {
             let mut values = Curve::default();
             let mut events = Curve::default();
             for (&start, step) in series.iter().flat_map(|series| series.numbers.range(week.range.clone())) {
@@ -117,6 +123,6 @@ impl Period<'_> {
 
     fn advance(&self, week: &mut EarlierSum, until: EventTime) -> Observed {
         week.reached = week.reached.max(self.shift(until, week.weeks_ago));
-        Observed { value: week.values.until(week.reached), events: week.events.until(week.reached) }
+        Observed::new(week.values.until(week.reached), week.events.until(week.reached))
     }
 }

@@ -255,13 +255,13 @@ mod tests {
     fn the_smallest_difference_for_an_alert_also_gets_a_verdict() {
         for usual in [1_u32, 10, 75, 300, 300_000] {
             let level = f64::from(usual);
-            let weeks = [Observed { value: level, events: level }; MIN_WEEKS];
+            let weeks = [Observed::new(level, level); MIN_WEEKS];
             let more =
                 (usual..100 * usual).map(f64::from).find(|&views| is_far_more(views, level * MIN_FACTOR));
             let fewer = (0..usual).map(f64::from).rfind(|&views| is_far_fewer(views, level / MIN_FACTOR));
             let verdicts = [more, fewer].map(|views| {
-                let own = views.map(|value| Observed { value, events: value });
-                against_weeks(Scale::Count, Place::InList, own, &weeks).verdict.ok()
+                let own = views.map(|value| Observed::new(value, value));
+                against_weeks(Scale::Count, Place::InList, own, &weeks, None).verdict.ok()
             });
             assert_eq!(
                 verdicts,

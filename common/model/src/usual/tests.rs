@@ -36,7 +36,7 @@ fn weeks_without_hours_and_weeks_before_a_page_are_left_out() {
 
     let mut weeks = [30.0, 0.0, 50.0, 1.0, 60.0, 0.0, 0.0, 0.0].map(total);
     weeks[3] = with_gap(v1::Cause::WholeDaysOnly);
-    let compared = period.finish(total(40.0), &plan, &weeks);
+    let compared = period.finish(total(40.0), &plan, &period.read(&total(40.0), &plan, &weeks));
     assert_eq!([&compared.columns[1], &compared.columns[6]], ["usual.views", "samples.views"]);
     assert_eq!([1, 6].map(|column| number(&compared.rows[0], column)), [Some(40.0), Some(4.0)]);
     assert_eq!(Completeness::from(&weeks[3]), Completeness::Gone);
@@ -53,4 +53,24 @@ fn a_sample_does_not_prefer_the_most_viewed_stories() {
     assert_eq!(ages::candidates(&ascending).unwrap(), ages::candidates(&descending).unwrap());
     descending.facts.as_mut().unwrap().truncated = true;
     assert_eq!(ages::candidates(&descending), None);
+}
+
+#[test]
+fn the_rest_and_a_row_that_a_cut_list_lacks_have_no_guessed_share() {
+    let now = EventTime::parse_rfc3339("2026-11-22T12:00:00Z").unwrap();
+    let wire =
+        v1::Query { site: "a.example".into(), group_by: vec!["source".into()], ..v1::Query::default() };
+    let schema = Schema::default();
+    let shares =
+        shares::Shares::new(Mode::Previous, &wire, &Query::parse(&wire, &schema, now).unwrap(), &schema);
+    let [own, mut earlier] =
+        [[("(other)", 900.0), ("hit", 800.0), ("small", 1.0)], [("(other)", 90.0), ("a", 80.0), ("b", 70.0)]]
+            .map(|rows| {
+                let rows = rows.map(|(name, views)| vec![text_cell(Some(name)), integer_cell(Some(views))]);
+                v1::Answer { columns: vec!["source".into(), "views".into()], ..answer(rows.into()) }
+            });
+    earlier.facts.as_mut().unwrap().truncated = true;
+    let rows = shares.finish(own, &earlier, Ok(1.0)).rows;
+    let results = [0, 1, 2].map(|row| columns::texts(&rows[row], 5..7).concat());
+    assert_eq!(results, ["not_comparable", "better", "too_many_rows"]);
 }

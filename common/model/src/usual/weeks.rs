@@ -30,8 +30,8 @@ pub(super) struct Week {
 pub(super) struct Series {
     /// By the start of their step, or of their week if there are no steps.
     pub(super) numbers: BTreeMap<EventTime, Observed>,
-    /// Age of the oldest week with a number above 0.
-    oldest: Option<i64>,
+    /// Earliest time by which the group is known to have had a number other than 0.
+    born: Option<EventTime>,
 }
 
 /// Meaning of the weeks before the first event of a group.
@@ -45,8 +45,9 @@ pub(super) enum Silence {
     News,
 }
 
+/// Numbers that a period is compared with.
 #[derive(Debug, Default)]
-pub(super) struct EarlierWeeks {
+pub struct EarlierWeeks {
     pub(super) weeks: Vec<Week>,
     /// A series for each measure.
     pub(super) groups: BTreeMap<Vec<String>, Vec<Series>>,
@@ -82,13 +83,15 @@ impl EarlierWeeks {
                         *number = Observed::default();
                     }
                     number.events += weight * observed.events;
+                    number.readers += weight * observed.readers;
+                    number.dispersion = observed.dispersion;
                     number.value = if measure.is_total() {
                         number.value + weight * observed.value
                     } else {
                         observed.value
                     };
-                    if observed.value > 0.0 {
-                        series.oldest = series.oldest.max(Some(weeks_ago));
+                    if observed.value != 0.0 {
+                        series.note_life(step.unwrap_or(week.range.start));
                     }
                 }
             }
@@ -101,17 +104,33 @@ impl EarlierWeeks {
     }
 }
 
-impl Week {
-    /// Returns true if the week tells something about a group.
-    pub(super) fn counts_for(&self, series: Option<&Series>, silence: Silence) -> bool {
-        let oldest = series.and_then(|series| series.oldest);
-        match silence {
-            Silence::Zero => true,
-            Silence::News if oldest < Some(MIN_WEEKS as i64) && self.has_names => true,
-            Silence::News | Silence::Unborn => oldest >= Some(self.weeks_ago),
-        }
+impl Series {
+    pub(super) fn note_life(&mut self, time: EventTime) {
+        self.born = Some(self.born.map_or(time, |born| born.min(time)));
     }
 
+    pub(super) fn is_born_by(&self, time: EventTime) -> bool {
+        self.born.is_some_and(|born| born <= time)
+    }
+}
+
+impl Silence {
+    /// Returns those of some times of earlier weeks that tell something about a group.
+    pub(super) fn select<'a>(
+        self,
+        series: Option<&Series>,
+        times: &[(&'a Week, EventTime)],
+    ) -> Vec<(&'a Week, EventTime)> {
+        let is_born = |time| series.is_some_and(|series| series.is_born_by(time));
+        let is_news =
+            self == Self::News && times.iter().filter(|&&(_, time)| is_born(time)).count() < MIN_WEEKS;
+        let mut times = times.to_vec();
+        times.retain(|&(week, time)| self == Self::Zero || is_born(time) || (is_news && week.has_names));
+        times
+    }
+}
+
+impl Week {
     /// Returns the number of a group at a time of this week; `None` if it had no events.
     pub(super) fn number(
         &self,

@@ -185,7 +185,7 @@ async fn list_candidates(
     day: EventTime,
 ) -> Result<WithGaps<Vec<String>>, AnswerError> {
     for query in ages.candidate_queries(day) {
-        let answer = ask_basis(asker, &query).await?;
+        let answer = ask_basis(asker, &query, &[]).await?;
         if let Some(urls) = ages::candidates(&answer) {
             let value = urls.into_iter().map(str::to_owned).collect();
             return Ok(WithGaps { value, gaps: incomplete_facts(std::slice::from_ref(&answer)) });
@@ -200,7 +200,7 @@ async fn load_views(
     mut stories: Vec<Story>,
     queries: Vec<ViewsQuery>,
 ) -> Result<WithGaps<Vec<Story>>, AnswerError> {
-    let asking: Vec<_> = queries.iter().map(|query| ask_basis(asker, &query.wire)).collect();
+    let asking: Vec<_> = queries.iter().map(|query| ask_basis(asker, &query.wire, &[])).collect();
     let answers = try_join_all(asking).await?;
     for (query, answer) in queries.iter().zip(&answers) {
         ages.add_views(&mut stories, query, answer);

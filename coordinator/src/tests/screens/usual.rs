@@ -1,5 +1,7 @@
 //! Comparisons with the usual. It is Sunday, 12:02:30 UTC. Clocks in Berlin went back four weeks ago.
 
+mod guesses;
+
 use crate::CoordinatorConfig;
 use crate::tests::support::fake_node::Behavior;
 use crate::tests::support::paused_cluster::{PausedCluster, paused_config};
@@ -9,6 +11,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::split::{SplitRules, split};
@@ -41,7 +44,7 @@ impl Past {
         for reader in 0..count {
             events.push(v1::Event {
                 time_ms: time.as_unix_ms(),
-                ..event(SITE, url, &reader.to_string(), dimensions)
+                ..event(SITE, url, &format!("{time} {}", first + reader as usize), dimensions)
             });
         }
         &mut events[first..]
@@ -63,8 +66,19 @@ impl Past {
         );
     }
 
+    fn orders(&mut self, time: EventTime, count: u32, cents: i64) {
+        for order in self.views(time, count, "/", &[("currency", "EUR")]) {
+            order.values.push(v1::event::ValuesEntry { key: "revenue_cents".into(), value: cents });
+        }
+    }
+
     async fn serve(self) -> Site {
-        let config = CoordinatorConfig { shards: ShardCount::new(2).unwrap(), ..paused_config() };
+        self.serve_in("UTC").await
+    }
+
+    async fn serve_in(self, zone: &str) -> Site {
+        let calendars = SiteCalendars::new([(SITE.to_owned(), zone.parse().unwrap())], []);
+        let config = CoordinatorConfig { calendars, shards: ShardCount::new(2).unwrap(), ..paused_config() };
         let rules = rules(&config);
         let cluster = PausedCluster::with(1, config).await;
         let keep_params = KeepParams::default();

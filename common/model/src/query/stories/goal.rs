@@ -17,7 +17,7 @@ const BY_NAME: &str = "goal.name";
 const BY_ID: &str = "goal.id";
 const BY_POSITION: &str = "goal.position";
 
-pub(super) const CURRENCY_FIELDS: [&str; 2] = ["currency", "more.currency"];
+pub(crate) const CURRENCY_FIELDS: [&str; 2] = ["currency", "more.currency"];
 
 /// Number of a goal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,10 @@
 //! Verdicts for the days of made-up sites.
 
+use super::lumps::{Amounts, PERCENTILES};
 use super::*;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
-use rand_distr::{Binomial, Distribution as _, Gamma, LogNormal, Normal, Poisson};
+use rand_distr::{Binomial, Distribution as _, Gamma, LogNormal, Normal, Pareto, Poisson, StandardUniform};
 
 const DAYS: usize = 4_000;
 const SIZES: [f64; 3] = [30.0, 300.0, 300_000.0];
@@ -35,7 +36,7 @@ impl Site {
             }
             Scale::Mean { .. } => factor * sum / events,
         };
-        Observed { value, events }
+        Observed::new(value, events)
     }
 
     fn assert_share(self, factor: f64, verdict: Verdict, at_least: f64) {
@@ -43,7 +44,8 @@ impl Site {
         let mut hits = 0;
         for _ in 0..DAYS {
             let weeks: Vec<Observed> = (0..self.weeks).map(|_| self.day(1.0, random)).collect();
-            let judgement = against_weeks(self.scale, self.place, Some(self.day(factor, random)), &weeks);
+            let judgement =
+                against_weeks(self.scale, self.place, Some(self.day(factor, random)), &weeks, None);
             hits += usize::from(judgement.verdict == Ok(verdict));
         }
         assert!(hits as f64 >= at_least * DAYS as f64, "{self:?}: {hits} of {DAYS} days are {verdict:?}");
@@ -61,8 +63,8 @@ fn sites(scale: Scale, events: f64) -> impl Iterator<Item = Site> {
 }
 
 fn judge_count(own: f64, weeks: &[f64]) -> Judgement {
-    let weeks: Vec<Observed> = weeks.iter().map(|&value| Observed { value, events: value }).collect();
-    against_weeks(Scale::Count, Place::Alone, Some(Observed { value: own, events: own }), &weeks)
+    let weeks: Vec<Observed> = weeks.iter().map(|&value| Observed::new(value, value)).collect();
+    against_weeks(Scale::Count, Place::Alone, Some(Observed::new(own, own)), &weeks, None)
 }
 
 #[test]
@@ -122,9 +124,9 @@ fn a_verdict_takes_three_weeks_and_ten_events() {
     assert_eq!(judge_count(9.0, &[0.0; 3]).verdict, Err(Reason::TooFewEvents));
     assert_eq!(judge_count(10.0, &[0.0; 3]).verdict, Ok(Verdict::Better));
     assert_eq!(judge_count(0.0, &[10.0; 3]).verdict, Ok(Verdict::Weaker));
-    let large_order = Some(Observed { value: 90_000.0, events: 1.0 });
+    let large_order = Some(Observed::new(90_000.0, 1.0));
     for scale in [Scale::Amount, MEAN] {
-        let judgement = against_weeks(scale, Place::Alone, large_order, &[Observed::default(); 3]);
+        let judgement = against_weeks(scale, Place::Alone, large_order, &[Observed::default(); 3], None);
         assert_eq!(judgement.verdict, Err(Reason::TooFewEvents));
     }
 }
@@ -140,7 +142,7 @@ fn chance_marks_few_stories_and_links() {
             let appeal = LogNormal::new(f64::ln(mean), 1.0).unwrap();
             let unequal = (0..60).map(|_| appeal.sample(random)).collect();
             let judgements = [
-                against_share(own, poisson(4.0 * mean, random), 0.25),
+                against_share(own, poisson(4.0 * mean, random), 0.25, 1.0),
                 against_stories(own, equal),
                 against_stories(appeal.sample(random), unequal),
             ];
@@ -155,9 +157,98 @@ fn chance_marks_few_stories_and_links() {
 
 #[test]
 fn a_revenue_can_usually_be_negative() {
-    let weeks = [-900.0, -1_000.0, -1_100.0, -950.0, -1_050.0].map(|value| Observed { value, events: 500.0 });
-    let judgement = against_weeks(Scale::Amount, Place::InList, Some(weeks[1]), &weeks);
+    let weeks = [-900.0, -1_000.0, -1_100.0, -950.0, -1_050.0].map(|value| Observed::new(value, 500.0));
+    let judgement = against_weeks(Scale::Amount, Place::InList, Some(weeks[1]), &weeks, None);
     assert_eq!(judgement.verdict, Ok(Verdict::Usual));
     let cell = crate::usual::columns::integer_cell(judgement.range.map(|range| range.median));
     assert_eq!(cell.kind, Some(tidemark_proto::v1::value::Kind::Number(-1_000.0)));
+}
+
+/// Draws the amount of an order, or the views of a visit.
+type Draw = fn(&mut StdRng) -> f64;
+
+fn uniform(random: &mut StdRng) -> f64 {
+    StandardUniform.sample(random)
+}
+
+const ORDERS: [(&str, Draw); 5] = [
+    ("one price", |_| 5_000.0),
+    ("baskets", |random| LogNormal::new(8.0, 1.0).unwrap().sample(random)),
+    // Their sum has 13 times the variance of equal amounts.
+    ("wholesale", |random| LogNormal::new(8.0, 1.6).unwrap().sample(random)),
+    ("donations", |random| Pareto::new(1_000.0, 1.5).unwrap().sample(random)),
+    ("two prices", |random| if uniform(random) < 0.05 { 50_000.0 } else { 1_000.0 }),
+];
+const VISITS: [(&str, Draw); 5] = [
+    ("one page", |_| 1.0),
+    ("five pages", |_| 5.0),
+    ("steady readers", |random| 1.0 + (1.0 - uniform(random)).log(0.6).floor()),
+    ("long tail", |random| f64::min(Pareto::new(1.0, 1.4).unwrap().sample(random), 200.0).floor()),
+    ("galleries", |random| if uniform(random) < 0.1 { 20.0 } else { 1.0 }),
+];
+
+/// Deals orders or visits to periods by chance. A day or an hour differ only in their mean number.
+fn deal(scale: Scale, draw: Draw, per_period: usize, periods: usize, random: &mut StdRng) -> Vec<Observed> {
+    let mut dealt = vec![Vec::new(); periods];
+    for _ in 0..per_period * periods {
+        dealt[(uniform(random) * periods as f64) as usize].push(draw(random));
+    }
+    dealt.into_iter().map(|lumps| observe(scale, lumps)).collect()
+}
+
+fn observe(scale: Scale, mut lumps: Vec<f64>) -> Observed {
+    lumps.sort_unstable_by(f64::total_cmp);
+    let Some(&max) = lumps.last() else { return Observed::default() };
+    let sum: f64 = lumps.iter().sum();
+    let count = lumps.len() as f64;
+    if scale == Scale::Count {
+        return Observed { readers: count, ..Observed::new(sum, sum) };
+    }
+    let percentiles =
+        PERCENTILES.map(|percent| lumps[(lumps.len() * usize::from(percent)).div_ceil(100) - 1]);
+    let squares = Amounts { count, mean: sum / count, max, percentiles }.squares();
+    let value = if scale == Scale::Amount { sum } else { sum / count };
+    Observed { dispersion: Some(count * squares / sum.powi(2)), ..Observed::new(value, count) }
+}
+
+/// Returns the share of some periods that get a verdict, each beside other weeks.
+fn share(scale: Scale, own: &[Observed], past: &[Observed], weeks: usize, verdict: Verdict) -> f64 {
+    let verdicts = own
+        .iter()
+        .zip(past.windows(weeks))
+        .map(|(&own, weeks)| against_weeks(scale, Place::Alone, Some(own), weeks, None).verdict);
+    verdicts.filter(|&given| given == Ok(verdict)).count() as f64 / own.len() as f64
+}
+
+#[test]
+fn orders_and_visits_that_are_dealt_by_chance_give_at_most_one_period_in_twenty_a_verdict() {
+    let random = &mut StdRng::seed_from_u64(1);
+    for (scale, draws) in [(Scale::Amount, ORDERS), (MEAN, ORDERS), (Scale::Count, VISITS)] {
+        for (name, draw) in draws {
+            for per_period in [2, 5, 12, 20, 50, 300] {
+                let periods = deal(scale, draw, per_period, DAYS.min(100_000 / per_period), random);
+                for weeks in [MIN_WEEKS, 5, 8] {
+                    let [better, weaker] = [Verdict::Better, Verdict::Weaker]
+                        .map(|verdict| share(scale, &periods[weeks..], &periods, weeks, verdict));
+                    assert!(
+                        better + weaker <= 0.05,
+                        "{scale:?}, {name}, {per_period}, {weeks} weeks: {better:.3} + {weaker:.3}"
+                    );
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn twice_or_half_the_orders_or_visits_are_noticed_in_eight_of_ten_periods() {
+    let random = &mut StdRng::seed_from_u64(1);
+    for (scale, draws) in [(Scale::Amount, ORDERS), (Scale::Count, VISITS)] {
+        for (name, draw) in draws {
+            let [few, many] = [300, 600].map(|per_period| deal(scale, draw, per_period, 500, random));
+            let better = share(scale, &many[8..], &few, 8, Verdict::Better);
+            let weaker = share(scale, &few[8..], &many, 8, Verdict::Weaker);
+            assert!(better.min(weaker) >= 0.8, "{name}: {better:.2}, {weaker:.2}");
+        }
+    }
 }
