@@ -31,6 +31,9 @@ pub(super) trait RecordRules: SiteRecord {
         self.id() == other.id()
     }
 
+    /// Adapts a new record to one that exists.
+    fn follow(&mut self, _earlier: &Self) {}
+
     fn has_expired(&self, _now: EventTime) -> bool {
         false
     }
@@ -55,6 +58,11 @@ impl RecordRules for v1::Goal {
 
     fn is_duplicate(&self, other: &Self) -> bool {
         self.kind == other.kind && self.url == other.url
+    }
+
+    /// The order decides which goal gets refunds, so a new goal is the last one whatever the clocks say.
+    fn follow(&mut self, earlier: &Self) {
+        self.created_ms = self.created_ms.max(earlier.created_ms.saturating_add(1));
     }
 }
 
@@ -127,7 +135,10 @@ impl<R: RecordRules> CachedFolder<R> {
         if let Some(id) = delete {
             self.delete_first(store, &site, |record| record.id() == id && belongs_to(record, &site)).await?;
         }
-        if let Some(record) = add {
+        if let Some(mut record) = add {
+            for earlier in &self.records {
+                record.follow(earlier);
+            }
             // Each new record replaces an expired one, so those never fill the folder.
             self.delete_first(store, &site, |record| record.has_expired(now)).await?;
             self.add(store, record.for_site(&site), now).await?;
