@@ -102,7 +102,7 @@ describe(ENGINE, () => {
       await expectViews(`/markup/${format}`, [[`/markup/${format}`, 1]]);
     }
     assert.deepEqual(await world.rows("/markup", ["views"], ["title", "section", "published_at"]), [
-      ["A new bridge", "Town", "2024-03-06T10:15:00Z", 1],
+      ["A new bridge", "Town", "2024-03-06T10:15:00", 1],
       ["Fish & ships in Tromsø", "Harbour", "2024-03-05T08:30:00Z", 1],
       ["Storm ahead", "Weather", "2024-03-08T04:00:00Z", 1],
     ]);

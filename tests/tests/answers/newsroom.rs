@@ -121,7 +121,7 @@ fn questions() -> [Question; 3] {
             flags: "--where url=/derby --versus usual",
             columns: "views usual.views verdict.views samples.views",
             rows: json!([[40, 40, "usual", 3]]),
-            change: (derby(60, 1), json!([100, 40, "better", 3])),
+            change: (derby(120, 1), json!([160, 40, "better", 3])),
         },
     ]
 }

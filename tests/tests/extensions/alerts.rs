@@ -30,9 +30,9 @@ async fn receiver() -> (String, mpsc::UnboundedReceiver<Value>) {
     (url, messages)
 }
 
-/// Returns views of a page, all at the same time.
+/// Returns views of a page, all at the same time, each by another reader.
 fn views(url: &str, count: usize, time: EventTime) -> Vec<Value> {
-    vec![json!({ "site": SITE, "url": url, "time": time.to_string(), "visitor": "v" }); count]
+    (0..count).map(|reader| json!({ "site": SITE, "url": url, "time": time.to_string(), "visitor": format!("{url} {reader}") })).collect()
 }
 
 async fn post_all(cluster: &Cluster, events: Vec<Value>) {

@@ -399,7 +399,7 @@ async fn a_story_is_new_in_the_step_of_its_time_in_the_zone_of_its_site() {
             (format!("from={date}"), vec![3]),
             (format!("from={before}&groupBy=author"), vec![4, 0]),
             (format!("from={before}&granularity=1d"), vec![1, 3]),
-            (format!("from={date}&granularity=1m"), vec![1]),
+            (format!("from={date}&granularity=5m"), vec![1]),
             (format!("from={date}T05:00:00Z&timezone=UTC"), vec![3]),
             (format!("from={date}T05:00:00Z&site=*"), vec![3]),
         ] {

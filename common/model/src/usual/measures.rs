@@ -112,6 +112,9 @@ impl Nature {
                 let sum = Self::find(sum, schema)?;
                 let has_counts = sum.scale == Scale::Count && Self::find(per, schema)?.scale == Scale::Count;
                 match sum.lumps {
+                    Lumps::Visits(_) if has_counts => {
+                        Self { lumps: sum.lumps, ..Self::new(Scale::Rate, per) }
+                    }
                     _ if has_counts => Self::new(Scale::Rate, per),
                     Lumps::Amounts(_) => Self { lumps: sum.lumps, ..Self::new(MEAN, &sum.evidence) },
                     Lumps::Unknown | Lumps::Visits(_) => Self::new(MEAN, &sum.evidence),
@@ -135,6 +138,9 @@ impl Nature {
             }
             (Aggregate::Count, _) | (_, Some("count")) => Self::new(Scale::Count, name),
             (Aggregate::Unique, _) => Self::for_visitors(name),
+            (Aggregate::Sum(value), _) if value == "visit_view" => {
+                Self { lumps: Lumps::visits(schema), ..Self::new(Scale::Count, name) }
+            }
             (Aggregate::Sum(value), _) if FLAGS.contains(&value.as_str()) => Self::new(Scale::Count, name),
             (Aggregate::Sum(value), _) if VALUES_OF_VIEWS.contains(&value.as_str()) => {
                 Self { lumps: Lumps::visits(schema), ..Self::new(Scale::Amount, traffic_measure(schema)) }
@@ -222,9 +228,11 @@ impl JudgedMeasure {
         let (&[count, mean, max], percentiles) = statistics.split_first_chunk()?;
         let amounts = Amounts { count, mean, max, percentiles: percentiles.try_into().ok()? };
         let gross = count * mean;
-        // Refunds lower a sum, but not its variance.
-        let sum = if self.is_total() { observed.value.abs().max(gross / 4.0) } else { gross };
-        (gross > 0.0).then(|| observed.events.max(1.0) * amounts.squares() / sum.powi(2))
+        let net = if self.is_total() { observed.value } else { gross };
+        // Refunds lower a sum, and add to its variance. A sum near 0 must not make the lump endless.
+        let refunded = (gross - net).max(0.0);
+        let lump = (amounts.squares() + refunded * refunded.min(max)) / net.max(gross / 4.0);
+        (gross > 0.0).then(|| lump * observed.events.max(1.0) / net.abs().max(1.0))
     }
 }
 

@@ -220,10 +220,10 @@ pub(super) fn against_weeks(
     let priced = if usual.value > 0.0 { usual } else { current };
     let (unit, events) = match scale {
         Scale::Count | Scale::Amount => (lump.unwrap_or_else(|| lumps::lump(scale, current, weeks)), more),
-        Scale::Rate => (usual.value.max(1.0) / fewer, hits),
+        Scale::Rate => (usual.value.max(lumps::rate_lump(current, weeks)) / fewer, hits),
         Scale::Fraction => ((1.0 - usual.value).max(0.25) / fewer, hits),
         Scale::Mean { variance } => {
-            let variance = variance.max(median(weeks.iter().filter_map(|week| week.dispersion)));
+            let variance = variance.max(median(weeks.iter().filter_map(|week| week.likely_dispersion())));
             let own = (current.dispersion.unwrap_or(1.0) - 1.0) * current.value.abs();
             (own.max(variance * priced.value.abs()) / fewer, fewer)
         }
@@ -237,6 +237,9 @@ pub(super) fn against_weeks(
     if range.low <= 0.0 {
         // The scale of chance ends at 0, but refunds can exceed the sales.
         range.low = weeks.iter().map(|week| week.value).fold(range.low, f64::min);
+        if current.value < 0.0 {
+            range.low = range.low.min(2.0 * range.median - range.high);
+        }
     }
     if scale.is_total() {
         range = range.rounded();

@@ -48,6 +48,12 @@ pub(in crate::usual) fn lump(scale: Scale, own: Observed, weeks: &[Observed]) ->
     amount * visit_lump(own, weeks)
 }
 
+/// Returns the lump of the views in a rate like `views/visitors`.
+pub(super) fn rate_lump(own: Observed, weeks: &[Observed]) -> f64 {
+    let views = |rate: &Observed| Observed { events: rate.value * rate.events, ..*rate };
+    visit_lump(views(&own), &weeks.iter().map(views).collect::<Vec<_>>())
+}
+
 fn amount_lump(own: Observed, weeks: &[Observed]) -> f64 {
     let with_sales = weeks.iter().filter(|week| week.value != 0.0);
     let usual = median(with_sales.map(|week| week.weighted_amount()));
@@ -55,7 +61,7 @@ fn amount_lump(own: Observed, weeks: &[Observed]) -> f64 {
         return own.weighted_amount();
     }
     // A large order widens the range of its own period. Higher prices for all do not.
-    usual.max(own.dispersion.map_or(0.0, |dispersion| (dispersion - 1.0) * own.mean_amount()))
+    usual.max(own.likely_dispersion().map_or(0.0, |dispersion| (dispersion - 1.0) * own.mean_amount()))
 }
 
 fn visit_lump(own: Observed, weeks: &[Observed]) -> f64 {
@@ -72,12 +78,17 @@ fn visit_lump(own: Observed, weeks: &[Observed]) -> f64 {
 }
 
 impl Observed {
+    /// Most periods lack the rare large amounts, so the dispersion that they show is too small.
+    pub(super) fn likely_dispersion(self) -> Option<f64> {
+        self.dispersion.map(|dispersion| dispersion.max(1.5 * dispersion - 0.5))
+    }
+
     fn mean_amount(self) -> f64 {
         self.value.abs() / self.events.max(1.0)
     }
 
     fn weighted_amount(self) -> f64 {
-        self.dispersion.unwrap_or(VALUE_VARIANCE) * self.mean_amount()
+        self.likely_dispersion().unwrap_or(VALUE_VARIANCE) * self.mean_amount()
     }
 
     fn surplus_lump(self, depth: f64) -> f64 {

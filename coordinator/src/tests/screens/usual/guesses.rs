@@ -31,6 +31,22 @@ async fn one_large_order_gets_no_verdict_and_a_currency_is_a_total() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn one_large_refund_gets_no_verdict_and_many_small_ones_do() {
+    for (count, cents, verdict) in [(1, 600_000, "usual"), (90, 5_000, "weaker")] {
+        let mut past = Past::default();
+        for day in [0, 7, 14, 21, 22] {
+            past.orders(at(day, "09:00"), 100, 5_000);
+        }
+        past.orders(at(0, "10:00"), count, cents);
+        for refund in past.0.get_mut(&at(0, "10:00")).unwrap() {
+            refund.kind = "refund".into();
+        }
+        let query = json!({"measures": ["revenue_cents"]});
+        assert_eq!(past.serve().await.rows(query, "verdict.revenue_cents").await, [verdict]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_long_visit_gets_no_verdict_and_as_many_readers_do() {
     for (is_one_reader, verdict) in [(true, "usual"), (false, "better")] {
         let mut past = Past::default();
@@ -41,6 +57,10 @@ async fn one_long_visit_gets_no_verdict_and_as_many_readers_do() {
             view.visitor = "ann".into();
         }
         let site = past.serve().await;
+        assert_eq!(
+            site.rows(json!({"measures": ["views/visitors"]}), "verdict.views/visitors").await,
+            ["usual"]
+        );
         for mut query in [
             json!({}),
             json!({"granularity": "1h"}),
