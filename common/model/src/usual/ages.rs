@@ -38,6 +38,8 @@ const PEERS_PER_DAY: usize = 40;
 const MIN_AGE: Duration = Duration::from_secs(60);
 /// Steps of the curve of a story, at most.
 const CURVE_STEPS: u32 = 144;
+/// Time within which a first view confirms a stated midnight.
+const PROMPT_VIEW: Duration = Duration::from_secs(15 * 60);
 /// Most time by which clocks differ from UTC.
 const MAX_OFFSET: Duration = Duration::from_secs(14 * 3_600);
 /// Time before the stated publication in which the first view is sought. It exceeds [`MAX_AGE`], so that an old page with a new date is noticed.
@@ -241,7 +243,9 @@ impl<'a> Ages<'a> {
             if let Some(story) = unplaced.get_mut(text(row, 1))
                 && let Some(start) = time(row).filter(|start| self.first_view_range(story).contains(start))
             {
-                story.published = start;
+                if !(story.stated.start..story.stated.start.plus(PROMPT_VIEW)).contains(&start) {
+                    story.published = start;
+                }
                 unplaced.remove(text(row, 1));
             }
         }

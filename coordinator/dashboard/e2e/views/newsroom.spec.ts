@@ -54,12 +54,12 @@ test("a list sorts, is one tab stop, and has arrow keys", async ({ page }) => {
 test("a day after an exceptional one is good in the figures, the chart and on the board", async ({ page }) => {
   await open(page, "range=today");
   const mark = page.getByTestId("mark").first();
-  await expect(mark).toHaveAttribute("title", /Usual: 67 to 144/);
+  await expect(mark).toHaveAttribute("title", /Usual: 66 to 146/);
   await expect(mark).toHaveAttribute("data-tone", "good");
   await expect(page.getByTestId("chart").getByRole("img")).toHaveAccessibleName(/shows the usual/);
   await expect(page.getByTestId("traffic-view")).not.toContainText("week before");
   await open(page, "view=board");
-  await expect(page.getByTestId("board")).toContainText(/Better than usual.*67 to 144/);
+  await expect(page.getByTestId("board")).toContainText(/Better than usual.*66 to 146/);
 });
 
 test("today stands beside a day of two weeks ago, hour by hour", async ({ page }) => {

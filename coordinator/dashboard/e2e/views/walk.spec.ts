@@ -35,7 +35,7 @@ test("what is read now, and is it a good day", async ({ page }) => {
   await expect(page.getByRole("region", { name: "Reading now" })).toContainText("889% subscribers9% loyal");
   await expect(page.getByTestId("minutes").locator('[data-views="88"]')).toHaveCount(1);
   await expect(page.getByTestId("minutes").locator('[data-views="0"]')).toHaveCount(29);
-  await expect(page.getByTestId("usual")).toContainText(/Better than usual315 views until .*Usual by then: 67 to 144/);
+  await expect(page.getByTestId("usual")).toContainText(/Better than usual315 views until .*Usual by then: 66 to 146/);
   for (const part of [stories.last(), page.getByTestId("minutes"), page.getByTestId("usual")])
     await expect(part).toBeInViewport({ ratio: 1 });
 

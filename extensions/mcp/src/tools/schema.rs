@@ -19,7 +19,7 @@ const DIMENSIONS: &[(&str, &str)] = &[
     ("subdivision", "state or province by ISO 3166-2, like US-CA"),
     ("city", "city of the reader, if edges record cities"),
     ("section", "part of the site"),
-    ("published_at", "time at which the story was published, RFC 3339 in UTC"),
+    ("published_at", "time at which the story was published, ISO 8601; without a zone, in that of the site"),
     ("previous_url", "page of the same site whose link was followed"),
     ("link_place", "place of a clicked link on its page"),
     ("link_url", "target of the link, at events of the kinds outbound_link and download"),

@@ -168,3 +168,10 @@ async fn an_old_page_with_a_new_date_is_no_young_story() {
         ["null before_counting"]
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_story_that_came_out_at_midnight_keeps_its_time() {
+    let mut past = Past::default();
+    past.story("/a", at(0, "00:00"), "", 20);
+    assert_eq!(past.serve().await.rows(one_story("/a", "all"), "story.age_s").await, ["43350"]);
+}
