@@ -171,11 +171,19 @@ impl CommitSnapshot {
     pub fn coverage(&self, bucket: BucketStart, shard: ShardId) -> Result<Coverage, UnloadedDay> {
         let Some(history) = &self.history else { return Ok(Coverage::default()) };
         let mut covered = history.coverage_of(bucket, shard);
-        let day = DayStart::of(bucket);
-        if history.bucket(bucket).through > 0 && history.coverage_segment(day).is_some() {
-            covered.merge(&self.days.get(&day).ok_or(UnloadedDay(day))?.coverage.of(bucket, shard));
+        if let Some(replaced) = self.replaced(history, bucket)? {
+            covered.merge(&replaced.of(bucket, shard));
         }
         Ok(covered)
+    }
+
+    /// Returns the coverage of a day's replaced commits, if this bucket has any.
+    fn replaced(&self, history: &History, bucket: BucketStart) -> Result<Option<&DayCoverage>, UnloadedDay> {
+        let day = DayStart::of(bucket);
+        if history.bucket(bucket).through == 0 || history.coverage_segment(day).is_none() {
+            return Ok(None);
+        }
+        Ok(Some(&self.days.get(&day).ok_or(UnloadedDay(day))?.coverage))
     }
 
     /// Returns true if commits cover a block in this bucket.
@@ -183,7 +191,9 @@ impl CommitSnapshot {
     /// # Errors
     /// The day, if its coverage must be loaded first.
     pub fn covers(&self, bucket: BucketStart, id: BlockId) -> Result<bool, UnloadedDay> {
-        Ok(self.coverage(bucket, id.shard)?.contains(id.producer, id.seq))
+        let Some(history) = &self.history else { return Ok(false) };
+        let was_covered = self.replaced(history, bucket)?.is_some_and(|replaced| replaced.covers(bucket, id));
+        Ok(was_covered || history.bucket(bucket).commits.iter().any(|commit| commit.covers(id)))
     }
 
     /// Returns true if it is known that no commit covers a block in any of these buckets.

@@ -14,6 +14,7 @@ use crate::store::{CreateOutcome, Store, StoreError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -137,6 +138,11 @@ impl CommitRecord {
     /// Returns the blocks of a shard that the commit covers.
     pub fn coverage(&self, shard: ShardId) -> Coverage {
         self.coverage.of(shard)
+    }
+
+    /// Returns true if the commit covers a block.
+    pub fn covers(&self, id: BlockId) -> bool {
+        self.coverage.contains(id)
     }
 
     /// Returns the shards with covered blocks, ascending.

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
@@ -221,6 +222,11 @@ impl DayCoverage {
     /// Returns the covered blocks of a shard in a bucket.
     pub fn of(&self, bucket: BucketStart, shard: ShardId) -> Coverage {
         self.buckets.get(&bucket).map_or_else(Coverage::default, |packed| packed.of(shard))
+    }
+
+    /// Returns true if a block is covered in a bucket.
+    pub fn covers(&self, bucket: BucketStart, id: BlockId) -> bool {
+        self.buckets.get(&bucket).is_some_and(|packed| packed.contains(id))
     }
 
     /// Returns the covered blocks of a bucket by shard.

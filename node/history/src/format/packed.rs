@@ -6,6 +6,7 @@
 //! Invariant: every part decodes; `new` has decoded each once.
 
 use prost::Message as _;
+use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_proto::v1;
@@ -50,6 +51,11 @@ impl PackedCoverage {
     /// Returns the coverage of a shard; empty if it has none.
     pub fn of(&self, shard: ShardId) -> Coverage {
         self.packed(shard).map_or_else(Coverage::default, unpack)
+    }
+
+    /// Returns true if a block is covered.
+    pub fn contains(&self, id: BlockId) -> bool {
+        self.packed(id.shard).is_some_and(|packed| Coverage::encoded_contains(packed, id))
     }
 
     /// Returns the shards with coverage, ascending.
@@ -102,6 +108,18 @@ mod tests {
             coverage.insert(ProducerId::from_u128(7), seq);
         }
         v1::ShardCoverage { shard, coverage: Some(coverage.to_wire()) }
+    }
+
+    #[test]
+    fn a_block_is_found_among_those_of_other_producers() {
+        let shard = ShardCount::DEFAULT.shard_of(0);
+        let id = |producer, seq| BlockId { producer: ProducerId::from_u128(producer), shard, seq };
+        let coverage =
+            Coverage::from_iter((0..200).flat_map(|seq| [id(1, 3 * seq), id(2, seq), id(4, seq << 50)]));
+        let packed = PackedCoverage::new(4, &[coverage.to_shard_wire(shard)]).unwrap();
+        for block in (0..6).flat_map(|producer| [0, 1, 300, 1 << 50].map(|seq| id(producer, seq))) {
+            assert_eq!(packed.contains(block), coverage.contains(block.producer, block.seq), "{block}");
+        }
     }
 
     #[test]

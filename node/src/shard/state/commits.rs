@@ -96,8 +96,7 @@ impl ShardState {
 
     /// Checks a bucket that has just counted blocks: another owner may have committed one before it arrived here.
     pub(super) fn check_counted(&mut self, start: BucketStart, blocks: &[BlockId]) {
-        let has_none = |covered: Coverage| !blocks.iter().any(|id| covered.contains(id.producer, id.seq));
-        if !self.commits.coverage(start, self.shard.id()).is_ok_and(has_none) {
+        if blocks.iter().any(|&id| self.commits.covers(start, id) != Ok(false)) {
             self.compare_with_commits(start, None);
         }
     }

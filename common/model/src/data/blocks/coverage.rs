@@ -8,6 +8,8 @@ mod seq_set;
 use crate::data::blocks::block::{BlockId, ProducerId};
 use crate::data::blocks::sharding::ShardId;
 use crate::data::frames::dictionary::mix;
+use crate::data::wire::{take_bytes, take_varint};
+use prost::Message as _;
 use seq_set::SeqSet;
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -162,6 +164,19 @@ impl Coverage {
             }
         }
         Some(Self { producers })
+    }
+
+    /// Returns true if an encoded [`v1::Coverage`] has a block. Each order adds a producer, so decoding all of them would be slow.
+    pub fn encoded_contains(mut encoded: &[u8], id: BlockId) -> bool {
+        let producer = id.producer.as_u128().to_be_bytes();
+        while let Some(part) = take_varint(&mut encoded).and_then(|_key| take_bytes(&mut encoded)) {
+            // The producer is the first field, after its key and length.
+            if part.get(2..2 + producer.len()) == Some(&producer) {
+                let seqs = v1::ProducerCoverage::decode(part).ok().and_then(|part| from_wire(&part.ranges));
+                return seqs.is_some_and(|seqs| seqs.contains(id.seq));
+            }
+        }
+        false
     }
 
     /// Returns the approximate size on the heap in bytes.
