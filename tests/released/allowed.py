@@ -78,6 +78,7 @@ DIFFERENCES = [
     # These three restore the behaviour of 0.4.0, whose comparison checks the new values.
     ("0.5.0", "filters on campaigns and sources", fields("link and a * with *@: passes", "^=Spring", "=Sale", "^=Morning")),
     ("0.5.0", "ids of forms, polls and stories", fields("three readers with one id: @", "form_submit", "poll_answer", "paywall_hit")),
+    (f"{UP_TO_0_4} 0.5.0", "codes in filters", ["query filter=country=DE: body.rows"]),
     ("0.5.0", "titles of error pages", fields("title *@: kind", "The Harbour Gazette", "Harbour Gazette Online")),
     # The rest restores the behaviour of 0.3.0, whose comparison checks the new values.
     ("0.4.0", "personal names", fields("field *more.@* with query for *: revealed", *PERSONAL)),

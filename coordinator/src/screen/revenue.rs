@@ -7,7 +7,7 @@ use super::goals::stored_pattern;
 use super::{Asker, add_gaps, is_lasting, pages};
 use crate::admission::{rows_bytes, run_in_place};
 use crate::query::AnswerError;
-use futures::future::{try_join, try_join_all};
+use futures::future::{try_join, try_join_all, try_join3};
 use tidemark_model::query::MAX_PART_LIMIT;
 use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_model::query::stories::revenue::{NetRevenue, has_numbers, sales_queries};
@@ -21,8 +21,17 @@ pub(super) async fn answer(
     goals: &[v1::Goal],
 ) -> Result<v1::Answer, AnswerError> {
     let Some(mut net) = net else { return pages::answer(asker, query).await };
-    let (mut answer, mut probed) = try_join(pages::answer(asker, query), probe(asker, &net)).await?;
-    if has_numbers(&probed) {
+    let late = async {
+        match net.late_probe() {
+            Some(late) => pages::answer(asker, &late).await,
+            None => Ok(v1::Answer::default()),
+        }
+    };
+    let (mut answer, mut probed, late) =
+        try_join3(pages::answer(asker, query), probe(asker, &net), Box::pin(late)).await?;
+    add_temporary_gaps(&mut probed, &late);
+    net.late_amounts.take_if(|_| !has_numbers(&late));
+    if has_numbers(&probed) || has_numbers(&late) {
         if let Some(unnamed) = net.unnamed_refunds.take()
             && Box::pin(first_with_sales(asker, query, goals, &mut probed)).await? == goals.last()
         {
@@ -83,7 +92,7 @@ async fn probe(asker: &Asker, net: &NetRevenue) -> Result<v1::Answer, AnswerErro
 }
 
 async fn subtract(asker: &Asker, net: &NetRevenue) -> Result<v1::Answer, AnswerError> {
-    let asking: Vec<_> = net.refunds.iter().map(|query| pages::answer(asker, query)).collect();
+    let asking: Vec<_> = net.queries().map(|query| pages::answer(asker, query)).collect();
     let refunds = try_join_all(asking).await?;
     if refunds.iter().any(|answer| answer.facts.as_ref().is_some_and(|facts| facts.truncated)) {
         let message = format!("over {MAX_PART_LIMIT} rows have refunds: {ASK_FOR_LESS}");

@@ -271,7 +271,8 @@ fn client_of(agent: UserAgent, posted: &PostedEvent<'_>, context: &RequestContex
             UserAgent { browser: CLOUDFRONT_AGENT, ..SERVER }
         }
         "library" => SERVER,
-        "" => client,
+        // These run the scripts of pages, and no shop posts under their names.
+        "" | "search engine" | "ai crawler" | "headless browser" => client,
         _ if posted.may_be_sale_of_server() => SERVER,
         _ => client,
     }

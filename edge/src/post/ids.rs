@@ -74,14 +74,15 @@ impl PostedEvent<'_> {
     fn sender(&self, has_browser: bool) -> OrderSender {
         let speaks_for_reader =
             !self.address.is_empty() || !self.user_agent.is_empty() || self.visit_text.is_some();
-        if self.is_from_page
-            || (has_browser && !speaks_for_reader && (self.is_pixel || !self.visitor.is_empty()))
-        {
-            OrderSender::Page
-        } else if has_browser || speaks_for_reader || !self.visitor.is_empty() {
-            OrderSender::ServerForReader
-        } else {
-            OrderSender::Server
+        let has_visitor = !self.visitor.is_empty();
+        let is_page =
+            self.is_from_page || (has_browser && !speaks_for_reader && (self.is_pixel || has_visitor));
+        match (is_page, has_visitor) {
+            (true, true) => OrderSender::PageWithVisitor,
+            (true, false) => OrderSender::Page,
+            (false, true) => OrderSender::ServerWithVisitor,
+            (false, false) if has_browser || speaks_for_reader => OrderSender::ServerForReader,
+            (false, false) => OrderSender::Server,
         }
     }
 
@@ -104,9 +105,9 @@ impl PostedEvent<'_> {
     }
 
     fn id_rule(&self) -> IdRule {
-        let has_amount =
-            self.values.iter().any(|(name, &cents)| name.trim() == "revenue_cents" && cents != 0);
-        IdRule::new(self.kind.trim(), has_amount, self.order)
+        let cents =
+            self.values.iter().find(|(name, _)| name.trim() == "revenue_cents").map(|(_, &cents)| cents);
+        IdRule::new(self.kind.trim(), cents, self.order)
     }
 
     fn may_convert(&self) -> bool {

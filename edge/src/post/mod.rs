@@ -229,7 +229,7 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
             is_from_page: false,
             is_pixel: false,
             confirms_order: json.take("paid").is_some_and(|kind| {
-                kind.get().starts_with('"') && IdRule::new(kind.get(), true, None) == IdRule::Order
+                kind.get().starts_with('"') && IdRule::new(kind.get(), Some(1), None) == IdRule::Order
             }) && markup.is_some(),
             device_hash: None,
             referrer: json.take_text("referrer")?.into(),

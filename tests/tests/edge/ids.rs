@@ -98,8 +98,7 @@ async fn the_agent_of_a_server_does_not_decide_about_its_orders() {
             json!({"name": "purchase", "params": {"transaction_id": format!("G {agent}"), "value": 1}});
         with_agent(&rig, agent, "/mp/collect", json!({"client_id": "1.2", "events": [event]})).await;
     }
-    let mut crawled = sale("purchase", "crawled", "/thanks", 5);
-    crawled["markup"] = json!({});
+    let crawled = sale("purchase", "crawled", "/thanks", 5);
     with_agent(&rig, "Googlebot/2.1", "/v1/collect", json!({"site": SITE, "events": [crawled]})).await;
     until_delivered(&rig, 10).await;
     assert_eq!(ask(&rig, "measures=count(purchase),revenue_cents").await, json!([[6, 3_000]]));

@@ -14,7 +14,7 @@ use tidemark_tests::clusters::processes::program;
 #[test]
 #[ignore = "takes minutes: `tests/long` runs it"]
 fn the_browser_tests_of_the_tracker_pass() {
-    run(&["tracker.test.mjs", "blogs.test.mjs", "products.test.mjs"]);
+    run(&["tracker.test.mjs", "blogs.test.mjs", "products.test.mjs", "orders.test.mjs"]);
 }
 
 #[test]

@@ -26,7 +26,7 @@ use crate::data::events::event::check_value;
 use crate::data::schema::REVENUE;
 use crate::data::time::{BucketStart, EventTime};
 use bytes::Bytes;
-use claim::Detail;
+use claim::{Detail, UNKNOWN_CENTS};
 use prost::Message as _;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
@@ -45,7 +45,7 @@ pub struct Amount {
 impl Amount {
     /// Returns `None` if the event has no valid amount. Templates write 0 for one that they do not know.
     pub fn from_event(event: &v1::Event) -> Option<Self> {
-        let cents = event.values.iter().rfind(|entry| entry.key.trim_ascii() == REVENUE.as_bytes())?.value;
+        let cents = cents(event)?;
         let currency = event.dimensions.iter().rfind(|entry| entry.key.trim_ascii() == CURRENCY.as_bytes());
         let currency = currency.map(|entry| entry.value.clone()).filter(|code| !code.is_empty());
         (cents != 0 && check_value(cents).is_ok()).then_some(Self { cents, currency })
@@ -56,8 +56,7 @@ impl Amount {
         if Self::from_event(copy).is_some() {
             return;
         }
-        copy.values.retain(|entry| entry.key != REVENUE);
-        copy.values.push(ValuesEntry { key: REVENUE.into(), value: self.cents });
+        set_cents(copy, self.cents);
         if let Some(currency) = &self.currency {
             copy.dimensions.retain(|entry| entry.key != CURRENCY);
             copy.dimensions.push(DimensionsEntry { key: CURRENCY.into(), value: currency.clone() });
@@ -67,8 +66,17 @@ impl Amount {
     fn detail(&self) -> Detail {
         let currency =
             self.currency.as_ref().map_or(0, |code| (xxh3_64(&code.to_ascii_uppercase()) as u8).max(1));
-        Detail::Amount { cents: xxh3_64(&self.cents.to_le_bytes()) as u32, currency }
+        Detail::Amount { cents: u32::try_from(self.cents).unwrap_or(UNKNOWN_CENTS), currency }
     }
+}
+
+fn cents(event: &v1::Event) -> Option<i64> {
+    event.values.iter().rfind(|entry| entry.key.trim_ascii() == REVENUE.as_bytes()).map(|entry| entry.value)
+}
+
+fn set_cents(event: &mut v1::Event, cents: i64) {
+    event.values.retain(|entry| entry.key != REVENUE);
+    event.values.push(ValuesEntry { key: REVENUE.into(), value: cents });
 }
 
 /// Turns the block of an event with an id into an order of `producer`, which must still number it. Other blocks stay as they are.

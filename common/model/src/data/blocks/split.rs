@@ -119,9 +119,8 @@ pub fn split_with(
     split_events(header, events, splitting, canonical::url, rules, now)
 }
 
-/// Returns the columns of a block with only this event, whose URL stays as it is; `None` if the event is invalid.
-pub(super) fn columns_for_event(event: v1::Event, sealed_at_ms: i64) -> Option<v1::Columns> {
-    let events = [event];
+/// Returns the columns of a block with these events, whose URLs stay as they are; `None` if one is invalid.
+pub(super) fn columns_for_events(events: &[v1::Event], sealed_at_ms: i64) -> Option<v1::Columns> {
     let keep_params = KeepParams::default();
     let rules = SplitRules {
         schema: None,
@@ -131,9 +130,11 @@ pub(super) fn columns_for_event(event: v1::Event, sealed_at_ms: i64) -> Option<v
     };
     let unchanged: UrlRule = |_, url, _| Ok(CanonicalUrl::plain(url.into()));
     let sealed_at = EventTime::from_unix_ms(sealed_at_ms);
-    let mut reader = BatchReader::new(&rules, unchanged, sealed_at, ReceiverClock::default(), 1, &[]);
-    reader.read_all(&events);
-    reader.rejected.is_empty().then(|| BlockBuilder::default().build(&reader, &[0], Vec::new()))
+    let mut reader =
+        BatchReader::new(&rules, unchanged, sealed_at, ReceiverClock::default(), events.len(), &[]);
+    reader.read_all(events);
+    let all: Vec<u32> = (0..events.len() as u32).collect();
+    reader.rejected.is_empty().then(|| BlockBuilder::default().build(&reader, &all, Vec::new()))
 }
 
 struct BatchHeader<'a> {

@@ -212,24 +212,25 @@ mod tests {
     use tidemark_proto::v1::event::{DimensionsEntry, ValuesEntry};
 
     prop_compose! {
-        fn any_event()(
-            texts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 6),
-            time_ms: i64,
-            visitor_hash: u64,
-            dimensions in prop::collection::vec((prop::collection::vec(any::<u8>(), 0..5), "[a-z]{0,9}"), 0..4),
-            values in prop::collection::vec(("[a-z]{0,3}", any::<i64>()), 0..4),
-        ) -> v1::Event {
-            let [site, url, kind, visitor, id, properties] = [0, 1, 2, 3, 4, 5].map(|at| texts[at].clone().into());
-            let dimensions = dimensions.into_iter();
-            let dimensions = dimensions.map(|(key, value)| DimensionsEntry { key: key.into(), value: value.into() });
-            let values = values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value });
-            v1::Event {
-                site, url, kind, visitor, time_ms, visitor_hash, id, properties,
-                dimensions: dimensions.collect(),
-                values: values.collect(),
+            fn any_event()(
+                texts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 6),
+                time_ms: i64,
+                visitor_hash: u64,
+                dimensions in prop::collection::vec((prop::collection::vec(any::<u8>(), 0..5), "[a-z]{0,9}"), 0..4),
+                values in prop::collection::vec(("[a-z]{0,3}", any::<i64>()), 0..4),
+            ) -> v1::Event {
+                let [site, url, kind, visitor, id, properties] = [0, 1, 2, 3, 4, 5].map(|at| texts[at].clone().into());
+                let dimensions = dimensions.into_iter();
+                let dimensions = dimensions.map(|(key, value)| DimensionsEntry { key: key.into(), value: value.into() });
+                let values = values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value });
+                v1::Event {
+    order: None, order_sender: 0,
+                    site, url, kind, visitor, time_ms, visitor_hash, id, properties,
+                    dimensions: dimensions.collect(),
+                    values: values.collect(),
+                }
             }
         }
-    }
 
     /// Checks that the result is the same as that of prost.
     fn read_as_prost_reads(encoded: &[u8]) -> Result<(), TestCaseError> {

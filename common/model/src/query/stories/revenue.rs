@@ -10,7 +10,7 @@ use super::{
     first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, row_limit, text,
     with_all_rows,
 };
-use crate::data::events::refund::{COMMON_TEXTS, KINDS, PREFIXES, is_refund};
+use crate::data::events::refund::{COMMON_TEXTS, KINDS, PREFIXES, amount_kind, is_refund};
 use crate::data::schema::{Aggregate, REVENUE, Schema};
 use crate::pages::{Days, FactSource};
 use crate::query::{MAX_LIMIT, Query, kind_filter_name, split_ratio};
@@ -31,6 +31,8 @@ pub struct NetRevenue {
     pub refunds: Vec<v1::Query>,
     /// Set for a goal: the query for the refunds that name no kind. They lower only the site's first goal [with sales](sales_queries).
     pub unnamed_refunds: Option<v1::Query>,
+    /// Set for the goal of a kind: the query for the amounts that came after their orders had counted. They are added.
+    pub late_amounts: Option<v1::Query>,
 }
 
 /// Refunded amounts of the range and of the earlier one, by time and groups.
@@ -65,6 +67,8 @@ impl NetRevenue {
         let unnamed = [filters.clone(), vec![one_of(dimension, KINDS.iter())]].concat();
         net.unnamed_refunds = Some(with_all_rows(net.amounts(unnamed)));
         if goal.url.is_empty() {
+            let late = [filters.clone(), vec![one_of(dimension, [amount_kind(&goal.kind)])]].concat();
+            net.late_amounts = Some(with_all_rows(net.amounts(late)));
             net.subtract(filters, one_of(dimension, PREFIXES.map(|prefix| format!("{prefix}{}", goal.kind))));
         } else {
             net.subtract_included(schema);
@@ -74,7 +78,13 @@ impl NetRevenue {
 
     fn new(query: &v1::Query, revenue: &'static str) -> Option<Self> {
         let is_asked = query.measures.iter().any(|name| sides(name).contains(&revenue));
-        is_asked.then(|| Self { asked: query.clone(), revenue, refunds: Vec::new(), unnamed_refunds: None })
+        is_asked.then(|| Self {
+            asked: query.clone(),
+            revenue,
+            refunds: Vec::new(),
+            unnamed_refunds: None,
+            late_amounts: None,
+        })
     }
 
     /// Subtracts the refunds that the query's own filters select.
@@ -110,6 +120,17 @@ impl NetRevenue {
         })
     }
 
+    /// Returns a query that has amounts if the range has [late ones](Self::late_amounts). All tables of a screen share it.
+    pub fn late_probe(&self) -> Option<v1::Query> {
+        let kind = self.late_amounts.as_ref()?.filters.last()?.clone();
+        Some(v1::Query { group_by: Vec::new(), ..self.amounts(vec![kind]) })
+    }
+
+    /// Returns the queries whose answers [`gross`](Self::gross) and [`finish`](Self::finish) need: those for refunds, and then that for late amounts.
+    pub fn queries(&self) -> impl Iterator<Item = &v1::Query> {
+        self.refunds.iter().chain(&self.late_amounts)
+    }
+
     /// Returns false if the answer to the query shows that its events have no amounts.
     pub fn has_amounts(&self, answer: &v1::Answer) -> bool {
         answer.columns.iter().enumerate().any(|(at, name)| {
@@ -118,8 +139,12 @@ impl NetRevenue {
         })
     }
 
-    /// Returns the query for the numbers before the subtraction, given the answers to [`refunds`](Self::refunds).
+    /// Returns the query for the numbers before the subtraction, given the answers to [`queries`](Self::queries).
     pub fn gross(&self, refunds: &[v1::Answer]) -> v1::Query {
+        if self.late_amounts.is_some() {
+            // Any row may rise to the top.
+            return with_all_rows(v1::Query { measures: self.inputs(), ..self.asked.clone() });
+        }
         // Each row with a refund may give its place to a further one.
         let rows = row_limit(&self.asked) + self.refunded(refunds).len();
         let limit = rows.min(MAX_LIMIT).max(row_limit(&self.asked)) as u32;
@@ -172,11 +197,12 @@ impl NetRevenue {
 
     fn refunded<'a>(&self, refunds: &'a [v1::Answer]) -> Refunded<'a> {
         let mut refunded = Refunded::new();
-        for row in
-            refunds.iter().flat_map(|answer| &answer.rows).filter(|row| row.values.iter().any(is_nonzero))
-        {
-            for (column, amount) in (self.keys()..).zip(refunded.entry(self.key(row)).or_default()) {
-                *amount += i128::from(integer(row, column).unwrap_or(0));
+        for (at, answer) in refunds.iter().enumerate() {
+            let sign = if at < self.refunds.len() { 1 } else { -1 };
+            for row in answer.rows.iter().filter(|row| row.values.iter().any(is_nonzero)) {
+                for (column, amount) in (self.keys()..).zip(refunded.entry(self.key(row)).or_default()) {
+                    *amount += sign * i128::from(integer(row, column).unwrap_or(0));
+                }
             }
         }
         refunded
@@ -237,6 +263,9 @@ pub fn sales_queries(query: &Query, goal: &v1::Goal, schema: &Schema) -> [v1::Qu
 }
 
 fn sales_filters(goal: &v1::Goal, schema: &Schema) -> Vec<v1::Filter> {
+    if goal.url.is_empty() && !is_refund(&goal.kind) {
+        return vec![one_of(kind_filter_name(schema), [goal.kind.clone(), amount_kind(&goal.kind)])];
+    }
     let mut filters = goal_filters(goal, schema);
     let kinds = v1::Filter { dimension: kind_filter_name(schema).to_owned(), ..v1::Filter::default() };
     filters

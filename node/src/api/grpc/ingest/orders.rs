@@ -82,10 +82,17 @@ impl Voter {
         self.ack = Some(refuse(self.order.copy.sent(), refusal.clone()));
     }
 
-    /// The sender knows the block by the identity that it gave.
+    /// The sender knows the block by the identity that it gave, and as one event. A correction has two.
     fn acknowledge(&mut self, ack: v1::BlockAck) {
         let v1::BlockAck { producer, shard, seq, .. } = empty_ack(self.order.copy.sent());
-        self.ack = Some(v1::BlockAck { producer, shard, seq, ..ack });
+        self.ack = Some(v1::BlockAck {
+            producer,
+            shard,
+            seq,
+            accepted: ack.accepted.min(1),
+            duplicate: ack.duplicate.min(1),
+            ..ack
+        });
     }
 }
 
@@ -198,12 +205,15 @@ impl Inner {
                 }
             };
             match step {
-                Step::Vote(vote) => {
+                Step::Write(vote) => {
                     busy.insert(contest);
                     writes.push(Write { voter, blocks: vec![vote], purpose: Purpose::Vote });
                 }
                 Step::Store { blocks, then } => {
-                    busy.extend(then.is_some().then_some(contest));
+                    // Plain rows do not depend on each other, and an import may have many with one id.
+                    busy.extend(
+                        (blocks[..] != *std::slice::from_ref(voter.order.copy.sent())).then_some(contest),
+                    );
                     writes.push(Write { voter, blocks, purpose: Purpose::Event { then } });
                 }
                 Step::Read => {
@@ -251,7 +261,7 @@ impl Inner {
                 voter.acknowledge(acks.swap_remove(0));
                 next.extend(then.map(|vote| Write { voter, blocks: vec![vote], purpose: Purpose::Vote }));
             } else {
-                voter.order.copy.note_vote(&blocks[0]);
+                voter.order.copy.note_written(&blocks[0]);
             }
         }
         next

@@ -8,6 +8,8 @@ use crate::data::blocks::sharding::ShardCount;
 
 const SHARD_BITS: u32 = ShardCount::MAX.trailing_zeros();
 const HASH_BITS: u32 = 40;
+/// Stands for an amount that is larger, or that 0.5.0 has counted.
+pub(super) const UNKNOWN_CENTS: u32 = u32::MAX;
 const _: () = assert!(HASH_BITS + SHARD_BITS + 6 == CLAIM_BITS);
 
 /// Summary of a copy.
@@ -36,7 +38,9 @@ pub(super) enum Detail {
     None,
     /// The copy has no amount, and stands only for the reader with this hash.
     Reader(u64),
-    /// Hashes of the amount, and of the currency. The latter is 0 if the copy names none.
+    /// The same, and the sender has named the visitor.
+    NamedReader(u64),
+    /// The currency is a hash, or 0 if the copy names none.
     Amount { cents: u32, currency: u8 },
 }
 
@@ -47,8 +51,10 @@ pub(super) enum Contest {
     Order,
     /// The order counts without an amount, and the winner adds its own.
     Amount,
-    /// A post without a token has taken the id, and the winner counts beside it.
-    Token { has_amount: bool },
+    /// A post without a token has counted this amount, and the winner replaces it by its own.
+    Correction { cents: u32, has_currency: bool },
+    /// A post without a token has taken the id in a way that cannot be corrected, and the winner counts beside it.
+    Token,
     /// A conversion has come in another way, whose sender may know the reader by another name. The winner is its copy, and does not count.
     Twin(Origin),
     /// Other readers have the same id, and the winner counts for this one.
@@ -65,8 +71,16 @@ pub(super) enum Fate {
 }
 
 impl Detail {
-    pub(super) const fn reader(hash: u64) -> Self {
-        Self::Reader(hash % (1 << HASH_BITS))
+    pub(super) const fn new_reader(hash: u64, is_named: bool) -> Self {
+        let hash = hash % (1 << HASH_BITS);
+        if is_named { Self::NamedReader(hash) } else { Self::Reader(hash) }
+    }
+
+    const fn reader(self) -> Option<u64> {
+        match self {
+            Self::Reader(hash) | Self::NamedReader(hash) => Some(hash),
+            Self::None | Self::Amount { .. } => None,
+        }
     }
 }
 
@@ -76,7 +90,8 @@ impl Contest {
         match self {
             Self::Order => 0,
             Self::Amount => 1,
-            Self::Token { has_amount } => 2 + has_amount as u64,
+            Self::Correction { .. } => 2,
+            Self::Token => 3,
             Self::Twin(origin) => 4 + origin as u64,
             Self::Reader(hash) => 1 << HASH_BITS | hash,
         }
@@ -86,7 +101,7 @@ impl Contest {
 impl Claim {
     /// Returns the claim of an order that 0.5.0 has counted. Its token and amount are unknown, so later copies add nothing.
     pub(super) const fn without_vote(shard: u32, origin: Origin) -> Self {
-        let detail = Detail::Amount { cents: 0, currency: 0 };
+        let detail = Detail::Amount { cents: UNKNOWN_CENTS, currency: 0 };
         Self { shard, origin, has_token: true, is_backdated: false, detail }
     }
 
@@ -99,7 +114,8 @@ impl Claim {
         let (form, hash): (u64, u64) = match self.detail {
             Detail::None => (0, 0),
             Detail::Reader(hash) => (1, hash),
-            Detail::Amount { cents, currency } => (2, u64::from(cents) << 8 | u64::from(currency)),
+            Detail::NamedReader(hash) => (2, hash),
+            Detail::Amount { cents, currency } => (3, u64::from(cents) << 8 | u64::from(currency)),
         };
         let flags = form << 4
             | (self.origin as u64) << 2
@@ -121,7 +137,7 @@ impl Claim {
             is_backdated: flags & 1 != 0,
             detail: match flags >> 4 {
                 0 => Detail::None,
-                1 => Detail::reader(packed),
+                form @ (1 | 2) => Detail::new_reader(packed, form == 2),
                 _ => Detail::Amount { cents: (packed >> 8) as u32, currency: packed as u8 },
             },
         }
@@ -131,39 +147,50 @@ impl Claim {
     pub(super) fn fate(self, contest: Contest, winner: Self) -> Fate {
         if self.has_token
             && !winner.has_token
-            && !winner.stands_for(self)
             && matches!(contest, Contest::Order | Contest::Amount)
+            && let Some(objection) = self.objection(winner)
         {
-            return self.counts_apart(Contest::Token { has_amount: self.has_amount() });
+            return Fate::Enters(objection);
         }
-        match (contest, self.detail, winner.detail) {
-            (_, own, other) if own == other => Fate::Duplicate,
-            (Contest::Order, Detail::Amount { .. }, Detail::None | Detail::Reader(_)) => {
-                Fate::Enters(Contest::Amount)
+        let has_only_amount = self.has_amount() && !winner.has_amount();
+        let other_reader = self.detail.reader().filter(|&reader| winner.detail.reader() != Some(reader));
+        match (contest, other_reader) {
+            (Contest::Order, _) if has_only_amount => Fate::Enters(Contest::Amount),
+            (Contest::Token, _) if has_only_amount => {
+                Fate::Enters(Contest::Correction { cents: 0, has_currency: false })
             }
-            (Contest::Order | Contest::Twin(_), Detail::Reader(reader), Detail::Reader(_))
-                if self.origin == winner.origin =>
-            {
-                self.counts_apart(Contest::Reader(reader))
+            (Contest::Order, Some(_)) if self.may_be_twin_of(winner) => {
+                Fate::Enters(Contest::Twin(self.origin))
             }
-            (Contest::Order, Detail::Reader(_), _) => Fate::Enters(Contest::Twin(self.origin)),
+            (Contest::Order | Contest::Twin(_), Some(reader)) => Fate::Enters(Contest::Reader(reader)),
             _ => Fate::Duplicate,
         }
     }
 
-    fn counts_apart(self, contest: Contest) -> Fate {
-        if self.origin == Origin::Row { Fate::PlainRow } else { Fate::Enters(contest) }
+    /// Returns true if the two copies may be of one reader, although their hashes differ.
+    fn may_be_twin_of(self, other: Self) -> bool {
+        match (self.detail, other.detail) {
+            (Detail::NamedReader(_), Detail::NamedReader(_)) => false,
+            _ => self.origin != other.origin || other.detail.reader().is_none(),
+        }
     }
 
-    /// Returns true if this copy contradicts nothing that `other` says about amount, currency and day.
-    fn stands_for(self, other: Self) -> bool {
-        let amounts_agree = match (self.detail, other.detail) {
-            (Detail::Amount { cents, currency }, Detail::Amount { cents: their_cents, currency: theirs }) => {
-                cents == their_cents && (currency == theirs || currency == 0 || theirs == 0)
-            }
-            _ => true,
-        };
-        amounts_agree && (other.is_backdated || !self.is_backdated)
+    /// Returns the contest in which this copy, which has a token, prevails over one without; `None` if they agree.
+    fn objection(self, stranger: Self) -> Option<Contest> {
+        if stranger.is_backdated {
+            // A late retry is backdated itself. It must not add in another contest what its first attempt has counted.
+            let is_same = self.is_backdated && (!self.has_amount() || self.detail == stranger.detail);
+            return (!is_same).then_some(Contest::Token);
+        }
+        let Detail::Amount { cents: own_cents, currency: own_currency } = self.detail else { return None };
+        let Detail::Amount { cents, currency } = stranger.detail else { return None };
+        if cents == own_cents && (currency == own_currency || own_currency == 0) {
+            None
+        } else if cents != UNKNOWN_CENTS && (currency == own_currency || currency == 0) {
+            Some(Contest::Correction { cents, has_currency: currency != 0 })
+        } else {
+            Some(Contest::Token)
+        }
     }
 }
 
@@ -175,8 +202,8 @@ mod tests {
     fn claims_keep_their_stored_form() {
         let amount = Detail::Amount { cents: 0xaabb_ccdd, currency: 0xee };
         for (shard, origin, has_token, is_backdated, detail, packed) in [
-            (0xfff, Origin::Page, true, false, amount, 0x02af_ffaa_bbcc_ddee),
-            (1, Origin::Server, false, true, Detail::reader(u64::MAX), 0x0150_01ff_ffff_ffff),
+            (0xfff, Origin::Page, true, false, amount, 0x03af_ffaa_bbcc_ddee),
+            (1, Origin::Server, false, true, Detail::new_reader(u64::MAX, false), 0x0150_01ff_ffff_ffff),
             (0, Origin::Row, false, false, Detail::None, 0),
         ] {
             let claim = Claim { shard, origin, has_token, is_backdated, detail };

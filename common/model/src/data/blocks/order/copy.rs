@@ -1,25 +1,26 @@
 //! The way of one copy of an order, from its block to its outcome. The node reads and writes; this file decides.
 
-use super::claim::{Claim, Contest, Detail, Fate, Origin};
+use super::claim::{Claim, Contest, Detail, Fate, Origin, UNKNOWN_CENTS};
 use super::vote::{Tally, Vote, tally};
-use super::{Amount, IdRule, order_hash, record_block};
+use super::{Amount, CURRENCY, IdRule, cents, order_hash, record_block, set_cents};
 use crate::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
 use crate::data::blocks::coverage::Coverage;
 use crate::data::blocks::derived_id::DerivedId;
 use crate::data::blocks::sharding::{ShardCount, ShardId, page_hash};
-use crate::data::blocks::split::columns_for_event;
-use crate::data::events::refund::amount_kind;
+use crate::data::blocks::split::columns_for_events;
+use crate::data::events::refund::{amount_kind, is_refund};
 use crate::data::schema::REVENUE;
 use crate::data::time::EventTime;
 use crate::data::web::canonical::{self, MAX_URL_BYTES};
 use prost::Message as _;
+use std::borrow::Cow;
 use std::time::Duration;
 use tidemark_proto::v1;
 use tidemark_proto::v1::OrderSender;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Age at its arrival from which a copy is backdated. A page reports its order within seconds.
-const BACKDATED_FROM: Duration = Duration::from_secs(12 * 3_600);
+const BACKDATED_FROM: Duration = Duration::from_secs(30 * 60);
 /// Limit of the votes that a contest reads. Each concurrent copy casts a few.
 const MAX_VOTES: usize = 1 << 16;
 
@@ -52,8 +53,8 @@ pub struct BallotBox {
 /// Next step of a copy. A write is done when all owners have acknowledged it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Write this vote, pass it to [`OrderCopy::note_vote`], and read again.
-    Vote(v1::Block),
+    /// Write this block, which mostly is a vote. Pass it to [`OrderCopy::note_written`], and read again.
+    Write(v1::Block),
     /// Store the copy. That is its last step.
     Store {
         /// Its event, whose acknowledgement is that of the copy, and perhaps a record. They are written together.
@@ -78,13 +79,13 @@ impl OrderCopy {
         let sender = copy.columns.order_sender();
         // The token of an edge says nothing about those who post to it.
         copy.claim.has_token = has_token && sender == OrderSender::Client;
-        if sender == OrderSender::Page {
+        if matches!(sender, OrderSender::Page | OrderSender::PageWithVisitor) {
             copy.claim.origin = Origin::Page;
         }
-        if matches!(sender, OrderSender::Page | OrderSender::ServerForReader)
-            && copy.rule() == IdRule::Conversion
-        {
-            copy.claim.detail = Detail::reader(copy.event.visitor_hash);
+        let is_named = matches!(sender, OrderSender::PageWithVisitor | OrderSender::ServerWithVisitor);
+        let has_reader = is_named || matches!(sender, OrderSender::Page | OrderSender::ServerForReader);
+        if has_reader && copy.rule() == IdRule::Conversion {
+            copy.claim.detail = Detail::new_reader(copy.event.visitor_hash, is_named);
         }
         Some(copy)
     }
@@ -133,13 +134,17 @@ impl OrderCopy {
         })
     }
 
+    fn kind(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.event.kind)
+    }
+
     fn rule(&self) -> IdRule {
-        IdRule::new(&String::from_utf8_lossy(&self.event.kind), self.claim.has_amount(), self.columns.order)
+        IdRule::new(&self.kind(), cents(&self.event), self.columns.order)
     }
 
     /// Rows with another URL or time stay apart, as the conversions of two readers do.
     fn row_detail(&self) -> Detail {
-        Detail::reader(xxh3_64_with_seed(&self.sent.producer, self.sent.shard.into()))
+        Detail::new_reader(xxh3_64_with_seed(&self.sent.producer, self.sent.shard.into()), false)
     }
 
     /// Returns the identity under which the copy counts if it is the first one.
@@ -174,9 +179,11 @@ impl OrderCopy {
         self.possible_ids().filter(|id| self.leader.is_some_and(|leader| leader.shard == id.shard.get()))
     }
 
-    /// Notes that all owners have the block of a [`Step::Vote`].
-    pub fn note_vote(&mut self, vote: &v1::Block) {
-        self.written = Some(Vote::from_seq(vote.seq));
+    /// Notes that all owners have the block of a [`Step::Write`].
+    pub fn note_written(&mut self, block: &v1::Block) {
+        if block.event_count == 0 {
+            self.written = Some(Vote::from_seq(block.seq));
+        }
     }
 
     /// Returns the next step. `known` has the blocks of the ballot box, and `stored` the [possible identities](Self::possible_ids) that the node
@@ -190,9 +197,14 @@ impl OrderCopy {
             (Tally::Stored(winner), _) => self.follow(Claim::unpack(winner)),
             (_, Some(&id)) => {
                 let origin = if id == record_id(id) { Origin::Row } else { Origin::Server };
-                Step::Vote(self.stored_vote(Claim::without_vote(id.shard.get(), origin)))
+                // In the leader's shard, this is a stand-in for a row. Elsewhere it is an order of 0.5.0.
+                let stand_in = self
+                    .leader
+                    .filter(|leader| leader.shard == id.shard.get())
+                    .map(|leader| Claim { origin, ..leader });
+                Step::Write(self.stored_vote(stand_in.unwrap_or(Claim::without_vote(id.shard.get(), origin))))
             }
-            (Tally::Cast(vote), None) => Step::Vote(self.vote_block(vote)),
+            (Tally::Cast(vote), None) => Step::Write(self.vote_block(vote)),
             (Tally::Won(winner), None) => self.finish(Claim::unpack(winner), !stored.is_empty(), is_overdue),
         }
     }
@@ -214,29 +226,30 @@ impl OrderCopy {
     /// Handles a winner that no vote calls stored.
     fn finish(&mut self, winner: Claim, is_found: bool, is_overdue: bool) -> Step {
         if matches!(self.contest, Contest::Twin(_)) {
-            return Step::Vote(self.stored_vote(winner));
+            return Step::Write(self.stored_vote(winner));
         }
         if winner == self.claim {
-            return self.store(winner);
+            return self.store();
         }
         match self.fate(winner) {
             // Such a copy counts, whatever happens to the winner.
-            Fate::PlainRow | Fate::Enters(Contest::Reader(_) | Contest::Token { .. }) => self.follow(winner),
+            Fate::PlainRow | Fate::Enters(Contest::Reader(_) | Contest::Token) => self.follow(winner),
             _ if !is_overdue => Step::Wait,
-            _ if is_found => Step::Vote(self.stored_vote(winner)),
-            // The winner's sender may be gone for good, or only slow. Under the winner's identity, this copy is right in both cases.
-            _ => {
-                let origin =
-                    if self.claim.origin == Origin::Row { Origin::Server } else { self.claim.origin };
-                self.store(Claim { shard: winner.shard, origin, ..self.claim })
-            }
+            _ if is_found => Step::Write(self.stored_vote(winner)),
+            _ => Step::Write(self.stand_in(winner)),
         }
     }
 
     fn follow(&mut self, winner: Claim) -> Step {
         match self.fate(winner) {
             Fate::Duplicate => Step::Duplicate,
-            Fate::PlainRow => Step::Store { blocks: vec![self.sent.clone()], then: None },
+            Fate::PlainRow => {
+                // No later copy may add the amount that this row counts.
+                let brings_amount = self.claim.has_amount() && !winner.has_amount();
+                let then = brings_amount
+                    .then(|| Self { contest: Contest::Amount, ..self.clone() }.stored_vote(self.claim));
+                Step::Store { blocks: vec![self.sent.clone()], then }
+            }
             Fate::Enters(contest) => {
                 self.contest = contest;
                 self.written = None;
@@ -251,32 +264,71 @@ impl OrderCopy {
         if self.keeps_identity(self.claim) && self.keeps_identity(winner) && !completes_row {
             return Fate::PlainRow;
         }
-        self.claim.fate(self.contest, winner)
+        let is_row = self.claim.origin == Origin::Row;
+        let fate = match self.claim.fate(self.contest, winner) {
+            // No kind takes a refund back.
+            Fate::Enters(Contest::Correction { cents: 1.., .. }) if is_refund(&self.kind()) => {
+                Fate::Enters(Contest::Token)
+            }
+            Fate::Enters(Contest::Twin(_)) if self.rule() == IdRule::Order => Fate::Duplicate,
+            fate => fate,
+        };
+        if is_row && matches!(fate, Fate::Enters(Contest::Reader(_) | Contest::Token)) {
+            Fate::PlainRow
+        } else {
+            fate
+        }
     }
 
-    /// Stores this copy as the winner, in the shard of `claim`.
-    fn store(&self, claim: Claim) -> Step {
-        let id = self.contest_id(self.shards.shard(claim.shard).unwrap_or(self.id.shard));
-        let blocks = if self.keeps_identity(claim) {
+    /// Stores this copy as the winner.
+    fn store(&self) -> Step {
+        let id = self.contest_id(self.id.shard);
+        let blocks = if self.keeps_identity(self.claim) {
             vec![self.sent.clone(), self.record(record_id(id))]
         } else {
-            vec![self.event_block(id)]
+            vec![self.winning_block(id, self.event.clone())]
         };
-        Step::Store { blocks, then: Some(self.stored_vote(claim)) }
+        Step::Store { blocks, then: Some(self.stored_vote(self.claim)) }
     }
 
-    fn event_block(&self, id: BlockId) -> v1::Block {
+    /// Returns this copy with the identity and the amount of an overdue winner. That one's sender may be gone for good, or only slow: the shard
+    /// counts either block, and the numbers are the same.
+    fn stand_in(&self, winner: Claim) -> v1::Block {
+        let shard = self.shards.shard(winner.shard).unwrap_or(self.id.shard);
         let mut event = self.event.clone();
-        if self.contest == Contest::Amount {
-            event.kind = amount_kind(&String::from_utf8_lossy(&event.kind)).into();
+        if shard != self.id.shard {
+            event.url = self.url_in(shard).into();
+        }
+        match winner.detail {
+            Detail::Amount { cents: UNKNOWN_CENTS, .. } => {}
+            Detail::Amount { cents, .. } => set_cents(&mut event, cents.into()),
+            _ => set_cents(&mut event, 0),
+        }
+        self.winning_block(self.contest_id(shard), event)
+    }
+
+    /// Returns the events that the winner of this contest adds.
+    fn winning_events(&self, mut event: v1::Event) -> Vec<v1::Event> {
+        if matches!(self.contest, Contest::Amount | Contest::Correction { .. }) {
+            event.kind = amount_kind(&self.kind()).into();
             event.values.retain(|entry| entry.key == REVENUE);
         }
-        if id.shard != self.id.shard {
-            event.url = self.url_in(id.shard).into();
-        }
+        let Contest::Correction { cents: cents @ 1.., has_currency } = self.contest else {
+            return vec![event];
+        };
+        let mut reversal =
+            v1::Event { kind: amount_kind(&format!("refund:{}", self.kind())).into(), ..event.clone() };
+        set_cents(&mut reversal, cents.into());
+        reversal.dimensions.retain(|entry| has_currency || entry.key != CURRENCY);
+        vec![event, reversal]
+    }
+
+    fn winning_block(&self, id: BlockId, event: v1::Event) -> v1::Block {
+        let events = self.winning_events(event);
         // An event that cannot be encoded again is invalid, which the owners report.
         let changed =
-            (event != self.event).then(|| columns_for_event(event, self.sent.sealed_at_ms)).flatten();
+            (events[0] != self.event).then(|| columns_for_events(&events, self.sent.sealed_at_ms)).flatten();
+        let event_count = if changed.is_some() { events.len() as u32 } else { 1 };
         let columns = changed.unwrap_or_else(|| self.columns.clone());
         // Other copies have other times.
         let columns =
@@ -285,6 +337,7 @@ impl OrderCopy {
             producer: id.producer.to_wire(),
             shard: id.shard.get(),
             seq: id.seq,
+            event_count,
             columns,
             ..self.sent
         }

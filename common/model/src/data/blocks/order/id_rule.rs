@@ -35,13 +35,13 @@ pub enum IdRule {
 }
 
 impl IdRule {
-    /// Returns the rule for an event. `order` is its field of that name.
-    pub fn new(kind: &str, has_amount: bool, order: Option<bool>) -> Self {
+    /// Returns the rule for an event. `cents` is its `revenue_cents`, and `order` its field of that name.
+    pub fn new(kind: &str, cents: Option<i64>, order: Option<bool>) -> Self {
         match order {
             _ if matches!(kind, "" | "view" | "engage" | "link_click" | OTHER_REQUEST) => Self::Ignored,
             Some(true) => Self::Order,
             Some(false) => Self::Ignored,
-            None => Self::guess(kind, has_amount),
+            None => Self::guess(kind, cents),
         }
     }
 
@@ -50,7 +50,7 @@ impl IdRule {
         matches!(self, Self::Order | Self::Conversion)
     }
 
-    fn guess(kind: &str, has_amount: bool) -> Self {
+    fn guess(kind: &str, cents: Option<i64>) -> Self {
         let spaced = spaced_words(kind).replace(" up ", "up ");
         // Only the end of a checkout is an order.
         let spaced = spaced
@@ -60,11 +60,13 @@ impl IdRule {
         let words: Vec<&str> = spaced.split_whitespace().collect();
         let [names_conversion, names_step, names_thing] = [CONVERSION_WORDS, STEP_WORDS, THING_WORDS]
             .map(|list| list.split(' ').any(|listed| words.contains(&listed)));
+        // An amount of 0 may be that of a free order, or the default of a template.
+        let has_amount = cents.is_some_and(|cents| cents != 0);
         if names_step {
             if names_conversion && has_amount { Self::Order } else { Self::Ignored }
         } else if has_amount || is_purchase(&words) || is_refund(kind) {
             Self::Order
-        } else if names_conversion {
+        } else if names_conversion || cents.is_some() {
             Self::Conversion
         } else if names_thing {
             Self::Ignored
@@ -80,7 +82,7 @@ fn is_purchase(words: &[&str]) -> bool {
         words,
         [.., "purchase" | "purchased"]
             | ["order" | "transaction"]
-            | ["order" | "purchase", "complete" | "completed" | "paid"]
+            | ["order" | "purchase", "complete" | "completed" | "placed" | "paid"]
     )
 }
 
@@ -121,15 +123,12 @@ mod tests {
             ),
         ] {
             for kind in kinds.split(',') {
-                assert_eq!(
-                    [false, true].map(|has_amount| IdRule::new(kind, has_amount, None)),
-                    expected,
-                    "{kind}"
-                );
-                assert_eq!(IdRule::new(kind, false, Some(true)), Order);
-                assert_eq!(IdRule::new(kind, true, Some(false)), Ignored);
+                assert_eq!([None, Some(990)].map(|cents| IdRule::new(kind, cents, None)), expected, "{kind}");
+                assert_eq!(IdRule::new(kind, None, Some(true)), Order);
+                assert_eq!(IdRule::new(kind, Some(990), Some(false)), Ignored);
             }
         }
-        assert_eq!(IdRule::new("view", true, Some(true)), Ignored);
+        assert_eq!(IdRule::new("Kauf", Some(0), None), Conversion);
+        assert_eq!(IdRule::new("view", None, Some(true)), Ignored);
     }
 }

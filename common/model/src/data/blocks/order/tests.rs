@@ -6,7 +6,9 @@ use crate::data::blocks::split::{SplitRules, split};
 use crate::data::events::event::TimeRules;
 use crate::data::web::canonical::KeepParams;
 use std::collections::BTreeMap;
-use tidemark_proto::v1::OrderSender::{self, Page, Server, ServerForReader};
+use tidemark_proto::v1::OrderSender::{
+    self, Page, PageWithVisitor, Server, ServerForReader, ServerWithVisitor,
+};
 
 const SHARDS: ShardCount = ShardCount::DEFAULT;
 const NOW: EventTime = EventTime::from_unix_ms(1_773_144_000_000);
@@ -83,9 +85,9 @@ impl Cluster {
             };
             let stored: Vec<BlockId> = copy.possible_ids().filter(is_known).collect();
             match copy.next(self.known.entry(copy.ballot_box().shard).or_default(), &stored, is_overdue) {
-                Step::Vote(vote) => {
+                Step::Write(vote) => {
                     self.write(&vote);
-                    copy.note_vote(&vote);
+                    copy.note_written(&vote);
                 }
                 Step::Read => {}
                 step => return step,
@@ -138,30 +140,47 @@ fn an_amount_counts_once_whichever_copy_comes_first() {
 }
 
 #[test]
-fn a_copy_without_a_token_stands_for_one_with_a_token_only_if_it_says_the_same() {
-    let sale = |url, cents, currency: &'static str, hours: i64| v1::Event {
+fn a_copy_with_a_token_corrects_one_without_or_counts_beside_it() {
+    let sale = |url, cents, currency: &'static str, minutes: i64| v1::Event {
         dimensions: vec![DimensionsEntry { key: CURRENCY.into(), value: currency.into() }],
-        time_ms: NOW.as_unix_ms() - hours * 3_600_000,
+        time_ms: NOW.as_unix_ms() - minutes * 60_000,
         ..event("purchase", url, cents)
     };
     let real = sale("/real", 990, "EUR", 0);
     for real in [row_with_token(real.clone()), at_edge(OrderSender::Client, real)] {
-        for (cents, currency, hours, is_copy) in [
-            (990, "eur", 12, true),
-            (990, "", 0, true),
-            (1, "EUR", 0, false),
-            (990, "JPY", 0, false),
-            (990, "EUR", 13, false),
-            (0, "", 24, false),
+        let beside = ["purchase /real 990"];
+        let corrected = ["amount:purchase /real 990", "amount:refund:purchase /real 1"];
+        for (cents, currency, minutes, added) in [
+            (990, "eur", 30, &[][..]),
+            (1, "EUR", 0, &corrected),
+            (990, "", 0, &["amount:purchase /real 990", "amount:refund:purchase /real 990"]),
+            (990, "JPY", 0, &beside),
+            (u32::MAX.into(), "EUR", 0, &beside),
+            (990, "EUR", 31, &beside),
+            (0, "", 1_440, &beside),
         ] {
-            let stranger = at_edge(Page, sale("/", cents, currency, hours));
-            let has_real = counted(&[&stranger, &real])[1..] == ["purchase /real 990"];
-            assert_eq!(has_real, !is_copy, "{cents} {currency} {hours}");
-            assert_eq!(counted(&[&real, &stranger]), ["purchase /real 990"]);
+            let stranger = at_edge(Page, sale("/", cents, currency, minutes));
+            assert_eq!(counted(&[&stranger, &real])[1..], *added, "{cents} {currency} {minutes}");
+            assert_eq!(counted(&[&real, &stranger]), beside);
         }
         let [id, cent] = [0, 1].map(|cents| at_edge(Page, sale("/", cents, "", 0)));
-        assert_eq!(counted(&[&id, &cent, &real])[2..], ["purchase /real 990"]);
+        assert_eq!(counted(&[&id, &cent, &real])[2..], corrected);
     }
+    let stranger = at_edge(Page, sale("/", 0, "", 1_440));
+    let [without, with] = [0, 990].map(|cents| at_edge(OrderSender::Client, sale("/real", cents, "", 0)));
+    assert_eq!(
+        counted(&[&stranger, &without, &with])[1..],
+        ["purchase /real 0", "amount:purchase /real 990"]
+    );
+}
+
+#[test]
+fn rows_with_other_urls_add_neither_a_second_amount_nor_a_second_order_to_a_page() {
+    let page = at_edge(Page, event("purchase", "/thanks", 990));
+    let [first, second, paid] =
+        [("/a", 0), ("/b", 0), ("/b", 990)].map(|(url, cents)| row_with_token(event("purchase", url, cents)));
+    assert_eq!(counted(&[&first, &paid, &page]), ["purchase /a 0", "purchase /b 990"]);
+    assert_eq!(counted(&[&page, &first, &second]), ["purchase /thanks 990"]);
 }
 
 #[test]
@@ -177,6 +196,12 @@ fn a_conversion_counts_once_for_each_reader_and_not_for_the_copies_of_a_server()
         assert_eq!([counted(&[&ann, copy]).len(), counted(&[copy, &ann]).len()], [1, 1]);
         assert_eq!([counted(&[&ann, &bo, &cy, copy]).len(), counted(&[copy, &ann, &bo, &cy]).len()], [3, 3]);
     }
+    for (reader, expected) in [("ann", 1), ("bo", 2)] {
+        assert_eq!(
+            counted(&[&signup(PageWithVisitor, "ann"), &signup(ServerWithVisitor, reader)]).len(),
+            expected
+        );
+    }
     assert_eq!(counted(&[&for_ann, &for_bo]).len(), 2);
     assert_eq!(counted(&[&ann, &for_ann, &for_bo, &bo]).len(), 2);
 }
@@ -191,20 +216,21 @@ fn rows_with_other_urls_are_one_order_only_if_they_say_so() {
 }
 
 #[test]
-fn a_copy_waits_for_the_winner_and_then_takes_its_place() {
-    let page = at_edge(Page, event("purchase", "/thanks", 990));
-    let hook = at_edge(Server, event("purchase", "/hook", 990));
-    let mut cluster = Cluster::default();
-    let slow_write = cluster.vote(&page, false);
-    assert_eq!(cluster.vote(&hook, false), Step::Wait);
-    cluster.accept(&hook, true);
-    cluster.finish(slow_write);
-    cluster.accept(&page, false);
-    assert!(
-        matches!(&cluster.counted[..], [only] if only.starts_with("purchase /hook?copy=")),
-        "{:?}",
-        cluster.counted
-    );
+fn a_copy_waits_for_the_winner_and_then_stands_in_for_it() {
+    for (of_page, of_hook) in [(990, 990), (990, 0), (0, 990)] {
+        let page = at_edge(Page, event("purchase", "/thanks", of_page));
+        let hook = at_edge(Server, event("purchase", "/hook", of_hook));
+        let mut cluster = Cluster::default();
+        let slow_write = cluster.vote(&page, false);
+        assert_eq!(cluster.vote(&hook, false), Step::Wait);
+        cluster.accept(&hook, true);
+        cluster.finish(slow_write);
+        cluster.accept(&page, false);
+        let orders = cluster.counted.iter().filter(|event| event.starts_with("purchase"));
+        let amounts = cluster.counted.iter().filter(|event| event.ends_with(" 990"));
+        assert_eq!((orders.count(), amounts.count()), (1, 1), "{:?}", cluster.counted);
+        assert!(cluster.counted[0].starts_with("purchase /hook?copy="));
+    }
 }
 
 #[test]
