@@ -110,7 +110,7 @@ for (const width of [1440, 390]) {
     await open(page, `view=days&day=${new Date(YESTERDAY).toISOString().slice(0, 10)}`, "days.example");
     await choose(page.getByTestId("versus"), "Against the usual");
     await expect(page.getByTestId("mark").first()).toHaveText("▼ 60% below usual");
-    await expect(page.getByTestId("mark").first()).toHaveAttribute("title", "12. Usual: 18 to 47");
+    await expect(page.getByTestId("mark").first()).toHaveAttribute("title", "12. Usual: 17 to 48");
     await expect(page.getByTestId("chart").getByRole("img")).toHaveAccessibleName(/shows the usual/);
     await expectToFit();
   });
