@@ -56,7 +56,8 @@ pub(super) enum Contest {
     /// A post without a token has taken the id in a way that cannot be corrected, and the winner counts beside it.
     Token,
     /// A conversion has come in another way, whose sender may know the reader by another name. The winner is its copy, and does not count.
-    Twin(Origin),
+    /// A copy that `is_known` to be of the same reader enters only so that no other reader is taken for the twin.
+    Twin { origin: Origin, is_known: bool },
     /// Other readers have the same id, and the winner counts for this one.
     Reader(u64),
 }
@@ -92,7 +93,7 @@ impl Contest {
             Self::Amount => 1,
             Self::Correction { .. } => 2,
             Self::Token => 3,
-            Self::Twin(origin) => 4 + origin as u64,
+            Self::Twin { origin, .. } => 4 + origin as u64,
             Self::Reader(hash) => 1 << HASH_BITS | hash,
         }
     }
@@ -160,9 +161,14 @@ impl Claim {
                 Fate::Enters(Contest::Correction { cents: 0, has_currency: false })
             }
             (Contest::Order, Some(_)) if self.may_be_twin_of(winner) => {
-                Fate::Enters(Contest::Twin(self.origin))
+                Fate::Enters(Contest::Twin { origin: self.origin, is_known: false })
             }
-            (Contest::Order | Contest::Twin(_), Some(reader)) => Fate::Enters(Contest::Reader(reader)),
+            (Contest::Order, None) if self.detail.reader().is_some() && self.origin != winner.origin => {
+                Fate::Enters(Contest::Twin { origin: self.origin, is_known: true })
+            }
+            (Contest::Order | Contest::Twin { is_known: false, .. }, Some(reader)) => {
+                Fate::Enters(Contest::Reader(reader))
+            }
             _ => Fate::Duplicate,
         }
     }

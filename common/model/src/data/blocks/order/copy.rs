@@ -225,7 +225,7 @@ impl OrderCopy {
 
     /// Handles a winner that no vote calls stored.
     fn finish(&mut self, winner: Claim, is_found: bool, is_overdue: bool) -> Step {
-        if matches!(self.contest, Contest::Twin(_)) {
+        if matches!(self.contest, Contest::Twin { .. }) {
             return Step::Write(self.stored_vote(winner));
         }
         if winner == self.claim {
@@ -270,7 +270,7 @@ impl OrderCopy {
             Fate::Enters(Contest::Correction { cents: 1.., .. }) if is_refund(&self.kind()) => {
                 Fate::Enters(Contest::Token)
             }
-            Fate::Enters(Contest::Twin(_)) if self.rule() == IdRule::Order => Fate::Duplicate,
+            Fate::Enters(Contest::Twin { .. }) if self.rule() == IdRule::Order => Fate::Duplicate,
             fate => fate,
         };
         if is_row && matches!(fate, Fate::Enters(Contest::Reader(_) | Contest::Token)) {

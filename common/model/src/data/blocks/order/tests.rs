@@ -202,6 +202,7 @@ fn a_conversion_counts_once_for_each_reader_and_not_for_the_copies_of_a_server()
             expected
         );
     }
+    assert_eq!(counted(&[&ann, &bo, &for_bo, &for_ann]).len(), 2);
     assert_eq!(counted(&[&for_ann, &for_bo]).len(), 2);
     assert_eq!(counted(&[&ann, &for_ann, &for_bo, &bo]).len(), 2);
 }
