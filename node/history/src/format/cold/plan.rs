@@ -90,7 +90,8 @@ impl NamedField {
 
     /// Returns true if a filter lists one value of a dimension in upper and lower case, as coordinators of 0.5.0 do. Most days have only one of them.
     fn lists_spellings(&self) -> bool {
-        let [Predicate::In(values)] = &self.predicates[..] else { return false };
+        let [only] = &self.predicates[..] else { return false };
+        let Predicate::In(values) = only.on_item() else { return false };
         let mut neighbours = values.iter().zip(values.iter().skip(1));
         self.field >= DIMENSIONS && values.len() > 1 && neighbours.all(|(a, b)| a.eq_ignore_ascii_case(b))
     }
