@@ -10,7 +10,7 @@ use crate::query::AnswerError;
 use futures::future::{try_join, try_join_all, try_join3};
 use tidemark_model::query::MAX_PART_LIMIT;
 use tidemark_model::query::partial::ASK_FOR_LESS;
-use tidemark_model::query::stories::revenue::{NetRevenue, has_numbers, sales_queries};
+use tidemark_model::query::stories::revenue::{NetRevenue, has_numbers, may_have_sales, sales_queries};
 use tidemark_proto::v1;
 
 /// Answers a query, less the refunds of `net`. For a goal, `goals` are those of the site up to that one.
@@ -53,6 +53,9 @@ async fn first_with_sales<'a>(
     let mut query = asker.parse(query)?;
     query.calendar = asker.calendar(query.site.name());
     for goal in goals {
+        if !may_have_sales(goal) {
+            continue;
+        }
         let (url, probes) = stored_pattern(asker, query.site.name(), &goal.url).await?;
         for probe in &probes {
             add_temporary_gaps(probed, probe);

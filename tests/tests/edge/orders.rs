@@ -519,3 +519,24 @@ async fn a_purchase_of_segment_finds_the_visit_of_a_user_whose_id_is_a_number() 
     until_delivered(&rig, 2).await;
     assert_eq!(ask(&rig, CREDIT).await, json!([["Google", "", 1]]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_prices_in_carts_attract_no_refunds() {
+    let rig = start().await;
+    collect(
+        &rig,
+        json!(
+            [("add_to_cart", 990), ("purchase", 990), ("refund", 90)]
+                .map(|(kind, cents)| sale(kind, "1", "/", cents))
+        ),
+    )
+    .await;
+    until_delivered(&rig, 3).await;
+    for (kind, revenue) in [("add_to_cart", 990), ("purchase", 900)] {
+        add_goal(&rig, "kind", kind).await;
+        assert_eq!(
+            ask(&rig, &format!("filter=goal={kind}&filter=currency=EUR&measures=revenue")).await,
+            json!([[revenue]])
+        );
+    }
+}

@@ -10,6 +10,7 @@ use super::{
     first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, row_limit, text,
     with_all_rows,
 };
+use crate::data::blocks::order::IdRule;
 use crate::data::events::refund::{COMMON_TEXTS, KINDS, PREFIXES, amount_kind, is_refund};
 use crate::data::schema::{Aggregate, REVENUE, Schema};
 use crate::pages::{Days, FactSource};
@@ -246,6 +247,11 @@ impl NetRevenue {
 /// Returns true if an answer has a number other than 0.
 pub fn has_numbers(answer: &v1::Answer) -> bool {
     answer.rows.iter().flat_map(|row| &row.values).any(is_nonzero)
+}
+
+/// Returns false for a goal like `add_to_cart`, whose amounts are prices and not sales.
+pub fn may_have_sales(goal: &v1::Goal) -> bool {
+    !goal.url.is_empty() || IdRule::new(&goal.kind, Some(1), None) == IdRule::Order
 }
 
 /// Returns queries of which one [has numbers](has_numbers) if a goal has ever had a sale. With a shorter range, days would not add up.
