@@ -420,6 +420,8 @@ fn a_title_tells_an_error_only_if_the_status_is_unknown() {
         ("Page not found | Coast Gazette Online | All that floats", 0, 404),
         ("Seite nicht gefunden - taz", 0, 404),
         ("Bank of the Coast » Page not found", 0, 404),
+        ("Error 404 - T-Shirt", 0, 0),
+        ("404 Not Found - Causes and Solutions", 0, 0),
         ("Page Not Found - How To Fix It", 0, 0),
         ("Page not found - A story of the web", 0, 0),
         ("Page not found - A Memoir | Harbour", 0, 0),

@@ -99,7 +99,9 @@ impl<'a> SiteNames<'a> {
         is_not_found(&title)
             || signed_titles(&title).into_iter().any(|(headline, name)| {
                 is_not_found(headline)
-                    && (self.contains(name) || self.resembles(name) || (is_name_unknown && may_be_name(name)))
+                    && (self.contains(name)
+                        || self.resembles(name)
+                        || (is_name_unknown && !names_status(headline) && may_be_name(name)))
             })
     }
 
@@ -203,6 +205,11 @@ fn may_be_name(text: &str) -> bool {
         && (words.len() == 1 || 2 * lower_case <= words.len())
         && !text.contains('?')
         && !words.iter().any(|word| ADVICE.contains(&folded(word).as_str()))
+}
+
+/// Returns true for `Error 404`, which also begins the titles of guides and T-shirts.
+fn names_status(headline: &str) -> bool {
+    headline.contains("404") && !folded(headline).contains("page")
 }
 
 fn is_not_found(headline: &str) -> bool {
