@@ -65,7 +65,7 @@ fn amount_lump(own: Observed, weeks: &[Observed]) -> f64 {
 }
 
 fn visit_lump(own: Observed, weeks: &[Observed]) -> f64 {
-    let named: Vec<&Observed> = weeks.iter().filter(|week| week.readers > 0.0).collect();
+    let named: Vec<&Observed> = weeks.iter().filter(|week| week.readers.min(week.events) > 0.0).collect();
     let depth = median(named.iter().map(|week| week.events / week.readers)).clamp(1.0, DEEPEST_MEAN);
     // Readers who go on with the same chance after each page would give `2 * depth - 1`. Real ones differ by more.
     let mut lump = 3.0 * depth - 2.0;
@@ -92,7 +92,8 @@ impl Observed {
     }
 
     fn surplus_lump(self, depth: f64) -> f64 {
-        let expected = depth * self.readers;
+        // Visitors beyond that have only events of other kinds.
+        let expected = depth * self.readers.min(self.events);
         (self.events - expected).abs().min(LONGEST_VISIT).powi(2) / self.events.max(expected)
     }
 }

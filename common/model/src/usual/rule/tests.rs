@@ -252,3 +252,10 @@ fn twice_or_half_the_orders_or_visits_are_noticed_in_eight_of_ten_periods() {
         }
     }
 }
+
+#[test]
+fn visitors_without_views_do_not_widen_the_range_of_views() {
+    let day = |views: f64| Observed { readers: views + 150.0, ..Observed::new(views, views) };
+    let judgement = against_weeks(Scale::Count, Place::Alone, Some(day(20.0)), &[day(100.0); 8], None);
+    assert_eq!(judgement.verdict, Ok(Verdict::Weaker));
+}
