@@ -96,7 +96,7 @@ impl Row<'_> {
                 .map(|(name, value)| ValuesEntry { key: name.of(&VALUES), value: *value })
                 .collect(),
             properties: bytes(self.properties),
-            ..v1::Event::default()..v1::Event::default()
+            ..v1::Event::default()
         }
     }
 }
