@@ -18,7 +18,6 @@ use tidemark_history::jobs::JobSettings;
 use tidemark_history::jobs::verify::Verifier;
 use tidemark_history::store::Store;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
@@ -177,8 +176,6 @@ impl Cluster {
                 let coverage =
                     reply.holds.first().and_then(|shard_coverage| shard_coverage.coverage.as_ref());
                 let coverage = coverage.and_then(Coverage::from_wire).unwrap_or_default();
-                // Two copies of an order may cast one vote in different buckets, of which only one is committed yet.
-                let (_, coverage) = coverage.partition(ProducerId::has_single_events);
                 held.entry(shard).or_default().push((node.id.clone(), coverage));
             }
         }

@@ -1,6 +1,6 @@
 //! A shop that reports each order twice: as the block of a page, and as the row of its server.
 //!
-//! The copies have other URLs and buckets, and race each other through different nodes. Some pages send no amount, and some senders give up
+//! Most copies have other URLs and buckets, and race each other through different nodes. Some pages send no amount, and some senders give up
 //! after one attempt, which may leave a vote without its event.
 
 use super::load::{self, PAUSE, TIMEOUT};
@@ -114,7 +114,11 @@ impl Shop {
             site: SHOP.into(),
             kind: "purchase".into(),
             id: number.to_string().into(),
-            url: if sender == Sender::Page { format!("/thanks/{number}").into() } else { "/checkout".into() },
+            url: if sender == Sender::Page && number % 13 > 3 {
+                format!("/thanks/{number}").into()
+            } else {
+                "/checkout".into()
+            },
             time_ms: now.minus(age).as_unix_ms(),
             dimensions: vec![DimensionsEntry { key: "campaign".into(), value: number.to_string().into() }],
             values: vec![ValuesEntry { key: "revenue_cents".into(), value: cents as i64 }],

@@ -26,12 +26,10 @@ use crate::data::events::event::check_value;
 use crate::data::schema::REVENUE;
 use crate::data::time::{BucketStart, EventTime};
 use bytes::Bytes;
-use claim::{Detail, UNKNOWN_CENTS};
 use prost::Message as _;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
 use tidemark_proto::v1::event::{DimensionsEntry, ValuesEntry};
-use xxhash_rust::xxh3::xxh3_64;
 
 const CURRENCY: &str = "currency";
 
@@ -61,12 +59,6 @@ impl Amount {
             copy.dimensions.retain(|entry| entry.key != CURRENCY);
             copy.dimensions.push(DimensionsEntry { key: CURRENCY.into(), value: currency.clone() });
         }
-    }
-
-    fn detail(&self) -> Detail {
-        let currency =
-            self.currency.as_ref().map_or(0, |code| (xxh3_64(&code.to_ascii_uppercase()) as u8).max(1));
-        Detail::Amount { cents: u32::try_from(self.cents).unwrap_or(UNKNOWN_CENTS), currency }
     }
 }
 

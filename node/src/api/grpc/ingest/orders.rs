@@ -198,7 +198,7 @@ impl Inner {
             let contest = voter.order.copy.ballot_box();
             let step = match &votes[&contest.shard] {
                 Ok(_) if busy.contains(&contest) => continue,
-                Ok(known) => voter.order.copy.next(known, &voter.stored, voter.is_overdue),
+                Ok(known) => voter.order.copy.next(known, &voter.stored, voter.is_overdue, self.clock.now()),
                 Err(refusal) => {
                     voter.refuse(refusal);
                     continue;

@@ -5,18 +5,29 @@
 
 use super::vote::CLAIM_BITS;
 use crate::data::blocks::sharding::ShardCount;
+use crate::data::time::{BUCKET_SECONDS, EventTime};
+use xxhash_rust::xxh3::xxh3_64;
 
 const SHARD_BITS: u32 = ShardCount::MAX.trailing_zeros();
-const HASH_BITS: u32 = 40;
-/// Stands for an amount that is larger, or that 0.5.0 has counted.
-pub(super) const UNKNOWN_CENTS: u32 = u32::MAX;
-const _: () = assert!(HASH_BITS + SHARD_BITS + 6 == CLAIM_BITS);
+const BUCKET_BITS: u32 = 10;
+const HASH_BITS: u32 = 32;
+const CURRENCY_BITS: u32 = 6;
+const _: () = assert!(6 + SHARD_BITS + BUCKET_BITS + HASH_BITS == CLAIM_BITS);
+/// Buckets that claims tell apart: three and a half days.
+const BUCKETS: i64 = 1 << BUCKET_BITS;
+/// Those of them that lie after the time of a copy: a little more than the default of `accept_late`.
+const LATER_BUCKETS: i64 = 600;
+const BUCKET_MS: i64 = BUCKET_SECONDS as i64 * 1_000;
+/// Amounts from here on are only hashes, which can be compared but not corrected.
+pub(super) const HASHED_CENTS: u32 = 1 << (HASH_BITS - CURRENCY_BITS - 1);
 
 /// Summary of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Claim {
     /// Shard of its URL.
     pub(super) shard: u32,
+    /// Last bits of the number of its bucket. Two owners that stored one order in different buckets could both commit it.
+    pub(super) bucket: u16,
     pub(super) origin: Origin,
     pub(super) has_token: bool,
     /// True if its time lies long before its arrival.
@@ -71,7 +82,20 @@ pub(super) enum Fate {
     PlainRow,
 }
 
+pub(super) const fn bucket_bits(time: EventTime) -> u16 {
+    (time.as_unix_ms() / BUCKET_MS).rem_euclid(BUCKETS) as u16
+}
+
 impl Detail {
+    pub(super) fn new_amount(cents: i64, currency: Option<&[u8]>) -> Self {
+        let exact = u32::try_from(cents).ok().filter(|&cents| cents < HASHED_CENTS);
+        let cents =
+            exact.unwrap_or_else(|| HASHED_CENTS + xxh3_64(&cents.to_le_bytes()) as u32 % HASHED_CENTS);
+        let currency =
+            currency.map_or(0, |code| 1 + xxh3_64(&code.to_ascii_uppercase()) % ((1 << CURRENCY_BITS) - 1));
+        Self::Amount { cents, currency: currency as u8 }
+    }
+
     pub(super) const fn new_reader(hash: u64, is_named: bool) -> Self {
         let hash = hash % (1 << HASH_BITS);
         if is_named { Self::NamedReader(hash) } else { Self::Reader(hash) }
@@ -101,13 +125,28 @@ impl Contest {
 
 impl Claim {
     /// Returns the claim of an order that 0.5.0 has counted. Its token and amount are unknown, so later copies add nothing.
-    pub(super) const fn without_vote(shard: u32, origin: Origin) -> Self {
-        let detail = Detail::Amount { cents: UNKNOWN_CENTS, currency: 0 };
-        Self { shard, origin, has_token: true, is_backdated: false, detail }
+    pub(super) const fn without_vote(shard: u32, bucket: u16, origin: Origin) -> Self {
+        let detail = Detail::Amount { cents: HASHED_CENTS, currency: 0 };
+        Self { shard, bucket, origin, has_token: true, is_backdated: false, detail }
     }
 
     pub(super) const fn has_amount(self) -> bool {
         matches!(self.detail, Detail::Amount { .. })
+    }
+
+    /// Returns true if this copy can be stored for the other one as it is, apart from its time. A retry is such a copy.
+    pub(super) fn is_like(self, other: Self) -> bool {
+        (self.shard, self.origin, self.detail) == (other.shard, other.origin, other.detail)
+    }
+
+    /// Returns a time in the bucket of this claim: `near` itself, or the start of that bucket.
+    pub(super) fn time_near(self, near: EventTime, now: EventTime) -> EventTime {
+        if bucket_bits(near) == self.bucket {
+            return near;
+        }
+        // A sender's clock may be ahead.
+        let latest = (near.as_unix_ms() / BUCKET_MS + LATER_BUCKETS).min(now.as_unix_ms() / BUCKET_MS + 2);
+        EventTime::from_unix_ms((latest - (latest - i64::from(self.bucket)).rem_euclid(BUCKETS)) * BUCKET_MS)
     }
 
     /// Returns the stored form. The greater claim wins a tie: one with an amount, and then that of a page, which has the visit.
@@ -116,19 +155,23 @@ impl Claim {
             Detail::None => (0, 0),
             Detail::Reader(hash) => (1, hash),
             Detail::NamedReader(hash) => (2, hash),
-            Detail::Amount { cents, currency } => (3, u64::from(cents) << 8 | u64::from(currency)),
+            Detail::Amount { cents, currency } => {
+                (3, u64::from(cents) << CURRENCY_BITS | u64::from(currency))
+            }
         };
         let flags = form << 4
             | (self.origin as u64) << 2
             | u64::from(self.has_token) << 1
             | u64::from(self.is_backdated);
-        (flags << SHARD_BITS | u64::from(self.shard)) << HASH_BITS | hash
+        ((flags << SHARD_BITS | u64::from(self.shard)) << BUCKET_BITS | u64::from(self.bucket)) << HASH_BITS
+            | hash
     }
 
     pub(super) fn unpack(packed: u64) -> Self {
-        let flags = packed >> (HASH_BITS + SHARD_BITS);
+        let flags = packed >> (HASH_BITS + BUCKET_BITS + SHARD_BITS);
         Self {
-            shard: (packed >> HASH_BITS) as u32 % ShardCount::MAX,
+            shard: (packed >> (HASH_BITS + BUCKET_BITS)) as u32 % ShardCount::MAX,
+            bucket: (packed >> HASH_BITS) as u16 % BUCKETS as u16,
             origin: match flags >> 2 & 3 {
                 0 => Origin::Row,
                 1 => Origin::Server,
@@ -139,7 +182,10 @@ impl Claim {
             detail: match flags >> 4 {
                 0 => Detail::None,
                 form @ (1 | 2) => Detail::new_reader(packed, form == 2),
-                _ => Detail::Amount { cents: (packed >> 8) as u32, currency: packed as u8 },
+                _ => Detail::Amount {
+                    cents: packed as u32 >> CURRENCY_BITS,
+                    currency: packed as u8 % (1 << CURRENCY_BITS),
+                },
             },
         }
     }
@@ -192,7 +238,7 @@ impl Claim {
         let Detail::Amount { cents, currency } = stranger.detail else { return None };
         if cents == own_cents && (currency == own_currency || own_currency == 0) {
             None
-        } else if cents != UNKNOWN_CENTS && (currency == own_currency || currency == 0) {
+        } else if cents < HASHED_CENTS && (currency == own_currency || currency == 0) {
             Some(Contest::Correction { cents, has_currency: currency != 0 })
         } else {
             Some(Contest::Token)
@@ -206,13 +252,13 @@ mod tests {
 
     #[test]
     fn claims_keep_their_stored_form() {
-        let amount = Detail::Amount { cents: 0xaabb_ccdd, currency: 0xee };
+        let amount = Detail::Amount { cents: 0x03ff_0001, currency: 0x21 };
         for (shard, origin, has_token, is_backdated, detail, packed) in [
-            (0xfff, Origin::Page, true, false, amount, 0x03af_ffaa_bbcc_ddee),
-            (1, Origin::Server, false, true, Detail::new_reader(u64::MAX, false), 0x0150_01ff_ffff_ffff),
-            (0, Origin::Row, false, false, Detail::None, 0),
+            (0xfff, Origin::Page, true, false, amount, 0x0ebf_fe01_ffc0_0061),
+            (1, Origin::Server, false, true, Detail::new_reader(u64::MAX, false), 0x0540_0601_ffff_ffff),
+            (0, Origin::Row, false, false, Detail::None, 0x0000_0201_0000_0000),
         ] {
-            let claim = Claim { shard, origin, has_token, is_backdated, detail };
+            let claim = Claim { shard, bucket: 0x201, origin, has_token, is_backdated, detail };
             assert_eq!((claim.pack(), Claim::unpack(packed)), (packed, claim));
         }
     }

@@ -1,6 +1,6 @@
 //! The way of one copy of an order, from its block to its outcome. The node reads and writes; this file decides.
 
-use super::claim::{Claim, Contest, Detail, Fate, Origin, UNKNOWN_CENTS};
+use super::claim::{Claim, Contest, Detail, Fate, HASHED_CENTS, Origin, bucket_bits};
 use super::vote::{Tally, Vote, tally};
 use super::{Amount, CURRENCY, IdRule, cents, order_hash, record_block, set_cents};
 use crate::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
@@ -39,6 +39,7 @@ pub struct OrderCopy {
     written: Option<Vote>,
     /// Leader of this contest at the last read.
     leader: Option<Claim>,
+    read_at: EventTime,
 }
 
 /// Place of the votes of a contest: all blocks of a producer in a shard.
@@ -116,10 +117,12 @@ impl OrderCopy {
             DerivedId::for_order(&site, str::from_utf8(&event.kind).ok()?, hash);
         let claim = Claim {
             shard: sent.shard,
+            bucket: bucket_bits(decoded.time(0)),
             origin: Origin::Server,
             has_token: false,
             is_backdated: decoded.time(0) < EventTime::from_unix_ms(sent.sealed_at_ms).minus(BACKDATED_FROM),
-            detail: Amount::from_event(&event).map_or(Detail::None, |amount| amount.detail()),
+            detail: Amount::from_event(&event)
+                .map_or(Detail::None, |amount| Detail::new_amount(amount.cents, amount.currency.as_deref())),
         };
         Some(Self {
             shards,
@@ -131,6 +134,7 @@ impl OrderCopy {
             contest: Contest::Order,
             written: None,
             leader: None,
+            read_at: EventTime::EPOCH,
         })
     }
 
@@ -188,10 +192,11 @@ impl OrderCopy {
 
     /// Returns the next step. `known` has the blocks of the ballot box, and `stored` the [possible identities](Self::possible_ids) that the node
     /// found before it read those. `is_overdue`: the copy has waited too long, and the node has looked for the [awaited ones](Self::awaited_ids).
-    pub fn next(&mut self, known: &Coverage, stored: &[BlockId], is_overdue: bool) -> Step {
+    pub fn next(&mut self, known: &Coverage, stored: &[BlockId], is_overdue: bool, now: EventTime) -> Step {
         let votes: Vec<Vote> =
             known.seqs(self.ballot_box().producer).take(MAX_VOTES).map(Vote::from_seq).collect();
         self.leader = votes.iter().max().map(|vote| Claim::unpack(vote.claim));
+        self.read_at = now;
         let without_vote = stored.iter().find(|&&id| !self.is_leader(id));
         match (tally(self.claim.pack(), self.written, &votes), without_vote) {
             (Tally::Stored(winner), _) => self.follow(Claim::unpack(winner)),
@@ -202,7 +207,11 @@ impl OrderCopy {
                     .leader
                     .filter(|leader| leader.shard == id.shard.get())
                     .map(|leader| Claim { origin, ..leader });
-                Step::Write(self.stored_vote(stand_in.unwrap_or(Claim::without_vote(id.shard.get(), origin))))
+                Step::Write(self.stored_vote(stand_in.unwrap_or(Claim::without_vote(
+                    id.shard.get(),
+                    self.claim.bucket,
+                    origin,
+                ))))
             }
             (Tally::Cast(vote), None) => Step::Write(self.vote_block(vote)),
             (Tally::Won(winner), None) => self.finish(Claim::unpack(winner), !stored.is_empty(), is_overdue),
@@ -228,8 +237,8 @@ impl OrderCopy {
         if matches!(self.contest, Contest::Twin { .. }) {
             return Step::Write(self.stored_vote(winner));
         }
-        if winner == self.claim {
-            return self.store();
+        if self.claim.is_like(winner) {
+            return self.store(winner);
         }
         match self.fate(winner) {
             // Such a copy counts, whatever happens to the winner.
@@ -281,26 +290,28 @@ impl OrderCopy {
     }
 
     /// Stores this copy as the winner.
-    fn store(&self) -> Step {
+    fn store(&self, winner: Claim) -> Step {
         let id = self.contest_id(self.id.shard);
         let blocks = if self.keeps_identity(self.claim) {
-            vec![self.sent.clone(), self.record(record_id(id))]
+            vec![self.sent.clone(), self.record(record_id(id), winner)]
         } else {
-            vec![self.winning_block(id, self.event.clone())]
+            vec![self.stand_in(winner)]
         };
-        Step::Store { blocks, then: Some(self.stored_vote(self.claim)) }
+        Step::Store { blocks, then: Some(self.stored_vote(winner)) }
     }
 
-    /// Returns this copy with the identity and the amount of an overdue winner. That one's sender may be gone for good, or only slow: the shard
-    /// counts either block, and the numbers are the same.
+    /// Returns this copy with the identity, bucket and amount of the winner. If that is another copy, its sender may be gone for good, or only
+    /// slow: the shard counts either block, and the numbers are the same.
     fn stand_in(&self, winner: Claim) -> v1::Block {
         let shard = self.shards.shard(winner.shard).unwrap_or(self.id.shard);
         let mut event = self.event.clone();
         if shard != self.id.shard {
             event.url = self.url_in(shard).into();
         }
+        event.time_ms = winner.time_near(self.time(), self.read_at).as_unix_ms();
         match winner.detail {
-            Detail::Amount { cents: UNKNOWN_CENTS, .. } => {}
+            _ if winner.detail == self.claim.detail => {}
+            Detail::Amount { cents: HASHED_CENTS.., .. } => {}
             Detail::Amount { cents, .. } => set_cents(&mut event, cents.into()),
             _ => set_cents(&mut event, 0),
         }
@@ -324,10 +335,10 @@ impl OrderCopy {
     }
 
     fn winning_block(&self, id: BlockId, event: v1::Event) -> v1::Block {
+        let sealed_at_ms = self.sent.sealed_at_ms.max(event.time_ms);
         let events = self.winning_events(event);
         // An event that cannot be encoded again is invalid, which the owners report.
-        let changed =
-            (events[0] != self.event).then(|| columns_for_events(&events, self.sent.sealed_at_ms)).flatten();
+        let changed = (events[0] != self.event).then(|| columns_for_events(&events, sealed_at_ms)).flatten();
         let event_count = if changed.is_some() { events.len() as u32 } else { 1 };
         let columns = changed.unwrap_or_else(|| self.columns.clone());
         // Other copies have other times.
@@ -339,7 +350,7 @@ impl OrderCopy {
             seq: id.seq,
             event_count,
             columns,
-            ..self.sent
+            sealed_at_ms,
         }
     }
 
@@ -365,16 +376,13 @@ impl OrderCopy {
 
     fn vote_block(&self, vote: Vote) -> v1::Block {
         let BallotBox { shard, producer } = self.ballot_box();
-        self.record(BlockId { producer, shard, seq: vote.seq() })
+        self.record(BlockId { producer, shard, seq: vote.seq() }, Claim::unpack(vote.claim))
     }
 
-    fn record(&self, id: BlockId) -> v1::Block {
-        record_block(
-            id,
-            String::from_utf8_lossy(&self.event.site).into_owned(),
-            self.time(),
-            self.sent.sealed_at_ms,
-        )
+    /// Returns a block without events. It lies in the bucket of the claim, whichever copy writes it.
+    fn record(&self, id: BlockId, claim: Claim) -> v1::Block {
+        let site = String::from_utf8_lossy(&self.event.site).into_owned();
+        record_block(id, site, claim.time_near(self.time(), self.read_at), self.sent.sealed_at_ms)
     }
 }
 

@@ -84,7 +84,8 @@ impl Cluster {
                 self.known.get(&id.shard).is_some_and(|known| known.contains(id.producer, id.seq))
             };
             let stored: Vec<BlockId> = copy.possible_ids().filter(is_known).collect();
-            match copy.next(self.known.entry(copy.ballot_box().shard).or_default(), &stored, is_overdue) {
+            match copy.next(self.known.entry(copy.ballot_box().shard).or_default(), &stored, is_overdue, NOW)
+            {
                 Step::Write(vote) => {
                     self.write(&vote);
                     copy.note_written(&vote);
@@ -155,7 +156,7 @@ fn a_copy_with_a_token_corrects_one_without_or_counts_beside_it() {
             (1, "EUR", 0, &corrected),
             (990, "", 0, &["amount:purchase /real 990", "amount:refund:purchase /real 990"]),
             (990, "JPY", 0, &beside),
-            (u32::MAX.into(), "EUR", 0, &beside),
+            (claim::HASHED_CENTS.into(), "EUR", 0, &beside),
             (990, "EUR", 31, &beside),
             (0, "", 1_440, &beside),
         ] {
@@ -246,5 +247,23 @@ fn a_winner_without_its_last_vote_and_an_order_of_0_5_0_are_found_in_their_shard
             cluster.accept(&first, false);
             assert_eq!(cluster.counted, ["purchase /thanks 990"]);
         }
+    }
+}
+
+#[test]
+fn racing_copies_in_one_shard_are_stored_in_the_bucket_of_the_winner() {
+    let hours_ago = |hours: i64| NOW.as_unix_ms() - hours * 3_600_000;
+    for times in [[0, 1], [1, 0], [47, 0], [0, 47], [200, 230]].map(|hours| hours.map(hours_ago)) {
+        let mut cluster = Cluster::default();
+        let stored_at = times.map(|time_ms| {
+            let copy = at_edge(Server, v1::Event { time_ms, ..event("purchase", "/", 990) });
+            let Step::Store { blocks, .. } = cluster.vote(&copy, false) else {
+                panic!("a like copy need not wait")
+            };
+            let mut decoded = DecodedBlock::default();
+            decoded.read(&blocks[0], SHARDS).unwrap();
+            decoded.time(0).as_unix_ms()
+        });
+        assert_eq!(stored_at, [times[0]; 2]);
     }
 }

@@ -10,7 +10,7 @@
 //! after that write, and so follows the leader. Without a rival this takes two writes.
 
 /// Bits of a sequence number that hold the round.
-const ROUND_BITS: u32 = 6;
+const ROUND_BITS: u32 = 4;
 /// Round of the vote which says that the winner is stored.
 const STORED: u64 = (1 << ROUND_BITS) - 1;
 /// Bits that remain for a claim.
