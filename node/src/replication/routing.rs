@@ -127,7 +127,10 @@ impl ShardRouting {
     pub(crate) fn has_all_blocks(&self, shard: ShardId, now: &View) -> bool {
         let mut others =
             self.may_lack.iter().filter(|(node, _)| !node.as_str().ends_with(LostJournal::SUFFIX));
-        self.is_ready(shard, now)
+        // With three owners a shard, both halves of four nodes have all blocks until they part. Of two nodes, either may go on alone.
+        let away = now.failed().iter().filter(|node| now.member(node).is_none()).count();
+        (away < 2 || away < now.nodes().count())
+            && self.is_ready(shard, now)
             && self.cut_off_from.is_empty()
             && others.all(|(_, shards)| !shards.contains(&shard))
     }
@@ -219,5 +222,20 @@ mod tests {
         assert!(!owing.is_in_sync(&view), "b did not ask");
         let (active, view) = routing(b_is_active(), true);
         assert!(active.is_in_sync(&view));
+    }
+
+    #[test]
+    fn half_of_four_nodes_may_lack_blocks_and_one_of_two_goes_on() {
+        let id = |number: usize| NodeId::new(format!("n{number}")).unwrap();
+        let shards = ShardCount::new(1).unwrap();
+        for (present, all, expected) in
+            [(1, 2, true), (2, 3, true), (1, 3, false), (2, 4, false), (3, 5, true)]
+        {
+            let nodes = (0..present).map(|number| Member::node(id(number), format!("n:{number}"))).collect();
+            let view = Arc::new(View::new(nodes).unwrap().with_failed((present..all).map(id).collect()));
+            let routing = ShardRouting::of(id(0), Arc::clone(&view), true, shards, Replication::DEFAULT);
+            let ready = ShardRouting { ready: vec![true], ..routing };
+            assert_eq!(ready.has_all_blocks(shards.shard_of(0), &view), expected, "{present} of {all}");
+        }
     }
 }

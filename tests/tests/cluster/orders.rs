@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
+use tidemark_model::data::time::Clock as _;
+use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::{Member, until};
 use tidemark_tests::clusters::processes::{Process, program};
@@ -74,13 +76,16 @@ impl Shop {
 }
 
 fn copies(orders: Range<u64>, page: &str) -> Value {
+    // Some copies are late, so that their bucket is committed again and again.
+    let late = (orders.end.is_multiple_of(40) && page != "row")
+        .then(|| SystemClock.now().minus(Duration::from_secs(600)).to_string());
     let mut events = Vec::new();
     for number in orders {
         // With a source, no copy waits at its edge.
         let dimensions = json!({"number": number.to_string(), "visit_source": "Google"});
         let id = format!("order-{number}");
         let url = format!("/{page}/{number}");
-        events.push(json!({"kind": "purchase", "id": id, "url": url, "values": {"revenue_cents": 990}, "dimensions": dimensions}));
+        events.push(json!({"kind": "purchase", "id": id, "url": url, "time": late, "values": {"revenue_cents": 990}, "dimensions": dimensions}));
     }
     json!({"site": SITE, "events": events})
 }
