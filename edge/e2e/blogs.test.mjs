@@ -62,7 +62,7 @@ const PAGES = [
   ["the time of an order in an article", `<article><h1>Thank you for your order</h1>${time(12)}</article>`, NO_STORY],
   ["a form for a card in an article", `<article><h1>Maksu</h1>${time(12)}<input autocomplete="cc-number"></article>`, NO_STORY],
   ["a hidden page with older Yoast", YOAST + meta("robots", "noindex, follow"), NO_STORY],
-  ["a date with an id", post('<p id="datum">12.03.2024 10:15</p>'), DATED],
+  ["a date with an id", post('<p id="datum">12.03.2024 10:15</p>'), { published_at: "2024-03-12T10:15:00" }],
   ["a date in a notice", post('<p id="mandatory">12.03.2024 10:15</p>').replace("</h1>", "</h1><p>Storm</p>"), NO_STORY],
   ["a post about search engines", YOAST + meta("description", "When to use noindex"), DATED],
   ["a British date", `<html lang="en-GB">${post('<p class="date">12/03/2024</p>')}`, { published_at: "2024-03-12" }],

@@ -492,7 +492,7 @@ const MARKUP = [
     "open-graph",
     property("og:title", "Storm") + property("article:author", "https://social.example/ann") + property("article:section", "News") + property("article:published_time", "2026-03-01 08:30:00"),
     "",
-    ["Storm", "", "News", "2026-03-01T08:30:00Z"],
+    ["Storm", "", "News", "2026-03-01T08:30:00"],
   ],
   ["list", linkedData({ "@type": "ItemList", itemListElement: [{ "@type": "NewsArticle", headline: "Another", datePublished: "2026-03-01" }] }), "", ["Plain", "", "", ""]],
   ["attributes", property("og:title", "Inbox of Ann") + property("article:published_time", "soon"), 'data-title="" data-author="Desk" data-dim-section="Mail"', ["", "Desk", "Mail", ""]],
