@@ -103,3 +103,19 @@ async fn the_agent_of_a_server_does_not_decide_about_its_orders() {
     until_delivered(&rig, 10).await;
     assert_eq!(ask(&rig, "measures=count(purchase),revenue_cents").await, json!([[6, 3_000]]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_corrected_order_has_its_new_amount_in_the_goals_of_its_kind_and_of_its_page() {
+    let rig = start().await;
+    let stored = [("purchase", 990), ("amount:purchase", 1_178), ("amount:refund:purchase", 990)];
+    collect(&rig, json!(stored.map(|(kind, cents)| sale(kind, "", "/thanks", cents)))).await;
+    until_delivered(&rig, 3).await;
+    assert_eq!(ask(&rig, "measures=revenue_cents").await, json!([[1_178]]));
+    for (field, goal) in [("kind", "purchase"), ("url", "/thanks")] {
+        add_goal(&rig, field, goal).await;
+        assert_eq!(
+            ask(&rig, &format!("filter=goal={goal}&filter=currency=EUR&measures=revenue")).await,
+            json!([[1_178]])
+        );
+    }
+}

@@ -73,6 +73,13 @@ impl NetRevenue {
             net.subtract(filters, one_of(dimension, PREFIXES.map(|prefix| format!("{prefix}{}", goal.kind))));
         } else {
             net.subtract_included(schema);
+            // The sum of the page has both the first amount of a corrected order and the new one.
+            let reversals = v1::Filter {
+                dimension: dimension.to_owned(),
+                prefix: Some(amount_kind("refund:")),
+                ..v1::Filter::default()
+            };
+            net.subtract(events.filters.clone(), reversals);
         }
         Some(net)
     }
