@@ -305,6 +305,7 @@ mod tests {
                 ],
                 "/label/Tech%20&%20Science",
             ),
+            (&["/%%41a", "/%Aa"], "/%AA"),
             (&["/R&amp;D", "/R&#38;D", "/R%26amp%3BD", "https://www.example.com/R%26D"], "/R&D"),
             (
                 &[

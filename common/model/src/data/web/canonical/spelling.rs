@@ -36,13 +36,26 @@ impl Part {
 
     /// Returns the normal form of a part that a parser has accepted.
     pub(super) fn normal(self, text: &str) -> String {
-        let normal = normal_escapes(text, |byte| self.is_plain(byte));
+        let normal = self.with_normal_escapes(text);
         let mut current = self.cleaned(&normal);
         for _ in 0..MAX_LAYERS {
             let Some(inner) = without_layer(&current) else { return current };
-            current = self.cleaned(&normal_escapes(&inner, |byte| self.is_plain(byte)));
+            current = self.cleaned(&self.with_normal_escapes(&inner));
         }
         normal
+    }
+
+    /// A decoded character can complete the escape of a stray percent sign, as in `%%41a`.
+    fn with_normal_escapes(self, text: &str) -> String {
+        let mut current = text.to_owned();
+        for _ in 0..MAX_LAYERS {
+            let length = current.len();
+            current = normal_escapes(&current, |byte| self.is_plain(byte));
+            if current.len() == length {
+                break;
+            }
+        }
+        current
     }
 
     /// Removes session ids and HTML escapes.
