@@ -57,7 +57,7 @@ impl HeldSale {
     }
 
     /// Conversions of different readers may share an id, so only the nodes join those.
-    fn is_order_of(&self, copy: &v1::Event) -> bool {
+    fn has_copy(&self, copy: &v1::Event) -> bool {
         self.event.id == copy.id
             && self.event.kind == copy.kind
             && self.event.site == copy.site
@@ -196,7 +196,7 @@ impl HeldSales {
     pub(super) fn find_copies(&mut self, events: &mut [v1::Event], now: EventTime) {
         for copy in events.iter_mut().filter(|event| !event.id.is_empty()) {
             for (sale, _) in &mut self.waiting {
-                if sale.is_order_of(copy) {
+                if sale.has_copy(copy) {
                     sale.learn(copy, None, now);
                     sale.complete(copy);
                 }
@@ -215,7 +215,7 @@ impl HeldSales {
         self.tasks.spawn(file.keep(sales.iter().map(|sale| sale.event.clone()).collect(), safe));
         for mut sale in sales {
             for (earlier, _) in &mut self.waiting {
-                if earlier.is_order_of(&sale.event) {
+                if earlier.has_copy(&sale.event) {
                     earlier.learn(&sale.event, sale.doubt.as_ref(), sale.since);
                     sale.event.order = Some(true);
                     sale.learn(&earlier.event, earlier.doubt.as_ref(), earlier.since);

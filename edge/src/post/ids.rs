@@ -62,8 +62,7 @@ impl PostedEvent<'_> {
         let tells_readers_apart = event.visitor_hash != 0 || !event.visitor.is_empty();
         event.order = match (self.id_rule(), sender) {
             (IdRule::Order, _) => Some(true),
-            (IdRule::Conversion, OrderSender::Server) => None,
-            (IdRule::Conversion, _) if tells_readers_apart => None,
+            (IdRule::Conversion, _) => None,
             (IdRule::OwnEvent, _) if tells_readers_apart && sender != OrderSender::Server => Some(false),
             _ => return,
         };

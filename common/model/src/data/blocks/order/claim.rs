@@ -206,7 +206,7 @@ impl Claim {
             (Contest::Token, _) if has_only_amount => {
                 Fate::Enters(Contest::Correction { cents: 0, has_currency: false })
             }
-            (Contest::Order, Some(_)) if self.may_be_twin_of(winner) => {
+            (Contest::Order, Some(_)) if self.may_share_reader(winner) => {
                 Fate::Enters(Contest::Twin { origin: self.origin, is_known: false })
             }
             (Contest::Order, None) if self.detail.reader().is_some() && self.origin != winner.origin => {
@@ -220,7 +220,7 @@ impl Claim {
     }
 
     /// Returns true if the two copies may be of one reader, although their hashes differ.
-    fn may_be_twin_of(self, other: Self) -> bool {
+    fn may_share_reader(self, other: Self) -> bool {
         match (self.detail, other.detail) {
             (Detail::NamedReader(_), Detail::NamedReader(_)) => false,
             _ => self.origin != other.origin || other.detail.reader().is_none(),

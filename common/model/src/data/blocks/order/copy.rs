@@ -1,7 +1,7 @@
 //! The way of one copy of an order, from its block to its outcome. The node reads and writes; this file decides.
 
 use super::claim::{Claim, Contest, Detail, Fate, HASHED_CENTS, Origin, bucket_bits};
-use super::vote::{Tally, Vote, tally};
+use super::vote::{RowNote, Tally, Vote, tally};
 use super::{Amount, CURRENCY, IdRule, cents, order_hash, record_block, set_cents};
 use crate::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
 use crate::data::blocks::coverage::Coverage;
@@ -30,6 +30,8 @@ pub struct OrderCopy {
     shards: ShardCount,
     /// Identity of the order in the shard of this copy's URL.
     id: BlockId,
+    /// Hash of site and id, which is the sequence number of a row.
+    id_hash: u64,
     sent: v1::Block,
     columns: v1::Columns,
     event: v1::Event,
@@ -37,6 +39,10 @@ pub struct OrderCopy {
     contest: Contest,
     /// Last vote in this contest that all owners have.
     written: Option<Vote>,
+    /// Note that a row has yet to write.
+    note: Option<RowNote>,
+    /// True once all owners have this copy in the place of the winner.
+    has_stood_in: bool,
     /// Leader of this contest at the last read.
     leader: Option<Claim>,
     read_at: EventTime,
@@ -49,6 +55,17 @@ pub struct BallotBox {
     pub shard: ShardId,
     /// Producer that only this contest has.
     pub producer: ProducerId,
+}
+
+impl BallotBox {
+    /// Returns true if the winner is stored, so that no vote can change the outcome.
+    pub fn is_closed(self, known: &Coverage) -> bool {
+        self.seqs(known).filter_map(Vote::from_seq).any(Vote::is_stored)
+    }
+
+    fn seqs(self, known: &Coverage) -> impl Iterator<Item = u64> {
+        known.seqs(self.producer).take(MAX_VOTES)
+    }
 }
 
 /// Next step of a copy. A write is done when all owners have acknowledged it.
@@ -86,14 +103,20 @@ impl OrderCopy {
         let is_named = matches!(sender, OrderSender::PageWithVisitor | OrderSender::ServerWithVisitor);
         let has_reader = is_named || matches!(sender, OrderSender::Page | OrderSender::ServerForReader);
         if has_reader && copy.rule() == IdRule::Conversion {
-            copy.claim.detail = Detail::new_reader(copy.event.visitor_hash, is_named);
+            // With `--visitor none`, each copy may be of another reader.
+            let reader = match copy.event.visitor_hash {
+                0 => xxh3_64_with_seed(&sent.producer, sent.seq ^ u64::from(sent.shard) << 48),
+                visitor => visitor,
+            };
+            copy.claim.detail = Detail::new_reader(reader, is_named);
         }
         Some(copy)
     }
 
     /// Reads a block that a node has made of rows; `None` if it is not an order.
     pub fn from_row(block: &v1::Block, shards: ShardCount, has_token: bool) -> Option<Self> {
-        if block.event_count != 1 || !ProducerId::from_wire(&block.producer)?.has_single_events() {
+        let producer = ProducerId::from_wire(&block.producer)?;
+        if block.event_count != 1 || !producer.has_single_events() {
             return None;
         }
         let mut copy =
@@ -104,6 +127,7 @@ impl OrderCopy {
             if !copy.claim.has_amount() {
                 copy.claim.detail = copy.row_detail();
             }
+            copy.note = Some(RowNote::new(copy.claim.pack(), producer));
         }
         Some(copy)
     }
@@ -127,12 +151,15 @@ impl OrderCopy {
         Some(Self {
             shards,
             id: BlockId { producer, shard: shards.shard(sent.shard)?, seq },
+            id_hash: hash,
             sent: sent.clone(),
             columns: v1::Columns::decode(sent.columns.clone()).ok()?,
             event,
             claim,
             contest: Contest::Order,
             written: None,
+            note: None,
+            has_stood_in: false,
             leader: None,
             read_at: EventTime::EPOCH,
         })
@@ -146,8 +173,11 @@ impl OrderCopy {
         IdRule::new(&self.kind(), cents(&self.event), self.columns.order)
     }
 
-    /// Rows with another URL or time stay apart, as the conversions of two readers do.
+    /// Returns the detail that this row has without its amount. Unless it is a conversion with a visitor, its URL and time stand for its reader.
     fn row_detail(&self) -> Detail {
+        if self.event.visitor_hash != 0 && IdRule::new(&self.kind(), None, None) == IdRule::Conversion {
+            return Detail::new_reader(self.event.visitor_hash, true);
+        }
         Detail::new_reader(xxh3_64_with_seed(&self.sent.producer, self.sent.shard.into()), false)
     }
 
@@ -185,16 +215,17 @@ impl OrderCopy {
 
     /// Notes that all owners have the block of a [`Step::Write`].
     pub fn note_written(&mut self, block: &v1::Block) {
-        if block.event_count == 0 {
-            self.written = Some(Vote::from_seq(block.seq));
+        match (block.event_count, Vote::from_seq(block.seq)) {
+            (0, None) => self.note = None,
+            (0, vote) => self.written = vote,
+            _ => self.has_stood_in = true,
         }
     }
 
     /// Returns the next step. `known` has the blocks of the ballot box, and `stored` the [possible identities](Self::possible_ids) that the node
     /// found before it read those. `is_overdue`: the copy has waited too long, and the node has looked for the [awaited ones](Self::awaited_ids).
     pub fn next(&mut self, known: &Coverage, stored: &[BlockId], is_overdue: bool, now: EventTime) -> Step {
-        let votes: Vec<Vote> =
-            known.seqs(self.ballot_box().producer).take(MAX_VOTES).map(Vote::from_seq).collect();
+        let votes: Vec<Vote> = self.ballot_box().seqs(known).filter_map(Vote::from_seq).collect();
         self.leader = votes.iter().max().map(|vote| Claim::unpack(vote.claim));
         self.read_at = now;
         let without_vote = stored.iter().find(|&&id| !self.is_leader(id));
@@ -202,19 +233,15 @@ impl OrderCopy {
             (Tally::Stored(winner), _) => self.follow(Claim::unpack(winner)),
             (_, Some(&id)) => {
                 let origin = if id == record_id(id) { Origin::Row } else { Origin::Server };
-                // In the leader's shard, this is a stand-in for a row. Elsewhere it is an order of 0.5.0.
-                let stand_in = self
-                    .leader
-                    .filter(|leader| leader.shard == id.shard.get())
-                    .map(|leader| Claim { origin, ..leader });
-                Step::Write(self.stored_vote(stand_in.unwrap_or(Claim::without_vote(
-                    id.shard.get(),
-                    self.claim.bucket,
-                    origin,
-                ))))
+                Step::Write(self.stored_vote(Claim::without_vote(id.shard.get(), self.claim.bucket, origin)))
             }
-            (Tally::Cast(vote), None) => Step::Write(self.vote_block(vote)),
-            (Tally::Won(winner), None) => self.finish(Claim::unpack(winner), !stored.is_empty(), is_overdue),
+            (Tally::Cast(vote), None) => Step::Write(match self.note {
+                Some(RowNote(seq)) => self.ballot(seq, self.claim),
+                None => self.ballot(vote.seq(), Claim::unpack(vote.claim)),
+            }),
+            (Tally::Won(winner), None) => {
+                self.finish(Claim::unpack(winner), known, !stored.is_empty(), is_overdue)
+            }
         }
     }
 
@@ -233,8 +260,8 @@ impl OrderCopy {
     }
 
     /// Handles a winner that no vote calls stored.
-    fn finish(&mut self, winner: Claim, is_found: bool, is_overdue: bool) -> Step {
-        if matches!(self.contest, Contest::Twin { .. }) {
+    fn finish(&mut self, winner: Claim, known: &Coverage, is_found: bool, is_overdue: bool) -> Step {
+        if self.has_stood_in || matches!(self.contest, Contest::Twin { .. }) {
             return Step::Write(self.stored_vote(winner));
         }
         if self.claim.is_like(winner) {
@@ -245,7 +272,15 @@ impl OrderCopy {
             Fate::PlainRow | Fate::Enters(Contest::Reader(_) | Contest::Token) => self.follow(winner),
             _ if !is_overdue => Step::Wait,
             _ if is_found => Step::Write(self.stored_vote(winner)),
-            _ => Step::Write(self.stand_in(winner)),
+            _ => {
+                let mut block = self.stand_in(winner);
+                if let Some(producer) =
+                    self.ballot_box().seqs(known).find_map(|seq| RowNote(seq).producer(winner.pack()))
+                {
+                    (block.producer, block.seq) = (producer.to_wire(), self.id_hash);
+                }
+                Step::Write(block)
+            }
         }
     }
 
@@ -262,6 +297,8 @@ impl OrderCopy {
             Fate::Enters(contest) => {
                 self.contest = contest;
                 self.written = None;
+                self.note = None;
+                self.has_stood_in = false;
                 self.leader = None;
                 Step::Read
             }
@@ -269,11 +306,19 @@ impl OrderCopy {
     }
 
     fn fate(&self, winner: Claim) -> Fate {
-        let completes_row = self.claim.has_amount() && winner.detail == self.row_detail();
-        if self.keeps_identity(self.claim) && self.keeps_identity(winner) && !completes_row {
+        let completes_row =
+            self.claim.has_amount() && (winner.shard, winner.detail) == (self.claim.shard, self.row_detail());
+        let names_reader = matches!(self.claim.detail, Detail::NamedReader(_));
+        let are_two_readers = names_reader
+            && matches!(winner.detail, Detail::NamedReader(_))
+            && winner.detail != self.claim.detail;
+        if self.keeps_identity(self.claim)
+            && self.keeps_identity(winner)
+            && !completes_row
+            && !are_two_readers
+        {
             return Fate::PlainRow;
         }
-        let is_row = self.claim.origin == Origin::Row;
         let fate = match self.claim.fate(self.contest, winner) {
             // No kind takes a refund back.
             Fate::Enters(Contest::Correction { cents: 1.., .. }) if is_refund(&self.kind()) => {
@@ -282,10 +327,10 @@ impl OrderCopy {
             Fate::Enters(Contest::Twin { .. }) if self.rule() == IdRule::Order => Fate::Duplicate,
             fate => fate,
         };
-        if is_row && matches!(fate, Fate::Enters(Contest::Reader(_) | Contest::Token)) {
-            Fate::PlainRow
-        } else {
-            fate
+        match (self.claim.origin, fate) {
+            (Origin::Row, Fate::Enters(Contest::Reader(_))) if names_reader => fate,
+            (Origin::Row, Fate::Enters(Contest::Reader(_) | Contest::Token)) => Fate::PlainRow,
+            _ => fate,
         }
     }
 
@@ -371,12 +416,12 @@ impl OrderCopy {
     }
 
     fn stored_vote(&self, claim: Claim) -> v1::Block {
-        self.vote_block(Vote::stored(claim.pack()))
+        self.ballot(Vote::stored(claim.pack()).seq(), claim)
     }
 
-    fn vote_block(&self, vote: Vote) -> v1::Block {
+    fn ballot(&self, seq: u64, claim: Claim) -> v1::Block {
         let BallotBox { shard, producer } = self.ballot_box();
-        self.record(BlockId { producer, shard, seq: vote.seq() }, Claim::unpack(vote.claim))
+        self.record(BlockId { producer, shard, seq }, claim)
     }
 
     /// Returns a block without events. It lies in the bucket of the claim, whichever copy writes it.

@@ -267,3 +267,41 @@ fn racing_copies_in_one_shard_are_stored_in_the_bucket_of_the_winner() {
         assert_eq!(stored_at, [times[0]; 2]);
     }
 }
+
+#[test]
+fn a_slow_row_does_not_count_beside_its_stand_in() {
+    for time_ms in [0, NOW.as_unix_ms() - 600_000] {
+        let row = row_with_token(v1::Event { time_ms, ..event("purchase", "/row", 990) });
+        let page = at_edge(Page, event("purchase", "/thanks", 990));
+        let mut cluster = Cluster::default();
+        let slow_write = cluster.vote(&row, false);
+        cluster.accept(&page, true);
+        cluster.finish(slow_write);
+        cluster.accept(&row, false);
+        assert_eq!(cluster.counted.len(), 1, "{:?}", cluster.counted);
+    }
+}
+
+#[test]
+fn rows_that_name_their_readers_join_the_conversions_of_these_in_any_order() {
+    let mut copies = Vec::new();
+    for (reader, url) in [("ann", "/a"), ("bo", "/b"), ("cy", "/c")] {
+        let signup = v1::Event { visitor: reader.into(), ..event("signup", url, 0) };
+        copies.extend([at_edge(PageWithVisitor, signup.clone()), row_with_token(signup)]);
+    }
+    for permutation in 0..720 {
+        let mut rest: Vec<&OrderCopy> = copies.iter().collect();
+        let order = [120, 24, 6, 2, 1, 1].map(|step| rest.remove(permutation / step % rest.len()));
+        assert_eq!(counted(&order).len(), 3, "{permutation}");
+    }
+}
+
+#[test]
+fn pages_without_a_visitor_are_other_readers_and_a_server_copies_the_first() {
+    let [first, second] = [1, 2].map(|seq| {
+        let sent = at_edge(Page, event("signup", "/", 0)).sent().clone();
+        OrderCopy::from_block(&v1::Block { seq, ..sent }, SHARDS, true).unwrap()
+    });
+    let server = at_edge(Server, event("signup", "/hook", 0));
+    assert_eq!([counted(&[&first, &server]).len(), counted(&[&server, &first, &second]).len()], [1, 2]);
+}

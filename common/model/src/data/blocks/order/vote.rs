@@ -9,10 +9,17 @@
 //! A claim has won once its voter finds no rival in the round that it has written, nor in the one before. Any rival that arrives later reads
 //! after that write, and so follows the leader. Without a rival this takes two writes.
 
+use crate::data::blocks::block::ProducerId;
+use xxhash_rust::xxh3::xxh3_64;
+
 /// Bits of a sequence number that hold the round.
 const ROUND_BITS: u32 = 4;
 /// Round of the vote which says that the winner is stored.
 const STORED: u64 = (1 << ROUND_BITS) - 1;
+/// Round of a [`RowNote`].
+const NOTE: u64 = STORED - 1;
+/// Bits that tell the producers of rows apart.
+const ROW_PRODUCER_BITS: u32 = 34;
 /// Bits that remain for a claim.
 pub(super) const CLAIM_BITS: u32 = u64::BITS - ROUND_BITS;
 
@@ -39,8 +46,13 @@ impl Vote {
         Self { round: STORED, claim }
     }
 
-    pub(super) const fn from_seq(seq: u64) -> Self {
-        Self { round: seq & STORED, claim: seq >> ROUND_BITS }
+    /// Returns `None` for a [`RowNote`].
+    pub(super) fn from_seq(seq: u64) -> Option<Self> {
+        Some(Self { round: seq & STORED, claim: seq >> ROUND_BITS }).filter(|vote| vote.round != NOTE)
+    }
+
+    pub(super) const fn is_stored(self) -> bool {
+        self.round == STORED
     }
 
     /// The votes for a claim are neighbours, so a coverage keeps them in one word.
@@ -49,10 +61,27 @@ impl Vote {
     }
 }
 
+/// Sequence number by which a row names its producer before it votes. Its claim has no room for that, and a stand-in needs it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct RowNote(pub(super) u64);
+
+impl RowNote {
+    pub(super) fn new(claim: u64, producer: ProducerId) -> Self {
+        let producer = producer.as_u128() as u64 % (1 << ROW_PRODUCER_BITS);
+        Self((xxh3_64(&claim.to_le_bytes()) << ROW_PRODUCER_BITS | producer) << ROUND_BITS | NOTE)
+    }
+
+    /// Returns the producer if this is a note of that claim.
+    pub(super) fn producer(self, claim: u64) -> Option<ProducerId> {
+        let producer = ProducerId::derived((self.0 >> ROUND_BITS) % (1 << ROW_PRODUCER_BITS));
+        (self == Self::new(claim, producer)).then_some(producer)
+    }
+}
+
 /// Returns the next step of a voter that proposes `own`. It has read `votes` after all owners acknowledged `written`.
 pub(super) fn tally(own: u64, written: Option<Vote>, votes: &[Vote]) -> Tally {
     let Some(&leader) = votes.iter().max() else { return Tally::Cast(Vote { round: 0, claim: own }) };
-    if leader.round == STORED {
+    if leader.is_stored() {
         return Tally::Stored(leader.claim);
     }
     if written != Some(leader) {
@@ -60,7 +89,7 @@ pub(super) fn tally(own: u64, written: Option<Vote>, votes: &[Vote]) -> Tally {
     }
     let has_rival = votes.iter().any(|vote| vote.claim != leader.claim && vote.round + 1 >= leader.round);
     // Voters that see each other's votes agree in the next round, so only forged votes get to the last one.
-    if (leader.round == 0 || has_rival) && leader.round + 1 < STORED {
+    if (leader.round == 0 || has_rival) && leader.round + 1 < NOTE {
         Tally::Cast(Vote { round: leader.round + 1, ..leader })
     } else {
         Tally::Won(leader.claim)
@@ -105,7 +134,7 @@ mod tests {
                     let visible = (0..32).zip(&self.at_one_owner).filter(|(bit, _)| present >> bit & 1 == 1);
                     votes.extend(visible.map(|(_, vote)| vote));
                     match tally(number as u64, voter.written, &votes) {
-                        Tally::Cast(vote) => voter.in_flight = Some(Vote::from_seq(vote.seq())),
+                        Tally::Cast(vote) => voter.in_flight = Vote::from_seq(vote.seq()),
                         Tally::Won(claim) | Tally::Stored(claim) => _ = self.winners.insert(claim),
                     }
                 }
@@ -132,7 +161,7 @@ mod tests {
 
     #[test]
     fn the_last_round_decides_despite_a_rival() {
-        let votes = [1, 2].map(|claim| Vote { round: STORED - 1, claim });
+        let votes = [1, 2].map(|claim| Vote { round: NOTE - 1, claim });
         assert_eq!(tally(1, Some(votes[1]), &votes), Tally::Won(2));
     }
 }
