@@ -28,3 +28,4 @@ pub mod rules;
 pub mod sign_outs;
 pub mod site_records;
 pub mod store;
+pub mod ties;

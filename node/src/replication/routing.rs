@@ -127,12 +127,17 @@ impl ShardRouting {
     pub(crate) fn has_all_blocks(&self, shard: ShardId, now: &View) -> bool {
         let mut others =
             self.may_lack.iter().filter(|(node, _)| !node.as_str().ends_with(LostJournal::SUFFIX));
-        // With three owners a shard, both halves of four nodes have all blocks until they part. Of two nodes, either may go on alone.
-        let away = now.failed().iter().filter(|node| now.member(node).is_none()).count();
+        // With three owners a shard, both halves of four nodes have all blocks until they part. Two nodes ask the store.
+        let away = count_away(now);
         (away < 2 || away < now.nodes().count())
             && self.is_ready(shard, now)
             && self.cut_off_from.is_empty()
             && others.all(|(_, shards)| !shards.contains(&shard))
+    }
+
+    /// Returns true if this node has lost its only peer, which may go on as well.
+    pub(crate) fn is_tied(&self) -> bool {
+        count_away(&self.view) == 1 && self.view.nodes().count() == 1
     }
 
     /// Returns whether this node joins and sees no peer, although it knows of some. Its peers would not know of blocks that it accepts now.
@@ -159,6 +164,10 @@ impl ShardRouting {
     pub(crate) fn state(&self) -> MemberState {
         self.view.member(&self.me).map_or(MemberState::Joining, |me| me.state)
     }
+}
+
+fn count_away(view: &View) -> usize {
+    view.failed().iter().filter(|node| view.member(node).is_none()).count()
 }
 
 /// Returns whether no other node is in view. Coordinators do not count: gossip may find one before any node with blocks. A node that

@@ -8,7 +8,7 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use tidemark_simulation::cluster::{Options, Schedule, simulate};
+use tidemark_simulation::cluster::{Fault, Options, Schedule, Step, simulate};
 use tidemark_simulation::seeds::{report, run_seeds};
 
 fn number(name: &str, usual: u64) -> u64 {
@@ -48,6 +48,19 @@ fn a_complete_answer_has_every_event_while_nodes_return_without_the_others() {
 fn every_acknowledged_event_counts_once_in_each_of_two_regions() {
     // `simulate --regions` runs more.
     add_up(Schedule::with_regions, 1..3);
+}
+
+#[test]
+fn orders_count_once_while_the_only_two_nodes_cannot_reach_each_other() {
+    let schedule = |seed| Schedule {
+        nodes: 2,
+        joining: 0,
+        replication: 2,
+        steps: vec![Step { at: Duration::from_secs(5), what: Fault::CutFromMembers(0) }],
+        heals_at: Duration::from_secs(25),
+        ..Schedule::of(seed)
+    };
+    add_up(schedule, 1..3);
 }
 
 #[test]

@@ -7,7 +7,7 @@
 //! * An object that history references, or may reference later, stays. Three rules ensure this. The list of objects is
 //!   older than the history. Objects stay for longer than any flush or compaction takes. After their replacement they stay
 //!   for the same time again, so that queries in progress can still read them.
-//! * Objects with other paths than those of history stay, except for expired erasures and the rules of nodes that are long gone.
+//! * Objects with other paths than those of history stay, except for expired erasures and ties, and the rules of nodes that are long gone.
 //! * The objects of a day go only after the segments that stay were read and have their checksums.
 //! * If any record of history cannot be read, all objects stay, because its references are unknown.
 
@@ -17,10 +17,10 @@ use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, Re
 use crate::day::DayStart;
 use crate::export::stored_flushes;
 use crate::regions::erasures;
-use crate::rules;
 use crate::store::paths::{BucketSegment, ObjectPath, REPLACEMENTS};
 use crate::store::retry::{RetryError, retry};
 use crate::store::{ObjectInfo, Store, StoreError};
+use crate::{rules, ties};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 
 /// Folders of history.
-const FOLDERS: [&str; 11] = [
+const FOLDERS: [&str; 12] = [
     "commits",
     "coverage",
     "days",
@@ -42,6 +42,7 @@ const FOLDERS: [&str; 11] = [
     "replacements",
     "rollup",
     rules::FOLDER,
+    ties::FOLDER,
 ];
 
 /// Maximum number of damages in the text of an error.
@@ -181,7 +182,9 @@ fn unreferenced<'a>(
     let outdated_rules = rules::outdated(listed);
     let may_go = |object: &&ObjectInfo| {
         let Ok(path) = object.path.parse::<ObjectPath>() else {
-            return erasures::has_expired(object, now) || outdated_rules.contains(object);
+            return erasures::has_expired(object, now)
+                || ties::has_expired(object, now)
+                || outdated_rules.contains(object);
         };
         let replaced_at = match &path {
             ObjectPath::Cluster | ObjectPath::Identity => return false,

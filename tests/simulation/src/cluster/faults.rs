@@ -90,6 +90,13 @@ impl Cluster {
                 let (these, those) = self.split(nodes);
                 self.world.cut(&these, &those);
             }
+            Fault::CutFromMembers(node) => {
+                self.allow_stale_answers(UNKNOWN_DURATION);
+                let host = self.slots[*node].host;
+                let mut others = self.coordinators.clone();
+                others.extend(self.slots.iter().map(|slot| slot.host).filter(|&other| other != host));
+                self.world.cut(&[host], &others);
+            }
             Fault::CutOneWay(nodes) => {
                 self.allow_stale_answers(UNKNOWN_DURATION);
                 let (these, those) = self.split(nodes);

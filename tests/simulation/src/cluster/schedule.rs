@@ -33,6 +33,8 @@ pub enum Fault {
     CutOneWay(Vec<usize>),
     /// Drops all traffic between these nodes and all other hosts.
     Cut(Vec<usize>),
+    /// Drops all traffic between a node and all other members. Producers still reach it.
+    CutFromMembers(usize),
     /// Ends all cuts.
     Heal,
     /// Sets the default quality of links.

@@ -11,12 +11,15 @@ use crate::ingest::acceptance::VOTES_SINCE;
 use crate::ingest::admission::Permit;
 use crate::ingest::refusal::{empty_ack, refuse};
 use crate::replication::router::AdmittedBlock;
+use crate::replication::routing::ShardRouting;
 use futures::future::join_all;
+use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::regions::parts::CoverageByShard;
+use tidemark_history::ties::break_tie;
 use tidemark_model::cluster::member::Member;
 use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
@@ -25,13 +28,15 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::log_throttle::LogThrottle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Identities in one search for the orders of 0.5.0. Each order has two for each shard.
 const IDS_AT_ONCE: usize = 32_768;
+/// Concurrent requests to the store.
+const TIES_AT_ONCE: usize = 32;
 /// Pause of copies whose winners another node is storing.
 const PAUSE: Duration = Duration::from_millis(25);
-/// Steps after which a copy is refused, so that its sender waits in place of the node. Most take three.
+/// Steps after which a copy is refused, so that its sender waits in place of the node. Most take three or four.
 const MAX_STEPS: usize = 32;
 /// Time after which a copy takes the place of a winner that was never stored. The winner's sender retries sooner, unless it is gone.
 const OVERDUE_AFTER: Duration = Duration::from_secs(30);
@@ -157,6 +162,7 @@ impl Inner {
 
     /// Gives each copy its outcome.
     async fn vote(&self, voters: &mut [Voter]) {
+        let mut won_ties = BTreeSet::new();
         for step in 0..MAX_STEPS {
             // A node of 0.5.0 may store a copy at any moment.
             if step == 0 || self.view.borrow().has_node_before(VOTES_SINCE) {
@@ -164,7 +170,11 @@ impl Inner {
             }
             self.find_overdue(voters).await;
             let contests = open(voters).map(|voter| voter.order.copy.ballot_box()).collect();
-            let votes = self.read_votes(contests).await;
+            let routing = Arc::clone(&self.router.routing.borrow());
+            let votes = self.read_votes(&routing, contests).await;
+            if routing.is_tied() {
+                self.break_ties(voters, &votes, &mut won_ties).await;
+            }
             let (mut writes, has_waiting) = self.decide(voters, &votes);
             if writes.is_empty() && has_waiting {
                 sleep(PAUSE).await;
@@ -267,8 +277,26 @@ impl Inner {
         next
     }
 
-    async fn read_votes(&self, contests: Vec<BallotBox>) -> Votes {
-        let routing = Arc::clone(&self.router.routing.borrow());
+    /// Refuses the copies whose contests the missing peer may decide.
+    async fn break_ties(&self, voters: &mut [Voter], votes: &Votes, won: &mut BTreeSet<BallotBox>) {
+        let mut contests: BTreeSet<BallotBox> =
+            open(voters).map(|voter| voter.order.copy.ballot_box()).collect();
+        contests
+            .retain(|contest| votes[&contest.shard].as_ref().is_ok_and(|known| !contest.is_closed(known)));
+        let store = self.history.store();
+        let mut outcomes = stream::iter(&contests - won)
+            .map(|contest| async move { (contest, break_tie(store, contest, &self.id).await) })
+            .buffered(TIES_AT_ONCE);
+        while let Ok(Some((contest, Ok(is_won)))) = timeout(self.router.timeout, outcomes.next()).await {
+            won.extend(is_won.then_some(contest));
+        }
+        let lost = &contests - won;
+        for voter in open(voters).filter(|voter| lost.contains(&voter.order.copy.ballot_box())) {
+            voter.refuse(&unchecked("the other node is away, and may have another copy of the order"));
+        }
+    }
+
+    async fn read_votes(&self, routing: &ShardRouting, contests: Vec<BallotBox>) -> Votes {
         let mut votes = Votes::new();
         let mut by_owner: BTreeMap<&Member, CoverageByShard> = BTreeMap::new();
         for BallotBox { shard, producer } in contests {

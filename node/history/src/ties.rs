@@ -1,0 +1,32 @@
+//! The store as the third party of a cluster of two nodes.
+//!
+//! A node that has lost its only peer cannot tell a dead peer from a broken link. If it waited, one failure would stop all orders. If it went on,
+//! both nodes could count a copy of the same order. So it first creates `ties/<contest>` with its name, and only the creator goes on.
+
+use crate::store::{CreateOutcome, ObjectInfo, Store, StoreError};
+use bytes::Bytes;
+use std::time::Duration;
+use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::order::BallotBox;
+use tidemark_model::data::time::EventTime;
+
+pub(crate) const FOLDER: &str = "ties";
+/// Far longer than senders repeat an order.
+const KEEP: Duration = Duration::from_secs(30 * 86_400);
+
+/// Returns true if this node may decide a contest without its peer. Retries are idempotent.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn break_tie(store: &Store, contest: BallotBox, node: &NodeId) -> Result<bool, StoreError> {
+    let name = Bytes::from(node.to_string());
+    Ok(match store.create(&format!("{FOLDER}/{}", contest.producer), name.clone()).await? {
+        CreateOutcome::Created => true,
+        CreateOutcome::Taken(first) => first == name,
+    })
+}
+
+pub(crate) fn has_expired(object: &ObjectInfo, now: EventTime) -> bool {
+    let is_tie = |(folder, name)| folder == FOLDER && u128::from_str_radix(name, 16).is_ok();
+    object.path.split_once('/').is_some_and(is_tie) && now.since(object.modified) >= KEEP
+}
