@@ -15,7 +15,6 @@ use std::time::Duration;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::cardinality;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_server::regions::RegionConfig;
@@ -95,8 +94,6 @@ tidemark_server::settings! {
         /// Dimensions and measures that can be queried. Names that only the nodes know cannot be queried here. Names that only the
         /// coordinator knows are empty in answers.
         pub schema: Arc<Schema>,
-        /// Distinct values per site, dimension and bucket that keep their names. Must be the same on all members.
-        pub dimension_values: u32 = cardinality::DEFAULT_LIMIT,
         /// Time zones and weeks of sites. A query follows those of its site, unless it names others.
         pub calendars: SiteCalendars,
         /// Interval at which receipts are compared with those of other regions.
@@ -118,7 +115,6 @@ impl CoordinatorConfig {
         QuerySettings {
             schema: Arc::clone(&self.schema),
             shard_count: self.shards.get(),
-            dimension_values: self.dimension_values,
             calendars: self.calendars.clone().into(),
             timeout: self.query_timeout,
             max_queries: self.max_queries,

@@ -32,7 +32,7 @@ tidemark_server::metrics! {
         queries_from_other_region: Counter,
         /// Shard requests repeated at another owner after a failure.
         query_asked_next: Counter,
-        /// Queries with an extra round, to agree on values beyond the limit.
+        /// Always 0, because queries keep all values.
         query_census_rounds: Counter,
         /// Shard requests sent to another owner because the first was slow.
         query_hedges: Counter,

@@ -155,7 +155,7 @@ tidemark_server::settings! {
         pub shards: ShardCount = ShardCount::DEFAULT,
         /// Dimensions and measures. The same on all members.
         pub schema: Arc<Schema>,
-        /// Distinct values per site, dimension and bucket, at least 1. The same on all members.
+        /// Limit on values under which releases up to 0.5.0 write to this store.
         pub dimension_values: u32 = cardinality::DEFAULT_LIMIT,
         /// Time zones of sites, which divide new rows of days.
         pub calendars: SiteCalendars,

@@ -53,7 +53,6 @@ impl CoordinatorSettings {
             shards: self.cluster.shards,
             replication: self.gossip.replication,
             schema: self.cluster.schema()?,
-            dimension_values: self.cluster.dimension_values,
             calendars: self.cluster.calendars(),
             site_quotas: SiteQuotas { times: self.site_times.multipliers(), ..quotas },
             extensions: coordinator_extensions(self.alerts.configs()?),

@@ -92,10 +92,10 @@ tidemark_server::settings! {
         pub(crate) measures: Vec<MeasureList> = vec![MeasureList(Schema::default().measures().to_vec())]
             => Flag::new("MEASURE", values::measures).repeated().format(|_| DEFAULT_MEASURES.join(", ")).under(SCHEMA),
 
-        /// Distinct values per site, dimension and bucket; further ones are counted as (other)
+        /// Limit of releases up to 0.5.0 on the values per site, dimension and bucket
         ///
-        /// A higher limit keeps more rare values. A lower one limits the memory that a site can take, and the cost of agreeing on the
-        /// values to keep.
+        /// This release keeps all values. It uses the number to recognize old rows whose further values are stored as (other), and
+        /// records it for programs of 0.5.0.
         pub(crate) dimension_values: u32 = cardinality::DEFAULT_LIMIT
             => Flag::count().parser(clap::value_parser!(u32).range(1..)).under(SCHEMA),
 

@@ -219,7 +219,6 @@ impl NodeSettings {
             shards: self.cluster.shards,
             replication: self.gossip.replication,
             schema: self.cluster.schema()?,
-            dimension_values: self.cluster.dimension_values,
             query_timeout: self.query_timeout.unwrap_or(defaults.query_timeout),
             max_queries: self.node.max_queries,
             memory_budget_bytes: (self.node.memory_budget_bytes / 4).max(MIN_COORDINATOR_BYTES),

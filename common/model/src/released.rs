@@ -40,6 +40,11 @@ pub mod table {
     pub type SiteFacts = crate::data::frames::frame::SiteFacts;
 }
 
+/// Type of [`ScanContext::cutoffs`]. It is empty, because scans keep all values.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CardinalityCutoffs;
+
 /// Earlier name of [`FrameBuilder`].
 #[deprecated(note = "use `FrameBuilder`")]
 pub type RollupBuilder<'a> = FrameBuilder<'a>;

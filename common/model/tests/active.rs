@@ -4,7 +4,7 @@
 
 use super::common;
 
-use common::{CappedFields, Cluster, NOW_MS, TestEvent, fill, parse_at, rows};
+use common::{Cluster, NOW_MS, TestEvent, fill, parse_at, rows, selected};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::time::EventTime;
@@ -22,12 +22,12 @@ fn recent() -> impl Strategy<Value = TestEvent> {
 }
 
 /// Expected rows: groups with the views of the range and the active visitors, in order, up to the limit.
-fn naive(events: &[TestEvent], query: &Query, limit: u32) -> Vec<Vec<String>> {
+fn naive(events: &[TestEvent], query: &Query) -> Vec<Vec<String>> {
     let as_of = query.as_of.as_unix_ms();
     let newest_slice_end =
         (0..).map(|slice| as_of - as_of % 10_000 + slice * 10_000).find(|end| *end >= as_of).unwrap();
     let mut groups: BTreeMap<Vec<String>, (u64, BTreeSet<u32>)> = BTreeMap::new();
-    for (event, key) in CappedFields::of(events, limit).selected(events, query) {
+    for (event, key) in selected(events, query) {
         let in_range = (query.from..query.to).contains(&EventTime::from_unix_ms(event.time_ms));
         let slice_start = event.time_ms - event.time_ms % 10_000;
         let is_active = event.visitor.is_some() && slice_start >= newest_slice_end - 300_000;
@@ -94,15 +94,14 @@ proptest! {
         wire in any_query(),
         from in prop::sample::select(vec!["-1h", "-1m", "-1s"]),
         slide in 1_i64..70_000,
-        limit in prop::sample::select(vec![2_u32, 10_000]),
     ) {
         let wire = v1::Query { from: from.to_owned(), ..wire };
         for (nodes, shards) in [(1, 1), (3, 16)] {
-            let mut cluster = Cluster::new(nodes, shards, limit);
+            let mut cluster = Cluster::new(nodes, shards);
             fill(&mut cluster, &events, size, &order);
             for moment in (0..7).map(|step| at(step * slide)) {
                 let query = parse_at(&wire, moment);
-                let expected = naive(&events, &query, limit);
+                let expected = naive(&events, &query);
                 let answer = cluster.answer(&query, order.len() % 2 == 1);
                 prop_assert_eq!(rows(&answer), expected, "{} nodes, {} shards, as of {}", nodes, shards, moment);
             }
@@ -147,14 +146,14 @@ proptest! {
         latest.retain(|event| event.time_ms >= moment.as_unix_ms() - 300_000);
         let query = parse_at(&wire, moment);
         let mut expected: BTreeMap<Vec<String>, u64> = BTreeMap::new();
-        for (_, key) in CappedFields::of(&latest, 10_000).selected(&latest, &query) {
+        for (_, key) in selected(&latest, &query) {
             *expected.entry(key).or_default() += 1;
         }
         let mut ranked = Vec::from_iter(expected);
         ranked.sort_by_key(|&(_, readers)| std::cmp::Reverse(readers));
         let first: BTreeMap<String, u64> = ranked.iter().take(query.limit).map(|(key, readers)| (key.join(" "), *readers)).collect();
         for (nodes, shards) in [(1, 1), (3, 16)] {
-            let mut cluster = Cluster::new(nodes, shards, 10_000);
+            let mut cluster = Cluster::new(nodes, shards);
             fill(&mut cluster, &events, 9, &[]);
             prop_assert_eq!(&reading(&mut cluster, &wire, moment), &first);
         }
@@ -169,7 +168,7 @@ proptest! {
             event.time_ms = NOW_MS;
             event.visitor = event.visitor.map(|visitor| visitor % 3);
         }
-        let mut cluster = Cluster::new(3, 16, 10_000);
+        let mut cluster = Cluster::new(3, 16);
         fill(&mut cluster, &events, 9, &[]);
         let list = reading(&mut cluster, &v1::Query { limit: 0, ..wire.clone() }, at(0));
         let total = reading(&mut cluster, &v1::Query { group_by: Vec::new(), ..wire }, at(0));
@@ -185,7 +184,7 @@ fn the_last_report_of_a_page_does_not_take_its_reader_back() {
         [(999, vec![], "/next"), (1_001, vec![], "/1"), (1_001, vec![only_views, any_url], "/next")]
     {
         let view = TestEvent { kind: "view".into(), url: "/next".into(), ..visit(1, 0) };
-        let mut cluster = Cluster::new(3, 16, 100);
+        let mut cluster = Cluster::new(3, 16);
         fill(&mut cluster, &[view, visit(1, report_ms)], 1, &[]);
         let wire = v1::Query {
             site: "site0.com".into(),
@@ -204,7 +203,7 @@ fn a_reader_counts_for_each_author_of_the_latest_page() {
         dimensions: BTreeMap::from([("author", authors.into())]),
         ..visit(1, ms)
     };
-    let mut cluster = Cluster::new(3, 16, 100);
+    let mut cluster = Cluster::new(3, 16);
     fill(&mut cluster, &[story("/a", "Ann Lee, Bo Chen", 0), story("/b", "Bo Chen, Cy Roe", 1)], 1, &[]);
     let wire = v1::Query { site: "site0.com".into(), group_by: vec!["author".into()], ..Default::default() };
     let expected = ["Bo Chen", "Cy Roe"].map(|name| (name.to_owned(), 1));
@@ -231,7 +230,7 @@ fn active(cluster: &Cluster, moment: EventTime) -> Vec<Vec<String>> {
 
 #[test]
 fn a_visitor_is_active_for_at_most_five_minutes() {
-    let mut cluster = Cluster::new(1, 4, 100);
+    let mut cluster = Cluster::new(1, 4);
     fill(&mut cluster, &[visit(1, 0), visit(1, 9_999), visit(2, 9_999), visit(3, 10_000)], 10, &[]);
     assert_eq!(active(&cluster, at(0)), [["3"]], "times ahead of the clock count");
     assert_eq!(active(&cluster, at(300_000)), [["3"]]);
@@ -242,7 +241,7 @@ fn a_visitor_is_active_for_at_most_five_minutes() {
 
 #[test]
 fn active_has_no_value_for_an_earlier_range() {
-    let mut cluster = Cluster::new(1, 4, 100);
+    let mut cluster = Cluster::new(1, 4);
     let view = |ago: i64| TestEvent { kind: "view".into(), ..visit(1, -ago) };
     fill(&mut cluster, &[view(1_000), view(301_000), view(301_000)], 10, &[]);
     let wire = v1::Query {

@@ -9,7 +9,6 @@ mod changes;
 mod groups;
 mod history;
 mod hot_keys;
-mod late_values;
 mod local_steps;
 mod pages;
 mod versus;

@@ -79,7 +79,7 @@ fn blocks(cluster: &Cluster, producer: u8, count: u64) -> Vec<v1::Block> {
 
 #[test]
 fn events_allocate_only_when_a_column_grows() {
-    let mut cluster = Cluster::new(1, 1, 10_000);
+    let mut cluster = Cluster::new(1, 1);
     let [warm, small, large] =
         [(1, 2_000), (2, 100), (3, 2_000)].map(|(producer, events)| blocks(&cluster, producer, events));
     for block in &warm {

@@ -89,14 +89,13 @@ proptest! {
         size in 1_usize..40,
         order in prop::collection::vec(any::<prop::sample::Index>(), 0..20),
         (query, late) in any_query(),
-        limit in prop::sample::select(vec![2_u32, 5, 10_000]),
         // With the second value, nearly every URL is in several shards.
         hot_keys in prop::sample::select(vec![HotKeySplitting::default(), HotKeySplitting { at_least_events: 2, times_average: 1 }]),
     ) {
         let query = parse_at(&query, EventTime::from_unix_ms(NOW_MS + late));
-        let expected = naive(&events, &query, limit);
+        let expected = naive(&events, &query);
         for (nodes, shards) in [(1, 1), (1, 64), (3, 64), (3, 4)] {
-            let mut cluster = Cluster::new(nodes, shards, limit);
+            let mut cluster = Cluster::new(nodes, shards);
             cluster.hot_keys = hot_keys;
             fill(&mut cluster, &events, size, &order);
             for merges_buckets in [false, true] {
@@ -124,12 +123,12 @@ proptest! {
             limit,
             ..v1::Query::default()
         });
-        let mut cluster = Cluster::new(1, 1, 10_000);
+        let mut cluster = Cluster::new(1, 1);
         fill(&mut cluster, &events, 40, &[]);
         let apart = cluster.answer(&query, true);
         prop_assert_eq!(rows(&apart), rows(&cluster.answer(&query, false)));
         if order_by == "views" {
-            prop_assert_eq!(rows(&apart), naive(&events, &query, 10_000));
+            prop_assert_eq!(rows(&apart), naive(&events, &query));
         }
     }
 
@@ -150,7 +149,7 @@ proptest! {
             limit,
             ..v1::Query::default()
         });
-        let mut cluster = Cluster::new(3, 16, 10_000);
+        let mut cluster = Cluster::new(3, 16);
         fill(&mut cluster, &events, 20, &[]);
         let alone = cluster.answer(&query(&[order_by]), as_node);
         let mut beside = cluster.answer(&query(&["bytes", order_by]), as_node);
@@ -173,7 +172,7 @@ proptest! {
         }
         let sent = wire.len();
         let bad = wire.iter().filter(|event| event.time_ms > NOW_MS).count();
-        let mut cluster = Cluster::new(1, 16, 10_000);
+        let mut cluster = Cluster::new(1, 16);
         let split = cluster.split(&common::batch(1, 1, wire));
         prop_assert_eq!(split.rejected.len(), bad);
         let in_blocks: u32 = split.blocks.iter().map(|block| block.event_count).sum();
@@ -189,7 +188,7 @@ proptest! {
 }
 
 #[test]
-fn a_value_beyond_the_limit_counts_under_other_and_the_facts_say_so() {
+fn all_values_keep_their_names_whatever_the_limit_of_earlier_releases() {
     let event = |n: u32| TestEvent {
         site: "site0.com".into(),
         url: format!("/{n}"),
@@ -206,72 +205,19 @@ fn a_value_beyond_the_limit_counts_under_other_and_the_facts_say_so() {
         group_by: vec!["country".into()],
         ..Default::default()
     };
-    let mut cluster = Cluster::new(3, 64, 10);
+    let mut cluster = Cluster::new(3, 64);
     fill(&mut cluster, &events, 7, &[]);
     let answer = cluster.answer(&parse(&query), false);
-    assert_eq!(rows(&answer).len(), 11);
-    assert_eq!(rows(&answer)[0], ["\"(other)\"", "40"]);
-    assert_eq!(answer.facts.unwrap().capped, ["country"]);
-
-    let by_device = v1::Query { group_by: vec!["device".into()], ..query.clone() };
-    let answer = cluster.answer(&parse(&by_device), false);
-    assert_eq!(rows(&answer), [["\"phone\"", "50"]]);
+    assert_eq!(rows(&answer).len(), 50);
     assert!(answer.facts.unwrap().capped.is_empty());
 
-    // The name of the rest is an ordinary text, too.
+    // `(other)` is an ordinary text.
     let named_other = TestEvent { dimensions: BTreeMap::from([("country", "(other)".into())]), ..event(1) };
-    let mut cluster = Cluster::new(3, 64, 10);
+    let mut cluster = Cluster::new(3, 64);
     fill(&mut cluster, &[named_other], 7, &[]);
     let answer = cluster.answer(&parse(&query), false);
     assert_eq!(rows(&answer), [["\"(other)\"", "1"]]);
     assert!(answer.facts.unwrap().capped.is_empty());
-}
-
-#[test]
-fn links_of_the_homepage_stay_exact_among_any_number_of_previous_pages() {
-    let event = |target: u32, previous_url: String| TestEvent {
-        site: "site0.com".into(),
-        url: format!("/{target}"),
-        time_ms: NOW_MS - 1000,
-        kind: "view".into(),
-        visitor: None,
-        dimensions: BTreeMap::from([("previous_url", previous_url)]),
-        values: BTreeMap::new(),
-    };
-    let from_articles = (0..500).map(|n| event(n, format!("/news/article-{n}")));
-    let events: Vec<TestEvent> = from_articles.chain((0..200).map(|n| event(n, "/".into()))).collect();
-    let query = v1::Query {
-        site: "site0.com".into(),
-        measures: vec!["views".into()],
-        group_by: vec!["previous_url".into()],
-        ..Default::default()
-    };
-    for (nodes, shards, merges_buckets) in [(1, 1, false), (3, 64, false), (3, 64, true)] {
-        let mut cluster = Cluster::new(nodes, shards, 10);
-        cluster.merges_buckets = merges_buckets;
-        fill(&mut cluster, &events, 7, &[]);
-        let answer = cluster.answer(&parse(&query), false);
-        assert_eq!(rows(&answer)[..2], [["\"(other)\"", "491"], ["\"/\"", "200"]]);
-    }
-}
-
-#[test]
-fn values_beyond_the_limit_take_no_memory() {
-    let event = |n: u32| TestEvent {
-        site: "site0.com".into(),
-        url: "/".into(),
-        time_ms: NOW_MS - 1000,
-        kind: "view".into(),
-        visitor: None,
-        dimensions: BTreeMap::from([("country", format!("country number {n}"))]),
-        values: BTreeMap::new(),
-    };
-    let events: Vec<TestEvent> = (0..50_000).map(event).collect();
-    let mut cluster = Cluster::new(1, 1, 100);
-    fill(&mut cluster, &events, 1000, &[]);
-    // Two bytes per event, and the names of 100 values and of those that were among the smallest for a while: 100 ln 500 = 621 on average.
-    let bytes = cluster.shards[0].heap_bytes();
-    assert!((100_000..300_000).contains(&bytes), "{bytes} bytes");
 }
 
 #[test]
@@ -285,7 +231,7 @@ fn late_events_are_counted_and_reported() {
         dimensions: BTreeMap::new(),
         values: BTreeMap::new(),
     };
-    let mut cluster = Cluster::new(1, 4, 100);
+    let mut cluster = Cluster::new(1, 4);
     fill(&mut cluster, &[event], 1, &[]);
     let query = v1::Query { site: "site0.com".into(), from: "-2h".into(), ..Default::default() };
     let facts = cluster.answer(&parse(&query), false).facts.unwrap();
@@ -310,7 +256,7 @@ fn rollups_from_before_a_dimension_and_a_measure_existed_read_as_empty() {
         dimensions: BTreeMap::from([("device", "phone".into())]),
         values: BTreeMap::new(),
     };
-    let mut cluster = Cluster::new(1, 1, 100);
+    let mut cluster = Cluster::new(1, 1);
     fill(&mut cluster, &[event], 1, &[]);
 
     let old = Schema::default();

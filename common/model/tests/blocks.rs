@@ -73,7 +73,7 @@ fn events_of(block: Vec<u8>) -> Vec<v1::Event> {
 
 #[test]
 fn the_golden_block_is_made_byte_for_byte_and_reads_back() {
-    let split = Cluster::new(1, 1, 10_000).split(&golden_batch());
+    let split = Cluster::new(1, 1).split(&golden_batch());
     assert_eq!((split.blocks.len(), split.rejected.len(), split.ignored.len()), (1, 1, 1));
     let made = split.blocks[0].encode_to_vec();
     if std::env::var_os("TIDEMARK_WRITE_GOLDEN").is_some() {
@@ -129,7 +129,7 @@ fn an_event_counts_without_properties_that_are_not_valid() {
     let with = |properties: &str| v1::Event { properties: bytes(properties), ..event("/", 1) };
     let long = format!("\"{}\"", "x".repeat(4095));
     let events = vec![event("/", 1), with(r#"{"order": 17}"#), with("{order"), with(&long), with("[7]")];
-    let split = Cluster::new(1, 1, 10_000).split(&batch(1, 1, events));
+    let split = Cluster::new(1, 1).split(&batch(1, 1, events));
     let ignored = |why: v1::IgnoredWhy| v1::Ignored { name: "properties".into(), why: why.into(), events: 1 };
     assert_eq!(
         split.ignored,
@@ -287,7 +287,7 @@ proptest! {
     #[test]
     fn every_block_can_be_read_and_no_event_is_lost(rows in prop::collection::vec(any_row(), 1..40)) {
         let sent = rows.len();
-        let split = Cluster::new(1, 16, 10_000).split(&batch(1, 1, rows));
+        let split = Cluster::new(1, 16).split(&batch(1, 1, rows));
         let mut decoded = DecodedBlock::default();
         let mut read = 0;
         for block in &split.blocks {
@@ -317,7 +317,7 @@ proptest! {
             }
         };
         let sent: Vec<v1::Event> = rows.into_iter().map(to_event).collect();
-        let split = Cluster::new(1, 16, 10_000).split(&batch(1, 1, sent.clone()));
+        let split = Cluster::new(1, 16).split(&batch(1, 1, sent.clone()));
         let mut decoded = DecodedBlock::default();
         let mut read = Vec::new();
         for block in &split.blocks {
@@ -335,7 +335,7 @@ proptest! {
 
     #[test]
     fn events_read_from_a_block_make_the_same_block_again(rows in prop::collection::vec(any_row(), 1..40)) {
-        let cluster = Cluster::new(1, 1, 10_000);
+        let cluster = Cluster::new(1, 1);
         let first = cluster.split(&batch(1, 1, rows));
         prop_assume!(first.rejected.is_empty() || first.blocks.iter().any(|block| block.event_count > 0));
         let mut decoded = DecodedBlock::default();
@@ -362,7 +362,7 @@ proptest! {
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         event_count in prop::option::of(0_u32..30),
     ) {
-        let split = Cluster::new(1, 1, 10_000).split(&batch(1, 1, rows));
+        let split = Cluster::new(1, 1).split(&batch(1, 1, rows));
         for block in split.blocks {
             let mut columns = block.columns.to_vec();
             for (at, byte) in &damage {
@@ -451,7 +451,7 @@ fn sorted(mut events: Vec<v1::Event>) -> Vec<v1::Event> {
 
 /// Applies an arbitrary block twice, and checks that the results are consistent.
 fn apply_twice(block: &v1::Block) {
-    let mut cluster = Cluster::new(1, 1, 10_000);
+    let mut cluster = Cluster::new(1, 1);
     let before = cluster.shards[0].row_count();
     match cluster.shards[0].apply(block) {
         Err(_) => assert_eq!(cluster.shards[0].row_count(), before, "a refused block counts nothing"),
@@ -466,7 +466,7 @@ fn apply_twice(block: &v1::Block) {
 
 #[test]
 fn a_batch_without_times_sent_again_in_a_later_bucket_counts_once() {
-    let mut cluster = Cluster::new(1, 1, 10_000);
+    let mut cluster = Cluster::new(1, 1);
     let untimed = v1::Event { time_ms: 0, ..event("/", 0) };
     let batch = v1::EventBatch { sealed_at_ms: 0, ..batch(1, 1, vec![untimed]) };
     let keep_params = KeepParams::default();
@@ -489,7 +489,7 @@ fn a_batch_without_times_sent_again_in_a_later_bucket_counts_once() {
 fn an_event_with_an_id_counts_once_across_batches() {
     let with_id = |id: &str, url: &str| v1::Event { id: bytes(id), ..event(url, 1_000) };
     let order = |id: &str| with_id(id, "/order");
-    let mut cluster = Cluster::new(2, 64, 10_000);
+    let mut cluster = Cluster::new(2, 64);
     let apply = |cluster: &mut Cluster, seq, events: Vec<v1::Event>| {
         let sent = events.len() as u32;
         let blocks = cluster.split(&batch(1, seq, events)).blocks;
@@ -513,7 +513,7 @@ fn an_event_with_an_id_counts_once_across_batches() {
 
 #[test]
 fn a_block_with_a_url_of_another_shard_is_refused_whole() {
-    let wide = Cluster::new(1, 64, 10_000);
+    let wide = Cluster::new(1, 64);
     let mut block = wide.split(&batch(1, 1, vec![event("/", 0)])).blocks.remove(0);
     block.shard = (block.shard + 1) % 64;
     let mut decoded = DecodedBlock::default();
@@ -523,7 +523,7 @@ fn a_block_with_a_url_of_another_shard_is_refused_whole() {
 
 #[test]
 fn events_in_blocks_are_checked_like_rows() {
-    let mut cluster = Cluster::new(1, 1, 10_000);
+    let mut cluster = Cluster::new(1, 1);
     let lenient = SplitRules {
         schema: None,
         keep_params: &KeepParams::all(),

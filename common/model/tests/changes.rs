@@ -122,7 +122,6 @@ proptest! {
             if *reads {
                 go_on(&mut reader, &shard, site);
                 prop_assert_eq!(visible(reader.0.clone(), site), visible(all(&shard, site), site));
-                prop_assert_eq!(&reader.0.distinct, &all(&shard, site).distinct);
             }
         }
     }
@@ -141,29 +140,6 @@ fn a_position_does_not_fit_a_bucket_that_was_rebuilt() {
     let bucket = shard.bucket(start).unwrap();
     assert!(bucket.changes_since(&position, None).is_none());
     assert!(bucket.changes_since(&bucket.position(None), None).is_some());
-}
-
-#[test]
-fn the_first_value_past_the_limit_needs_a_scan_of_everything() {
-    let event = |country: u32| TestEvent {
-        site: "site0.com".to_owned(),
-        url: "/".to_owned(),
-        time_ms: now().as_unix_ms() - 1,
-        kind: "view".to_owned(),
-        visitor: None,
-        dimensions: [("country", country.to_string())].into(),
-        values: BTreeMap::new(),
-    };
-    let blocks = blocks(&(0..=1_000).map(event).collect::<Vec<_>>());
-    let mut shard = shard();
-    shard.apply(&blocks[0]).unwrap();
-    for block in &blocks[1..] {
-        let position = shard.buckets().next().unwrap().position(None);
-        shard.apply(block).unwrap();
-        let bucket = shard.buckets().next().unwrap();
-        let changes = scan_changes(bucket, &position, &parse(&query(None)), &context());
-        assert_eq!(changes.is_some(), bucket.row_count() <= 1_000);
-    }
 }
 
 #[test]
@@ -255,7 +231,7 @@ impl Followed {
             new.add(bucket, from, &bucket.position_after(from, site)).unwrap();
         }
         let frames = new.take_frames();
-        kept.scan(&frames.iter().collect::<Vec<_>>(), query, &context(), &Allowance::default()).0
+        kept.scan(&frames.iter().collect::<Vec<_>>(), query, &context(), &Allowance::default())
     }
 
     /// Sends the growth, and compares the receiver's answer with a fresh one. Returns the increment.

@@ -149,7 +149,7 @@ proptest! {
         events in prop::collection::vec(any_event(), 60),
         damage in prop::collection::vec((any::<prop::sample::Index>(), 0..8_u32), 20),
     ) {
-        let mut blocks = varied_blocks(&Cluster::new(1, 1, 1_000), events);
+        let mut blocks = varied_blocks(&Cluster::new(1, 1), events);
         for (block, (at, bit)) in blocks.iter_mut().zip(damage) {
             let mut columns = block.columns.to_vec();
             *at.get_mut(&mut columns) ^= 1_u8 << bit;
@@ -172,7 +172,7 @@ proptest! {
         let mut joined = JoinedBlocks::default();
         let mut decoded = DecodedBlock::default();
         let mut checksum = EventsChecksum::default();
-        for block in blocks_with_extras(&Cluster::new(1, 1, 1_000), events) {
+        for block in blocks_with_extras(&Cluster::new(1, 1), events) {
             let id = BlockId::of(&block, shards).unwrap();
             prop_assert!(!joined.add(id, &block, shards, bucket.next()) && joined.add(id, &block, shards, bucket));
             decoded.read(&block, shards).unwrap();
@@ -188,9 +188,8 @@ proptest! {
         events in prop::collection::vec(any_event(), 1..120),
         repeats in prop::collection::vec(any::<prop::sample::Index>(), 0..5),
         group_size in 1..30_usize,
-        limit in prop_oneof![Just(2), Just(1_000)],
     ) {
-        let [mut single, mut grouped] = [(); 2].map(|()| Cluster::new(1, 1, limit));
+        let [mut single, mut grouped] = [(); 2].map(|()| Cluster::new(1, 1));
         let mut blocks = varied_blocks(&single, events);
         for block in &blocks {
             single.apply(block);

@@ -18,20 +18,19 @@ use tidemark_model::data::shard::{BlockOrigin, Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 
-fn rules(shards: u32, limit: u32) -> ShardRules {
+fn rules(shards: u32) -> ShardRules {
     ShardRules {
         schema: Arc::new(Schema::default()),
         shards: ShardCount::new(shards).unwrap(),
         times: TimeRules::default(),
-        dimension_values: limit,
+        dimension_values: 10_000,
     }
 }
 
-fn blocks_of(events: &[TestEvent], size: usize, shards: u32, limit: u32) -> (Cluster, Vec<v1::Block>) {
-    let mut cluster = Cluster::new(1, shards, limit);
+fn blocks_of(events: &[TestEvent], size: usize, shards: u32) -> (Cluster, Vec<v1::Block>) {
+    let mut cluster = Cluster::new(1, shards);
     let mut blocks = Vec::new();
     for batch in batches(events, size) {
         blocks.extend(cluster.split(&batch).blocks);
@@ -47,7 +46,7 @@ fn rows_of<'a>(buckets: impl Iterator<Item = &'a Frame>, schema: &Arc<Schema>) -
     let shard = ShardCount::DEFAULT.shard(0).unwrap();
     let parts: Vec<FramePart<'_>> =
         buckets.map(|bucket| FramePart { shard, bucket, start: bucket.start() }).collect();
-    SegmentRows::of(schema, &parts, &CardinalityCutoffs::default())
+    SegmentRows::of(schema, &parts)
 }
 
 fn text_of(rows: &SegmentRows) -> String {
@@ -92,8 +91,8 @@ proptest! {
         size in 1_usize..20,
         committed in any::<u64>(),
     ) {
-        let (_, blocks) = blocks_of(&events, size, 1, 100);
-        let rules = rules(1, 100);
+        let (_, blocks) = blocks_of(&events, size, 1);
+        let rules = rules(1);
         let id = rules.shards.shard(0).unwrap();
         let is_committed = |start: BucketStart| committed >> (start.as_unix_seconds() / 300 % 64) & 1 == 1;
         let (mut whole, mut beside) = (Shard::new(id, rules.clone()), Shard::new(id, rules.clone()));
@@ -115,8 +114,8 @@ proptest! {
         size in 1_usize..30,
         shards in prop::sample::select(vec![1_u32, 4]),
     ) {
-        let rules = rules(shards, 3);
-        let (cluster, blocks) = blocks_of(&events, size, shards, 3);
+        let rules = rules(shards);
+        let (cluster, blocks) = blocks_of(&events, size, shards);
         let mut sliced: Vec<Shard> = rules.shards.shards().map(|id| Shard::new(id, rules.clone())).collect();
         // Times are not checked again when blocks are read back.
         let lenient = ShardRules { times: TimeRules { accept_late: std::time::Duration::MAX, ..TimeRules::default() }, ..rules.clone() };
@@ -139,10 +138,9 @@ proptest! {
     fn rollups_survive_a_round_trip_through_rows(
         events in prop::collection::vec(any_event(), 1..80),
         shards in prop::sample::select(vec![1_u32, 4]),
-        limit in prop::sample::select(vec![1_u32, 2, 10_000]),
     ) {
-        let rules = rules(shards, limit);
-        let (cluster, _) = blocks_of(&events, 7, shards, limit);
+        let rules = rules(shards);
+        let (cluster, _) = blocks_of(&events, 7, shards);
         let buckets: Vec<&Frame> = cluster.shards.iter().flat_map(Shard::buckets).map(Arc::as_ref).collect();
         let rows = rows_of(buckets.iter().copied(), &rules.schema);
         let reversed = rows_of(buckets.iter().rev().copied(), &rules.schema);
@@ -151,12 +149,12 @@ proptest! {
             .map(|row| (rows.site[row], rows.url[row], rows.bucket[row], rows.dimensions.iter().map(|ids| ids[row]).collect::<Vec<_>>()))
             .collect();
         prop_assert!(keys.is_sorted_by(|a, b| a < b));
-        let read = rows.to_buckets(rules.shards, Some(limit), None);
+        let read = rows.to_buckets(rules.shards, None);
         prop_assert_eq!(text_of(&rows_of(read.iter(), &rules.schema)), text_of(&rows));
 
         // Reading some shards returns no rows of others.
         let first = rules.shards.shard(0).unwrap();
-        let some = rows.to_buckets(rules.shards, Some(limit), Some(&|_, shard| shard == first));
+        let some = rows.to_buckets(rules.shards, Some(&|_, shard| shard == first));
         let mine = rows_of(cluster.shards[0].buckets().map(Arc::as_ref), &rules.schema);
         let mut some = rows_of(some.iter(), &rules.schema);
         some.facts.clear();
@@ -176,18 +174,18 @@ fn a_block_that_is_known_from_a_commit_is_a_duplicate() {
         values: BTreeMap::new(),
     };
     let events = vec![event; 4];
-    let (mut cluster, blocks) = blocks_of(&events, 1, 1, 100);
+    let (mut cluster, blocks) = blocks_of(&events, 1, 1);
     let shard = &mut cluster.shards[0];
     let start = shard.buckets().next().unwrap().start();
     let coverage = |blocks: &[v1::Block]| {
-        let mut part = Shard::new(shard.id(), rules(1, 100));
+        let mut part = Shard::new(shard.id(), rules(1));
         for block in blocks {
             assert_eq!(part.restore(block, &|of| of == start).unwrap().counted, 1);
         }
         part.bucket(start).unwrap().coverage().clone()
     };
     let two = coverage(&blocks[..2]);
-    let mut late = Shard::new(shard.id(), rules(1, 100));
+    let mut late = Shard::new(shard.id(), rules(1));
     for block in &blocks[2..] {
         assert_eq!(late.apply(block).unwrap().counted, 1);
     }

@@ -44,7 +44,7 @@ fn query(group_by: &[&str], limit: u32) -> v1::Query {
 
 #[test]
 fn a_url_with_half_of_all_events_puts_only_a_few_salts_on_any_shard() {
-    let cluster = Cluster::new(1, 64, 10_000);
+    let cluster = Cluster::new(1, 64);
     let events = viral_events(8_192);
     let split = cluster.split(&batch(1, 1, events.iter().map(to_wire).collect()));
     assert_eq!(split.blocks.iter().map(|block| block.event_count).sum::<u32>(), 8_192);
@@ -55,7 +55,7 @@ fn a_url_with_half_of_all_events_puts_only_a_few_salts_on_any_shard() {
 
 #[test]
 fn a_batch_without_a_viral_url_has_no_salted_pages() {
-    let mut cluster = Cluster::new(1, 64, 10_000);
+    let mut cluster = Cluster::new(1, 64);
     let events: Vec<TestEvent> =
         viral_events(8_192).into_iter().filter(|event| event.url != "/viral").collect();
     fill(&mut cluster, &events, 4_096, &[]);
@@ -82,7 +82,7 @@ fn a_salted_url_is_one_url_in_every_answer() {
         Some(v1::Filter { dimension: "device".into(), r#in: vec!["device1".into()], ..Default::default() }),
     ];
     for (nodes, shards) in [(1, 64), (3, 16)] {
-        let mut cluster = Cluster::new(nodes, shards, 10_000);
+        let mut cluster = Cluster::new(nodes, shards);
         cluster.hot_keys = SOON;
         fill(&mut cluster, &events, 600, &[]);
         for groups in [&["url"][..], &["url", "country"], &["country"], &[]] {
@@ -93,7 +93,7 @@ fn a_salted_url_is_one_url_in_every_answer() {
                         let wire =
                             v1::Query { filters, granularity: granularity.into(), ..query(groups, limit) };
                         let query = parse(&wire);
-                        let expected = naive(&events, &query, 10_000);
+                        let expected = naive(&events, &query);
                         for as_node in [false, true] {
                             let answer = cluster.answer(&query, as_node);
                             assert_eq!(rows(&answer), expected, "{nodes} nodes, {shards} shards, {wire:?}");
@@ -111,7 +111,7 @@ fn events_in_the_own_shard_of_a_viral_url_count_even_if_few() {
     let template = viral_events(1).remove(0);
     let event = |url: &str, n: u32| TestEvent { url: url.to_owned(), visitor: Some(n), ..template.clone() };
     // 20 events without salt and 17 with: 37 in all, against 30 of each of 640 others.
-    let mut cluster = Cluster::new(4, 64, 10_000);
+    let mut cluster = Cluster::new(4, 64);
     let mut events: Vec<TestEvent> = (0..640 * 30).map(|n| event(&format!("/page/{}", n % 640), n)).collect();
     events.extend((0..20).map(|n| event("/viral", n)));
     fill(&mut cluster, &events, 100, &[]);
@@ -127,7 +127,7 @@ fn events_in_the_own_shard_of_a_viral_url_count_even_if_few() {
 
     for granularity in ["", "5m"] {
         let query = parse(&v1::Query { granularity: granularity.into(), ..query(&["url"], 1) });
-        let expected = naive(&events, &query, 10_000);
+        let expected = naive(&events, &query);
         for as_node in [false, true] {
             assert_eq!(rows(&cluster.answer(&query, as_node)), expected);
         }
@@ -136,7 +136,7 @@ fn events_in_the_own_shard_of_a_viral_url_count_even_if_few() {
 
 #[test]
 fn in_each_bucket_the_first_event_of_a_viral_url_is_in_the_urls_own_shard() {
-    let cluster = Cluster::new(1, 64, 10_000);
+    let cluster = Cluster::new(1, 64);
     let split = cluster.split(&batch(1, 1, viral_events(4_000).iter().map(to_wire).collect()));
     let mut decoded = tidemark_model::data::block::DecodedBlock::default();
     let mut salts: BTreeMap<String, std::collections::BTreeSet<i64>> = BTreeMap::new();
@@ -157,7 +157,7 @@ fn in_each_bucket_the_first_event_of_a_viral_url_is_in_the_urls_own_shard() {
 
 #[test]
 fn salting_does_not_depend_on_which_events_count() {
-    let mut cluster = Cluster::new(1, 64, 10_000);
+    let mut cluster = Cluster::new(1, 64);
     cluster.hot_keys = SOON;
     let mut events: Vec<TestEvent> = (0..150).map(|_| viral_events(1).remove(0)).collect();
     // A node rejects these events as too late. A producer does not know the limit.
@@ -174,7 +174,7 @@ fn salting_does_not_depend_on_which_events_count() {
 
 #[test]
 fn a_second_pass_reads_the_salted_pages_of_rows_that_span_shards() {
-    let mut cluster = Cluster::new(1, 64, 10_000);
+    let mut cluster = Cluster::new(1, 64);
     fill(&mut cluster, &viral_events(8_192), 8_192, &[]);
     let query = parse(&v1::Query { site: "*".into(), ..query(&["url"], 1) });
     let buckets: Vec<&Frame> =

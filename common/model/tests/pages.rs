@@ -47,7 +47,7 @@ struct Site {
 impl Site {
     /// Spreads the events of busy pages over several shards.
     fn new(events: &[TestEvent]) -> Self {
-        let mut cluster = Cluster::with_times(2, 4, 10_000, TimeRules::ANY_AGE);
+        let mut cluster = Cluster::with_times(2, 4, TimeRules::ANY_AGE);
         cluster.hot_keys = HotKeySplitting { at_least_events: 8, times_average: 1 };
         fill(&mut cluster, events, 16, &[]);
         Self {

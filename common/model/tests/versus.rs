@@ -34,7 +34,7 @@ proptest! {
         granularity in prop::sample::select(vec!["all", "1h"]),
     ) {
         let as_of_ms = NOW_MS - 300_000 + elapsed_s * 1000;
-        let mut cluster = Cluster::new(2, 4, 100);
+        let mut cluster = Cluster::new(2, 4);
         fill(&mut cluster, &steady_traffic(as_of_ms), 1_000, &[]);
         let wire = v1::Query {
             site: "site0.com".into(),

@@ -56,7 +56,7 @@ fn all(dimension: &str) -> v1::Filter {
 
 /// Counts the events, and queries whole sites from time to time.
 fn assert_whole_equals_rows(events: &[TestEvent], shards: u32) {
-    let mut cluster = Cluster::new(1, shards, 10_000);
+    let mut cluster = Cluster::new(1, shards);
     let batches = batches(events, SIZE);
     for (at, batch) in batches.iter().enumerate() {
         for block in cluster.split(batch).blocks {
@@ -100,7 +100,7 @@ proptest! {
 /// Cluster of one shard, in which nearly every event is a row.
 fn with_a_large_site(visitors: u32) -> Cluster {
     let events: Vec<TestEvent> = (0..EVENTS).map(|number| event(number, visitors, 1_000_000)).collect();
-    let mut cluster = Cluster::new(1, 1, 10_000);
+    let mut cluster = Cluster::new(1, 1);
     fill(&mut cluster, &events, SIZE, &[]);
     cluster
 }

@@ -1,28 +1,22 @@
 //! Collects the partials of a query from the nodes, mostly in one round.
 //!
 //! Owns: the rounds and their time limits.
-//! Does not own: failover between nodes (`scheduler`, `round`), the need for a census and its result (`cardinality`), merging
+//! Does not own: failover between nodes (`scheduler`, `round`), merging
 //! (`query`), the calls for partials (`node_call`).
 //!
-//! 1. One node per shard is asked for a partial. Nearly always this round is the only one. The queries of a screen or tick share it (`gathering`).
-//! 2. If all nodes together may have more values of a dimension than the limit, the nodes whose replies count are asked for the
-//!    smallest hashes of the values (a census).
-//! 3. If there are more values, the nodes are asked for partials again, with the cutoffs that follow from the census.
+//! One node per shard is asked for a partial. Nearly always this round is the only one. The queries of a screen or tick share it (`gathering`).
 //!
 //! In the first round, the node with the first shard adds totals of old days for all shards. If nodes see different states of these days, the round
 //! is repeated, and each node reads the events of its own shards. Before that, a node that has missed a compaction gets a moment to read it.
 //!
 //! If the first round shows that a site may be stored in several spellings, the rounds of a list of URLs start again, and nodes drop no rows.
 //!
-//! All rounds share one deadline. Another owner may answer for a shard in a later round, because the cutoffs are the same. A shard
-//! without a reply in a later round is missing from the answer: its earlier partial has other cutoffs, so some values would
-//! show only a part of their numbers.
+//! All rounds share one deadline. Another owner may answer for a shard in a later round. A shard without a reply in a later round is missing from
+//! the answer.
 
-mod cardinality;
 mod gathering;
 mod node_call;
 
-pub(super) use cardinality::contested;
 pub(super) use gathering::Gatherings;
 
 use super::error::AnswerError;
@@ -30,25 +24,21 @@ use super::has_long_range;
 use super::latency::LatencyTracker;
 use super::node_partial::{CollectedPartials, NodePartial};
 use super::partial_cache::PartialCache;
-use super::round::{FanoutRound, NodeReply, ReplyData, RoundResult};
+use super::round::{FanoutRound, NodeReply, RoundResult};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
-use crate::admission::{Job, Lease};
+use crate::admission::Job;
 use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::{Peer, ReadRouting};
 use crate::metrics::CoordinatorMetrics;
-use cardinality::CensusUnion;
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use gathering::{Occasion, WaitingQuery};
 use node_call::{Outcome, Question};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::query::partial::PartialFacts;
 use tidemark_model::query::{Field, Filter, Predicate, Query, ValuePart};
-use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 use tokio::sync::oneshot;
 
@@ -62,8 +52,6 @@ pub(super) struct PartialCollector<'a> {
     /// Definitions of the query's measures, as the schema spells them.
     pub(super) measures: &'a [String],
     pub(super) shard_count: u32,
-    /// Limit on the distinct values per site, dimension and bucket.
-    pub(super) value_limit: u32,
     pub(super) deadline: Deadline,
     pub(super) gatherings: &'a Gatherings,
     pub(super) latencies: &'a LatencyTracker,
@@ -98,40 +86,8 @@ impl PartialCollector<'_> {
             let participants = readers_of(&std::mem::take(&mut collected.replies));
             let CollectedPartials { replies, missing } =
                 Step::new("ask again: nodes disagree about old days")
-                    .run(self.ask_again(self.question(&[], false), &participants))
+                    .run(self.ask_again(self.question(false), &participants))
                     .await?;
-            collected.replies = replies;
-            collected.missing.extend(missing);
-        }
-        let contested = self.contested(&contents(&collected));
-        if contested.is_empty() {
-            return Ok(collected);
-        }
-        self.metrics.query_census_rounds.inc();
-        let mut participants = readers_of(&collected.replies);
-        let before = participants.len();
-        let mut cutoffs = Vec::new();
-        for dimensions in contested.chunks(cardinality::dimensions_per_census(self.value_limit)) {
-            let memory = Arc::new(self.job.empty_lease());
-            let census = Step::new("count the values of dimensions")
-                .run(self.census_round(dimensions, &participants, &memory))
-                .await;
-            if let Some(refusal) =
-                census.refusal.filter(|refusal| refusal.is_too_large() || refusal.retry_after().is_some())
-            {
-                return Err(refusal);
-            }
-            participants = readers_of(&census.replies);
-            collected.missing.extend(census.missing);
-            cutoffs.extend(self.cutoffs(dimensions, census.replies).await);
-            cardinality::bound_exceptions(&mut cutoffs);
-        }
-        // A partial must go as well if one of its shards took no part in the census.
-        if !cutoffs.is_empty() || participants.len() < before {
-            collected.replies.clear();
-            let CollectedPartials { replies, missing } = Step::new("ask again with the limit on values")
-                .run(self.ask_again(self.question(&cutoffs, false), &participants))
-                .await?;
             collected.replies = replies;
             collected.missing.extend(missing);
         }
@@ -154,7 +110,7 @@ impl PartialCollector<'_> {
 
     /// Asks for partials of all shards, together with the job's other queries of this moment.
     async fn first_round(&self) -> Result<CollectedPartials, AnswerError> {
-        let question = Arc::new(self.question(&[], self.shares_totals()));
+        let question = Arc::new(self.question(self.shares_totals()));
         let is_overdue = self.cache.is_some_and(|cache| cache.is_overdue.load(Ordering::Relaxed));
         let half = self.deadline.half();
         if !is_overdue && let Some(result) = self.ask_with_others(Arc::clone(&question)).await {
@@ -228,54 +184,13 @@ impl PartialCollector<'_> {
         questions.iter().enumerate().any(|(at, question)| {
             let partials: Vec<&NodePartial> =
                 replies.iter().filter_map(|reply| reply.content[at].partial()).collect();
-            !self.contested(&partials).is_empty() || has_spread_urls(&question.query, &partials)
+            has_spread_urls(&question.query, &partials)
         })
-    }
-
-    /// Returns the dimensions of buckets that may exceed the limit.
-    fn contested(&self, partials: &[&NodePartial]) -> Vec<v1::DimensionOfBucket> {
-        contested(partials.iter().map(|partial| partial.value_counts()), self.shard_count, self.value_limit)
-    }
-
-    /// Asks the participants for the smallest hashes of their values.
-    async fn census_round(
-        &self,
-        dimensions: &[v1::DimensionOfBucket],
-        participants: &BTreeMap<u32, Arc<Peer>>,
-        memory: &Arc<Lease>,
-    ) -> RoundResult<Vec<BottomKSketch>> {
-        // Half of the time is reserved for the last round, even if a shard does not answer.
-        let half = self.deadline.half();
-        let scheduler =
-            |routing: &ReadRouting| FanoutScheduler::for_shards(routing, participants, self.timing(half));
-        let send = |request: &ShardRequest| self.request_census(request, dimensions, half, memory);
-        let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
-        round.run_until(half.at()).await;
-        round.finish(half)
-    }
-
-    async fn cutoffs(
-        &self,
-        dimensions: &[v1::DimensionOfBucket],
-        censuses: Vec<NodeReply<Vec<BottomKSketch>>>,
-    ) -> Vec<v1::Fold> {
-        let dimensions = dimensions.to_vec();
-        let limit = self.value_limit;
-        // Runs off the runtime's threads, because a census of many buckets has megabytes of hashes.
-        self.job
-            .compute(usize::MAX, move |_| {
-                let mut union = CensusUnion::new(dimensions.len(), limit);
-                for census in &censuses {
-                    union.add(&census.content);
-                }
-                union.cutoffs(&dimensions)
-            })
-            .await
     }
 
     /// Lets all nodes read a replacement. A cold table gives all late and rejected events to the first shard, and commits do not.
     async fn catch_up(&self, collected: &mut CollectedPartials, replacement: u64) {
-        let mut question = self.question(&[], self.shares_totals());
+        let mut question = self.question(self.shares_totals());
         question.request.replacement = replacement;
         let participants = readers_of(&collected.replies);
         // The rows are right already, so this round must not cost the answer a shard, or all its time.
@@ -316,35 +231,6 @@ impl PartialCollector<'_> {
             deadline.remaining()
         };
         FanoutTiming { hedge_delay, until: deadline.at() }
-    }
-
-    fn request_census(
-        &self,
-        request: &ShardRequest,
-        dimensions: &[v1::DimensionOfBucket],
-        deadline: Deadline,
-        memory: &Arc<Lease>,
-    ) -> BoxFuture<'static, Result<NodeReply<Vec<BottomKSketch>>, NodeFailure>> {
-        let job = self.job.clone();
-        let client = self.peers.metered_cluster(&request.peer.address, memory, REPLY_FACTOR);
-        let ShardRequest { peer, shards, .. } = request.clone();
-        let requested = dimensions.to_vec();
-        let message = deadline.request(v1::CensusRequest {
-            of: requested.clone(),
-            is_for_link: self.job.is_for_link(),
-            shards: shards.clone(),
-            shard_count: self.shard_count,
-        });
-        async move {
-            let reply = client?.take_census(message).await?.into_inner();
-            let decoded =
-                job.compute(usize::MAX, move |_| cardinality::read_census(&reply, &requested)).await;
-            let content = decoded.ok_or_else(unreadable)?;
-            let answered = shards.clone();
-            let data = ReplyData::Complete;
-            Ok(NodeReply { peer, answered, requested: shards, data, content })
-        }
-        .boxed()
     }
 }
 

@@ -44,12 +44,6 @@ pub(super) fn note_gaps(facts: &mut PartialFacts, collected: &CollectedPartials,
             "an old day is being merged into its month, and nodes disagree about it; ask again".to_owned(),
         );
     }
-    if !collected.agree_on_folded_values() {
-        facts.note_gap_with(
-            Cause::Unavailable,
-            "a day with too many values is being compacted; ask again".to_owned(),
-        );
-    }
     if collected.missing.contains_key(&0) && facts.history_digest != 0 {
         facts.note_gap_with(
             Cause::Unavailable,

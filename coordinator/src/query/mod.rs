@@ -2,8 +2,8 @@
 //!
 //! Owns: the limit on concurrent queries, checking a query, merging its partials, and counting its outcome.
 //! Does not own: the rest of the language, and requests as a whole (`crate::screen`),
-//! collecting partials (`collector`; one round: `round`; failover: `scheduler`), the limit on dimension values
-//! (`collector`), repeated queries (`refresh`), the entries for missing data (`missing`), asking other regions (`failover`).
+//! collecting partials (`collector`; one round: `round`; failover: `scheduler`), repeated
+//! queries (`refresh`), the entries for missing data (`missing`), asking other regions (`failover`).
 
 mod collector;
 mod error;
@@ -85,7 +85,6 @@ const FACTS_BYTES: usize = 2 << 10;
 pub(crate) struct QuerySettings {
     pub(crate) schema: Arc<Schema>,
     pub(crate) shard_count: u32,
-    pub(crate) dimension_values: u32,
     pub(crate) calendars: Arc<SiteCalendars>,
     pub(crate) timeout: Duration,
     pub(crate) max_queries: NonZeroUsize,
@@ -231,7 +230,6 @@ impl QueryService {
             query,
             measures,
             shard_count: self.settings.shard_count,
-            value_limit: self.settings.dimension_values,
             deadline,
             gatherings: &self.gatherings,
             latencies: &self.latencies,

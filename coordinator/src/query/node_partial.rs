@@ -18,13 +18,6 @@ pub(super) struct NodePartial {
     pub(super) reply: Arc<v1::PartialReply>,
 }
 
-impl NodePartial {
-    /// Returns the number of its shards, and the bounds on their distinct values.
-    pub(super) fn value_counts(&self) -> (usize, &[v1::DistinctValues]) {
-        (self.reply.answered.len(), &self.reply.distinct_values)
-    }
-}
-
 /// Partials of all shards that were answered for.
 pub(super) struct CollectedPartials {
     /// Replies for disjoint sets of shards.
@@ -38,13 +31,6 @@ impl CollectedPartials {
     pub(super) fn agree_on_history(&self) -> bool {
         let mut digests = self.answering().map(|content| content.partial.facts.history_digest);
         digests.next().is_none_or(|first| digests.all(|other| other == first))
-    }
-
-    /// Returns whether all nodes have applied the limit on values alike. A compacted day has it applied for all shards, so a node that reads
-    /// it reports no values. Another node that still reads the commits would then keep names that the first one has folded.
-    pub(super) fn agree_on_folded_values(&self) -> bool {
-        self.answering().all(|content| content.partial.facts.capped.is_empty())
-            || self.disputed_replacement().is_none()
     }
 
     /// Returns the newest replacement in the range, if some nodes may have read its days in their earlier form.

@@ -7,7 +7,6 @@ mod events;
 mod explain;
 mod flow;
 mod grpc;
-mod limit;
 mod old_days;
 mod overload;
 mod owners;

@@ -55,11 +55,11 @@ async fn an_answer_without_the_first_shard_names_the_missing_totals() {
 }
 
 #[tokio::test]
-async fn an_answer_with_folded_values_is_incomplete_until_all_nodes_know_a_compaction() {
-    for (other, is_complete) in [((5, 5), true), ((4, 4), false), ((4, 5), false)] {
-        let behaviors = [Behavior::SeesFoldedDaysAs(5, 5), Behavior::SeesFoldedDaysAs(other.0, other.1)];
+async fn an_answer_has_a_hint_until_all_nodes_know_a_compaction() {
+    for (other, agree) in [((5, 5), true), ((4, 4), false), ((4, 5), false)] {
+        let behaviors = [Behavior::SeesReplacedDaysAs(5, 5), Behavior::SeesReplacedDaysAs(other.0, other.1)];
         let facts = views(&cluster_of(behaviors).await).await["facts"].take();
-        assert_eq!(facts["complete"], is_complete, "{other:?}");
-        assert_eq!(facts["hints"].to_string().contains("late and rejected"), !is_complete, "{facts}");
+        assert_eq!(facts["complete"], true, "{other:?}");
+        assert_eq!(facts["hints"].to_string().contains("late and rejected"), !agree, "{facts}");
     }
 }

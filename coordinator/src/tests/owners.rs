@@ -3,13 +3,11 @@
 use super::support::fake_node::{Behavior, NodeCall};
 use super::support::paused_cluster::{PausedCluster, paused_config};
 use super::support::test_cluster::event;
-use crate::CoordinatorConfig;
 use axum::http::Method;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, MemberState, View};
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1::RefusalReason;
 use tidemark_proto::{SCHEMA_METADATA, v1};
 use tokio::time::{Instant, sleep};
@@ -254,34 +252,6 @@ async fn committed_data_is_complete_regardless_of_missing_nodes() {
     for (to, complete) in [("2026-11-20T12:00:00Z", true), ("2026-11-20T12:05:00Z", false)] {
         let answer = cluster.query(&json!({"site": "s.de", "from": "2026-11-20T00:00:00Z", "to": to})).await;
         assert_eq!(answer["facts"]["complete"], complete, "{to}");
-    }
-}
-
-/// Returns settings with 4 shards and 8 values, so that shards with more than 2 values report a count.
-fn small() -> CoordinatorConfig {
-    CoordinatorConfig { shards: ShardCount::new(4).unwrap(), dimension_values: 8, ..paused_config() }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_that_fails_in_a_later_round_is_replaced_with_the_same_cutoff() {
-    let travels: Vec<v1::Event> = (0..600)
-        .map(|at| event("s.de", &format!("/{}", at % 40), "v", &[("country", &format!("c{}", at % 50))]))
-        .collect();
-    let query = json!({"site": "s.de", "groupBy": ["country"], "measures": ["views"]});
-    let cluster = PausedCluster::with(3, small()).await;
-    cluster.ingest(travels);
-    let well = cluster.query(&query).await;
-    assert_eq!(well["rows"].as_array().unwrap().len(), 9);
-    for call in [NodeCall::Census, NodeCall::FoldedPartial] {
-        for hanging in 0..3 {
-            cluster.nodes[hanging].set_behavior(Behavior::HangsOn(call));
-            let start = Instant::now();
-            let answer = cluster.query(&query).await;
-            assert!(start.elapsed() <= HEDGE, "{:?}", start.elapsed());
-            assert_eq!(answer["rows"], well["rows"]);
-            assert_eq!(answer["facts"]["complete"], true, "{}", answer["facts"]);
-            cluster.nodes[hanging].set_behavior(Behavior::Healthy);
-        }
     }
 }
 

@@ -16,7 +16,6 @@ use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId, page_hash};
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
@@ -88,7 +87,7 @@ impl RowsEncoder {
             self.facts.entry((site.clone(), *bucket)).or_default().merge(facts);
         }
         let parts: Vec<FramePart<'_>> = batch.frames.iter().map(|frame| part(frame)).collect();
-        let mut rows = SegmentRows::of(&self.schema, &parts, &CardinalityCutoffs::default());
+        let mut rows = SegmentRows::of(&self.schema, &parts);
         rows.facts.clear();
         if !rows.urls.iter().any(|url| unsalted_url(url).is_some()) {
             return self.write(&rows);
@@ -111,7 +110,7 @@ impl RowsEncoder {
 
     fn write_buckets(&mut self, buckets: &[Frame]) -> Result<(), WriteError> {
         let parts: Vec<FramePart<'_>> = buckets.iter().map(part).collect();
-        let mut rows = SegmentRows::of(&self.schema, &parts, &CardinalityCutoffs::default());
+        let mut rows = SegmentRows::of(&self.schema, &parts);
         rows.facts.clear();
         self.write(&rows)
     }
@@ -142,5 +141,5 @@ fn part(bucket: &Frame) -> FramePart<'_> {
 
 /// Returns the rows of some shards, with equal keys merged.
 fn of_shards(rows: &SegmentRows, keep: &dyn Fn(BucketStart, ShardId) -> bool) -> Vec<Frame> {
-    rows.to_buckets(fine_shards(), None, Some(keep))
+    rows.to_buckets(fine_shards(), Some(keep))
 }

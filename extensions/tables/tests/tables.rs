@@ -117,8 +117,8 @@ async fn check_sums(world: &World, periods: &[&str]) {
 
 #[tokio::test]
 async fn tables_follow_commits_compaction_rebuild_and_retention() {
-    follow_changes(World::new(4, 10_000).await).await;
-    follow_changes(World::of_tables(4, 10_000).await).await;
+    follow_changes(World::new(4).await).await;
+    follow_changes(World::of_tables(4).await).await;
 }
 
 async fn follow_changes(mut world: World) {
@@ -187,7 +187,7 @@ async fn check_old_events(world: &World) {
 #[tokio::test]
 async fn the_table_all_events_outlives_raw_events() {
     for form in [OldEvents::Anonymous, OldEvents::Returning] {
-        let mut world = World::of_tables(4, 10_000).await;
+        let mut world = World::of_tables(4).await;
         let context = world.context_with(JobSettings {
             calendars: SiteCalendars::new([("*".to_owned(), "America/New_York".parse().unwrap())], []),
             old_events: [("*".to_owned(), form)].into(),
@@ -241,7 +241,7 @@ async fn the_table_all_events_outlives_raw_events() {
 
 /// Returns a world with seventeen days in cold tables: one more than a version adds.
 async fn world_with_cold_days() -> World {
-    let mut world = World::of_tables(2, 10_000).await;
+    let mut world = World::of_tables(2).await;
     for day in std::iter::successors(Some(day()), |day| day.next()).take(17) {
         world.commit(&events(1, 10, day, &[5])).await;
         jobs::compact(&world.context(1), day).await.unwrap().unwrap();
@@ -286,7 +286,7 @@ async fn a_damaged_cold_table_stops_no_other_day_or_table() {
 
 #[tokio::test]
 async fn the_table_raw_adds_only_a_log_and_deletes_no_stored_file() {
-    let mut world = World::of_tables(2, 10_000).await;
+    let mut world = World::of_tables(2).await;
     world.store.put("raw/readme", "mine".into()).await.unwrap();
     for seed in 0..12 {
         world.commit(&events(seed, 10, day(), &[seed as usize])).await;
@@ -305,7 +305,7 @@ async fn the_table_raw_adds_only_a_log_and_deletes_no_stored_file() {
 
 #[tokio::test]
 async fn a_writer_with_other_bytes_overwrites_no_converted_file() {
-    let mut world = World::new(2, 10_000).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 10, day(), &[0])).await;
     update(&world, 1, &[DeltaTable::Raw]).await.unwrap();
     let first = world.store.list("raw/converted").await.unwrap().remove(0);
@@ -320,7 +320,7 @@ async fn a_writer_with_other_bytes_overwrites_no_converted_file() {
 
 #[tokio::test]
 async fn a_hot_url_is_one_url_with_one_row_per_key() {
-    let mut world = World::new(4, 10_000).await;
+    let mut world = World::new(4).await;
     let mut hot = events(1, 400, day(), &[3, 4]);
     for (at, event) in hot.iter_mut().enumerate() {
         event.site = "hot.example".to_owned();
@@ -339,7 +339,7 @@ async fn a_hot_url_is_one_url_with_one_row_per_key() {
 
 #[tokio::test]
 async fn a_lost_or_damaged_log_is_written_again() {
-    let mut world = World::new(2, 10_000).await;
+    let mut world = World::new(2).await;
     for seed in 0..25 {
         world.commit(&events(seed, 10, day(), &[seed as usize])).await;
         check_versions(&world).await;
@@ -359,7 +359,7 @@ async fn a_lost_or_damaged_log_is_written_again() {
 #[tokio::test]
 async fn versions_of_the_last_day_keep_their_checkpoint() {
     for (last_old, first_kept) in [(5, 0), (10, 10), (14, 10)] {
-        let mut world = World::of_tables(2, 10_000).await;
+        let mut world = World::of_tables(2).await;
         for version in 0..=20 {
             world.commit(&events(version, 2, day(), &[version as usize])).await;
             update(&world, 1, &[DeltaTable::Raw]).await.unwrap();
@@ -391,7 +391,7 @@ async fn check_versions(world: &World) {
 
 #[tokio::test]
 async fn concurrent_writers_and_lost_replies_double_nothing() {
-    let mut world = World::new(4, 10_000).await;
+    let mut world = World::new(4).await;
     for seed in 0..6 {
         world.commit(&events(seed, 40, day(), &[seed as usize, 9])).await;
         let action = [Action::AsSet, Action::Fail, Action::LoseReply][seed as usize % 3];
@@ -450,7 +450,7 @@ async fn change(world: &mut World, step: usize) {
 #[ignore = "installs other engines, and takes minutes: `tests/long` runs it"]
 #[allow(clippy::disallowed_methods, reason = "readers in another process name the same time")]
 async fn foreign_readers_agree_at_random_moments() {
-    let mut world = World::of_tables(4, 10_000).await;
+    let mut world = World::of_tables(4).await;
     let folder = tempfile::tempdir().unwrap();
     let mut known: Vec<(f64, [i64; 4])> = Vec::new();
     let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();

@@ -6,7 +6,7 @@ mod common;
 #[path = "../tests/reader/segments.rs"]
 mod segments;
 
-use crate::segments::{LIMIT, TestSegment, all, config, keep_all, of_site, path, small};
+use crate::segments::{TestSegment, all, config, keep_all, of_site, path, small};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tidemark_history::format::scan::{Footer, Selection};
@@ -67,7 +67,7 @@ fn stages(made: &TestSegment) {
     let parts =
         || ranges.iter().map(|range| made.bytes.slice(range.start as usize..range.end as usize)).collect();
     let rows = each("read", || plan.read(parts()).unwrap());
-    each("to rollups", || rows.to_buckets(made.shards, Some(LIMIT), None));
+    each("to rollups", || rows.to_buckets(made.shards, None));
 }
 
 fn each<T>(what: &str, run: impl Fn() -> T) -> T {

@@ -26,7 +26,6 @@ use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 
 const SITES: usize = 50;
@@ -41,8 +40,7 @@ fn main() {
         bucket: &bucket,
         start: bucket.start(),
     };
-    let (of, laid_out) =
-        best(|| SegmentRows::of(&Arc::new(Schema::default()), &[part], &CardinalityCutoffs::default()));
+    let (of, laid_out) = best(|| SegmentRows::of(&Arc::new(Schema::default()), &[part]));
     let shards = ShardCount::new(1).unwrap();
     let group = RowGroup { shards: &[part.shard], rows: &laid_out };
     let (write, written) = best(|| write_row_groups(&[group], 300, shards).unwrap());

@@ -242,8 +242,7 @@ mod tests {
 
         let (start, mut tables) = lone_table(MIN_LONE_EVENTS, &rules);
         let sources = tables.of(start).unwrap().next_merge(&all);
-        tables
-            .replace(&sources, SizedTable::merged(ClosedTable::merge(&[&sources[0].table], &rules).unwrap()));
+        tables.replace(&sources, SizedTable::merged(ClosedTable::merge(&[&sources[0].table]).unwrap()));
         let packed = tables.of(start).unwrap();
         assert!(packed.next_merge(&all).is_empty() && packed.bytes() < sources[0].bytes);
         assert_eq!([MAX_MERGED_EVENTS, MAX_MERGED_EVENTS + 1].map(is_merged_alone), [true, false]);

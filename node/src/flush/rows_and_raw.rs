@@ -19,7 +19,6 @@ use tidemark_model::data::shard::Shard;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BUCKET_SECONDS;
-use tidemark_model::query::scan::CardinalityCutoffs;
 
 /// Minimum size of a row group. It consists of whole shards. Smaller groups would be mostly headers.
 const ROW_GROUP_ROWS: usize = 65_536;
@@ -81,7 +80,7 @@ fn write_frames(
             .iter()
             .map(|(_, bucket, _)| FramePart { shard: shards[0], bucket, start: bucket.start() })
             .collect();
-        let mut rows = SegmentRows::of(schema, &laid_out, &CardinalityCutoffs::default());
+        let mut rows = SegmentRows::of(schema, &laid_out);
         for (_, _, duplicates) in group {
             rows.add_duplicates(duplicates);
         }

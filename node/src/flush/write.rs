@@ -1,6 +1,6 @@
 //! Writes and uploads the table of a bucket.
 //!
-//! The events come from the journal: only that has their properties, and their values beyond the limit.
+//! The events come from the journal: only that has their properties.
 
 use super::block_reader::{BlockReader, BlockSink};
 use super::checksums::FlushChecksums;

@@ -19,7 +19,7 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{DimensionOfBucket, ScanContext, ranges_of};
+use tidemark_model::query::scan::{ScanContext, ranges_of};
 use tidemark_server::explain::Step;
 use tokio::time::{Instant, timeout_at};
 
@@ -39,18 +39,14 @@ pub(crate) struct NodeQuery {
 pub(crate) struct NodeAnswer {
     /// Not set if the caller has this version.
     pub(crate) partial: Option<Partial>,
-    /// Upper bounds for the dimensions that may exceed the limit on values.
-    pub(crate) values: Vec<(DimensionOfBucket, u64)>,
     pub(crate) answered: Vec<ShardId>,
     /// 0 if the partial is not kept.
     pub(crate) version: u64,
 }
 
 impl NodeAnswer {
-    pub(super) fn once(NodePartial { partial, distinct, answered }: NodePartial, ctx: &QueryContext) -> Self {
-        let bounds = distinct.bounds(answered.len() as u32, ctx.scan_context.share);
-        let values = bounds.map(|(of, at_most)| (of.clone(), at_most)).collect();
-        Self { partial: Some(partial), values, answered, version: 0 }
+    pub(super) fn once(NodePartial { partial, answered }: NodePartial) -> Self {
+        Self { partial: Some(partial), answered, version: 0 }
     }
 }
 
@@ -206,7 +202,7 @@ impl QueryExecutor {
             return Ok(answer);
         }
         let part = Box::pin(self.plan_and_run(shards, &Arc::new(self.renewed(ctx)))).await?;
-        Ok(NodeAnswer::once(part, ctx))
+        Ok(NodeAnswer::once(part))
     }
 }
 

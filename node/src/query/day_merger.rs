@@ -9,32 +9,9 @@ use crate::query::query_context::QueryContext;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
-use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::partial::TooManyRows;
-use tidemark_model::query::scan::{DistinctCounts, ScanResult};
-
-pub(super) struct ScannedPiece {
-    scanned: ScanResult,
-    is_committed: bool,
-}
-
-impl ScannedPiece {
-    pub(super) fn memory(scanned: ScanResult) -> Self {
-        Self { scanned, is_committed: false }
-    }
-
-    pub(super) fn committed(scanned: ScanResult) -> Self {
-        Self { scanned, is_committed: true }
-    }
-
-    /// Creates a piece for data that cannot be read, with the reason.
-    pub(super) fn gap(reason: String, ctx: &QueryContext) -> Self {
-        let mut scanned = ctx.empty_result();
-        scanned.partial.facts.note_unreadable(reason);
-        Self::memory(scanned)
-    }
-}
+use tidemark_model::query::scan::ScanResult;
 
 /// Merged pieces by day, and the merged complete days.
 pub(super) struct DayMerger {
@@ -42,9 +19,6 @@ pub(super) struct DayMerger {
     days: BTreeMap<DayStart, (usize, ScanResult)>,
     keeps_all_rows: bool,
     all: ScanResult,
-    /// Distinct values in committed pieces. Several parts of one dimension are counted together.
-    committed: DistinctCounts,
-    committed_memory: MemoryMeter,
 }
 
 impl DayMerger {
@@ -55,8 +29,6 @@ impl DayMerger {
             days: BTreeMap::new(),
             keeps_all_rows: matches!(pass, ReadPass::Live),
             all,
-            committed: Default::default(),
-            committed_memory: ctx.job.allowance.meter(),
         }
     }
 
@@ -67,12 +39,12 @@ impl DayMerger {
         }
     }
 
-    pub(super) async fn add(mut self, pieces: Vec<(DayStart, ScannedPiece)>) -> Result<Self, QueryRefused> {
+    pub(super) async fn add(mut self, pieces: Vec<(DayStart, ScanResult)>) -> Result<Self, QueryRefused> {
         let ctx = Arc::clone(&self.ctx);
         // A piece can complete its day, and then all rows so far may be visited.
         let mut bytes = self.all.partial.len() * size_of::<u32>();
         for (day, piece) in &pieces {
-            bytes += piece.scanned.partial.counted_bytes() + piece.scanned.distinct.heap_bytes();
+            bytes += piece.partial.counted_bytes();
             bytes += self.days.get(day).map_or(0, |(_, scanned)| scanned.partial.counted_bytes());
         }
         let merged = ctx.job.run_sized(bytes, move || {
@@ -93,14 +65,9 @@ impl DayMerger {
         if partials.any(|scanned| scanned.partial.is_over_limit()) { Err(TooManyRows.into()) } else { Ok(()) }
     }
 
-    fn merge(&mut self, day: DayStart, mut piece: ScannedPiece) {
-        if piece.is_committed {
-            self.committed.merge(&std::mem::take(&mut piece.scanned.distinct));
-            // A refusal stops the job.
-            _ = self.committed_memory.set(self.committed.heap_bytes());
-        }
+    fn merge(&mut self, day: DayStart, piece: ScanResult) {
         let Some((left, scanned)) = self.days.get_mut(&day) else { return };
-        scanned.absorb(piece.scanned);
+        scanned.absorb(piece);
         *left -= 1;
         if *left > 0 || self.ctx.job.allowance.is_stopped() {
             return;
@@ -117,9 +84,7 @@ impl DayMerger {
         }
     }
 
-    pub(super) fn finish(mut self) -> ScanResult {
-        self.committed.drop_within(self.ctx.scan_context.share);
-        self.all.distinct.merge(&self.committed);
+    pub(super) fn finish(self) -> ScanResult {
         self.all
     }
 }

@@ -42,16 +42,6 @@ impl ShardViews {
         let complete = self.views.iter().map(|view| view.complete.as_slice());
         ctx.shard_filter(self.answered.iter().copied().zip(complete))
     }
-
-    /// Returns the closed buckets that have uncommitted blocks.
-    pub(super) fn uncommitted_buckets(&self) -> BTreeSet<BucketStart> {
-        let mut buckets = BTreeSet::new();
-        for view in &self.views {
-            buckets.extend(view.closed.iter().map(|frame| frame.start()));
-            buckets.extend(&view.journal_only);
-        }
-        buckets
-    }
 }
 
 impl QueryExecutor {

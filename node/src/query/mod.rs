@@ -24,7 +24,6 @@ pub(crate) mod segment_selection;
 pub(crate) mod shared_reads;
 mod stamps;
 pub(crate) mod stored_events;
-mod value_counts;
 pub(crate) mod watermark;
 
 use crate::committed::history::NodeHistory;
@@ -51,7 +50,7 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{Partial, TooManyRows};
-use tidemark_model::query::scan::{DistinctCounts, OtherUrls, RankedUrls, order_query};
+use tidemark_model::query::scan::{OtherUrls, RankedUrls, order_query};
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -68,7 +67,6 @@ const MAX_RECEIPT_CALLS: usize = 4;
 #[derive(Debug)]
 pub(crate) struct NodePartial {
     pub(crate) partial: Partial,
-    pub(crate) distinct: DistinctCounts,
     pub(crate) answered: Vec<ShardId>,
 }
 
@@ -301,7 +299,7 @@ impl QueryExecutor {
         // The numbers are those of the last pass, and only that one has read all measures.
         part.partial.facts.history_digest = last_facts.history_digest;
         part.partial.facts.merge_gaps(last_facts);
-        Ok(NodePartial { distinct: ranked.distinct, ..part })
+        Ok(part)
     }
 
     /// Returns the first rows with the measure that orders them.
@@ -363,7 +361,6 @@ impl QueryExecutor {
                     all.partial.facts.history_digest = first_digest;
                 }
                 all.partial.truncate_to_limit(&ctx.query);
-                all.distinct.merge(&second.distinct);
                 all.answered.extend(second.answered);
                 all
             });

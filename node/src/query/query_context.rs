@@ -24,7 +24,7 @@ use tidemark_model::query::scan::{RowScan, ScanContext, ScanKind, ScanResult, ne
 pub(crate) struct QueryContext {
     /// The query.
     pub query: Query,
-    /// Cutoffs that all nodes use for this query.
+    /// Settings of its scans.
     pub scan_context: ScanContext,
     /// Only the buckets of this time are read. It has all of each of `days`, or nothing.
     pub span: Span,

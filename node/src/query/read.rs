@@ -8,7 +8,7 @@ mod cold;
 
 pub(super) use cold::ColdRequests;
 
-use super::day_merger::{DayMerger, ScannedPiece};
+use super::day_merger::DayMerger;
 use super::memory::{ShardViews, table_frames};
 use super::pass::ReadPass;
 use super::query_context::QueryContext;
@@ -19,7 +19,7 @@ use crate::committed::history::HistoryError;
 use crate::shard::ShardReader;
 use futures::{FutureExt as _, StreamExt as _};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
@@ -152,7 +152,6 @@ impl QueryExecutor {
                 filter,
                 cold_requests,
                 first_open: views.views.iter().filter_map(|view| view.first_open).min().map(DayStart::of),
-                uncommitted: views.uncommitted_buckets(),
                 ctx: &ctx,
                 pass,
                 open_step,
@@ -181,7 +180,6 @@ struct Reading<'a> {
     filter: Arc<ShardFilter>,
     cold_requests: Arc<ColdRequests>,
     first_open: Option<DayStart>,
-    uncommitted: BTreeSet<BucketStart>,
     open_step: Step,
     /// Missing data becomes a gap instead of causing another try.
     is_last_try: bool,
@@ -194,7 +192,7 @@ impl Reading<'_> {
         if self.shares_reads() && files.segments.len() + files.cold.len() > 0 {
             self.ctx.seat.wait_for_others(&self.pass).await;
         }
-        let ScanResult { mut partial, distinct } = self.merge(sources).await?;
+        let ScanResult { mut partial } = self.merge(sources).await?;
 
         partial.facts.note_gaps(&files.gaps);
         for (timezone, end_s) in &files.other_days {
@@ -204,7 +202,7 @@ impl Reading<'_> {
         for gap in self.ctx.unreadable_days.values().cloned().chain(not_loaded) {
             partial.facts.note_unreadable(gap);
         }
-        let part = NodePartial { partial, distinct, answered: views.answered };
+        let part = NodePartial { partial, answered: views.answered };
         Ok(ReadResult { pass: self.pass.clone(), part, ctx: Arc::clone(self.ctx) })
     }
 
@@ -244,11 +242,9 @@ impl Reading<'_> {
         sources
     }
 
-    /// Returns false if the query is alone, cutoffs divide its requests, or it must save memory.
+    /// Returns false if the query is alone or must save memory.
     fn shares_reads(&self) -> bool {
-        self.ctx.seat.has_others()
-            && self.ctx.scan_context.cutoffs.is_empty()
-            && !self.ctx.job.is_sequential()
+        self.ctx.seat.has_others() && !self.ctx.job.is_sequential()
     }
 
     fn divide<T: Clone>(
@@ -332,12 +328,12 @@ impl Reading<'_> {
         &self,
         source: Source<'_>,
         days: Vec<DayStart>,
-    ) -> Result<Vec<(DayStart, ScannedPiece)>, ReadStopped> {
+    ) -> Result<Vec<(DayStart, ScanResult)>, ReadStopped> {
         // Reads of files are boxed: their futures are large, and a query may have thousands of sources that wait.
         let mut pieces = match source {
-            Source::Open(scanned) => vec![ScannedPiece::memory(count_rows(*scanned))],
+            Source::Open(scanned) => vec![count_rows(*scanned)],
             Source::Uncommitted(frames) => {
-                vec![ScannedPiece::memory(self.scan(|ctx, pass| pass.scan(frames, ctx)).await?)]
+                vec![self.scan(|ctx, pass| pass.scan(frames, ctx)).await?]
             }
             Source::Journal(shard, bucket) => vec![self.read_journal(shard, bucket).await?],
             Source::ClosedTables(buckets) => {
@@ -345,7 +341,7 @@ impl Reading<'_> {
                 let shards = self.executor.resources.rules.shards;
                 let scan =
                     self.scan(move |ctx, pass| pass.scan(table_frames(&buckets, &filter, shards, ctx), ctx));
-                vec![ScannedPiece::committed(scan.await?)]
+                vec![scan.await?]
             }
             Source::Segment(file, ticket) => self.or_gap(
                 Box::pin(self.read_segment(file, ticket)).instrument(note_file(&file.segment)).await,
@@ -354,7 +350,7 @@ impl Reading<'_> {
                 Box::pin(self.read_cold(file, ticket, &days)).instrument(note_file(&file.segment)).await,
             )?,
         };
-        pieces.resize_with(days.len(), || ScannedPiece::committed(self.ctx.empty_result()));
+        pieces.resize_with(days.len(), || self.ctx.empty_result());
         Ok(days.into_iter().zip(pieces).collect())
     }
 
@@ -367,12 +363,12 @@ impl Reading<'_> {
         self.ctx.job.run(move || scan(&ctx, &pass)).await.map(count_rows)
     }
 
-    async fn read_journal(&self, shard: ShardId, bucket: BucketStart) -> Result<ScannedPiece, ReadStopped> {
+    async fn read_journal(&self, shard: ShardId, bucket: BucketStart) -> Result<ScanResult, ReadStopped> {
         match self.executor.scan_journal(Arc::clone(self.ctx), self.pass.clone(), shard, bucket).await? {
-            Some(scanned) => Ok(ScannedPiece::memory(count_rows(scanned))),
+            Some(scanned) => Ok(count_rows(scanned)),
             None if self.is_last_try => {
                 let gap = format!("{} was committed while it was read; ask again", bucket.time());
-                Ok(ScannedPiece::gap(gap, self.ctx))
+                Ok(self.gap(gap))
             }
             None => Err(ReadStopped::Outdated),
         }
@@ -382,7 +378,7 @@ impl Reading<'_> {
         &self,
         file: &SelectedSegment,
         ticket: Option<SegmentTicket>,
-    ) -> Result<Vec<ScannedPiece>, ReadError> {
+    ) -> Result<Vec<ScanResult>, ReadError> {
         let FileRows { rows, reader: _reserved } =
             match self.ctx.seat.frames(self.executor, &file.segment, ticket).await {
                 Some(shared) => shared,
@@ -394,18 +390,16 @@ impl Reading<'_> {
             };
         let mut frames = rows?;
         frames.retain(|frame| self.ctx.span.contains(&frame.start().time()));
-        // Only the first pass of the first round reports numbers of values.
-        let reports_counts =
-            !matches!(self.pass, ReadPass::Winners(_)) && self.ctx.scan_context.cutoffs.is_empty();
-        let counts = if reports_counts {
-            self.executor.count_values_beside_urls(file, &self.ctx.job).await?
-        } else {
-            None
-        };
         let file = file.clone();
         let scan = self.scan(move |ctx, pass| pass.scan(file.place(frames), ctx));
-        let ScanResult { partial, distinct } = scan.await.map_err(|_| Stopped)?;
-        Ok(vec![ScannedPiece::committed(ScanResult { partial, distinct: counts.unwrap_or(distinct) })])
+        Ok(vec![scan.await.map_err(|_| Stopped)?])
+    }
+
+    /// Returns a piece for data that cannot be read.
+    fn gap(&self, reason: String) -> ScanResult {
+        let mut scanned = self.ctx.empty_result();
+        scanned.partial.facts.note_unreadable(reason);
+        scanned
     }
 
     /// Restricts a read of segments to the data that the pass needs.
@@ -422,7 +416,7 @@ impl Reading<'_> {
     }
 
     /// Turns an unreadable file into a gap, unless newer commits may name another file.
-    fn or_gap(&self, read: Result<Vec<ScannedPiece>, ReadError>) -> Result<Vec<ScannedPiece>, ReadStopped> {
+    fn or_gap(&self, read: Result<Vec<ScanResult>, ReadError>) -> Result<Vec<ScanResult>, ReadStopped> {
         self.ctx.job.check()?;
         let error = match read {
             Ok(pieces) => return Ok(pieces),
@@ -434,7 +428,7 @@ impl Reading<'_> {
         if let Some(left_out) = self.executor.log_throttles.missing_history.due() {
             tracing::error!(%error, left_out, "an answer lacks a part of history");
         }
-        Ok(vec![ScannedPiece::gap(error.to_string(), self.ctx)])
+        Ok(vec![self.gap(error.to_string())])
     }
 }
 

@@ -1,4 +1,4 @@
-//! Other reads of history: receipts, censuses and sites.
+//! Other reads of history: receipts and sites.
 
 use super::job::Job;
 use super::live::spans::ALL_TIME;
@@ -12,25 +12,18 @@ use futures::future::join_all;
 use futures::stream::BoxStream;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::catalog::DayForm;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::ColdRequest;
 use tidemark_history::reader::{ReadError, Reader, ScanRequest, ShardFilter};
-use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::canonical::{is_same_site, site_name};
-use tidemark_model::data::cardinality::{BottomKSketch, LATENESS_FIELD};
 use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
-use tidemark_model::query::scan::{DimensionOfBucket, take_census};
 use tidemark_proto::v1;
 
 /// Concurrent reads of segments.
 const READS: usize = 16;
-
-/// Buckets, and names of dimensions.
-type Wanted<'a> = (BTreeSet<BucketStart>, BTreeSet<&'a str>);
 
 /// Approximate size of a receipt, in a map and in the reply.
 const RECEIPT_BYTES: usize = 256;
@@ -170,89 +163,6 @@ impl QueryExecutor {
         Err(ShardError::Outdated.into())
     }
 
-    /// Returns the distinct values of dimensions in these shards.
-    pub(crate) async fn census(
-        &self,
-        job: &Job,
-        shards: &[ShardReader],
-        keys: &Arc<Vec<DimensionOfBucket>>,
-    ) -> Result<Vec<BottomKSketch>, QueryRefused> {
-        if !self.count_backlogs(shards).await {
-            return Err(ShardError::NoReply { waited: self.timeout }.into());
-        }
-        let mut census = Census {
-            keys: Arc::clone(keys),
-            sketches: vec![BottomKSketch::default(); keys.len()],
-            limit: self.resources.rules.dimension_values,
-            memory: job.allowance.meter(),
-        };
-        let starts: Arc<BTreeSet<BucketStart>> = Arc::new(keys.iter().map(|key| key.bucket).collect());
-        let wanted = Arc::clone(&starts);
-        let mut unread = shards.to_vec();
-        let direct = job.run(move || {
-            unread.retain(|shard| shard.try_buckets(&wanted, |frames| census.add(&frames)).is_none());
-            (census, unread)
-        });
-        let (mut census, unread) = direct.await?;
-        for shard in unread {
-            census = census.with(shard.buckets(Arc::clone(&starts), self.timeout).await?, job).await?;
-        }
-        // In this order, a bucket that leaves its shard meanwhile is in history.
-        Ok(self.add_history(job, shards, census).await?.sketches)
-    }
-
-    async fn add_history(
-        &self,
-        job: &Job,
-        shards: &[ShardReader],
-        mut census: Census,
-    ) -> Result<Census, QueryRefused> {
-        let committed = self.history.committed_after_hand_over().await;
-        let Some(history) = committed.history() else { return Ok(census) };
-        let keys = Arc::clone(&census.keys);
-        let keep = all_of(shards);
-        let mut wants: BTreeMap<(DayStart, &str), Wanted<'_>> = BTreeMap::new();
-        for key in keys.iter() {
-            let (buckets, dimensions) = wants.entry((DayStart::of(key.bucket), &key.site)).or_default();
-            buckets.insert(key.bucket);
-            dimensions.insert(&key.dimension);
-        }
-        let mut reads = Vec::new();
-        let mut cold_reads = Vec::new();
-        for ((day, site), (buckets, dimensions)) in wants {
-            let (Some(day), Some(&first), Some(&last)) = (history.day(day), buckets.first(), buckets.last())
-            else {
-                continue;
-            };
-            if let DayForm::Cold { cold } = day.form() {
-                let limit = self.resources.rules.dimension_values;
-                let values = ColdRequest::for_values(
-                    Some(site),
-                    dimensions.iter().copied(),
-                    buckets.iter().copied(),
-                    limit,
-                );
-                let request = ColdRequest { shards: Some(keep.shards.clone()), ..values };
-                cold_reads.extend(cold.iter().map(|segment| (segment.clone(), request.clone())));
-            }
-            let dimensions = dimensions.into_iter().chain([LATENESS_FIELD]).map(str::to_owned).collect();
-            let want =
-                Arc::new(ScanRequest::for_values(Some(site.to_owned()), dimensions, first..last.next()));
-            let compacted = day.form().five_minutes().iter();
-            let commits = buckets.iter().flat_map(|&bucket| day.bucket(bucket).commits);
-            let flushed = commits.filter_map(|commit| commit.queried());
-            reads.extend(compacted.chain(flushed).map(|segment| (segment.clone(), Arc::clone(&want))));
-        }
-        let mut reads = self.read_files(job, reads, cold_reads, &keep);
-        while let Some((frames, _reader)) = reads.next().await {
-            job.check()?;
-            census = census
-                .with(frames.map_err(|error| QueryRefused::Unavailable(error.to_string()))?, job)
-                .await?;
-        }
-        Ok(census)
-    }
-
     fn read_files<'a>(
         &'a self,
         job: &'a Job,
@@ -269,36 +179,6 @@ impl QueryExecutor {
             (reader.cold_rows(&segment, request).await.map(|rows| rows.frames.clone()), reader)
         });
         segments.buffer_unordered(READS).chain(cold).boxed()
-    }
-}
-
-/// Distinct values so far.
-struct Census {
-    keys: Arc<Vec<DimensionOfBucket>>,
-    /// By key.
-    sketches: Vec<BottomKSketch>,
-    limit: u32,
-    memory: MemoryMeter,
-}
-
-impl Census {
-    fn add(&mut self, frames: &[Arc<Frame>]) {
-        for (key, all) in self.keys.iter().zip(&mut self.sketches) {
-            if self.memory.allowance().is_stopped() {
-                return;
-            }
-            for sketch in take_census(frames, std::slice::from_ref(key)) {
-                self.memory.track(all, BottomKSketch::heap_bytes, |all| all.merge(&sketch, self.limit));
-            }
-        }
-    }
-
-    async fn with(mut self, frames: Vec<Arc<Frame>>, job: &Job) -> Result<Self, QueryRefused> {
-        let added = job.run(move || {
-            self.add(&frames);
-            self
-        });
-        added.await
     }
 }
 

@@ -33,8 +33,6 @@ pub(crate) struct SelectedSegment {
     pub(crate) segment: v1::Segment,
     pub(crate) day: DayStart,
     pub(crate) request: Arc<ScanRequest>,
-    /// True if the segment has rows of days, not of five minutes.
-    pub(crate) is_of_days: bool,
     /// Dates of rows that follow another time zone.
     pub(crate) other_days: Option<Arc<OtherDays>>,
 }
@@ -87,7 +85,7 @@ fn is_read_whole(query: &Query, day: &DayHistory) -> bool {
         }
         DayForm::Cold { .. } => true,
         DayForm::Rows { days, .. } => {
-            // Late values share the limit with those of their bucket, which only five-minute rows still show.
+            // Nodes of 0.5.0 read five-minute rows beside late values, and all nodes must choose the same files.
             let has_late_values = day.open_buckets().next().is_some() && !query.dimensions().is_empty();
             !days.is_empty() && !has_late_values && day_fit(query, &day.division()) == DayFit::Exact
         }
@@ -279,7 +277,6 @@ impl SelectedSegments {
             segment: segment.clone(),
             day: start,
             request: request(),
-            is_of_days: as_day,
             other_days: other_days.clone(),
         };
         self.segments.extend(segments.iter().map(selected));
@@ -297,7 +294,6 @@ impl SelectedSegments {
             segment: segment.clone(),
             day: day.start(),
             request: request(),
-            is_of_days: false,
             other_days: None,
         };
         for &bucket in needed {

@@ -125,9 +125,6 @@ impl RunningShard {
                 state.write(ShardState::catch_up).await;
                 _ = reply.send(state.read(|state| state.receipts(from, to, &committed)));
             }
-            ShardMsg::Buckets { starts, reply } => {
-                _ = reply.send(state.read(|state| state.buckets(&starts)));
-            }
             ShardMsg::Sites { reply } => _ = reply.send(state.read(ShardState::sites)),
             ShardMsg::Usage { by_site_from, reply } => {
                 _ = reply.send(state.write(|state| state.usage(by_site_from)).await);

@@ -9,7 +9,7 @@ use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::ingest::quotas::SiteUsage;
 use crate::query::query_context::QueryContext;
 use ractor::RpcReplyPort;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_model::cluster::member::NodeId;
@@ -57,8 +57,6 @@ pub(super) enum ShardMsg {
         committed: Arc<CommitSnapshot>,
         reply: RpcReplyPort<Receipts>,
     },
-    /// Returns these buckets, for a census that could not read them directly.
-    Buckets { starts: Arc<BTreeSet<BucketStart>>, reply: RpcReplyPort<Option<Vec<Arc<Frame>>>> },
     /// Returns the sites that have events.
     Sites { reply: RpcReplyPort<Vec<String>> },
     /// Returns the memory use of the shard, and that of each site in buckets from `by_site_from` on.

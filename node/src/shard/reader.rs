@@ -7,10 +7,8 @@ use super::resources::ShardResources;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::query_context::QueryContext;
 use crate::query::watermark::ShardMark;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tokio::sync::oneshot;
@@ -73,27 +71,6 @@ impl ShardReader {
         timeout: Duration,
     ) -> Result<Receipts, ShardError> {
         self.mailbox.call(timeout, |reply| ShardMsg::Receipts { from, to, committed, reply }).await
-    }
-
-    /// Like [`try_view`](Self::try_view), for these buckets, whether they are committed or not.
-    pub(crate) fn try_buckets<T>(
-        &self,
-        starts: &BTreeSet<BucketStart>,
-        scan: impl FnOnce(Vec<Arc<Frame>>) -> T,
-    ) -> Option<T> {
-        self.mailbox.state()?.scan(|state| state.buckets(starts).filter(|_| state.is_readable()), scan)
-    }
-
-    /// Asks the actor for the buckets that [`try_buckets`](Self::try_buckets) could not give.
-    pub(crate) async fn buckets(
-        &self,
-        starts: Arc<BTreeSet<BucketStart>>,
-        timeout: Duration,
-    ) -> Result<Vec<Arc<Frame>>, ShardError> {
-        self.mailbox
-            .call(timeout, |reply| ShardMsg::Buckets { starts, reply })
-            .await?
-            .ok_or(ShardError::NotOwned)
     }
 
     /// Returns the sites that have events.

@@ -199,7 +199,6 @@ async fn open_history(
             disk_dir: is_distant.then(|| config.data.join("cache")),
             disk_bytes: config.cache_disk_bytes,
             memory_bytes: config.cache_memory_bytes,
-            limit: config.dimension_values.max(1),
             shards: config.shards,
             retry: RetryPolicy { backoff: READ_BACKOFF, give_up: Some(config.query_timeout), seed },
         },

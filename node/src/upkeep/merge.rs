@@ -88,10 +88,9 @@ impl TableMerger {
     }
 
     async fn merge(&self, sources: Vec<Arc<SizedTable>>) {
-        let resources = Arc::clone(&self.resources);
         let merge = move || {
             let tables: Vec<&ClosedTable> = sources.iter().map(|source| &source.table).collect();
-            let merged = ClosedTable::merge(&tables, &resources.rules).map(SizedTable::merged);
+            let merged = ClosedTable::merge(&tables).map(SizedTable::merged);
             (sources, merged)
         };
         if let (sources, Some(merged)) = tidemark_server::work::run_on_own_thread(merge).await {

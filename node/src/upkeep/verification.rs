@@ -39,7 +39,6 @@ pub(super) struct CommitVerifier {
     clock: Arc<dyn Clock>,
     id: NodeId,
     shards: ShardCount,
-    dimension_values: u32,
     every: Duration,
     started: EventTime,
     meter: NodeMeter,
@@ -54,7 +53,6 @@ impl CommitVerifier {
             clock: Arc::clone(&context.clock),
             id: context.config.id.clone(),
             shards: context.config.shards,
-            dimension_values: context.config.dimension_values.max(1),
             every: context.config.verify_every?.max(SHORTEST_PAUSE),
             started: context.clock.now(),
             meter: context.meter.clone(),
@@ -105,8 +103,7 @@ impl CommitVerifier {
 
     fn verifier(&self) -> Option<Verifier> {
         let catalog = Arc::clone(self.history.catalog()?);
-        let settings =
-            JobSettings::new(self.shards, self.dimension_values, self.id.clone(), self.history.new_attempt());
+        let settings = JobSettings::new(self.shards, self.id.clone(), self.history.new_attempt());
         let settings = JobSettings { parallel: PARALLEL, ..settings };
         Some(Verifier::new(self.history.store().clone(), catalog, &settings))
     }

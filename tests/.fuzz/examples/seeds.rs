@@ -32,7 +32,6 @@ use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 use tidemark_server::access::token::{RANDOM_BYTES, Token};
 use v1::event::{DimensionsEntry, ValuesEntry};
@@ -273,7 +272,7 @@ fn rollup(blocks: &[v1::Block]) -> EncodedSegment {
         }
         let parts: Vec<_> =
             shard.buckets().map(|bucket| FramePart { shard: id, bucket, start: self::bucket() }).collect();
-        SegmentRows::of(&schema, &parts, &CardinalityCutoffs::default())
+        SegmentRows::of(&schema, &parts)
     };
     let (first, second) = blocks.split_at(blocks.len() / 2);
     let id = [shards(1).shard(0).expect("a shard")];

@@ -287,12 +287,7 @@ pub async fn catalog(store: &Store) -> Arc<Catalog> {
 /// Returns settings for a job that a test runs itself.
 pub fn job_settings(shards: u32) -> JobSettings {
     let shards = ShardCount::new(shards).unwrap();
-    JobSettings::new(
-        shards,
-        tidemark_model::data::cardinality::DEFAULT_LIMIT,
-        NodeId::new("by-hand").unwrap(),
-        77,
-    )
+    JobSettings::new(shards, NodeId::new("by-hand").unwrap(), 77)
 }
 
 /// Compares all of history with the raw events.

@@ -139,13 +139,13 @@ async fn files_get_all_dimensions_only_after_the_time_to_go_back_and_lose_no_val
 }
 
 #[tokio::test]
-async fn a_new_cluster_stores_the_largest_schema_at_once_and_limits_the_values_of_its_last_dimension() {
+async fn a_new_cluster_stores_the_largest_schema_at_once_and_keeps_the_values_of_its_last_dimension() {
     let folder = tempfile::tempdir().unwrap();
     let node = Single::start(&program(), folder.path(), FREE, &["--dimension-values", "2"]).await;
     node.post(&["a", "b", "c", "d"]).await;
     let last = own_names(FREE).pop().unwrap();
     let answer = node.cold_answer(&last).await;
-    assert_eq!((&answer["rows"][0], &answer["facts"]["capped"]), (&json!(["(other)", 2]), &json!([last])));
+    assert_eq!((answer["rows"].as_array().unwrap().len(), &answer["facts"]["capped"]), (4, &json!([])));
     node.process.terminate().await;
     run_on_store(&program(), folder.path(), &["verify"]).await;
 }

@@ -10,7 +10,7 @@ use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
-use tidemark_tests::http::{Http, rows_of};
+use tidemark_tests::http::Http;
 use tidemark_tests::traffic::logs::{ACCEPT_LATE, KnownLog, assert_answers};
 
 /// 2026-03-10T08:01:00Z. It is before the day on which tests run. Otherwise objects in the store would look old, and the store's probe like
@@ -166,33 +166,6 @@ async fn rows_sent_over_grpc_to_different_nodes_in_any_order_count_once() {
         clock.set(clock.now().plus(Duration::from_secs(301)));
     }
     assert_eq!(cluster.http.rows(json!({"site": "example.com", "from": "-3h"})).await, [[json!(150)]]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn values_beyond_the_limit_count_under_other_over_all_nodes() {
-    let clock = clock();
-    let cluster = Cluster::start(3, 64, clock.clone(), |node, coordinator| {
-        node.dimension_values = 100;
-        coordinator.dimension_values = 100;
-    })
-    .await;
-    let events: Vec<Value> = (0..500)
-        .map(|n| {
-            let dimensions = json!({"referrer": format!("r{n}.example"), "device": "mobile"});
-            json!({"site": "example.com", "url": format!("/{n}"), "dimensions": dimensions})
-        })
-        .collect();
-    let (status, reply) = cluster.http.post("/v1/events", Value::from(events).to_string()).await;
-    assert_eq!((status, &reply["accepted"]), (200, &json!(500)));
-    let query = json!({"site": "example.com", "groupBy": ["referrer"], "limit": 1000});
-    let answer = cluster.http.query(query).await;
-    let rows = rows_of(&answer);
-    assert_eq!(rows.len(), 101);
-    assert_eq!(rows[0], [json!("(other)"), json!(400)]);
-    assert_eq!(answer["facts"]["capped"], json!(["referrer"]));
-    let by_device = cluster.http.query(json!({"site": "example.com", "groupBy": ["device"]})).await;
-    assert_eq!(rows_of(&by_device), [[json!("mobile"), json!(500)]]);
-    assert_eq!(by_device["facts"]["capped"], json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -232,22 +232,3 @@ async fn a_live_answer_follows_a_value_and_a_dimension_that_the_schema_lacks() {
         .await;
     assert_eq!(csv.lines().collect::<Vec<_>>(), ["\"sum(price_cents,refund)\",views", "2700,300"]);
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_second_name_of_a_dimension_says_when_the_limit_has_cut_its_rows() {
-    let clock = clock();
-    let time = clock.now().minus(Duration::from_secs(1)).to_string();
-    let cluster = Cluster::start(1, 1, clock, |node, coordinator| {
-        relax_timeouts(node, coordinator);
-        node.dimension_values = 2;
-        coordinator.dimension_values = 2;
-    })
-    .await;
-    for (campaign, is_complete) in [("a", true), ("b", true), ("c", false)] {
-        let event = json!({"site": SITE, "url": "/", "time": time, "dimensions": {"campaign": campaign}});
-        assert_eq!(cluster.http.post("/v1/events", event.to_string()).await.1["accepted"], 1);
-        let question = json!({"site": SITE, "groupBy": ["more.campaign"]});
-        let (_, answer) = cluster.http.post("/v1/query", question.to_string()).await;
-        assert_eq!(answer["facts"]["complete"] == true, is_complete, "{answer}");
-    }
-}

@@ -14,7 +14,7 @@ use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::clusters::processes::run;
 use tidemark_tests::traffic::history_support::DAY;
 
-/// Posts a click from each previous page. A page is as long as its number, so the lowest numbers of a post keep their names.
+/// Posts a click from each previous page.
 async fn post_clicks(cluster: &Cluster, time: EventTime, pages: &[usize]) {
     let click = |&page: &usize| json!({"site": DAILY, "url": format!("/{page}"), "time": time.to_string(), "dimensions": {"previous_url": "/".repeat(page)}});
     let clicks: Vec<Value> = pages.iter().map(click).collect();
@@ -34,34 +34,22 @@ async fn until_expired(cluster: &Cluster, day: EventTime, views: u64) {
     .await;
 }
 
-/// Asserts the pages that keep their names, and the number of the other clicks.
-async fn assert_clicks(cluster: &Cluster, day: EventTime, named: [usize; 4], others: u64) {
+/// Asserts that each click has a row of its own.
+async fn assert_clicks(cluster: &Cluster, day: EventTime, clicks: usize) {
     let mut by_page = question(day);
     by_page["groupBy"] = json!(["previous_url"]);
-    let mut rows = cluster.http.rows(by_page).await;
-    rows.sort_by_key(|row| row[0].to_string());
-    let mut expected = vec![json!(["(other)", others])];
-    expected.extend(named.map(|page| json!(["/".repeat(page), 1])));
-    assert_eq!(json!(rows), json!(expected));
-    let mut filtered = question(day);
-    filtered["filters"] = json!([{"dimension": "previous_url", "in": ["(other)"]}]);
-    assert_eq!(json!(cluster.http.rows(filtered).await), json!([[others]]));
-    // The limit is that of the whole site, also if only one page is read.
-    let mut of_page = question(day);
-    of_page["granularity"] = json!("1h");
-    of_page["groupBy"] = json!(["previous_url"]);
-    of_page["filters"] = json!([{"dimension": "url", "in": ["/15"]}]);
-    assert_eq!(cluster.http.rows(of_page).await[0][1], "(other)");
+    let rows = cluster.http.rows(by_page).await;
+    assert_eq!(rows.len(), clicks, "{rows:?}");
+    assert!(rows.iter().all(|row| row[0] != "(other)" && row[1] == 1), "{rows:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_values_displace_none_of_a_commit_of_a_compacted_day_or_of_a_month() {
+async fn late_values_keep_their_names_beside_a_commit_a_compacted_day_and_a_month() {
     let clock = clock();
     let day = days_before(clock.now(), 40);
     let mut cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
         relax_timeouts(node, coordinator);
         node.dimension_values = 4;
-        coordinator.dimension_values = 4;
     })
     .await;
     let history = cluster.folder.path().join("history");
@@ -69,17 +57,17 @@ async fn late_values_displace_none_of_a_commit_of_a_compacted_day_or_of_a_month(
     cluster.until_committed().await;
     clock.set(clock.now().plus(Duration::from_secs(1)));
     post_clicks(&cluster, day, &[9, 10, 11, 15]).await;
-    assert_clicks(&cluster, day, [9, 12, 13, 14], 3).await;
+    assert_clicks(&cluster, day, 7).await;
     cluster.until_committed().await;
     restart(&mut cluster, 1, |_| {}).await;
-    assert_clicks(&cluster, day, [9, 12, 13, 14], 3).await;
+    assert_clicks(&cluster, day, 7).await;
     restart(&mut cluster, 1, |node| node.compact_after = Duration::ZERO).await;
     until_files(&history, "replacements", 1).await;
 
     restart(&mut cluster, 1, |node| node.settle = Duration::from_secs(300)).await;
     clock.set(clock.now().plus(Duration::from_secs(1)));
     post_clicks(&cluster, day, &[8, 16]).await;
-    assert_clicks(&cluster, day, [9, 12, 13, 14], 5).await;
+    assert_clicks(&cluster, day, 9).await;
     restart(&mut cluster, 1, |node| {
         node.settle = Duration::ZERO;
         node.retention.raw = DAY;
@@ -88,12 +76,12 @@ async fn late_values_displace_none_of_a_commit_of_a_compacted_day_or_of_a_month(
     cluster.until_committed().await;
     until_files(&history, "months", 1).await;
     until_files(&history, "replacements", 4).await;
-    assert_clicks(&cluster, day, [9, 12, 13, 14], 5).await;
+    assert_clicks(&cluster, day, 9).await;
 
     restart(&mut cluster, 1, |_| {}).await;
     post_clicks(&cluster, day, &[1, 2, 17]).await;
     cluster.until_committed().await;
-    assert_clicks(&cluster, day, [9, 12, 13, 14], 8).await;
+    assert_clicks(&cluster, day, 12).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -343,8 +343,7 @@ async fn stories_and_authors_can_exceed_the_limits_of_rows_and_filters() {
     let stories = MAX_LIMIT + 1;
     let mut events = Vec::new();
     for number in 0..stories {
-        // Two buckets, because one has a limit on values.
-        let time = clock().now().minus([10, 20][number % 2] * MINUTE);
+        let time = clock().now().minus(10 * MINUTE);
         let url = format!("/{number}");
         events.push(view(
             &url,
@@ -474,4 +473,37 @@ async fn plain_refunds_lower_the_first_goal_with_revenue_and_a_new_goal_changes_
         }
         check(&cluster.http, "filter=goal=Thanks", &[("measures=revenue_cents", json!([[-300.0]]))]).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn top_stories_keep_their_headlines_and_subscriptions_beside_30_000_others() {
+    let day = days_before(clock().now(), 40);
+    let top: Vec<String> = (0..20).map(|at| format!("/top/{at:02}")).collect();
+    let mut events = Vec::new();
+    let mut visit = |url: &str, visitor: &str, kind: &str| {
+        events.push(view(url, visitor, day, &json!({"title": format!("About {url}")})));
+        let mut later = view(url, visitor, day, &json!({"visit_story": url}));
+        later["kind"] = json!(kind);
+        events.push(later);
+    };
+    for at in 0..30_000 {
+        visit(&format!("/old/{at}"), &format!("o{at}"), "engage");
+    }
+    for at in 0..100 {
+        visit(&top[at % top.len()], &format!("t{at}"), "subscribe");
+    }
+    let mut cluster = start(&events).await;
+    let cases = [
+        (
+            "groupBy=url,url.title&limit=20",
+            top.iter().map(|url| json!([url, format!("About {url}"), 5])).collect(),
+        ),
+        (
+            "groupBy=visit_story&measures=count(subscribe)&filter=kind=subscribe",
+            top.iter().map(|url| json!([url, 5])).collect(),
+        ),
+    ];
+    Case::ONE_DAY
+        .run(&mut cluster, async |cluster, _| check(&cluster.http, &format!("from={day}"), &cases).await)
+        .await;
 }

@@ -17,7 +17,6 @@ use tidemark_loadgen::traffic::newspaper::Newspaper;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
 use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::cardinality::DEFAULT_LIMIT;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
@@ -40,8 +39,7 @@ pub(super) async fn write(
     let store = Store::open(location)?;
     join(&store, ShardCount::DEFAULT, None, random::seed()?).await?;
     let catalog = Catalog::load(store.clone(), CatalogSettings::new(random::seed()?)).await?;
-    let settings =
-        JobSettings::new(ShardCount::DEFAULT, DEFAULT_LIMIT, NodeId::new("demo")?, random::seed()?);
+    let settings = JobSettings::new(ShardCount::DEFAULT, NodeId::new("demo")?, random::seed()?);
     let context = JobContext::new(store, Arc::new(catalog), settings, Arc::new(SystemClock));
 
     let (sender, days) = mpsc::channel(1);
@@ -135,7 +133,7 @@ mod tests {
         for day in catalog.current().all_days() {
             assert!(matches!(day.form(), DayForm::Compacted { .. }) && !day.has_rows(), "{:?}", day.form());
         }
-        let settings = JobSettings::new(ShardCount::DEFAULT, DEFAULT_LIMIT, NodeId::new("test").unwrap(), 1);
+        let settings = JobSettings::new(ShardCount::DEFAULT, NodeId::new("test").unwrap(), 1);
         let report = Verifier::new(store, catalog, &settings).verify(from, until).await.unwrap();
         let events = newspaper().events_before(until.time()).count() as u64;
         assert_eq!(report.differences, []);

@@ -89,7 +89,7 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
         StoreLocation::Memory => String::new(),
         location => format!("{location}/"),
     };
-    let settings = JobSettings::new(shards, u32::MAX, NodeId::new("segments")?, 0);
+    let settings = JobSettings::new(shards, NodeId::new("segments")?, 0);
     let mut context = JobContext::new(store, catalog, settings, Arc::new(SystemClock));
     let mut stored_paths = BTreeSet::new();
     let mut stored = segments(&history, options.kind, from, to);

@@ -6,7 +6,6 @@
 pub mod active;
 pub mod cardinality;
 pub(crate) mod column;
-pub(crate) mod cutoffs;
 pub mod dictionary;
 pub mod frame;
 pub mod measure;

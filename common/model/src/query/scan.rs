@@ -21,17 +21,13 @@ mod url_sums;
 mod urls;
 
 use crate::data::allowance::Allowance;
-use crate::data::frames::cardinality::BottomKSketch;
-pub use crate::data::frames::cutoffs::{CardinalityCutoffs, DimensionOfBucket, DistinctCounts};
 use crate::data::frames::frame::Frame;
 use crate::data::schema::Aggregate;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::partial::{Partial, PartialFacts};
 use crate::query::{Query, QueryColumn};
 #[allow(deprecated, reason = "its released path")]
-pub use crate::released::scan_order;
-#[allow(deprecated, reason = "its released path")]
-pub use changes::is_near_limit;
+pub use crate::released::{CardinalityCutoffs, scan_order};
 pub use changes::scan_changes;
 pub use groups::Groups;
 pub(crate) use lists::item_keys;
@@ -52,10 +48,10 @@ pub fn scan<'a>(
         return scan_all(&frames, query, context);
     }
     by_url_sums(&frames, query, context).unwrap_or_else(|| {
-        let (winners, facts, distinct) = winners(scan_order_untruncated(&frames, query, context), query);
+        let (winners, facts) = winners(scan_order_untruncated(&frames, query, context), query);
         let mut partial = scan_winners(&frames, &winners, query, context);
         partial.facts = facts;
-        ScanResult { partial, distinct }
+        ScanResult { partial }
     })
 }
 
@@ -72,7 +68,7 @@ fn by_url_sums(frames: &[&Frame], query: &Query, context: &ScanContext) -> Optio
         rows.truncate_to_limit(query);
     }
     rows.facts = first_pass.partial.facts;
-    others.are_below(&rows, query).then_some(ScanResult { partial: rows, distinct: first_pass.distinct })
+    others.are_below(&rows, query).then_some(ScanResult { partial: rows })
 }
 
 /// Reads all rows and measures from some frames of a shard.
@@ -104,10 +100,10 @@ pub fn scan_order_untruncated(frames: &[&Frame], query: &Query, context: &ScanCo
 }
 
 /// Returns the top rows after [`scan_order_untruncated`] over all frames, and the facts of that pass.
-pub fn winners(mut order: ScanResult, query: &Query) -> (Partial, PartialFacts, DistinctCounts) {
+pub fn winners(mut order: ScanResult, query: &Query) -> (Partial, PartialFacts) {
     order.partial.truncate_to_limit(&order_query(query));
     let facts = std::mem::take(&mut order.partial.facts);
-    (order.partial, facts, order.distinct)
+    (order.partial, facts)
 }
 
 /// Reads all measures of the top rows from some frames of a shard. Of the facts it counts only the scanned rows.
@@ -139,24 +135,4 @@ pub fn ranges_of(query: &Query) -> impl Iterator<Item = (EventTime, EventTime)> 
 pub fn needs_bucket(query: &Query, start: BucketStart) -> bool {
     ranges_of(query).any(|(from, to)| (from..to).contains(&start.time()))
         || query.active_from().is_some_and(|from| start >= from)
-}
-
-/// Returns a sketch of the distinct values of each of these dimensions, over the frames of one shard.
-pub fn take_census(frames: &[Arc<Frame>], dimensions: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
-    let census = |frame: &Arc<Frame>, key: &DimensionOfBucket| {
-        let site = frame.rows_of(&key.site)?;
-        let dimension = frame.schema.dimension_index(&key.dimension)?;
-        Some(site.census(dimension))
-    };
-    dimensions
-        .iter()
-        .map(|key| {
-            let mut all = BottomKSketch::default();
-            let parts = frames.iter().filter(|frame| frame.start() == key.bucket);
-            for part in parts.filter_map(|frame| census(frame, key)) {
-                all.merge(&part, u32::MAX);
-            }
-            all
-        })
-        .collect()
 }

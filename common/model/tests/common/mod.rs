@@ -8,8 +8,6 @@ use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::cardinality::BottomKSketch;
-use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::event::{TimeRules, visitor_hash};
 use tidemark_model::data::frame::{ClosedTable, Frame};
 use tidemark_model::data::hot_keys::HotKeySplitting;
@@ -21,11 +19,10 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::{Partial, PartialFacts};
 use tidemark_model::query::scan::{
-    CardinalityCutoffs, DistinctCounts, RankedUrls, ScanContext, ScanResult, UrlSums, order_query,
-    ranks_urls_by_bounds, ranks_urls_by_sums, scan, scan_order_untruncated, scan_winners, take_census,
-    winners,
+    RankedUrls, ScanContext, ScanResult, UrlSums, order_query, ranks_urls_by_bounds, ranks_urls_by_sums,
+    scan, scan_order_untruncated, scan_winners, winners,
 };
-use tidemark_model::query::{Field, Query, SiteSelection};
+use tidemark_model::query::{Field, Query};
 use tidemark_proto::v1;
 
 pub const NOW_MS: i64 = 1_431_857_100_000; // 2015-05-17T10:05:00Z
@@ -91,16 +88,16 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(nodes: usize, shards: u32, dimension_values: u32) -> Self {
-        Self::with_times(nodes, shards, dimension_values, TimeRules::default())
+    pub fn new(nodes: usize, shards: u32) -> Self {
+        Self::with_times(nodes, shards, TimeRules::default())
     }
 
-    pub fn with_times(nodes: usize, shards: u32, dimension_values: u32, times: TimeRules) -> Self {
+    pub fn with_times(nodes: usize, shards: u32, times: TimeRules) -> Self {
         let rules = ShardRules {
             schema: Arc::new(Schema::default()),
             shards: ShardCount::new(shards).unwrap(),
             times,
-            dimension_values,
+            dimension_values: 2,
         };
         let shards = rules.shards.shards().map(|id| Shard::new(id, rules.clone())).collect();
         Self { shards, nodes, rules, hot_keys: HotKeySplitting::default(), merges_buckets: false }
@@ -122,16 +119,9 @@ impl Cluster {
     }
 
     /// Merges the encoded partials of all nodes.
-    fn partials(
-        &self,
-        query: &Query,
-        cutoffs: &CardinalityCutoffs,
-        reversed: bool,
-    ) -> (Partial, DistinctCounts) {
-        let share = self.rules.dimension_values / self.rules.shards.get();
-        let context = ScanContext { cutoffs: cutoffs.clone(), share, ..ScanContext::default() };
+    fn partials(&self, query: &Query, reversed: bool) -> Partial {
+        let context = ScanContext::default();
         let mut merged = Partial::new(query);
-        let mut distinct = DistinctCounts::default();
         let mut nodes: Vec<usize> = (0..self.nodes).collect();
         if reversed {
             nodes.reverse();
@@ -156,20 +146,18 @@ impl Cluster {
                     mine.map(|shard| shard.buckets().cloned().collect()).collect()
                 };
             let shards = buckets.iter().map(Vec::as_slice);
-            let ScanResult { mut partial, distinct: of_node } = if reversed && query.has_shard_local_groups()
-            {
+            let ScanResult { mut partial } = if reversed && query.has_shard_local_groups() {
                 scan_as_a_node_does(shards, query, &context)
             } else {
                 scan(shards, query, &context)
             };
-            distinct.merge(&of_node);
             if query.has_shard_local_groups() {
                 partial.truncate_to_limit(query);
             }
             let wire = partial.checked().unwrap().to_wire();
             merged.merge(&Partial::from_wire(wire, query).unwrap());
         }
-        (merged, distinct)
+        merged
     }
 
     /// Closed tables of all shards, each merged from two halves.
@@ -183,8 +171,7 @@ impl Cluster {
                     .push(ClosedTable::of_shard(shard.id(), Arc::clone(bucket)));
             }
         }
-        let merge =
-            |tables: &[ClosedTable]| ClosedTable::merge(&tables.iter().collect::<Vec<_>>(), &self.rules);
+        let merge = |tables: &[ClosedTable]| ClosedTable::merge(&tables.iter().collect::<Vec<_>>());
         let merge_halves = |tables: &Vec<ClosedTable>| {
             let (first, second) = tables.split_at(tables.len() / 2);
             merge(&[first, second].into_iter().filter_map(merge).collect::<Vec<_>>())
@@ -194,34 +181,12 @@ impl Cluster {
 
     /// Number of rows that are scanned for the answer.
     pub fn rows_scanned(&self, query: &Query) -> u64 {
-        self.partials(query, &CardinalityCutoffs::default(), false).0.facts.rows_scanned
+        self.partials(query, false).facts.rows_scanned
     }
 
     /// Answer, as a coordinator would compute it.
     pub fn answer(&self, query: &Query, reversed: bool) -> v1::Answer {
-        let limit = self.rules.dimension_values;
-        let share = limit / self.rules.shards.get();
-        let (first, distinct) = self.partials(query, &CardinalityCutoffs::default(), reversed);
-        let over: Vec<_> = distinct
-            .bounds(self.rules.shards.get(), share)
-            .filter(|&(_, bound)| bound > u64::from(limit))
-            .map(|(of, _)| of.clone())
-            .collect();
-        let mut sketches = vec![BottomKSketch::default(); over.len()];
-        for shard in &self.shards {
-            let buckets: Vec<_> = shard.buckets().cloned().collect();
-            for (mine, theirs) in sketches.iter_mut().zip(take_census(&buckets, &over)) {
-                mine.merge(&theirs, limit);
-            }
-        }
-        let mut cutoffs = CardinalityCutoffs::default();
-        for (of, census) in over.into_iter().zip(&sketches) {
-            if let Some(kept) = census.kept_values(&of.dimension, limit) {
-                cutoffs.keep(of, kept);
-            }
-        }
-        let merged = if cutoffs.is_empty() { first } else { self.partials(query, &cutoffs, reversed).0 };
-        answer(merged, query, now())
+        answer(self.partials(query, reversed), query, now())
     }
 }
 
@@ -286,7 +251,7 @@ fn scan_as_a_node_does<'a>(
         }
         partial
     };
-    let (mut winners, facts, distinct) = winners(order, query);
+    let (mut winners, facts) = winners(order, query);
     if ranks_urls_by_sums(query) {
         let (RankedUrls { rows, others, .. }, known) = winners_by_url_sums(shards.clone(), query, context);
         assert_eq!(known, facts);
@@ -298,7 +263,7 @@ fn scan_as_a_node_does<'a>(
     }
     let mut partial = if query.needs_only_order_measure() { winners } else { second_pass(&winners) };
     partial.facts = facts;
-    ScanResult { partial, distinct }
+    ScanResult { partial }
 }
 
 pub fn parse(query: &v1::Query) -> Query {
@@ -322,69 +287,35 @@ pub fn rows(answer: &v1::Answer) -> Vec<Vec<String>> {
     answer.rows.iter().map(|row| row.values.iter().map(cell).collect()).collect()
 }
 
-/// Fields of events with the limit on values: only the `limit` smallest hashes of a dimension keep their names.
-pub struct CappedFields<'a> {
-    values: BTreeMap<(&'a str, i64, &'a str), BTreeSet<(u64, &'a str)>>,
-    limit: u32,
-}
-
 fn bucket_of(event: &TestEvent) -> i64 {
     event.time_ms - event.time_ms.rem_euclid(300_000)
 }
 
-impl<'a> CappedFields<'a> {
-    pub fn of(events: &'a [TestEvent], limit: u32) -> Self {
-        let mut values: BTreeMap<(&str, i64, &str), BTreeSet<(u64, &str)>> = BTreeMap::new();
-        for event in events {
-            for (dimension, value) in &event.dimensions {
-                if !value.is_empty() {
-                    let set = values.entry((&event.site, bucket_of(event), dimension)).or_default();
-                    set.insert((hash_text(value), value));
-                }
-            }
-        }
-        Self { values, limit }
-    }
-
-    pub fn field(&self, event: &TestEvent, field: &Field) -> String {
-        match field {
-            Field::Site => event.site.clone(),
-            Field::Url => event.url.clone(),
-            Field::Dimension(name) => {
-                let value = event.dimensions.get(name.as_str()).cloned().unwrap_or_default();
-                let set = self.values.get(&(event.site.as_str(), bucket_of(event), name.as_str()));
-                let rank = set.and_then(|set| set.iter().position(|&(_, known)| known == value));
-                let is_other = rank.is_some_and(|rank| rank >= self.limit as usize);
-                if is_other { "(other)".to_owned() } else { value }
-            }
-        }
-    }
-
-    /// Events that a query selects, whatever their time, each with its groups.
-    pub fn selected(
-        &self,
-        events: &'a [TestEvent],
-        query: &Query,
-    ) -> impl Iterator<Item = (&'a TestEvent, Vec<String>)> {
-        let fits = |event: &&TestEvent| {
-            let site_fits = match &query.site {
-                SiteSelection::One(site) => event.site == *site,
-                SiteSelection::All => true,
-            };
-            site_fits
-                && query
-                    .filters
-                    .iter()
-                    .all(|filter| filter.predicate.passes(&self.field(event, &filter.field)))
-        };
-        let of = |event| (event, query.group_by.iter().map(|by| self.field(event, by)).collect());
-        events.iter().filter(fits).map(of)
+fn field(event: &TestEvent, field: &Field) -> String {
+    match field {
+        Field::Site => event.site.clone(),
+        Field::Url => event.url.clone(),
+        Field::Dimension(name) => event.dimensions.get(name.as_str()).cloned().unwrap_or_default(),
     }
 }
 
+/// Returns the events that a query selects, whatever their time, each with its groups.
+pub fn selected<'a>(
+    events: &'a [TestEvent],
+    query: &Query,
+) -> impl Iterator<Item = (&'a TestEvent, Vec<String>)> {
+    let fits = |event: &&TestEvent| {
+        query.site.only().is_none_or(|site| site == event.site)
+            && query.filters.iter().all(|filter| filter.predicate.passes(&field(event, &filter.field)))
+    };
+    events
+        .iter()
+        .filter(fits)
+        .map(|event| (event, query.group_by.iter().map(|by| field(event, by)).collect()))
+}
+
 /// Naive second implementation, with sets and lists over all events. Measures: views, visitors, bytes, load_ms.p95.
-pub fn naive(events: &[TestEvent], query: &Query, limit: u32) -> Vec<Vec<String>> {
-    let fields = CappedFields::of(events, limit);
+pub fn naive(events: &[TestEvent], query: &Query) -> Vec<Vec<String>> {
     let has_ended = |start_ms: i64| start_ms + 300_000 <= query.as_of.as_unix_ms();
     #[derive(Default)]
     struct Cells {
@@ -394,7 +325,7 @@ pub fn naive(events: &[TestEvent], query: &Query, limit: u32) -> Vec<Vec<String>
         load_ms: Vec<u64>,
     }
     let mut groups: BTreeMap<(u32, Vec<String>), [Cells; 2]> = BTreeMap::new();
-    for (event, key) in fields.selected(events, query) {
+    for (event, key) in selected(events, query) {
         let offsets = [Some(std::time::Duration::ZERO), query.versus];
         for (period, offset) in offsets.into_iter().enumerate() {
             let Some(offset) = offset else { continue };

@@ -58,11 +58,10 @@ impl Outcome {
 }
 
 impl PartialCollector<'_> {
-    pub(super) fn question(&self, cutoffs: &[v1::Fold], shares_totals: bool) -> Question {
+    pub(super) fn question(&self, shares_totals: bool) -> Question {
         let request = v1::PartialRequest {
             query: Some(self.query.to_node_wire()),
             shard_count: self.shard_count,
-            folds: cutoffs.to_vec(),
             as_of_ms: self.query.as_of.as_unix_ms(),
             live: self.cache.is_some(),
             follower: self.follower,
@@ -79,8 +78,7 @@ impl PartialCollector<'_> {
             snapshot: self.job.snapshot(),
             ..v1::PartialRequest::default()
         };
-        // Cutoffs are determined again for each answer, so partials with cutoffs are not cached.
-        let known = self.cache.filter(|_| cutoffs.is_empty()).map(|cache| cache.replies.clone());
+        let known = self.cache.map(|cache| cache.replies.clone());
         Question { query: Arc::clone(self.query), request, known, job: self.job.clone() }
     }
 
@@ -217,7 +215,6 @@ impl Question {
                 .known(request)
                 .filter(|known| known.reply.answered == reply.answered)
                 .ok_or_else(unreadable)?;
-            reply.distinct_values.clone_from(&known.reply.distinct_values);
             return Ok(Outcome::Answered(NodePartial { reply: Arc::new(reply), ..known.clone() }));
         }
         let wire = reply.partial.take().unwrap_or_default();

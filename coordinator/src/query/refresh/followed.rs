@@ -4,12 +4,11 @@
 //! Does not own: the calls (`calls`), ranking and encoding the rows (`tidemark_model::query::answer`).
 //!
 //! A query is followed while its answer is complete, its range stays, and the first reader of each shard keeps it. Otherwise it is *lost*,
-//! and the next refresh asks for whole partials, with failover and census.
+//! and the next refresh asks for whole partials, with failover.
 
 use super::calls::Wanted;
 use crate::admission::{Held, Job, Lease, run_in_place};
 use crate::cluster::routing::ReadRouting;
-use crate::query::collector::contested;
 use crate::query::node_partial::NodePartial;
 use crate::query::partial_cache::{PartialCache, RefreshCache};
 use crate::query::{AnswerError, FACTS_BYTES, Form, Merged, QueryService};
@@ -51,8 +50,6 @@ struct MergedRows {
 struct NodeState {
     version: u64,
     rows: FollowedRows,
-    shards: usize,
-    distinct_values: Vec<v1::DistinctValues>,
 }
 
 /// Whole partials from which following starts.
@@ -110,13 +107,8 @@ impl QueryService {
             cache.replies.find(peer, shards).filter(|known| known.reply.answered == *shards).cloned()
         });
         let partials: Vec<NodePartial> = known.collect::<Option<_>>()?;
-        let can_follow = self.follow_calls.are_supported(routing)
-            && !self.needs_census(partials.iter().map(NodePartial::value_counts));
+        let can_follow = self.follow_calls.are_supported(routing);
         can_follow.then(|| Start { follower: cache.follower(self), query: Arc::clone(query), partials })
-    }
-
-    fn needs_census<'a>(&self, nodes: impl Iterator<Item = (usize, &'a [v1::DistinctValues])>) -> bool {
-        !contested(nodes, self.settings.shard_count, self.settings.dimension_values).is_empty()
     }
 
     /// Adds the new events to up to [`MAX_FOLLOWED`] queries of one site, which all have the same time and routing.
@@ -134,8 +126,7 @@ impl QueryService {
                 *has_news |= probe.is_some();
                 for rows in std::iter::once(own).chain(probe.as_deref_mut()) {
                     let has_changed = rows.add(&mut replies, at);
-                    let counts = rows.nodes.iter().map(|node| (node.shards, node.distinct_values.as_slice()));
-                    *is_lost |= has_changed.is_none() || self.needs_census(counts);
+                    *is_lost |= has_changed.is_none();
                     *has_news |= has_changed == Some(true);
                     at += 1;
                 }
@@ -271,12 +262,7 @@ impl Start {
         let mut merged = Partial::new(&query);
         let mut nodes = Vec::new();
         for NodePartial { partial, reply, .. } in partials {
-            nodes.push(NodeState {
-                version: reply.version,
-                rows: merged.merge_followed(&partial),
-                shards: reply.answered.len(),
-                distinct_values: reply.distinct_values.clone(),
-            });
+            nodes.push(NodeState { version: reply.version, rows: merged.merge_followed(&partial) });
         }
         MergedRows { follower, running: RunningAnswer::new(merged, &query), query, nodes }
     }
@@ -291,7 +277,6 @@ impl MergedRows {
             let reply = replies.get_mut(at).filter(|reply| reply.version != 0)?;
             if reply.version != node.version {
                 node.version = reply.version;
-                node.distinct_values = std::mem::take(&mut reply.distinct_values);
                 has_changed = true;
             }
         }

@@ -9,15 +9,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, NodeId};
 use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::cardinality::{BottomKSketch, KeptValues};
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::split::{SplitRules, split_encoded};
-use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::time::EventTime;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{
-    CardinalityCutoffs, DimensionOfBucket, ScanContext, ScanResult, scan, take_census,
-};
+use tidemark_model::query::scan::{ScanContext, ScanResult, scan};
 use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::encoded::EncodedBatch;
@@ -44,8 +41,6 @@ pub(crate) enum NodeCall {
     Partials(usize),
     /// A call for the increments of this many sites.
     Follow(usize),
-    FoldedPartial,
-    Census,
     Rows,
     Changes,
     Status,
@@ -65,8 +60,8 @@ pub(crate) enum Behavior {
     NotReadyFor(Vec<u32>),
     /// Has no data, and says that it cannot read history.
     LacksHistory,
-    /// Reports a dimension beyond the limit, and these replacements before and after its read.
-    SeesFoldedDaysAs(u64, u64),
+    /// Reports these replacements before and after its read.
+    SeesReplacedDaysAs(u64, u64),
     /// Reports these digests of old days: the first one if it may share totals, otherwise the second one.
     SeesOldDaysAs(u64, u64),
     ReportsMissing(Vec<String>),
@@ -208,23 +203,11 @@ impl FakeNodeState {
         }
         query.stored_urls = StoredUrls::from_wire(request.stored_urls.clone());
         let removes_parameters = query.match_urls(&KeepParams::default());
-        let share = self.rules.dimension_values / self.rules.shards.get();
-        let mut folds = CardinalityCutoffs::default();
-        for fold in &request.folds {
-            let key = read_dimension(fold.of.as_ref().unwrap());
-            let kept = KeptValues::new(&key.dimension, fold.max_kept_hash, fold.exceptions.clone());
-            folds.keep(key, kept);
-        }
-        let context = ScanContext { cutoffs: folds, share, ..ScanContext::default() };
         let answered: Vec<u32> =
             request.shards.iter().copied().filter(|shard| !lacks.contains(shard)).collect();
         let buckets: Vec<Vec<Arc<Frame>>> = answered.iter().map(|&shard| self.buckets(shard)).collect();
-        let ScanResult { partial, distinct } = scan(buckets.iter().map(Vec::as_slice), &query, &context);
-        let bounds = distinct.bounds(answered.len() as u32, share);
-        let distinct_values = bounds
-            .map(|(dimension, at_most)| v1::DistinctValues { of: Some(write_dimension(dimension)), at_most });
+        let ScanResult { partial } = scan(buckets.iter().map(Vec::as_slice), &query, &ScanContext::default());
         v1::PartialReply {
-            distinct_values: distinct_values.collect(),
             removes_parameters,
             has_derived_order: query.derived_order.is_some(),
             partial: Some(partial.to_wire()),
@@ -244,19 +227,6 @@ impl FakeNodeState {
             answered: request.shards.clone(),
             ..v1::PartialReply::default()
         }
-    }
-}
-
-fn read_dimension(dimension: &v1::DimensionOfBucket) -> DimensionOfBucket {
-    let bucket = BucketStart::from_unix_seconds(dimension.bucket_start_s).unwrap();
-    DimensionOfBucket { site: dimension.site.clone(), bucket, dimension: dimension.dimension.clone() }
-}
-
-fn write_dimension(dimension: &DimensionOfBucket) -> v1::DimensionOfBucket {
-    v1::DimensionOfBucket {
-        site: dimension.site.clone(),
-        bucket_start_s: dimension.bucket.as_unix_seconds(),
-        dimension: dimension.dimension.clone(),
     }
 }
 
@@ -315,11 +285,10 @@ impl Cluster for FakeNodeState {
     ) -> Result<Response<v1::PartialReply>, Status> {
         let request = request.into_inner();
         assert_eq!(request.shard_count, self.rules.shards.get());
-        let call = if request.folds.is_empty() { NodeCall::Partial } else { NodeCall::FoldedPartial };
         let is_part =
             request.query.iter().flat_map(|query| &query.filters).any(|filter| filter.part.is_some());
         let has_days = request.query.as_ref().is_some_and(|query| query.granularity == "1d");
-        let reply = match self.enter(call).await? {
+        let reply = match self.enter(NodeCall::Partial).await? {
             Behavior::HangsOnDays if has_days => future::pending().await,
             Behavior::HangsOnWholeSites if !is_part => future::pending().await,
             Behavior::NotReadyFor(lacks) => self.partial(&request, &lacks),
@@ -350,15 +319,8 @@ impl Cluster for FakeNodeState {
                 facts.history_digest = if request.shares_totals { shared } else { own };
                 reply
             }
-            Behavior::SeesFoldedDaysAs(before, after) => {
-                let mut reply = self.partial(&request, &[]);
-                reply
-                    .partial
-                    .get_or_insert_default()
-                    .facts
-                    .get_or_insert_default()
-                    .capped
-                    .push("country".to_owned());
+            Behavior::SeesReplacedDaysAs(before, after) => {
+                let reply = self.partial(&request, &[]);
                 v1::PartialReply { replaced_days: Some(v1::ReplacedDays { before, after }), ..reply }
             }
             Behavior::SendsGarbage => v1::PartialReply {
@@ -430,23 +392,8 @@ impl Cluster for FakeNodeState {
         Ok(Response::new(changes.map(|_| Ok(v1::ChangesReply::default())).boxed()))
     }
 
-    async fn take_census(
-        &self,
-        request: Request<v1::CensusRequest>,
-    ) -> Result<Response<v1::CensusReply>, Status> {
-        self.enter(NodeCall::Census).await?;
-        let request = request.into_inner();
-        let dimensions: Vec<DimensionOfBucket> = request.of.iter().map(read_dimension).collect();
-        let mut merged = vec![BottomKSketch::default(); dimensions.len()];
-        for &shard in &request.shards {
-            for (mine, theirs) in merged.iter_mut().zip(take_census(&self.buckets(shard), &dimensions)) {
-                mine.merge(&theirs, self.rules.dimension_values);
-            }
-        }
-        let census = |(dimension, census): (_, &BottomKSketch)| census.to_census(dimension);
-        Ok(Response::new(v1::CensusReply {
-            censuses: request.of.into_iter().zip(&merged).map(census).collect(),
-        }))
+    async fn take_census(&self, _: Request<v1::CensusRequest>) -> Result<Response<v1::CensusReply>, Status> {
+        Err(Status::unimplemented("only coordinators of 0.5.0 ask"))
     }
 
     async fn find_local_events(

@@ -146,7 +146,7 @@ pub(crate) fn rules(config: &CoordinatorConfig) -> ShardRules {
         schema: Arc::clone(&config.schema),
         shards: config.shards,
         times: TimeRules::default(),
-        dimension_values: config.dimension_values,
+        dimension_values: u32::MAX,
     }
 }
 

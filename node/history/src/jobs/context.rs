@@ -22,8 +22,6 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct JobSettings {
     /// Shard count of the cluster.
     pub shards: ShardCount,
-    /// Maximum number of distinct values per site, dimension and bucket.
-    pub dimension_values: u32,
     /// Member that writes.
     pub writer: NodeId,
     /// Seed for unique names and for jitter. Each process needs its own.
@@ -45,10 +43,9 @@ pub struct JobSettings {
 
 impl JobSettings {
     /// Returns settings for 4 million rows in memory, 65,536 rows in a row group, and 8 objects read at once.
-    pub fn new(shards: ShardCount, dimension_values: u32, writer: NodeId, seed: u64) -> Self {
+    pub fn new(shards: ShardCount, writer: NodeId, seed: u64) -> Self {
         Self {
             shards,
-            dimension_values,
             writer,
             seed,
             rows_at_once: 4_000_000,
@@ -74,13 +71,12 @@ impl JobContext {
     /// Creates a context for `store` and its catalog.
     pub fn new(store: Store, catalog: Arc<Catalog>, settings: JobSettings, clock: Arc<dyn Clock>) -> Self {
         let segment_store = SegmentStore::new(store, settings.shards, settings.seed);
-        let limit = settings.dimension_values;
         let parallel = settings.parallel.max(1);
         // A member may start again with the same seed. The time keeps names unique.
         let seed =
             writer_seed(settings.seed, &settings.writer) ^ xxh3_64(&clock.now().as_unix_ms().to_le_bytes());
         let random = Mutex::new(SplitMix64::new(seed));
-        Self { catalog, loader: InputLoader { segment_store, limit, parallel }, settings, clock, random }
+        Self { catalog, loader: InputLoader { segment_store, parallel }, settings, clock, random }
     }
 
     /// Writes rows to another store, so that read access to the history is enough. Such a context must only export rows.

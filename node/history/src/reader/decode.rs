@@ -124,8 +124,6 @@ pub(super) struct FrameDecoder {
     pub(super) plans: Vec<ReadPlan>,
     /// By plan.
     pub(super) filters: Vec<Option<RowShardFilter>>,
-    /// Limit on distinct values per site, dimension and bucket with which the five-minute rows were made.
-    pub(super) limit: u32,
     pub(super) allowance: Allowance,
 }
 
@@ -147,14 +145,12 @@ impl FrameDecoder {
     /// Decodes the frames of each plan from parts of the segment, each with its start.
     pub(super) fn read(&self, parts: Vec<(u64, Bytes)>) -> Result<Vec<SizedFrames>, SegmentError> {
         let fetched = FetchedRanges::of_parts(self.opened.footer.path(), parts);
-        // Rows of days have their cutoffs applied already.
-        let limit = (!self.opened.footer.has_day_rows()).then_some(self.limit);
         let predicates: Vec<_> =
             self.filters.iter().map(|filter| filter.as_ref().map(as_predicate)).collect();
         let mut reads = Vec::new();
         for (plan, predicate) in self.plans.iter().zip(&predicates) {
             let keep = predicate.as_ref().map(|predicate| predicate as RowFilter<'_>);
-            reads.push(FrameRead::new(plan, &fetched, limit, keep, &self.allowance)?);
+            reads.push(FrameRead::new(plan, &fetched, keep, &self.allowance)?);
         }
         Ok(read_together(reads)?.into_iter().map(SizedFrames::new).collect())
     }

@@ -132,7 +132,6 @@ impl<'a> FrameLoad<'a> {
             opened: Arc::clone(&self.opened),
             plans,
             filters: self.missing.iter().map(|lookup| lookup.filter.cloned()).collect(),
-            limit: self.inner.limit,
             allowance: self.budget.allowance.clone(),
         };
         if let (Some(bytes), ByteSource::Nearest) = (self.bytes.clone(), source) {

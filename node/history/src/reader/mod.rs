@@ -84,8 +84,6 @@ pub struct ReaderConfig {
     /// Size limit of the memory cache. One entry takes at most a quarter of it; larger ones are loaded for each query.
     /// Bytes in flight from the store may take another quarter beside the cache.
     pub memory_bytes: u64,
-    /// Limit on distinct values per site, dimension and bucket with which the five-minute rows were made.
-    pub limit: u32,
     /// Shard count of the cluster.
     pub shards: ShardCount,
     /// Retries of requests to the store. Their time limit should be shorter than that of queries.
@@ -127,7 +125,6 @@ struct Inner {
     cold_loads: cold::BatchLoads,
     /// Budget for footers, which the queries of all sites share.
     common: ReadBudget,
-    limit: u32,
     shards: ShardCount,
     hits: AtomicU64,
     misses: AtomicU64,
@@ -154,7 +151,6 @@ impl Reader {
             cold_footer_loads: SingleFlight::new(),
             cold_loads: SingleFlight::new(),
             common: common.clone(),
-            limit: config.limit,
             shards: config.shards,
             hits: AtomicU64::new(0),
             misses: AtomicU64::new(0),

@@ -6,7 +6,6 @@
 use super::shard_filter::RowShardFilter;
 use crate::format::scan::Selection;
 use std::hash::{Hash, Hasher};
-use std::ops::Range;
 use tidemark_model::data::schema::Measure;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -37,26 +36,6 @@ pub struct ScanRequest {
 }
 
 impl ScanRequest {
-    /// Returns the request for the values of dimensions in some buckets, without URLs, measures and facts.
-    pub const fn for_values(
-        site: Option<String>,
-        dimensions: Vec<String>,
-        buckets: Range<BucketStart>,
-    ) -> Self {
-        Self {
-            site,
-            urls: None,
-            url_prefix: None,
-            from: buckets.start,
-            to: buckets.end,
-            dimensions,
-            measures: Vec::new(),
-            with_urls: false,
-            rows: true,
-            facts: false,
-        }
-    }
-
     pub(super) fn at(&self, (from, to): (BucketStart, BucketStart)) -> Self {
         Self { from, to, ..self.clone() }
     }

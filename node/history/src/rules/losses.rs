@@ -93,10 +93,6 @@ pub fn losses(before: &StoreRules, after: &StoreRules, history: &History, now: E
             finder.add(LossKind::Deleted, "--site-old-events", what, |_, size| size.raw_bytes > 0);
         }
     }
-    if after.dimension_values < before.dimension_values {
-        let what = format!("names beyond {} values of a dimension in five minutes", after.dimension_values);
-        finder.add(LossKind::Deleted, "--dimension-values", what, |_, size| size.raw_bytes > 0);
-    }
 
     for name in before.schema.dimensions().iter().filter(|name| after.schema.dimension_index(name).is_none())
     {

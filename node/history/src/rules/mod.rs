@@ -61,7 +61,7 @@ pub enum RulesError {
 pub struct StoreRules {
     /// Dimensions and measures.
     pub schema: Arc<Schema>,
-    /// Maximum number of distinct values per site, dimension and bucket.
+    /// Limit on values that programs of 0.5.0 apply to this store.
     pub dimension_values: u32,
     /// Time zones of sites. The store does not record their first days of weeks.
     pub calendars: SiteCalendars,
@@ -148,7 +148,7 @@ impl StoreRules {
         JobSettings {
             calendars: self.calendars.clone(),
             old_events: self.old_events.clone(),
-            ..JobSettings::new(shards, self.dimension_values, writer, seed)
+            ..JobSettings::new(shards, writer, seed)
         }
     }
 

@@ -52,7 +52,7 @@ struct ColdWorld {
 
 impl ColdWorld {
     async fn new(timezone: &'static str, form: OldEvents) -> Self {
-        Self { world: World::of_tables(4, 10_000).await, timezone, form, rows_at_once: 1_000_000, seeds: 0 }
+        Self { world: World::of_tables(4).await, timezone, form, rows_at_once: 1_000_000, seeds: 0 }
     }
 
     fn calendars(&self) -> SiteCalendars {
@@ -365,9 +365,8 @@ async fn a_site_with_totals_only_says_what_it_cannot_answer() {
 }
 
 #[tokio::test]
-async fn a_day_that_exceeds_the_memory_keeps_its_visitors_and_its_limit_on_values() {
+async fn a_day_that_exceeds_the_memory_keeps_its_visitors_and_its_values() {
     let mut cold = ColdWorld::new(NEW_YORK, OldEvents::Anonymous).await;
-    cold.world.limit = 5;
     cold.rows_at_once = 100;
     for number in 0..3 {
         cold.commit_day(number, 600, |_, _| {}).await;
@@ -379,7 +378,7 @@ async fn a_day_that_exceeds_the_memory_keeps_its_visitors_and_its_limit_on_value
     cold.assert_answers(0, 20).await;
     assert_eq!(cold.findable(1, true).await, 0);
     let query = cold.question(v1::Query { group_by: vec!["country".into()], ..v1::Query::default() });
-    assert_eq!(ask(&cold.world, &query, Reading::Planned).await.1.capped, ["country"]);
+    assert!(ask(&cold.world, &query, Reading::Planned).await.1.capped.is_empty());
 }
 
 #[tokio::test]
@@ -491,7 +490,6 @@ async fn a_changed_byte_is_named_and_a_forged_one_causes_no_panic() {
 #[tokio::test]
 async fn late_values_of_a_month_get_the_room_that_earlier_ones_leave() {
     let mut cold = ColdWorld::new("UTC", OldEvents::Returning).await;
-    cold.world.limit = 5;
     for number in 0..2 {
         cold.commit_day(number, 200, |_, _| {}).await;
     }
@@ -518,7 +516,7 @@ async fn readers_of_a_hot_url_notice_that_they_see_its_day_in_two_forms() {
     for (page, is_hot) in [("/hot#3", true), ("/hot-3", false)] {
         let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
         // A sender's fragment is dropped, so the page gets its salt within the block. With one shard the block keeps its place.
-        cold.world = World::of_tables(1, 10_000).await;
+        cold.world = World::of_tables(1).await;
         let mut views = events(1, 50, day(), &[0]);
         for view in &mut views {
             view.url = "/hot-3".to_owned();

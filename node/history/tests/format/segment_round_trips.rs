@@ -21,7 +21,6 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 
 /// Formats several row groups: rows in the order of the groups, facts sorted over all groups.
@@ -342,7 +341,7 @@ fn rollups_that_went_through_a_segment_are_the_same_rollups() {
             let parts = some.iter().flat_map(|shard| {
                 shard.buckets().map(|bucket| FramePart { shard: shard.id(), bucket, start: bucket.start() })
             });
-            SegmentRows::of(&rules.schema, &parts.collect::<Vec<_>>(), &CardinalityCutoffs::default())
+            SegmentRows::of(&rules.schema, &parts.collect::<Vec<_>>())
         })
         .collect();
     assert!(groups.iter().map(SegmentRows::len).sum::<usize>() > 1000);
@@ -351,13 +350,12 @@ fn rollups_that_went_through_a_segment_are_the_same_rollups() {
         let mut buckets = Vec::new();
         for id in shards().shards().filter(|id| id.index() / 4 == at) {
             let keep = move |_, shard| shard == id;
-            let of_shard = read.to_buckets(shards(), Some(10), Some(&keep));
+            let of_shard = read.to_buckets(shards(), Some(&keep));
             buckets.extend(of_shard.into_iter().map(|bucket| (id, bucket)));
         }
         let parts =
             buckets.iter().map(|(shard, bucket)| FramePart { shard: *shard, bucket, start: bucket.start() });
-        let again =
-            SegmentRows::of(&rules.schema, &parts.collect::<Vec<_>>(), &CardinalityCutoffs::default());
+        let again = SegmentRows::of(&rules.schema, &parts.collect::<Vec<_>>());
         assert_eq!(dump(&again), dump(group));
     }
 }

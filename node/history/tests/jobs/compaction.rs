@@ -18,18 +18,18 @@ use tidemark_proto::v1;
 
 async fn assert_whole(world: &World) {
     let schema = &world.schema;
-    assert_same(&world.five_minutes(schema).await, &naive(&world.events, schema, world.limit, false));
+    assert_same(&world.five_minutes(schema).await, &naive(&world.events, schema, false));
 }
 
 async fn assert_compacted(world: &World) {
     assert_whole(world).await;
     let schema = &world.schema;
-    assert_same(&world.day_rows(schema).await, &naive(&world.events, schema, world.limit, true));
+    assert_same(&world.day_rows(schema).await, &naive(&world.events, schema, true));
 }
 
 #[tokio::test]
 async fn five_minute_rows_stay_and_rows_of_the_day_are_what_a_recount_says() {
-    let mut world = World::new(8, 10_000).await;
+    let mut world = World::new(8).await;
     for seed in 0..3 {
         world.commit(&events(seed, 300, day(), &[0, 7, 100, 287])).await;
     }
@@ -51,8 +51,8 @@ async fn five_minute_rows_stay_and_rows_of_the_day_are_what_a_recount_says() {
 
 #[tokio::test]
 async fn how_many_rows_are_in_memory_at_once_changes_no_row() {
-    for (limit, rows_at_once) in [(10_000, 60), (3, 60), (3, 7), (2, 1), (9, 1), (8, 7)] {
-        let mut world = World::new(8, limit).await;
+    for rows_at_once in [60, 7, 1] {
+        let mut world = World::new(8).await;
         for seed in 0..2 {
             world.commit(&events(seed, 200, day(), &[1, 2])).await;
         }
@@ -71,23 +71,8 @@ async fn how_many_rows_are_in_memory_at_once_changes_no_row() {
 }
 
 #[tokio::test]
-async fn values_beyond_the_limit_are_cut_over_all_shards_and_commits() {
-    for limit in [1, 2, 5, 9] {
-        let mut world = World::new(4, limit).await;
-        for seed in 0..4 {
-            world.commit(&events(seed, 60, day(), &[0, 5])).await;
-        }
-        assert_whole(&world).await;
-        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-        assert_compacted(&world).await;
-        let report = world.verify(day()).await;
-        assert!(report.is_equal(), "{:?}", report.differences);
-    }
-}
-
-#[tokio::test]
 async fn two_compactors_at_once_leave_one_result() {
-    let mut world = World::new(4, 100).await;
+    let mut world = World::new(4).await;
     let next = day().next().unwrap();
     world.commit(&events(1, 200, day(), &[0, 9])).await;
     world.commit(&events(2, 200, next, &[0, 9])).await;
@@ -134,7 +119,7 @@ fn overtake(world: &World, number: u64, days: Vec<v1::ReplacedDay>) {
 
 #[tokio::test]
 async fn a_number_that_is_taken_for_another_day_costs_no_more_than_the_next_number() {
-    let mut world = World::new(2, 100).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 60, day(), &[0])).await;
     let next = day().next().unwrap().as_unix_seconds();
     overtake(&world, 1, vec![v1::ReplacedDay { day_start_s: next, ..Default::default() }]);
@@ -147,7 +132,7 @@ async fn a_number_that_is_taken_for_another_day_costs_no_more_than_the_next_numb
 
 #[tokio::test]
 async fn a_day_that_another_writer_replaces_meanwhile_is_compacted_again() {
-    let mut world = World::new(2, 100).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 60, day(), &[0])).await;
     let context = world.context(1);
     let first = jobs::compact(&context, day()).await.unwrap().unwrap();
@@ -184,7 +169,7 @@ async fn compacting(world: &World, at: usize, action: Action) -> usize {
 #[tokio::test(start_paused = true)]
 async fn an_interruption_at_any_call_of_the_store_leaves_history_whole() {
     for action in [Action::Fail, Action::LoseReply, Action::Hang] {
-        let mut world = World::new(2, 3).await;
+        let mut world = World::new(2).await;
         world.commit(&events(1, 60, day(), &[0, 1])).await;
         jobs::compact(&world.context(7), day()).await.unwrap().unwrap();
         world.commit(&events(2, 40, day(), &[1, 2])).await;
@@ -206,7 +191,7 @@ async fn an_interruption_at_any_call_of_the_store_leaves_history_whole() {
 
 #[tokio::test(start_paused = true)]
 async fn a_store_that_fails_now_and_then_is_asked_again() {
-    let mut world = World::new(4, 100).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 200, day(), &[0, 9, 10])).await;
     world.faulty.set(Faults {
         error_share: 0.2,
@@ -231,7 +216,7 @@ async fn a_store_that_fails_now_and_then_is_asked_again() {
 
 #[tokio::test]
 async fn days_are_due_when_they_and_their_newest_commit_are_old_enough() {
-    let mut world = World::new(2, 100).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 20, day(), &[0])).await;
     let now = day().end();
     let wait = Some(hours(1));
@@ -251,7 +236,7 @@ async fn days_are_due_when_they_and_their_newest_commit_are_old_enough() {
 
 #[tokio::test]
 async fn an_imported_day_is_due_after_seconds() {
-    let mut world = World::of_tables(2, 100).await;
+    let mut world = World::of_tables(2).await;
     let now = day().end().plus(days(3));
     world.clock.set(now);
     let is_due = |world: &World, seconds, keep_raw| {
@@ -277,7 +262,7 @@ async fn an_imported_day_is_due_after_seconds() {
 
 #[tokio::test]
 async fn commits_of_different_schemas_lose_nothing() {
-    let mut world = World::new(4, 100).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 100, day(), &[0, 1])).await;
     world.schema = new_schema();
     world.commit(&events(2, 100, day(), &[1, 2])).await;
@@ -291,7 +276,7 @@ async fn commits_of_different_schemas_lose_nothing() {
 
 #[tokio::test]
 async fn receipts_say_the_same_before_and_after_and_of_whole_days_where_buckets_are_gone() {
-    let mut world = World::new(4, 100).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 200, day(), &[0, 7])).await;
     world.commit(&events(2, 50, day(), &[7])).await;
     let from = bucket(day(), 0);
@@ -329,7 +314,7 @@ async fn receipts_say_the_same_before_and_after_and_of_whole_days_where_buckets_
 
 #[tokio::test]
 async fn flushes_of_two_writers_with_the_same_attempt_keep_their_own_events() {
-    let mut world = World::of_tables(4, 10_000).await;
+    let mut world = World::of_tables(4).await;
     // The second round merges into the tables of the first one.
     for attempt in 0..2 {
         for (seed, writer) in [(1, "one"), (2, "two")] {
@@ -354,7 +339,7 @@ async fn flushes_of_two_writers_with_the_same_attempt_keep_their_own_events() {
 
 #[tokio::test]
 async fn compactors_with_the_same_seed_do_not_overwrite_each_others_coverage() {
-    let mut world = World::of_tables(4, 10_000).await;
+    let mut world = World::of_tables(4).await;
     for writer in 1..=2 {
         world.commit(&events(writer, 40, day(), &[3, 4])).await;
         let context = world.context_with(JobSettings { seed: 1, ..world.settings(writer) });

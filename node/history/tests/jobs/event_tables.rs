@@ -19,15 +19,14 @@ use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::rows::{FramePart, SegmentRows};
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Compares five minutes and days with a naive count, and verifies the day.
 async fn assert_compacted(world: &World) {
-    let World { events, schema, limit, .. } = world;
-    assert_same(&world.five_minutes(schema).await, &naive(events, schema, *limit, false));
-    assert_same(&world.day_rows(schema).await, &naive(events, schema, *limit, true));
+    let World { events, schema, .. } = world;
+    assert_same(&world.five_minutes(schema).await, &naive(events, schema, false));
+    assert_same(&world.day_rows(schema).await, &naive(events, schema, true));
     let report = world.verify(day()).await;
     assert!(report.is_equal() && report.events == events.len() as u64, "{report:?}");
 }
@@ -87,7 +86,7 @@ fn read_rows(table: &v1::Segment, bytes: &Bytes) -> Result<SegmentRows, SegmentE
 #[tokio::test]
 async fn a_table_returns_the_blocks_of_a_raw_segment() {
     let mut archives = Vec::new();
-    for mut world in [World::new(4, 3).await, World::of_tables(4, 3).await] {
+    for mut world in [World::new(4).await, World::of_tables(4).await] {
         world.commit(&events(1, 400, day(), &[0, 7])).await;
         let mut blocks: Vec<v1::Block> =
             archive(&world).await.into_values().flat_map(|flush| flush.blocks).collect();
@@ -107,30 +106,25 @@ async fn a_table_returns_the_blocks_of_a_raw_segment() {
 
 #[tokio::test]
 async fn compaction_makes_one_table_of_a_day() {
-    for limit in [10_000, 5, 1] {
-        let mut world = World::of_tables(8, limit).await;
-        for seed in 0..3 {
-            world.commit(&events(seed, 200, day(), &[0, 7, 287])).await;
-        }
-        assert_same(
-            &world.five_minutes(&world.schema).await,
-            &naive(&world.events, &world.schema, limit, false),
-        );
-        for late_seed in 3..5 {
-            let flushes = archive(&world).await;
-            jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-            assert_compacted(&world).await;
-            assert_eq!(day_tables(&world).iter().map(is_table).collect::<Vec<_>>(), [true]);
-            assert_eq!(archive(&world).await, flushes, "destinations see the same flushes");
-            world.commit(&events(late_seed, 90, day(), &[7, 8])).await;
-        }
-        assert_eq!(count_files(&world, "rollup/5m/").await, 0);
+    let mut world = World::of_tables(8).await;
+    for seed in 0..3 {
+        world.commit(&events(seed, 200, day(), &[0, 7, 287])).await;
     }
+    assert_same(&world.five_minutes(&world.schema).await, &naive(&world.events, &world.schema, false));
+    for late_seed in 3..5 {
+        let flushes = archive(&world).await;
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+        assert_compacted(&world).await;
+        assert_eq!(day_tables(&world).iter().map(is_table).collect::<Vec<_>>(), [true]);
+        assert_eq!(archive(&world).await, flushes, "destinations see the same flushes");
+        world.commit(&events(late_seed, 90, day(), &[7, 8])).await;
+    }
+    assert_eq!(count_files(&world, "rollup/5m/").await, 0);
 }
 
 #[tokio::test]
 async fn a_large_day_stays_in_several_tables() {
-    let mut world = World::of_tables(4, 4).await;
+    let mut world = World::of_tables(4).await;
     world.commit(&events(1, 600, day(), &[0, 1, 2, 3, 4, 5])).await;
     let settings = JobSettings { rows_at_once: 500, ..world.settings(1) };
     jobs::compact(&world.context_with(settings), day()).await.unwrap().unwrap();
@@ -141,14 +135,10 @@ async fn a_large_day_stays_in_several_tables() {
 
 #[tokio::test]
 async fn a_day_of_both_formats_counts_each_event_once() {
-    let mut world = World::new(4, 6).await;
+    let mut world = World::new(4).await;
     for (seed, format) in (0..).zip([Format::RowsAndRaw, Format::Table, Format::Table, Format::RowsAndRaw]) {
         world.format = format;
         world.commit(&events(seed, 150, day(), &[0, 7])).await;
-        // In a day with rows, hashes alone choose the values.
-        for event in &mut world.events {
-            event.lateness_ms = 0;
-        }
         if seed > 0 {
             jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
             assert_compacted(&world).await;
@@ -158,7 +148,7 @@ async fn a_day_of_both_formats_counts_each_event_once() {
 
 #[tokio::test]
 async fn receipts_stay_when_tables_are_merged() {
-    let mut world = World::of_tables(4, 100).await;
+    let mut world = World::of_tables(4).await;
     world.commit(&events(1, 200, day(), &[0, 7])).await;
     world.commit(&events(2, 50, day(), &[7])).await;
     let range = (bucket(day(), 0), after(day()));
@@ -172,7 +162,7 @@ async fn receipts_stay_when_tables_are_merged() {
 
 #[tokio::test]
 async fn a_rebuild_counts_a_new_dimension_from_tables() {
-    let mut world = World::of_tables(4, 10_000).await;
+    let mut world = World::of_tables(4).await;
     world.commit(&events(1, 300, day(), &[0, 7])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 100, day(), &[7])).await;
@@ -194,7 +184,7 @@ async fn expire(world: &World, retention: &Retention, age_days: u64) {
 
 #[tokio::test]
 async fn a_table_stays_as_long_as_its_events_are_kept() {
-    let mut world = World::of_tables(2, 100).await;
+    let mut world = World::of_tables(2).await;
     world.commit(&events(1, 80, day(), &[0, 3])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let flushes = archive(&world).await;
@@ -204,12 +194,12 @@ async fn a_table_stays_as_long_as_its_events_are_kept() {
     assert!(world.verify(day()).await.is_equal());
     expire(&world, &Retention::default(), 30).await;
     assert_eq!((day_tables(&world).len(), count_files(&world, "raw/").await), (0, 0));
-    assert_same(&world.day_rows(&world.schema).await, &naive(&world.events, &world.schema, 100, true));
+    assert_same(&world.day_rows(&world.schema).await, &naive(&world.events, &world.schema, true));
 }
 
 #[tokio::test]
 async fn a_forgotten_visitor_is_in_no_table_and_no_sketch() {
-    let mut world = World::of_tables(4, 10_000).await;
+    let mut world = World::of_tables(4).await;
     world.commit(&events(1, 900, day(), &[0, 7])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 300, day(), &[7, 8])).await;
@@ -242,7 +232,7 @@ async fn a_forgotten_visitor_is_in_no_table_and_no_sketch() {
 
 #[tokio::test]
 async fn the_totals_of_a_large_site_are_those_of_its_events() {
-    let mut world = World::of_tables(2, 10_000).await;
+    let mut world = World::of_tables(2).await;
     let mut all = events(1, 17_100, day(), &[3]);
     for (at, event) in all.iter_mut().enumerate().skip(100) {
         (event.site, event.visitor) = ("large.com".to_owned(), Some(at as u32 % 5_000));
@@ -258,8 +248,7 @@ async fn the_totals_of_a_large_site_are_those_of_its_events() {
         ..Selection::everything(footer.schema())
     };
     let plan = footer.plan(&whole_site).with_totals(None);
-    let [bucket] = &plan.read_frames(fetch(&plan, &bytes), None, None, &Default::default()).unwrap()[..]
-    else {
+    let [bucket] = &plan.read_frames(fetch(&plan, &bytes), None, &Default::default()).unwrap()[..] else {
         panic!("one bucket")
     };
     assert_eq!(bucket.row_count(), 1);
@@ -268,13 +257,13 @@ async fn the_totals_of_a_large_site_are_those_of_its_events() {
     }
     let schema = schema(&[], &MEASURES);
     let part = FramePart { shard: world.shards.shard(0).unwrap(), bucket, start: bucket.start() };
-    let totals = SegmentRows::of(&schema, &[part], &CardinalityCutoffs::default());
-    assert_same(&text_of(&totals), &naive(&all[100..], &schema, 10_000, false));
+    let totals = SegmentRows::of(&schema, &[part]);
+    assert_same(&text_of(&totals), &naive(&all[100..], &schema, false));
 }
 
 #[tokio::test]
 async fn a_damaged_byte_is_named_or_was_not_read() {
-    let mut world = World::of_tables(2, 100).await;
+    let mut world = World::of_tables(2).await;
     let (table, bytes) = one_table(&mut world, 60).await;
     let expected = text_of(&read_rows(&table, &bytes).unwrap());
     for at in (0..bytes.len()).step_by(5) {
@@ -291,7 +280,7 @@ async fn a_damaged_byte_is_named_or_was_not_read() {
 
 #[tokio::test]
 async fn forged_checksums_of_bytes_cannot_change_an_event() {
-    let mut world = World::of_tables(2, 100).await;
+    let mut world = World::of_tables(2).await;
     let (table, bytes) = one_table(&mut world, 30).await;
     let events_of = |table: &v1::Segment, bytes: &Bytes| {
         let flushes = read_table(table, bytes)?.to_blocks(&table.path)?;
@@ -317,7 +306,7 @@ async fn forged_checksums_of_bytes_cannot_change_an_event() {
 
 #[tokio::test]
 async fn a_table_with_other_events_than_its_commit_is_refused() {
-    let mut world = World::of_tables(2, 100).await;
+    let mut world = World::of_tables(2).await;
     let (table, bytes) = one_table(&mut world, 30).await;
     let other = v1::Segment { events_checksum: table.events_checksum ^ 1, ..table };
     let error = footer_of(&other, &bytes).unwrap_err().to_string();

@@ -32,7 +32,7 @@ async fn archive(world: &World) -> (Vec<v1::Event>, usize) {
 
 #[tokio::test]
 async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
-    let mut world = World::new(4, 10_000).await;
+    let mut world = World::new(4).await;
     let next = day().next().unwrap();
     world.commit(&events(1, 900, day(), &[0, 7, 100])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
@@ -80,7 +80,7 @@ async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
     let (left, left_blocks) = archive(&world).await;
     assert_eq!((left.len(), left_blocks), (before.len() - mine, blocks));
     assert!(!left.iter().any(is_mine));
-    let expected = naive(&world.events, &world.schema, 10_000, false);
+    let expected = naive(&world.events, &world.schema, false);
     assert_same(&world.five_minutes(&world.schema).await, &expected);
     let report = world.verify(day()).await;
     assert!(report.is_equal() && report.without_visitors > 0, "{:?}", report.differences);
@@ -92,7 +92,7 @@ async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
 
 #[tokio::test]
 async fn destinations_do_not_get_the_other_events_again() {
-    let mut world = World::new(2, 10_000).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 800, day(), &[0, 1])).await;
     let crm = "crm".parse().unwrap();
     let old = stored_flushes(&world.catalog.current()).collect::<Vec<_>>();
@@ -116,7 +116,7 @@ async fn destinations_do_not_get_the_other_events_again() {
 
 #[tokio::test]
 async fn marks_of_the_visitor_are_deleted_as_well() {
-    let mut world = World::new(4, 10_000).await;
+    let mut world = World::new(4).await;
     let mut all = events(1, 40, day(), &[7]);
     let start_ms = bucket(day(), 7).time().as_unix_ms();
     for (at, (visitor, kind)) in

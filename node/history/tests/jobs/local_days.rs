@@ -61,7 +61,7 @@ async fn counts(world: &World) -> (Views, Views) {
 async fn events_count_once_while_members_disagree_on_time_zones() {
     for seed in 0..3 {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut world = World::new(4, 10_000).await;
+        let mut world = World::new(4).await;
         let all = [day().previous().unwrap(), day(), day().next().unwrap()];
         world.clock.set(all[2].end().plus(days(1)));
         for step in 0..4 {
@@ -105,7 +105,7 @@ async fn events_count_once_while_members_disagree_on_time_zones() {
 
 #[tokio::test]
 async fn rows_end_at_local_midnight_and_keep_their_division_without_five_minute_rows() {
-    let mut world = World::new(2, 100).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 300, day(), &[0, 59, 60, 287])).await;
     jobs::compact(&context(&world, 1, ["America/New_York", "UTC"]), day()).await.unwrap().unwrap();
     // In New York, the day begins at 05:00 UTC, which is bucket 60.

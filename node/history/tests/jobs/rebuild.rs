@@ -30,7 +30,7 @@ fn expected(world: &World, is_new: impl Fn(&TestEvent) -> bool, of_days: bool) -
             event
         })
         .collect();
-    naive(&events, &new_schema(), world.limit, of_days)
+    naive(&events, &new_schema(), of_days)
 }
 
 pub(crate) async fn assert_rows(world: &World, is_new: impl Fn(&TestEvent) -> bool + Copy) {
@@ -59,30 +59,28 @@ pub(crate) fn is_mine(event: &TestEvent) -> bool {
 
 #[tokio::test]
 async fn a_new_dimension_and_a_new_measure_reach_into_the_past_of_one_site() {
-    for limit in [10_000, 3] {
-        let mut world = World::new(4, limit).await;
-        world.commit(&events(1, 300, day(), &[0, 7, 100])).await;
-        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-        world.commit(&events(2, 100, day(), &[7, 8])).await;
-        let rebuilt = rebuild(&world, Some("site1.com"), bucket(day(), 0), after(day()));
-        let rebuilt = rebuilt.await.unwrap().unwrap();
-        assert_eq!(rebuilt.buckets, 4);
-        assert_rows(&world, is_mine).await;
-        let report = world.verify(day()).await;
-        assert!(report.is_equal(), "{:?}", report.differences);
+    let mut world = World::new(4).await;
+    world.commit(&events(1, 300, day(), &[0, 7, 100])).await;
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+    world.commit(&events(2, 100, day(), &[7, 8])).await;
+    let rebuilt = rebuild(&world, Some("site1.com"), bucket(day(), 0), after(day()));
+    let rebuilt = rebuilt.await.unwrap().unwrap();
+    assert_eq!(rebuilt.buckets, 4);
+    assert_rows(&world, is_mine).await;
+    let report = world.verify(day()).await;
+    assert!(report.is_equal(), "{:?}", report.differences);
 
-        // Rebuilds again after another late commit.
-        world.commit(&events(3, 100, day(), &[8, 200])).await;
-        let again = rebuild(&world, Some("site1.com"), bucket(day(), 0), after(day()));
-        again.await.unwrap().unwrap();
-        assert_rows(&world, is_mine).await;
-        assert!(world.verify(day()).await.is_equal());
-    }
+    // Rebuilds again after another late commit.
+    world.commit(&events(3, 100, day(), &[8, 200])).await;
+    let again = rebuild(&world, Some("site1.com"), bucket(day(), 0), after(day()));
+    again.await.unwrap().unwrap();
+    assert_rows(&world, is_mine).await;
+    assert!(world.verify(day()).await.is_equal());
 }
 
 #[tokio::test]
 async fn other_sites_and_other_buckets_stay_as_they_are() {
-    let mut world = World::new(4, 10_000).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 400, day(), &[0, 7, 100])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let before = of_others(&world, &old_schema()).await;
@@ -100,7 +98,7 @@ async fn other_sites_and_other_buckets_stay_as_they_are() {
 
 #[tokio::test]
 async fn numbers_of_duplicate_events_are_copied() {
-    let mut world = World::new(4, 10_000).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 300, day(), &[0, 7])).await;
     let receipts = async |world: &World| {
         let range = (bucket(day(), 0), after(day()));
@@ -117,7 +115,7 @@ async fn numbers_of_duplicate_events_are_copied() {
 
 #[tokio::test]
 async fn all_days_change_at_once() {
-    let mut world = World::new(2, 10_000).await;
+    let mut world = World::new(2).await;
     let next = day().next().unwrap();
     for of in [day(), next] {
         world.commit(&events(1, 100, of, &[0, 7])).await;
@@ -142,7 +140,7 @@ async fn all_days_change_at_once() {
 
 #[tokio::test]
 async fn nothing_is_rebuilt_without_raw_events_and_the_bucket_is_named() {
-    let mut world = World::new(2, 10_000).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 100, day(), &[0, 7])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.clock.set(day().end().plus(days(31)));
@@ -153,34 +151,29 @@ async fn nothing_is_rebuilt_without_raw_events_and_the_bucket_is_named() {
     assert!(error.to_string().contains("2090-03-01T00:35:00Z"), "{error}");
     let nothing = rebuild(&world, None, bucket(day(), 3), bucket(day(), 4)).await;
     assert!(nothing.unwrap().is_none());
-    assert_same(
-        &world.five_minutes(&old_schema()).await,
-        &naive(&world.events, &old_schema(), 10_000, false),
-    );
+    assert_same(&world.five_minutes(&old_schema()).await, &naive(&world.events, &old_schema(), false));
 }
 
 #[tokio::test]
 async fn of_a_day_without_five_minute_rows_all_is_rebuilt_or_nothing() {
-    for limit in [10_000, 3] {
-        let mut world = World::new(2, limit).await;
-        world.commit(&events(1, 200, day(), &[0, 7])).await;
-        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-        world.clock.set(day().end().plus(days(10)));
-        jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
-        let report = world.verify(day()).await;
-        assert!(report.is_equal() && report.days == 1 && report.without_rows == 2, "{report:?}");
-        let part = rebuild(&world, Some("site1.com"), bucket(day(), 0), bucket(day(), 1));
-        assert!(matches!(part.await.unwrap_err(), RebuildError::FiveMinutesGone(of) if of == day()));
-        let all = rebuild(&world, Some("site1.com"), bucket(day(), 0), after(day()));
-        all.await.unwrap().unwrap();
-        assert_eq!(world.five_minutes(&new_schema()).await, Vec::<String>::new());
-        assert_same(&world.day_rows(&new_schema()).await, &expected(&world, is_mine, true));
-    }
+    let mut world = World::new(2).await;
+    world.commit(&events(1, 200, day(), &[0, 7])).await;
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+    world.clock.set(day().end().plus(days(10)));
+    jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
+    let report = world.verify(day()).await;
+    assert!(report.is_equal() && report.days == 1 && report.without_rows == 2, "{report:?}");
+    let part = rebuild(&world, Some("site1.com"), bucket(day(), 0), bucket(day(), 1));
+    assert!(matches!(part.await.unwrap_err(), RebuildError::FiveMinutesGone(of) if of == day()));
+    let all = rebuild(&world, Some("site1.com"), bucket(day(), 0), after(day()));
+    all.await.unwrap().unwrap();
+    assert_eq!(world.five_minutes(&new_schema()).await, Vec::<String>::new());
+    assert_same(&world.day_rows(&new_schema()).await, &expected(&world, is_mine, true));
 }
 
 #[tokio::test]
 async fn what_is_damaged_of_a_day_is_repaired_from_raw_events_of_all_sites() {
-    let mut world = World::new(4, 10_000).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 200, day(), &[0, 7])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 100, day(), &[7])).await;
@@ -204,7 +197,7 @@ async fn what_is_damaged_of_a_day_is_repaired_from_raw_events_of_all_sites() {
 #[tokio::test]
 async fn after_a_rebuild_of_its_day_a_lost_commit_is_no_damage() {
     for lost in [&[7][..], &[0, 7]] {
-        let mut world = World::new(4, 10_000).await;
+        let mut world = World::new(4).await;
         world.commit(&events(1, 200, day(), &[0, 7])).await;
         let known = KnownRecords::of(&world.catalog.current());
         let restarted = async |world: &World| {

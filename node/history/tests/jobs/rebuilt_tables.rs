@@ -27,8 +27,8 @@ use tidemark_proto::v1;
 const SITE: Option<&str> = Some("site1.com");
 
 /// Returns a compacted day with late commits, under the old schema.
-async fn compacted_day(limit: u32) -> World {
-    let mut world = World::of_tables(4, limit).await;
+async fn compacted_day() -> World {
+    let mut world = World::of_tables(4).await;
     world.commit(&events(1, 200, day(), &[0, 7, 100])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 60, day(), &[7, 8])).await;
@@ -109,14 +109,10 @@ async fn retain(world: &World, age_days: u64) {
 async fn only_the_requested_site_and_buckets_get_the_new_schema() {
     let whole = bucket(day(), 0)..after(day());
     let part = bucket(day(), 7)..bucket(day(), 8);
-    for (site, range, limit) in [
-        (None, &whole, 3),
-        (None, &part, 100),
-        (SITE, &whole, 3),
-        (SITE, &part, 100),
-        (Some("absent.com"), &whole, 100),
-    ] {
-        let world = compacted_day(limit).await;
+    for (site, range) in
+        [(None, &whole), (None, &part), (SITE, &whole), (SITE, &part), (Some("absent.com"), &whole)]
+    {
+        let world = compacted_day().await;
         let before = (all_receipts(&world).await, flushed_events(&world).await);
         let is_requested = |event: &TestEvent| {
             site.is_none_or(|site| event.site == site)
@@ -133,7 +129,7 @@ async fn only_the_requested_site_and_buckets_get_the_new_schema() {
 
 #[tokio::test]
 async fn rebuilds_add_up_and_can_be_undone() {
-    let world = compacted_day(100).await;
+    let world = compacted_day().await;
     rebuild_day(&world, SITE).await;
     rebuild_day(&world, Some("site0.com")).await;
     assert_rebuilt(&world, |event| event.site != "site2.com").await;
@@ -152,7 +148,7 @@ async fn rebuilds_add_up_and_can_be_undone() {
 
 #[tokio::test]
 async fn duplicates_of_a_site_without_events_stay() {
-    let mut world = World::of_tables(4, 100).await;
+    let mut world = World::of_tables(4).await;
     // Each flush of the world reports duplicates of site0.com.
     world.commit(&events(1, 50, day(), &[0]).into_iter().filter(is_mine).collect::<Vec<_>>()).await;
     let before = all_receipts(&world).await;
@@ -163,7 +159,7 @@ async fn duplicates_of_a_site_without_events_stay() {
 
 #[tokio::test]
 async fn a_rebuilt_site_takes_late_events_and_forgets_visitors() {
-    let mut world = compacted_day(100).await;
+    let mut world = compacted_day().await;
     forget(&mut world, "site1.com").await;
     rebuild_day(&world, SITE).await;
     world.schema = new_schema();
@@ -189,13 +185,13 @@ async fn a_narrow_day_is_widened_once_and_only_if_it_loses_nothing() {
         dimensions.extend((0..5).map(|at| format!("{prefix}{at}")));
         Arc::new(Schema::new(dimensions, old_schema().measures().to_vec()).unwrap())
     });
-    let mut world = World::of_tables(4, 100).await;
+    let mut world = World::of_tables(4).await;
     world.schema = Arc::new(wide.narrow());
     world.commit(&events(1, 20, day(), &[0])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-    let cases = [(&renamed, 100, false), (&wide, 99, false), (&wide, 100, true), (&wide, 100, false)];
-    for (seed, (schema, dimension_values, is_rebuilt)) in (2..).zip(cases) {
-        let context = world.context_with(JobSettings { dimension_values, ..world.settings(seed) });
+    let cases = [(&renamed, false), (&wide, true), (&wide, false)];
+    for (seed, (schema, is_rebuilt)) in (2..).zip(cases) {
+        let context = world.context(seed);
         assert_eq!(
             jobs::widen(&context, &stored_day(&world), schema).await.unwrap().is_some(),
             is_rebuilt,
@@ -206,7 +202,7 @@ async fn a_narrow_day_is_widened_once_and_only_if_it_loses_nothing() {
 
 #[tokio::test]
 async fn a_rebuild_divides_the_day_by_the_present_time_zone() {
-    let world = compacted_day(100).await;
+    let world = compacted_day().await;
     let calendars = SiteCalendars::new([("site1.com".to_owned(), "America/New_York".parse().unwrap())], []);
     let context = world.context_with(JobSettings { calendars, ..world.settings(5) });
     jobs::rebuild(&context, SITE, bucket(day(), 0), after(day()), &old_schema()).await.unwrap().unwrap();
@@ -218,7 +214,7 @@ async fn a_rebuild_divides_the_day_by_the_present_time_zone() {
 
 #[tokio::test]
 async fn a_rebuild_of_all_sites_needs_only_the_raw_files() {
-    let world = compacted_day(100).await;
+    let world = compacted_day().await;
     rebuild_day(&world, SITE).await;
     let DayForm::Compacted { tables, cold } = stored_day(&world).form().clone() else {
         panic!("not compacted")
@@ -233,7 +229,7 @@ async fn a_rebuild_of_all_sites_needs_only_the_raw_files() {
 
 #[tokio::test]
 async fn a_lost_commit_is_no_gap_after_a_rebuild() {
-    let mut world = World::of_tables(4, 100).await;
+    let mut world = World::of_tables(4).await;
     world.commit(&events(1, 50, day(), &[7])).await;
     world.events.clear();
     world.commit(&events(2, 50, day(), &[0])).await;
@@ -252,7 +248,7 @@ async fn a_lost_commit_is_no_gap_after_a_rebuild() {
 
 #[tokio::test]
 async fn rows_of_an_earlier_rebuild_become_tables_if_all_sites_are_rebuilt() {
-    let world = compacted_day(100).await;
+    let world = compacted_day().await;
     let context = world.context(1);
     let mut message = jobs::compact(&context, day()).await.unwrap().unwrap().message().clone();
     // As a rebuild of version 0.3.0 has left the day.
@@ -271,7 +267,7 @@ async fn rows_of_an_earlier_rebuild_become_tables_if_all_sites_are_rebuilt() {
 
 #[tokio::test]
 async fn a_store_that_the_first_release_can_read_stays_so() {
-    let mut world = World::new(4, 100).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 100, day(), &[0, 7])).await;
     rebuild_day(&world, None).await;
     assert!(!world.catalog.current().has_tables());
@@ -279,7 +275,7 @@ async fn a_store_that_the_first_release_can_read_stays_so() {
 
 #[tokio::test]
 async fn a_day_in_its_month_is_not_rebuilt() {
-    let mut world = compacted_day(100).await;
+    let mut world = compacted_day().await;
     rebuild_day(&world, SITE).await;
     retain(&world, 70).await;
     world.commit(&events(3, 20, day(), &[200])).await;
@@ -297,7 +293,7 @@ async fn a_day_in_its_month_is_not_rebuilt() {
 
 #[tokio::test]
 async fn an_import_hides_no_commit() {
-    let mut world = World::of_tables(4, 100).await;
+    let mut world = World::of_tables(4).await;
     world.commit(&events(1, 20, day(), &[7])).await;
     let blocks = BTreeMap::from([(bucket(day(), 7), world.blocks(&events(2, 20, day(), &[7])))]);
     let refused = jobs::import(&world.context(1), day(), old_schema(), blocks).await;
@@ -307,7 +303,7 @@ async fn an_import_hides_no_commit() {
 
 #[tokio::test]
 async fn no_record_names_rows_in_the_whole_life_of_a_day() {
-    let mut world = compacted_day(100).await;
+    let mut world = compacted_day().await;
     rebuild(&world, None, bucket(day(), 0), bucket(day(), 8)).await.unwrap().unwrap();
     rebuild_day(&world, SITE).await;
     forget(&mut world, "site1.com").await;

@@ -1,7 +1,7 @@
 //! No copy goes before the one that stays is checked, and the stores that version 0.3.0 has damaged are found and repaired.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
-use crate::world::{Format, TestEvent, World, after, bucket, day, days, events, schema};
+use crate::world::{Format, World, after, bucket, day, days, events, schema};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::OldEvents;
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::retention::Retention;
-use tidemark_history::jobs::{self, JobSettings};
+use tidemark_history::jobs::{self};
 use tidemark_history::rules::{LossKind, StoreRules, losses, losses_without_record};
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
@@ -21,7 +21,7 @@ use tidemark_model::data::time::{BucketStart, Clock as _};
 use tidemark_proto::v1;
 
 async fn compacted() -> World {
-    let mut world = World::of_tables(2, 100).await;
+    let mut world = World::of_tables(2).await;
     world.commit(&events(1, 60, day(), &[0, 3])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world
@@ -61,6 +61,10 @@ async fn counted(world: &World) -> u64 {
 /// Writes a record as version 0.3.0 does, which lacks the later fields.
 async fn replace_as_earlier_version(world: &World, record: v1::ReplacedDay) {
     let day = v1::ReplacedDay { expired_bucket_start_s: Vec::new(), dimension_values: 0, ..record };
+    replace_record(world, day).await;
+}
+
+async fn replace_record(world: &World, day: v1::ReplacedDay) {
     let shard_count = world.shards.get();
     let message =
         v1::Replacement { shard_count, writer: "old".into(), days: vec![day], ..Default::default() };
@@ -110,7 +114,7 @@ async fn a_damaged_cold_table_is_made_again_before_its_raw_events_expire() {
 #[tokio::test]
 async fn a_day_that_cannot_be_repaired_keeps_its_data_and_delays_no_other() {
     for format in [Format::Table, Format::RowsAndRaw] {
-        let mut world = World::new(2, 100).await;
+        let mut world = World::new(2).await;
         world.format = format;
         let next = day().next().unwrap();
         for of in [day(), next] {
@@ -153,7 +157,7 @@ async fn garbage_stays_while_the_month_that_replaced_it_is_damaged() {
 
 #[tokio::test]
 async fn a_replacement_names_no_file_that_cannot_be_read_back() {
-    let mut world = World::of_tables(2, 100).await;
+    let mut world = World::of_tables(2).await;
     world.commit(&events(1, 60, day(), &[0, 3])).await;
     world.faulty.set_hook(|operation, path| {
         if operation != Operation::Put && path.starts_with("days/") { Action::Fail } else { Action::AsSet }
@@ -165,7 +169,7 @@ async fn a_replacement_names_no_file_that_cannot_be_read_back() {
 
 #[tokio::test]
 async fn a_damaged_file_keeps_no_visitor_in_other_days() {
-    let mut world = World::of_tables(2, 100).await;
+    let mut world = World::of_tables(2).await;
     let next = day().next().unwrap();
     for of in [day(), next] {
         world.commit(&events(1, 60, of, &[0])).await;
@@ -221,7 +225,7 @@ async fn repair_and_rebuild_drop_repeated_commits_with_and_without_raw_events() 
 
 #[tokio::test]
 async fn compaction_drops_a_commit_that_repeats_compacted_blocks() {
-    let mut world = World::of_tables(2, 100).await;
+    let mut world = World::of_tables(2).await;
     let blocks = world.blocks(&events(1, 60, day(), &[0, 3]));
     for _ in 0..2 {
         world.commit_blocks(&blocks).await;
@@ -233,7 +237,7 @@ async fn compaction_drops_a_commit_that_repeats_compacted_blocks() {
 #[tokio::test]
 async fn blocks_that_an_earlier_version_has_compacted_twice_are_found_and_dropped() {
     for at_expiry in [false, true] {
-        let mut world = World::of_tables(2, 100).await;
+        let mut world = World::of_tables(2).await;
         let blocks = world.blocks(&events(1, 60, day(), &[3]));
         world.commit_blocks(&blocks).await;
         jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
@@ -248,7 +252,7 @@ async fn blocks_that_an_earlier_version_has_compacted_twice_are_found_and_droppe
         assert_eq!((counted(&world).await, world.verify(day()).await.different_days), (120, [day()].into()));
         if at_expiry {
             expire_after(&world, 30).await;
-            assert_eq!(record(&world).dimension_values, 100, "the day was written again");
+            assert_eq!(record(&world).dimension_values, u32::MAX, "the day was written again");
         } else {
             jobs::repair(&world.context(1), day()).await.unwrap().unwrap();
         }
@@ -257,56 +261,29 @@ async fn blocks_that_an_earlier_version_has_compacted_twice_are_found_and_droppe
 }
 
 #[tokio::test]
-async fn a_day_with_late_values_beyond_the_limit_keeps_its_earlier_names_once_going_back_has_ended() {
-    for (may_go_back, kept) in [(false, "/first"), (true, "/")] {
-        let mut world = World::of_tables(2, 2).await;
-        world.schema = schema(&["previous_url"], &["views=count(view)"]);
-        for page in ["/first", "/late", "/"] {
-            let dimensions = BTreeMap::from([("previous_url", page.to_owned())]);
-            world
-                .commit(&[TestEvent { dimensions, kind: "view", ..events(1, 1, day(), &[0]).remove(0) }])
-                .await;
-            world.seal_after_ms += 3_600_000;
+async fn a_day_that_an_earlier_release_has_capped_is_compared_by_its_other_dimensions() {
+    for (limit, has_wrong_device, is_equal) in [(3, false, true), (3, true, false), (u32::MAX, false, false)]
+    {
+        let all = events(1, 60, day(), &[0, 3]);
+        let mut capped = all.clone();
+        for event in &mut capped[..20] {
+            event.dimensions.insert("country", "(other)".to_owned());
         }
-        jobs::compact(&world.context_with(JobSettings { may_go_back, ..world.settings(1) }), day())
-            .await
-            .unwrap()
-            .unwrap();
-        let rows =
-            jobs::rows_of_day(&world.context(1), world.catalog.current().day(day()).unwrap()).await.unwrap();
-        assert_eq!(world.read(&rows[0]).await.values[0], ["", "(other)", kept, "/late"]);
-        assert_eq!(world.verify(day()).await.differences, []);
-    }
-}
-
-#[tokio::test]
-async fn the_homepage_keeps_its_name_in_day_rows_and_cold_tables() {
-    for format in [Format::Table, Format::RowsAndRaw] {
-        let mut world = World::new(2, 3).await;
-        world.format = format;
-        world.schema = schema(&["previous_url"], &["views=count(view)"]);
-        let click = |length: usize| TestEvent {
-            site: "site0.com".to_owned(),
-            url: "/story".to_owned(),
-            kind: "view",
-            dimensions: BTreeMap::from([("previous_url", format!("/{}", "x".repeat(length)))]),
-            ..events(1, 1, day(), &[0]).remove(0)
-        };
-        world.commit(&(0..20).rev().map(click).collect::<Vec<_>>()).await;
-        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-        let mut names = Vec::new();
-        for segment in
-            jobs::rows_of_day(&world.context(1), world.catalog.current().day(day()).unwrap()).await.unwrap()
-        {
-            let rows = world.read(&segment).await;
-            names.extend(rows.dimensions[0].iter().map(|&id| rows.values[0][id as usize].clone()));
+        if has_wrong_device {
+            capped[0].dimensions.insert("device", "toaster".to_owned());
         }
-        assert_eq!(names, ["(other)", "/", "/x", "/xx"], "{format:?}");
-        // The day is compared under the limit that it was compacted with.
-        if format == Format::Table {
-            world.limit = 10;
+        let mut world = World::of_tables(2).await;
+        let mut earlier = World::of_tables(2).await;
+        for (seed, world, events) in [(1, &mut world, &all), (2, &mut earlier, &capped)] {
+            world.commit(events).await;
+            jobs::compact(&world.context(seed), day()).await.unwrap().unwrap();
         }
-        assert_eq!(world.verify(day()).await.differences, []);
+        let cold = record(&earlier).cold;
+        for segment in &cold {
+            world.store.put(&segment.path, earlier.store.get(&segment.path).await.unwrap()).await.unwrap();
+        }
+        replace_record(&world, v1::ReplacedDay { cold, dimension_values: limit, ..record(&world) }).await;
+        assert_eq!(world.verify(day()).await.is_equal(), is_equal, "{limit} {has_wrong_device}");
     }
 }
 
@@ -323,11 +300,10 @@ async fn each_setting_that_loses_data_is_named_with_its_amount() {
     };
     assert_eq!(found(&before), []);
     let retention = Retention { days: days(11), raw: days(11), ..before.retention };
-    assert_eq!(found(&StoreRules { retention, dimension_values: 20_000, ..before.clone() }), []);
+    assert_eq!(found(&StoreRules { retention, dimension_values: 5, ..before.clone() }), []);
     let after = StoreRules {
         retention: Retention { days: days(10), raw: days(9), ..before.retention },
         old_events: BTreeMap::from([("*".to_owned(), OldEvents::Totals)]),
-        dimension_values: 5,
         schema: schema(&["device"], &crate::world::MEASURES[1..]),
         ..before.clone()
     };
@@ -335,7 +311,6 @@ async fn each_setting_that_loses_data_is_named_with_its_amount() {
         (LossKind::Deleted, "--keep-days", 1, 60),
         (LossKind::Deleted, "--keep-raw", 2, 100),
         (LossKind::Deleted, "--site-old-events", 2, 100),
-        (LossKind::Deleted, "--dimension-values", 2, 100),
         (LossKind::Hidden, "--dimensions", 2, 100),
         (LossKind::Hidden, "--measures", 2, 100),
     ];

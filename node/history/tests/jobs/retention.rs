@@ -18,7 +18,7 @@ const GRACE: Duration = Duration::from_secs(86_400);
 
 #[tokio::test]
 async fn each_kind_goes_when_it_is_old_enough_and_not_before() {
-    let mut world = World::new(2, 100).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 60, day(), &[0, 3])).await;
     let retention = Retention::default();
     let due = |world: &World, age| plan(&world.catalog.current(), day().end().plus(age), &retention);
@@ -32,7 +32,7 @@ async fn each_kind_goes_when_it_is_old_enough_and_not_before() {
     assert_eq!(due(&world, days(30)), expiry(true, true, false));
     assert_eq!(due(&world, days(730)), expiry(true, true, true));
 
-    let expected = naive(&world.events, &world.schema, 100, true);
+    let expected = naive(&world.events, &world.schema, true);
     let kinds = ["rollup/5m/", "raw/", "rollup/1d/", "coverage/", "commits/", "replacements/"];
     for (age, left) in [(9, [0, 2, 1, 1, 0, 1]), (30, [0, 0, 1, 1, 0, 1]), (730, [0, 0, 0, 1, 0, 1])] {
         world.clock.set(day().end().plus(days(age)));
@@ -55,7 +55,7 @@ async fn each_kind_goes_when_it_is_old_enough_and_not_before() {
 
 #[tokio::test]
 async fn many_days_go_in_one_replacement() {
-    let mut world = World::new(2, 100).await;
+    let mut world = World::new(2).await;
     let of: Vec<DayStart> = std::iter::successors(Some(day()), |day| day.next()).take(4).collect();
     for (seed, &day) in of.iter().enumerate() {
         world.commit(&events(seed as u64, 20, day, &[0])).await;
@@ -69,14 +69,14 @@ async fn many_days_go_in_one_replacement() {
 
 #[tokio::test]
 async fn late_events_of_a_day_without_five_minute_rows_join_its_rows() {
-    let mut world = World::new(4, 10_000).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 100, day(), &[0, 3])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.clock.set(day().end().plus(days(10)));
     jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
     world.commit(&events(2, 50, day(), &[3, 4])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-    assert_same(&world.day_rows(&world.schema).await, &naive(&world.events, &world.schema, 10_000, true));
+    assert_same(&world.day_rows(&world.schema).await, &naive(&world.events, &world.schema, true));
     assert_eq!(world.five_minutes(&world.schema).await, Vec::<String>::new());
     let report = world.verify(day()).await;
     assert!(report.is_equal() && report.days == 1, "{report:?}");
@@ -84,7 +84,7 @@ async fn late_events_of_a_day_without_five_minute_rows_join_its_rows() {
 
 #[tokio::test]
 async fn garbage_is_unreferenced_for_longer_than_the_grace() {
-    let mut world = World::new(2, 100).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 60, day(), &[0, 3])).await;
     let before = world.paths().await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
@@ -127,7 +127,7 @@ async fn garbage_is_unreferenced_for_longer_than_the_grace() {
 
 #[tokio::test]
 async fn young_objects_stay_whatever_their_writer() {
-    let world = World::new(2, 100).await;
+    let world = World::new(2).await;
     world.store.put("raw/2090-03-01/00-00/node-00000000000000ff.parquet", "x".into()).await.unwrap();
     // The clock of the store determines the age of an object.
     let written = world.store.list("raw").await.unwrap()[0].modified;
@@ -139,7 +139,7 @@ async fn young_objects_stay_whatever_their_writer() {
 
 #[tokio::test]
 async fn nothing_is_deleted_while_anything_of_history_is_damaged() {
-    let mut world = World::new(2, 100).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 60, day(), &[0, 3])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 60, day(), &[3])).await;
@@ -265,8 +265,8 @@ async fn check(world: &World, of: &[DayStart], models: &[Model]) {
         of_days.extend_from_slice(&model.replaced);
     }
     let schema = old_schema();
-    assert_same(&world.five_minutes(&schema).await, &naive(&five_minutes, &schema, world.limit, false));
-    assert_same(&world.day_rows(&schema).await, &naive(&of_days, &schema, world.limit, true));
+    assert_same(&world.five_minutes(&schema).await, &naive(&five_minutes, &schema, false));
+    assert_same(&world.day_rows(&schema).await, &naive(&of_days, &schema, true));
     for &day in of {
         let report = world.verify(day).await;
         assert!(report.is_equal(), "{day}: {:#?}", report.differences);
@@ -280,7 +280,7 @@ proptest! {
     fn any_schedule_keeps_exactly_the_unexpired_data(acts in prop::collection::vec(act(), 1..30)) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let mut world = World::new(2, 10_000).await;
+            let mut world = World::new(2).await;
             let of: Vec<DayStart> = std::iter::successors(Some(day()), |day| day.next()).take(3).collect();
             let mut models = vec![Model::default(); of.len()];
             let mut now = of[2].end();
@@ -295,7 +295,7 @@ proptest! {
 
 #[tokio::test]
 async fn markers_of_destinations_go_with_their_raw_segments() {
-    let mut world = World::new(2, 100).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 60, day(), &[0, 3])).await;
     let crm = "crm".parse().unwrap();
     for raw in stored_flushes(&world.catalog.current()) {

@@ -26,7 +26,7 @@ use xxhash_rust::xxh3::xxh3_64;
 const IDENTITY: StoreIdentity = StoreIdentity::new(9);
 
 pub(crate) async fn world() -> World {
-    let mut world = World::of_tables(2, 100).await;
+    let mut world = World::of_tables(2).await;
     assert_eq!(join(&world.store, world.shards, None, 9).await.unwrap(), IDENTITY);
     world.commit(&events(1, 60, day(), &[0, 3])).await;
     world

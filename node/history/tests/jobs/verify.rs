@@ -14,7 +14,7 @@ fn assert_equal(report: &VerifyReport) {
 
 /// Commits one bucket after `change`.
 async fn changed(shards: u32, change: impl FnOnce(&mut Flush)) -> (World, VerifyReport) {
-    let mut world = World::new(shards, 10_000).await;
+    let mut world = World::new(shards).await;
     let events = events(1, 120, day(), &[5]);
     let blocks = world.blocks(&events);
     let mut flush = world.flushes(&blocks).remove(&bucket(day(), 5)).unwrap();
@@ -30,7 +30,7 @@ fn row_at(rows: &SegmentRows) -> usize {
 
 #[tokio::test]
 async fn everything_is_equal_after_flush_compaction_late_commits_and_rebuild() {
-    let mut world = World::new(8, 10_000).await;
+    let mut world = World::new(8).await;
     world.commit(&events(1, 500, day(), &[0, 7, 200])).await;
     world.commit(&events(2, 100, day(), &[7])).await;
     let flushed = world.verify(day()).await;
@@ -87,7 +87,7 @@ fn crowd() -> Vec<TestEvent> {
 
 #[tokio::test]
 async fn one_changed_register_is_found() {
-    let mut world = World::new(1, 10_000).await;
+    let mut world = World::new(1).await;
     let blocks = world.blocks(&crowd());
     let mut flush = world.flushes(&blocks).remove(&bucket(day(), 5)).unwrap();
     flush.change = Some(|rows| {
@@ -188,7 +188,7 @@ async fn an_extra_block_and_a_lost_one_are_found() {
 #[tokio::test]
 async fn commits_that_cover_one_block_twice_are_found_replaced_or_not() {
     for compacted in [false, true] {
-        let mut world = World::new(2, 10_000).await;
+        let mut world = World::new(2).await;
         let events = events(1, 60, day(), &[5]);
         let blocks = world.blocks(&events);
         world.commit_blocks(&blocks).await;
@@ -206,7 +206,7 @@ async fn commits_that_cover_one_block_twice_are_found_replaced_or_not() {
 #[tokio::test]
 async fn truncated_changed_and_missing_segments_are_found_of_commits_and_of_compacted_days() {
     for compacted in [false, true] {
-        let mut world = World::new(4, 10_000).await;
+        let mut world = World::new(4).await;
         world.commit(&events(1, 200, day(), &[5, 6])).await;
         if compacted {
             jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
@@ -269,7 +269,7 @@ async fn a_changed_row_of_a_compacted_bucket_and_of_a_day_is_found() {
 
 #[tokio::test]
 async fn buckets_without_raw_events_are_reported_and_not_compared() {
-    let mut world = World::new(2, 10_000).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 60, day(), &[5, 6])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.clock.set(day().end().plus(days(31)));

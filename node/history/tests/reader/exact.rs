@@ -12,7 +12,6 @@ use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, page_hash};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
-use tidemark_model::query::scan::CardinalityCutoffs;
 
 /// Copies the rows at these positions.
 fn picked(rows: &SegmentRows, at: &[usize]) -> SegmentRows {
@@ -64,7 +63,7 @@ fn naive(made: &TestSegment, want: &ScanRequest, keep: &ShardFilter) -> Vec<Fram
         let facts = rows.facts.iter();
         let facts = facts.filter(|of| want.facts && wanted(of.site, of.bucket) && kept(of.bucket, of.shard));
         let rows = SegmentRows { facts: facts.cloned().collect(), ..picked(rows, &at) };
-        buckets.extend(rows.to_buckets(made.shards, None, None));
+        buckets.extend(rows.to_buckets(made.shards, None));
     }
     buckets
 }
@@ -76,12 +75,12 @@ fn text_of<'a>(buckets: impl Iterator<Item = &'a Frame>, want: &ScanRequest) -> 
     let rows_of = |buckets: &[&Frame]| {
         let parts: Vec<FramePart<'_>> =
             buckets.iter().map(|bucket| FramePart { shard, bucket, start: bucket.start() }).collect();
-        SegmentRows::of(&schema, &parts, &CardinalityCutoffs::default())
+        SegmentRows::of(&schema, &parts)
     };
     let mut rows = rows_of(&buckets.collect::<Vec<_>>());
     if !want.with_urls {
         (rows.urls, rows.url) = (vec![String::new()], vec![0; rows.len()]);
-        let merged = rows.to_buckets(ShardCount::DEFAULT, None, None);
+        let merged = rows.to_buckets(ShardCount::DEFAULT, None);
         rows = rows_of(&merged.iter().collect::<Vec<_>>());
     }
     let mut text = String::new();

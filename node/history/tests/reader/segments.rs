@@ -17,10 +17,8 @@ use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 
-pub(crate) const LIMIT: u32 = 10_000;
 pub(crate) const DAY: u32 = 86_400;
 
 /// Segment, and its rows by row group.
@@ -41,7 +39,7 @@ pub(crate) fn made(
     row_seconds: u32,
 ) -> TestSegment {
     let schema = Arc::new(Schema::default());
-    let mut cluster = Cluster::new(1, shards, LIMIT);
+    let mut cluster = Cluster::new(1, shards);
     for batch in batches(events, 1000) {
         let blocks = cluster.split(&batch).blocks;
         for block in &blocks {
@@ -61,7 +59,7 @@ pub(crate) fn made(
                 .map(|bucket| FramePart { shard: of_group[0].id(), bucket, start: start(bucket.start()) })
                 .collect();
             let ids = of_group.iter().map(|shard| shard.id()).collect();
-            (ids, SegmentRows::of(&schema, &parts, &CardinalityCutoffs::default()))
+            (ids, SegmentRows::of(&schema, &parts))
         })
         .collect();
     let row_groups: Vec<RowGroup<'_>> =
@@ -145,7 +143,6 @@ pub(crate) fn config(shards: ShardCount) -> ReaderConfig {
         disk_dir: None,
         disk_bytes: 64 << 20,
         memory_bytes: 64 << 20,
-        limit: LIMIT,
         shards,
         retry: RetryPolicy { backoff, give_up: Some(Duration::from_secs(20)), seed: 1 },
     }

@@ -4,8 +4,6 @@
 use super::{TestEvent, bucket};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::day::DayStart;
-use tidemark_model::data::cardinality::KeptValues;
-use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::measure::distribution::Distribution;
@@ -13,7 +11,6 @@ use tidemark_model::data::measure::unique::Unique;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::data::schema::{Aggregate, Schema};
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket};
 
 /// Formats rows, ascending.
 pub fn text_of(rows: &SegmentRows) -> Vec<String> {
@@ -58,55 +55,11 @@ fn start_of(event: &TestEvent) -> BucketStart {
     BucketStart::containing(EventTime::from_unix_ms(event.time_ms))
 }
 
-/// Computes with plain sets the hashes that keep their names, for the dimensions beyond the limit.
-pub fn kept_hashes(events: &[TestEvent], limit: u32) -> BTreeMap<DimensionOfBucket, Vec<u64>> {
-    let mut values: BTreeMap<(&str, BucketStart, &str), BTreeSet<_>> = BTreeMap::new();
-    for event in events {
-        for (name, value) in &event.dimensions {
-            values
-                .entry((&event.site, start_of(event), name))
-                .or_default()
-                .insert((event.lateness_ms, hash_text(value)));
-        }
-    }
-    let mut kept = BTreeMap::new();
-    for ((site, bucket, dimension), ranked) in values {
-        let mut seen = BTreeSet::new();
-        let hashes: Vec<u64> =
-            ranked.into_iter().map(|(_, hash)| hash).filter(|&hash| seen.insert(hash)).collect();
-        if hashes.len() > limit as usize {
-            let of = DimensionOfBucket { site: site.to_owned(), bucket, dimension: dimension.to_owned() };
-            kept.insert(of, hashes[..limit as usize].to_vec());
-        }
-    }
-    kept
-}
-
-/// Returns the same as cutoffs.
-pub fn folds(events: &[TestEvent], limit: u32) -> CardinalityCutoffs {
-    let mut folds = CardinalityCutoffs::default();
-    for (of, hashes) in kept_hashes(events, limit) {
-        folds.keep(of.clone(), KeptValues::new(&of.dimension, 0, hashes));
-    }
-    folds
-}
-
 /// Computes the rows of buckets or of days with plain maps.
-pub fn naive(events: &[TestEvent], schema: &Schema, limit: u32, of_days: bool) -> Vec<String> {
-    let kept = kept_hashes(events, limit);
+pub fn naive(events: &[TestEvent], schema: &Schema, of_days: bool) -> Vec<String> {
     let mut rows: BTreeMap<(String, String, BucketStart, Vec<String>), Vec<&TestEvent>> = BTreeMap::new();
     for event in events {
-        let value = |name: &String| {
-            let value = event.dimensions.get(name.as_str()).cloned().unwrap_or_default();
-            let of = DimensionOfBucket {
-                site: event.site.clone(),
-                bucket: start_of(event),
-                dimension: name.clone(),
-            };
-            let cut =
-                kept.get(&of).is_some_and(|kept| !value.is_empty() && !kept.contains(&hash_text(&value)));
-            if cut { "(other)".to_owned() } else { value }
-        };
+        let value = |name: &String| event.dimensions.get(name.as_str()).cloned().unwrap_or_default();
         let dimensions = schema.dimensions().iter().map(value).collect();
         let start = if of_days { bucket(DayStart::of(start_of(event)), 0) } else { start_of(event) };
         rows.entry((event.site.clone(), event.url.clone(), start, dimensions)).or_default().push(event);

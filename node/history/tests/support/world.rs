@@ -39,11 +39,10 @@ use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::{BucketStart, Clock, EventTime};
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 
 #[allow(unused_imports, reason = "each test file uses a part of it")]
-pub use naive_rows::{assert_same, folds, kept_hashes, naive, text_of};
+pub use naive_rows::{assert_same, naive, text_of};
 
 /// Later than the clock of any store, so every object is old.
 pub const DAY: &str = "2090-03-01";
@@ -91,8 +90,6 @@ pub struct TestEvent {
     pub site: String,
     pub url: String,
     pub time_ms: i64,
-    /// Time from the closing of the bucket to the sealing. It is set when a table gets the event.
-    pub lateness_ms: i64,
     pub kind: &'static str,
     pub visitor: Option<u32>,
     pub dimensions: BTreeMap<&'static str, String>,
@@ -120,7 +117,6 @@ pub fn events(seed: u64, count: usize, of: DayStart, buckets: &[usize]) -> Vec<T
             site: format!("site{}.com", random.random_range(0..3)),
             url: format!("/page/{}", random.random_range(0..8)),
             time_ms: at.time().as_unix_ms() + random.random_range(0..300_000),
-            lateness_ms: 0,
             kind: if random.random_range(0..5) == 0 { "share" } else { "view" },
             visitor: Some(random.random_range(0..40)).filter(|&visitor| visitor > 2),
             dimensions,
@@ -193,7 +189,6 @@ pub struct World {
     pub catalog: Arc<Catalog>,
     pub clock: Arc<TestClock>,
     pub shards: ShardCount,
-    pub limit: u32,
     /// Time from the newest event of a batch to its sealing.
     pub seal_after_ms: i64,
     pub schema: Arc<Schema>,
@@ -208,7 +203,7 @@ pub fn catalog_settings() -> CatalogSettings {
 }
 
 impl World {
-    pub async fn new(shards: u32, limit: u32) -> Self {
+    pub async fn new(shards: u32) -> Self {
         let inner = Arc::new(InMemory::new());
         let faulty = FaultyStore::new(Arc::clone(&inner) as Arc<dyn object_store::ObjectStore>, 7);
         let store = Store::of(Arc::new(faulty.clone()));
@@ -224,7 +219,6 @@ impl World {
             catalog,
             clock,
             shards,
-            limit,
             seal_after_ms: 1_000,
             schema: old_schema(),
             events: Vec::new(),
@@ -233,13 +227,13 @@ impl World {
         }
     }
 
-    pub async fn of_tables(shards: u32, limit: u32) -> Self {
-        Self { format: Format::Table, ..Self::new(shards, limit).await }
+    pub async fn of_tables(shards: u32) -> Self {
+        Self { format: Format::Table, ..Self::new(shards).await }
     }
 
     pub fn settings(&self, seed: u64) -> JobSettings {
         let writer = NodeId::new(format!("compactor-{seed}")).unwrap();
-        JobSettings { group_rows: 40, ..JobSettings::new(self.shards, self.limit, writer, seed) }
+        JobSettings { group_rows: 40, ..JobSettings::new(self.shards, writer, seed) }
     }
 
     /// Creates a context that uses unique names.
@@ -263,7 +257,7 @@ impl World {
             schema: Arc::clone(&self.schema),
             shards: self.shards,
             times: TimeRules { accept_late: Duration::MAX, ..TimeRules::default() },
-            dimension_values: self.limit,
+            dimension_values: u32::MAX,
         }
     }
 
@@ -296,15 +290,7 @@ impl World {
     /// Commits these events like a node, with one commit per bucket.
     pub async fn commit(&mut self, events: &[TestEvent]) {
         let blocks = self.blocks(events);
-        for batch in events.chunks(BATCH_EVENTS) {
-            // Rows have no time of sealing.
-            let sealed_at_ms = if self.format == Format::Table { self.sealed_at_ms(batch) } else { 0 };
-            for event in batch {
-                let closed_at_ms = event.time_ms / 300_000 * 300_000 + 330_000;
-                self.events
-                    .push(TestEvent { lateness_ms: (sealed_at_ms - closed_at_ms).max(0), ..event.clone() });
-            }
-        }
+        self.events.extend_from_slice(events);
         self.commit_blocks(&blocks).await;
     }
 
@@ -423,7 +409,7 @@ impl World {
             segments.extend(day.form().five_minutes().to_vec());
             segments.extend(day.commits().filter_map(|commit| commit.message().rollup.clone()));
         }
-        self.text(&segments, schema, &folds(&self.events, self.limit), Some(self.limit)).await
+        self.text(&segments, schema).await
     }
 
     /// Formats all rows of days.
@@ -433,24 +419,18 @@ impl World {
         for day in history.all_days() {
             segments.extend(jobs::rows_of_day(&self.context(2), day).await.unwrap());
         }
-        self.text(&segments, schema, &CardinalityCutoffs::default(), None).await
+        self.text(&segments, schema).await
     }
 
-    async fn text(
-        &self,
-        segments: &[v1::Segment],
-        schema: &Arc<Schema>,
-        folds: &CardinalityCutoffs,
-        limit: Option<u32>,
-    ) -> Vec<String> {
+    async fn text(&self, segments: &[v1::Segment], schema: &Arc<Schema>) -> Vec<String> {
         let mut buckets = Vec::new();
         for segment in segments {
-            buckets.extend(self.read(segment).await.to_buckets(self.shards, limit, None));
+            buckets.extend(self.read(segment).await.to_buckets(self.shards, None));
         }
         let shard = self.shards.shard(0).unwrap();
         let parts: Vec<FramePart<'_>> =
             buckets.iter().map(|bucket| FramePart { shard, bucket, start: bucket.start() }).collect();
-        text_of(&SegmentRows::of(schema, &parts, folds))
+        text_of(&SegmentRows::of(schema, &parts))
     }
 
     pub async fn paths(&self) -> BTreeSet<String> {
@@ -481,7 +461,7 @@ impl Flush {
                 .iter()
                 .map(|(_, bucket)| FramePart { shard: shards[0], bucket, start: bucket.start() })
                 .collect();
-            let mut rows = SegmentRows::of(schema, &parts, &CardinalityCutoffs::default());
+            let mut rows = SegmentRows::of(schema, &parts);
             for facts in &mut rows.facts {
                 facts.facts.duplicate = 2;
             }

@@ -4,26 +4,21 @@
 //! Does not own: counting blocks (`router`), parts of answers (`partials`), comparing blocks (`anti_entropy`).
 
 use super::follow::{FollowStream, follow};
-use super::reads::{in_time, reserved};
-use super::{Inner, Services, schema_mismatch};
-use crate::query::job::JobOwner;
+use super::reads::in_time;
+use super::{Inner, Services};
 use crate::replication::anti_entropy::serve::BlockBatchStream;
 use crate::replication::router::LocalBlock;
 use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardReader, WriteTargets};
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::canonical::site_name;
-use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::DimensionOfBucket;
 use tidemark_proto::v1;
 use tonic::{Request, Response, Status, Streaming};
-
-/// Dimensions in one census: more than any query needs whose answer is small enough.
-const MAX_CENSUS: usize = 100_000;
 
 impl Inner {
     fn check_count(&self, shard_count: u32) -> Result<(), Status> {
@@ -80,32 +75,6 @@ impl Inner {
         Ok((ready, not_ready))
     }
 
-    async fn take_census(&self, request: v1::CensusRequest) -> Result<Response<v1::CensusReply>, Status> {
-        if request.of.len() > MAX_CENSUS {
-            return Err(Status::invalid_argument(format!(
-                "of: has {} entries; at most {MAX_CENSUS}",
-                request.of.len()
-            )));
-        }
-        let routing = Arc::clone(&self.router.routing.borrow());
-        let (shards, not_ready) = self.shards(&routing, &request.shards, request.shard_count, &[])?;
-        if !not_ready.is_empty() {
-            return Err(Status::unavailable("some of these shards have other owners now; retry"));
-        }
-        let dimensions: Vec<DimensionOfBucket> =
-            request.of.into_iter().map(read_dimension).collect::<Result<_, _>>()?;
-        schema_mismatch::check_dimensions(&dimensions, &self.rules.schema, &self.id)?;
-        let dimensions = Arc::new(dimensions);
-        let site = dimensions.first().map(|first| site_name(&first.site));
-        let job = self.queries.budgets.start_for(JobOwner::new(site.as_deref(), request.is_for_link));
-        let sketches = self.queries.census(&job, &shards, &dimensions).await?;
-        let censuses = job.run(move || {
-            let pairs = dimensions.iter().zip(sketches);
-            pairs.map(|(dimension, sketch)| sketch.to_census(write_dimension(dimension))).collect()
-        });
-        reserved(v1::CensusReply { censuses: censuses.await? }, &job)
-    }
-
     async fn sites(&self) -> Result<v1::SitesReply, Status> {
         let complete = self.router.routing.borrow().is_in_sync(&self.view.borrow());
         let shards: Vec<ShardReader> = self.router.local_shards.iter().map(|shard| shard.reader()).collect();
@@ -117,20 +86,6 @@ impl Inner {
         let names: BTreeSet<_> = sites.iter().chain(&committed.named).map(|site| site_name(site)).collect();
         let sites = names.into_iter().map(String::from).collect();
         Ok(v1::SitesReply { sites, complete: complete && committed.complete, calendars: Vec::new() })
-    }
-}
-
-pub(super) fn read_dimension(wire: v1::DimensionOfBucket) -> Result<DimensionOfBucket, Status> {
-    let bucket = BucketStart::from_unix_seconds(wire.bucket_start_s)
-        .ok_or_else(|| Status::invalid_argument("bucket_start_s: is not the start of a bucket"))?;
-    Ok(DimensionOfBucket { site: wire.site, bucket, dimension: wire.dimension })
-}
-
-pub(super) fn write_dimension(dimension: &DimensionOfBucket) -> v1::DimensionOfBucket {
-    v1::DimensionOfBucket {
-        site: dimension.site.clone(),
-        bucket_start_s: dimension.bucket.as_unix_seconds(),
-        dimension: dimension.dimension.clone(),
     }
 }
 
@@ -195,7 +150,11 @@ impl v1::cluster_server::Cluster for Services {
         &self,
         request: Request<v1::CensusRequest>,
     ) -> Result<Response<v1::CensusReply>, Status> {
-        in_time(request, |request| self.0.take_census(request)).await
+        // A coordinator of 0.5.0 asks if one of its nodes has many values. Without a reply, its answer would lack the shards of this node.
+        let empty = |of| v1::Census { of: Some(of), hashes: Bytes::new(), earliest: Some(Bytes::new()) };
+        Ok(Response::new(v1::CensusReply {
+            censuses: request.into_inner().of.into_iter().map(empty).collect(),
+        }))
     }
 
     async fn local_sites(&self, _: Request<v1::SitesRequest>) -> Result<Response<v1::SitesReply>, Status> {

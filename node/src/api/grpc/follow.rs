@@ -4,7 +4,6 @@
 //! Does not own: the changes (`query::live`), first answers (`partials`).
 
 use super::Inner;
-use super::partials::write_values;
 use crate::query::job::JobOwner;
 use crate::query::live::follow::{FollowedSite, Progress};
 use crate::query::watermark::SnapshotName;
@@ -113,6 +112,6 @@ fn lost(site: u32) -> v1::FollowReply {
     v1::FollowReply { site, queries: Vec::new() }
 }
 
-fn write_progress(Progress { version, increment, values }: Progress) -> v1::FollowedQuery {
-    v1::FollowedQuery { version, increment: increment.into(), distinct_values: write_values(values) }
+fn write_progress(Progress { version, increment }: Progress) -> v1::FollowedQuery {
+    v1::FollowedQuery { version, increment: increment.into() }
 }

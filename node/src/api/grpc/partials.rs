@@ -3,7 +3,6 @@
 //! Owns: checking each request, and the facts and encoding of its reply.
 //! Does not own: answering (`query`).
 
-use super::cluster::{read_dimension, write_dimension};
 use super::reads::reserved;
 use super::{Inner, schema_mismatch};
 use crate::query::call::{NodeAnswer, NodeQuery};
@@ -18,10 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::canonical::site_name;
-use tidemark_model::data::cardinality::KeptValues;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, ScanContext, ranges_of};
+use tidemark_model::query::scan::{ScanContext, ranges_of};
 use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::v1::{self, Cause};
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_QUERIES_PER_CALL, MAX_STAMPED_RANGES};
@@ -203,13 +201,12 @@ impl Inner {
         let (removes_parameters, query) = matching.await?;
         schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
         let scan_context = ScanContext {
-            cutoffs: read_folds(request.folds)?,
-            share: self.share_of_values(),
+            share: self.rules.dimension_values / (2 * self.rules.shards.get()),
             shares_totals: request.shares_totals,
+            ..ScanContext::default()
         };
-        // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
         let lacks_blocks = self.resources.unreadable.has_any();
-        let is_kept = scan_context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
+        let is_kept = gaps.is_empty() && !lacks_blocks;
         if replacement > 0 {
             self.history.wait_for_replacement(replacement, &ranges).await;
         }
@@ -238,9 +235,8 @@ impl Inner {
     async fn finish_reply(
         &self,
         PendingReply { job, ranges, gaps, steps, mut reply, .. }: PendingReply,
-        NodeAnswer { partial, values, answered, version }: NodeAnswer,
+        NodeAnswer { partial, answered, version }: NodeAnswer,
     ) -> Result<v1::PartialReply, Status> {
-        reply.distinct_values = write_values(values);
         if let Some(days) = &mut reply.replaced_days {
             days.after = self.history.newest_replacement(&ranges);
         }
@@ -256,11 +252,6 @@ impl Inner {
             reply.partial = Some(job.run_sized(rows_bytes, move || partial.to_wire()).await?);
         }
         Ok(v1::PartialReply { version, plan: steps.to_wire(), ..reply })
-    }
-
-    /// Half of the limit on values is for the shards' memory, half for the node's history.
-    fn share_of_values(&self) -> u32 {
-        self.rules.dimension_values / (2 * self.rules.shards.get())
     }
 }
 
@@ -290,21 +281,4 @@ fn outcome(reply: Result<v1::PartialReply, Status>) -> v1::PartialOutcome {
         }
         Err(_) => v1::PartialOutcome::default(),
     }
-}
-
-pub(super) fn write_values(values: Vec<(DimensionOfBucket, u64)>) -> Vec<v1::DistinctValues> {
-    values
-        .into_iter()
-        .map(|(of, at_most)| v1::DistinctValues { of: Some(write_dimension(&of)), at_most })
-        .collect()
-}
-
-fn read_folds(wire: Vec<v1::Fold>) -> Result<CardinalityCutoffs, Status> {
-    let mut folds = CardinalityCutoffs::default();
-    for fold in wire {
-        let dimension = fold.of.ok_or_else(|| Status::invalid_argument("folds: one has no dimension"))?;
-        let kept = KeptValues::new(&dimension.dimension, fold.max_kept_hash, fold.exceptions);
-        folds.keep(read_dimension(dimension)?, kept);
-    }
-    Ok(folds)
 }

@@ -5,7 +5,6 @@
 
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::query::scan::DimensionOfBucket;
 use tidemark_model::query::{QueryError, UnknownName};
 use tidemark_proto::SCHEMA_METADATA;
 use tonic::metadata::MetadataValue;
@@ -33,18 +32,6 @@ pub(super) fn check_measures(measures: &[String], schema: &Schema, id: &NodeId) 
     Ok(())
 }
 
-/// Checks that this node has these dimensions. It would find no values of an unknown one.
-pub(super) fn check_dimensions(
-    dimensions: &[DimensionOfBucket],
-    schema: &Schema,
-    id: &NodeId,
-) -> Result<(), Status> {
-    match dimensions.iter().find(|key| schema.dimension_index(&key.dimension).is_none()) {
-        Some(key) => Err(unknown_name(&UnknownName::Dimension(key.dimension.clone()), id)),
-        None => Ok(()),
-    }
-}
-
 fn unknown_name(unknown: &UnknownName, id: &NodeId) -> Status {
     status(format!("the schema of node {id} has no {unknown} yet"), unknown.name())
 }
@@ -61,7 +48,7 @@ fn status(message: String, name: &str) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidemark_model::data::time::{BucketStart, EventTime};
+    use tidemark_model::data::time::EventTime;
     use tidemark_model::query::Query;
     use tidemark_proto::v1;
 
@@ -104,18 +91,5 @@ mod tests {
         assert_eq!(named(&other), "views");
         assert!(other.message().ends_with("has views=count(view), and the query expects views=count(visit)"));
         assert_eq!(named(&check("likes=count(like)").unwrap_err()), "likes");
-    }
-
-    #[test]
-    fn a_census_of_a_dimension_that_the_schema_lacks_is_not_taken() {
-        let key = |dimension: &str| DimensionOfBucket {
-            site: "a.example".to_owned(),
-            bucket: BucketStart::containing(EventTime::EPOCH),
-            dimension: dimension.to_owned(),
-        };
-        let check =
-            |dimensions: &[DimensionOfBucket]| check_dimensions(dimensions, &Schema::default(), &id());
-        assert!(check(&[key("country"), key("device")]).is_ok());
-        assert_eq!(named(&check(&[key("country"), key("colour")]).unwrap_err()), "colour");
     }
 }

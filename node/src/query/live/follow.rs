@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::query::scan::{DimensionOfBucket, ranges_of};
+use tidemark_model::query::scan::ranges_of;
 use tokio::time::{Instant, timeout};
 
 /// Time after which the next batch begins beside a slow one.
@@ -42,7 +42,6 @@ pub(crate) struct Progress {
     pub(crate) version: u64,
     /// Empty if nothing has changed.
     pub(crate) increment: Vec<u8>,
-    pub(crate) values: Vec<(DimensionOfBucket, u64)>,
 }
 
 /// A site in its computation.
@@ -194,5 +193,5 @@ fn follow_one(kept: &mut KeptQuery, tick: &Tick, version: u64, allowance: &Allow
     }
     let increment = kept.total.as_mut()?.partial.increment(&growth, &kept.query)?;
     kept.version = version;
-    Some(Progress { version, increment, values: kept.large_values(&tick.sources, allowance) })
+    Some(Progress { version, increment })
 }

@@ -5,11 +5,10 @@
 //!
 //! Invariant: the total and its unread spans, and each piece, are the result of the query at the moment. So an update can be cancelled anywhere.
 
-use super::moment::{Changes, Moment, Sources, Tick};
+use super::moment::{Changes, Moment, Tick};
 use super::spans::{
     ALL_TIME, Span, active_span, moved_spans, overlap, reads, span_of_bucket, span_of_day, with_days_beside,
 };
-use super::values::ValueBounds;
 use crate::query::segment_selection::whole_days;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use tidemark_model::data::frame::Frame;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{Growth, KeptPartial, TooManyRows};
-use tidemark_model::query::scan::{DimensionOfBucket, ScanContext, ScanResult};
+use tidemark_model::query::scan::{ScanContext, ScanResult};
 use tidemark_server::work::budget::Reservation;
 
 /// Approximate size of the positions in one shard.
@@ -48,7 +47,6 @@ pub(super) struct KeptQuery {
 
 pub(super) struct Total {
     pub(super) partial: KeptPartial,
-    values: ValueBounds,
     /// Times that the range has gained.
     pub(super) unread: Vec<Span>,
 }
@@ -61,16 +59,13 @@ pub(super) struct Piece {
 }
 
 impl Total {
-    pub(super) fn new(read: ScanResult, shards: u32, share: u32) -> Self {
-        let mut values = ValueBounds::new(shards, share);
-        values.add_read(&read.distinct);
-        Self { partial: KeptPartial::new(read.partial), values, unread: Vec::new() }
+    pub(super) fn new(read: ScanResult) -> Self {
+        Self { partial: KeptPartial::new(read.partial), unread: Vec::new() }
     }
 
     /// Adds the read of the last unread span.
     pub(super) fn complete(&mut self, read: &ScanResult, query: &Query) {
         self.unread.pop();
-        self.values.add_read(&read.distinct);
         self.partial.add(&read.partial, query);
     }
 }
@@ -104,7 +99,6 @@ impl KeptQuery {
             days: self.days.clone(),
             total: Some(Total {
                 partial: KeptPartial::new(total.partial.rows().clone()),
-                values: total.values.clone(),
                 unread: Vec::new(),
             }),
             pieces: Vec::new(),
@@ -123,25 +117,8 @@ impl KeptQuery {
 
     /// Returns the size without the query and the pieces.
     pub(super) fn bytes(&self) -> usize {
-        let bytes = |total: &Total| total.partial.bytes() + total.values.bytes();
+        let bytes = |total: &Total| total.partial.bytes();
         self.total.as_ref().map_or(0, bytes) + self.shards() as usize * SHARD_BYTES
-    }
-
-    pub(super) fn has_doubtful_values(&self) -> bool {
-        self.total.as_ref().is_some_and(|total| !total.values.doubtful(&self.moment.uncommitted).is_empty())
-    }
-
-    /// Returns the bounds on values for a reply. Doubtful ones take a read of memory.
-    pub(super) fn large_values(
-        &mut self,
-        sources: &Sources,
-        allowance: &Allowance,
-    ) -> Vec<(DimensionOfBucket, u64)> {
-        let Some(Total { values, .. }) = &mut self.total else { return Vec::new() };
-        values.tighten(&self.moment.uncommitted, |of| {
-            if allowance.is_stopped() { None } else { sources.value_hashes(of) }
-        });
-        values.large().map(|(of, at_most)| (of.clone(), at_most)).collect()
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -281,12 +258,6 @@ impl KeptQuery {
                 continue;
             }
             self.drop_pieces(&span);
-            // Late values share their limit with stored ones, which only a read counts.
-            let needs_read =
-                |name: &str| changes.events.has_folded(frame, name) || !self.can_read_alone(&span);
-            if self.query.dimension_names().any(needs_read) {
-                self.drop_total();
-            }
             frames.push(frame);
         }
         let total = self.total.as_mut()?;
@@ -295,9 +266,7 @@ impl KeptQuery {
             return None;
         }
         self.version = 0;
-        let (growth, distinct) = total.partial.scan(&frames, &self.query, &self.context, allowance);
-        total.values.add_events(&frames, &distinct);
-        Some(growth)
+        Some(total.partial.scan(&frames, &self.query, &self.context, allowance))
     }
 }
 

@@ -18,7 +18,6 @@ mod kept;
 mod moment;
 mod refill;
 pub(crate) mod spans;
-mod values;
 
 use super::call::{NodeAnswer, NodeQuery};
 use super::job::Job;
@@ -166,18 +165,16 @@ impl QueryExecutor {
         // Callers without increments share an entry, and one must not outdate the version of another.
         let keeps_version = kept.version != 0 && update.entry.repetition.follower == 0;
         let version = if keeps_version { kept.version } else { update.entry.next_version() };
-        let bytes = if kept.has_doubtful_values() { usize::MAX } else { kept.row_bytes() };
-        let sources = self.sources(&update.shards, kept.query.site.only());
+        let bytes = kept.row_bytes();
         let rows = update.change(bytes, move |kept, ctx| {
-            let values = kept.large_values(&sources, &ctx.job.allowance);
             kept.version = version;
             let Some(total) = &mut kept.total else { unreachable!("the total is complete") };
-            (ctx.job.allowed(total.partial.whole(&ctx.query, &ctx.job.allowance)), values)
+            ctx.job.allowed(total.partial.whole(&ctx.query, &ctx.job.allowance))
         });
-        let (update, (partial, values)) = rows.await?;
+        let (update, partial) = rows.await?;
         let partial = Some(partial?.checked()?);
         let answered = update.shards.iter().map(ShardReader::id).collect();
-        Ok(NodeAnswer { partial, values, answered, version })
+        Ok(NodeAnswer { partial, answered, version })
     }
 }
 

@@ -15,7 +15,7 @@ use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::segment_selection::may_have_site;
 use crate::query::watermark::{ShardMark, Watermark};
 use crate::shard::{ShardFrames, ShardReader, ShardResources};
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::{DayHistory, History};
 use tidemark_history::reader::ShardSet;
@@ -25,7 +25,6 @@ use tidemark_model::data::frame::{Frame, FramePosition, NewEvents};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::Query;
-use tidemark_model::query::scan::DimensionOfBucket;
 
 /// It holds no events.
 pub(super) struct Moment {
@@ -291,19 +290,6 @@ impl Sources {
         let tables = self.committed.tables().of(start);
         let has_all = is_complete || tables.is_some_and(|tables| tables.complete().contains(id));
         has_all.then(|| tables.map_or(0, |tables| tables.count_events(id, self.site())))
-    }
-
-    /// Returns the hashes of the values that the shards have together; `None` if memory cannot tell.
-    pub(super) fn value_hashes(&self, of: &DimensionOfBucket) -> Option<HashSet<u64>> {
-        let mut by_frame = Vec::new();
-        self.read_bucket(of.bucket, Some(&of.site), &Watermark::default(), |frame| {
-            by_frame.push(frame.value_hashes(&of.site, &of.dimension));
-        })?;
-        let mut hashes = by_frame.into_iter().collect::<Option<Vec<Vec<u64>>>>()?.concat();
-        // The set would otherwise make room for the repetitions.
-        hashes.sort_unstable();
-        hashes.dedup();
-        Some(hashes.into_iter().collect())
     }
 
     /// Reads a bucket in the shards, up to the marks, and in the tables. Returns `None` if memory lacks a part of it.

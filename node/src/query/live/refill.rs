@@ -46,14 +46,14 @@ impl QueryExecutor {
         }
         let (mut part, lasts) = self.read_span(&update, ALL_TIME).await?;
         if lasts {
-            let all = ScanResult { partial: part.partial, distinct: part.distinct };
+            let all = ScanResult { partial: part.partial };
             return Ok(Refill::Done(self.keep_total(update, all).await?, "everything"));
         }
         update.entry.state.kept = None;
         if ctx.query.has_shard_local_groups() {
             part = part.change(&ctx, Partial::truncate_to_limit).await?.0;
         }
-        Ok(Refill::NotKept(Some(Box::new(NodeAnswer::once(part, &ctx)))))
+        Ok(Refill::NotKept(Some(Box::new(NodeAnswer::once(part)))))
     }
 
     /// Reads what the total lacks, as far as that can be read alone.
@@ -85,12 +85,8 @@ impl QueryExecutor {
             update.change(usize::MAX, move |kept, ctx| merge_kept(kept, spans, ctx)).await?;
         for span in spans {
             let Some(mut result) = self.read_piece(&update, span.clone()).await? else { return Ok(update) };
-            let bytes = size_of::<Piece>() + result.partial.counted_bytes() + result.distinct.heap_bytes();
-            // Shards count their values apart, and such loose bounds must not outlast the commit.
-            let has_loose_bounds = !result.distinct.is_empty()
-                && moment.uncommitted.iter().any(|start| span.contains(&start.time()));
-            let will_change = is_active(&span) || has_loose_bounds;
-            let memory = if will_change { None } else { update.entry.spare_memory(bytes) };
+            let bytes = size_of::<Piece>() + result.partial.counted_bytes();
+            let memory = if is_active(&span) { None } else { update.entry.spare_memory(bytes) };
             let merged = update.change(bytes, move |kept, _| {
                 all.merge(&result);
                 if let Some(memory) = memory
@@ -107,17 +103,17 @@ impl QueryExecutor {
 
     async fn keep_total(&self, update: Update, mut all: ScanResult) -> Result<Update, QueryRefused> {
         all.partial = all.partial.checked()?;
-        let kept = update.change(0, move |kept, ctx| {
+        let kept = update.change(0, move |kept, _| {
             kept.reads_pieces = all.partial.facts.gaps.is_empty();
-            kept.total = Some(Total::new(all, kept.shards(), ctx.scan_context.share));
+            kept.total = Some(Total::new(all));
         });
         Ok(kept.await?.0)
     }
 
     /// Returns `None` if everything must be read at once. That is so with any gap, because its text names the days of the whole range.
     async fn read_piece(&self, update: &Update, span: Span) -> Result<Option<ScanResult>, QueryRefused> {
-        let (NodePartial { partial, distinct, .. }, lasts) = self.read_span(update, span).await?;
-        Ok((lasts && partial.facts.gaps.is_empty()).then_some(ScanResult { partial, distinct }))
+        let (NodePartial { partial, .. }, lasts) = self.read_span(update, span).await?;
+        Ok((lasts && partial.facts.gaps.is_empty()).then_some(ScanResult { partial }))
     }
 
     /// Returns the rows of a span, and whether they hold until its events or records change.
@@ -139,7 +135,6 @@ fn merge_kept(kept: &mut KeptQuery, mut spans: Vec<Span>, ctx: &QueryContext) ->
     let mut all = ctx.empty_result();
     for Piece { result, .. } in &mut kept.pieces {
         result.partial.move_to(&ctx.query);
-        all.distinct.merge(&result.distinct);
     }
     all.partial.merge_all(kept.pieces.iter().map(|piece| &piece.result.partial));
     (all, spans)

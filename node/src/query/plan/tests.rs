@@ -63,8 +63,18 @@ fn segment() -> SelectedSegment {
     SelectedSegment {
         segment: v1::Segment::default(),
         day: DayStart::of(bucket),
-        request: Arc::new(ScanRequest::for_values(None, Vec::new(), bucket..bucket.next())),
-        is_of_days: false,
+        request: Arc::new(ScanRequest {
+            site: None,
+            urls: None,
+            url_prefix: None,
+            from: bucket,
+            to: bucket.next(),
+            dimensions: Vec::new(),
+            measures: Vec::new(),
+            with_urls: false,
+            rows: true,
+            facts: false,
+        }),
         other_days: None,
     }
 }

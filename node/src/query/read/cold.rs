@@ -1,16 +1,14 @@
 //! A cold table as a source of a pass.
 //!
 //! Owns: the request for the part of the table that the pass needs, and scanning its rows.
-//! Does not own: reading it for several queries (`shared_reads`), late values beside it (`value_counts`).
+//! Does not own: reading it for several queries (`shared_reads`).
 
 use super::{Reading, count_rows, order_measure};
-use crate::query::day_merger::ScannedPiece;
 use crate::query::pass::ReadPass;
 use crate::query::plan::first_pages_for_days;
 use crate::query::query_context::QueryContext;
 use crate::query::segment_selection::SelectedCold;
 use crate::query::shared_reads::{ColdTicket, FileRows};
-use crate::query::value_counts::{late_buckets, with_cut_buckets};
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::{ColdRequest, ColdRows, Purpose};
@@ -55,13 +53,11 @@ impl Reading<'_> {
         file: &SelectedCold,
         ticket: Option<ColdTicket>,
         days: &[DayStart],
-    ) -> Result<Vec<ScannedPiece>, ReadError> {
+    ) -> Result<Vec<ScanResult>, ReadError> {
         let executor = self.executor;
         let shared = self.ctx.seat.cold_rows(executor, &file.segment, ticket).await;
-        let mut request = self.cold_requests.for_days(&file.days);
-        let late = late_buckets(self.ctx, &file.days, &self.uncommitted, &request);
-        let cut_request = executor.split_off_cut_buckets(&mut request, self.ctx);
-        let FileRows { rows, reader } = match shared {
+        let request = self.cold_requests.for_days(&file.days);
+        let FileRows { rows, reader: _keeps_rows_reserved } = match shared {
             Some(shared) => shared,
             None => {
                 let reader = Arc::new(executor.reader(&self.ctx.job));
@@ -69,11 +65,7 @@ impl Reading<'_> {
                 FileRows { rows, reader }
             }
         };
-        let mut rows = rows?;
-        if let Some(request) = cut_request {
-            rows = with_cut_buckets(&rows, &*reader.cold_rows(&file.segment, request).await?);
-        }
-        let counts = executor.count_cold_values(&file.segment, self.ctx, &late).await?;
+        let rows = rows?;
         if let ReadPass::UrlSums(sums) = &self.pass {
             sums.note_salted_urls(&rows.salted_urls);
             for (&start, &most) in &rows.left_out {
@@ -94,13 +86,12 @@ impl Reading<'_> {
         let mut scans: Vec<ScanResult> = scans.into_iter().map(count_rows).collect();
         if let Some(last) = scans.last_mut() {
             last.partial.facts.merge(&facts);
-            last.distinct.merge(&counts);
         }
         let step = Step::current();
         for section in facts.from_tables.iter().filter(|_| step.is_recorded()) {
             step.count(&format!("from {section}"), 1);
         }
-        Ok(scans.into_iter().map(ScannedPiece::committed).collect())
+        Ok(scans)
     }
 }
 

@@ -8,7 +8,6 @@ use super::commits::PartlyCommitted;
 use crate::query::query_context::QueryContext;
 use crate::query::watermark::ShardMark;
 use crate::shard::message::{ShardFrames, ShardView};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_history::day::DayStart;
@@ -38,12 +37,6 @@ impl ShardState {
     /// Returns false if the actor must rebuild the shard first.
     pub(in crate::shard) fn is_readable(&self) -> bool {
         !self.is_rebuilding && !self.must_drop_lost_blocks()
-    }
-
-    /// Returns those of these buckets that are in memory; `None` if the shard is released.
-    pub(in crate::shard) fn buckets(&self, starts: &BTreeSet<BucketStart>) -> Option<Vec<Arc<Frame>>> {
-        let buckets = self.shard.buckets().filter(|bucket| starts.contains(&bucket.start()));
-        (!self.is_released).then(|| buckets.cloned().collect())
     }
 
     /// Returns the positions of the buckets that end after `from`.

@@ -19,7 +19,6 @@ use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_proto::v1::cluster_client::ClusterClient;
 use tidemark_server::explain::Step;
-use tonic::Code;
 
 /// Returns the number of shards that have answered, their late events, and their rows.
 async fn ask(node: &TaskContext, shards: &[ShardHandle], query: &Query) -> (usize, u64, Vec<v1::Row>) {
@@ -133,11 +132,13 @@ async fn receipts_name_a_shard_that_has_left() {
 }
 
 #[tokio::test]
-async fn a_census_fails_if_a_shard_has_left() {
+async fn a_coordinator_of_0_5_gets_an_empty_census() {
     let cluster = cluster_with_released_shard().await;
     let mut client = ClusterClient::connect(cluster.url(0)).await.unwrap();
+    let of =
+        v1::DimensionOfBucket { site: "a.example".into(), bucket_start_s: 300, dimension: "title".into() };
     let request =
-        |shard: u32| v1::CensusRequest { shards: vec![shard], shard_count: 8, ..Default::default() };
-    client.take_census(request(1)).await.unwrap();
-    assert_eq!(client.take_census(request(0)).await.unwrap_err().code(), Code::Unavailable);
+        v1::CensusRequest { of: vec![of.clone()], shards: vec![1], shard_count: 8, is_for_link: false };
+    let empty = v1::Census { of: Some(of), earliest: Some(Default::default()), ..Default::default() };
+    assert_eq!(client.take_census(request).await.unwrap().into_inner().censuses, [empty]);
 }

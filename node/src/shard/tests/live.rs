@@ -31,7 +31,6 @@ fn query(from: &str, granularity: &str, group_by: &str, measures: &str) -> v1::Q
 #[derive(Clone, Default)]
 struct Known {
     version: u64,
-    values: Vec<v1::DistinctValues>,
     sum: Option<Partial>,
     rows: FollowedRows,
 }
@@ -67,7 +66,6 @@ impl Follower {
         let cluster = TestCluster::of(&["a"], |config| {
             config.settle = Duration::from_millis(settle_ms);
             config.compact_after = Duration::from_hours(100);
-            config.dimension_values = 64;
         })
         .await;
         let client = ClusterClient::connect(cluster.url(0)).await.unwrap();
@@ -138,7 +136,6 @@ impl Follower {
                     .add_increments(query, [(&mut known.rows, &change.increment[..])])
                     .unwrap();
                 known.version = change.version;
-                known.values = change.distinct_values;
             }
         }
     }
@@ -163,7 +160,6 @@ impl Follower {
             if let Some(whole) = reply.partial.map(decode) {
                 known.rows = known.sum.insert(Partial::new(query)).merge_followed(&whole);
                 known.version = reply.version;
-                known.values = reply.distinct_values;
                 self.wholes += 1;
             }
             let fresh =
@@ -315,18 +311,6 @@ async fn a_call_follows_a_limited_number_of_sites_and_queries() {
             ..follower.site()
         };
         assert_eq!(follower.client.follow(follow_request(vec![site; sites], NOW_MS)).await.is_ok(), is_valid);
-    }
-}
-
-#[tokio::test]
-async fn only_distinct_values_count_towards_the_limit() {
-    let mut follower = Follower::new(vec![query("-1h", "all", "country", "views")], 100).await;
-    for (countries, is_over) in [(60, false), (10_000, true)] {
-        for _ in 0..8 {
-            follower.send(0, countries).await;
-            follower.check(NOW_MS).await;
-        }
-        assert_eq!(follower.known[0].values.iter().any(|values| values.at_most > 64), is_over);
     }
 }
 

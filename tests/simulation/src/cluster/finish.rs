@@ -325,8 +325,7 @@ impl Cluster {
                 let catalog = Catalog::load(store.clone(), CatalogSettings::new(1)).await;
                 let catalog = Arc::new(catalog.map_err(|error| error.to_string())?);
                 let writer = NodeId::new("verifier").unwrap();
-                let limit = tidemark_model::data::cardinality::DEFAULT_LIMIT;
-                let settings = JobSettings::new(shards, limit, writer, 7);
+                let settings = JobSettings::new(shards, writer, 7);
                 let verifier = Verifier::new(store, Arc::clone(&catalog), &settings);
                 let from = EventTime::EPOCH;
                 let to = EventTime::from_unix_ms(4_000_000_000_000);

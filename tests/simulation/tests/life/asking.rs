@@ -183,13 +183,7 @@ impl Life<'_> {
                 Verdict::Partial(format!("{:?}", facts.missing))
             };
         }
-        let Some(rows) = self.model.answer(
-            question,
-            &ranges,
-            self.cluster.shared.dimension_values,
-            self.expired_before,
-            now,
-        ) else {
+        let Some(rows) = self.model.answer(question, &ranges, self.expired_before, now) else {
             return Verdict::Fine;
         };
         match compare(question, &ranges, &rows, &answer, now) {

@@ -58,12 +58,7 @@ impl Command {
 impl Life<'_> {
     fn command(&mut self, region: usize) -> Command {
         let shared = self.cluster.shared;
-        let settings = JobSettings::new(
-            shards(),
-            shared.dimension_values,
-            NodeId::new("command").unwrap(),
-            self.dice.seed(),
-        );
+        let settings = JobSettings::new(shards(), NodeId::new("command").unwrap(), self.dice.seed());
         let settings =
             JobSettings { calendars: calendars(shared.zone), old_events: shared.old_events(), ..settings };
         Command { store: open(&self.cluster.regions[region].store), settings }

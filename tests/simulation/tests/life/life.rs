@@ -242,12 +242,6 @@ impl<'a> Life<'a> {
     fn change_all_nodes(&mut self) -> Checked {
         let settings = self.cluster.nodes[0].settings.changed(&mut self.dice, self.schedule.shape);
         let shared = self.cluster.shared.changed(&mut self.dice);
-        if shared.dimension_values != self.cluster.shared.dimension_values {
-            let backup = self.backup.iter_mut().flat_map(|backup| &mut backup.model.events);
-            for counted in self.model.events.iter_mut().chain(backup) {
-                counted.has_seen_other_limit = true;
-            }
-        }
         for node in &mut self.cluster.nodes {
             node.settings = settings;
         }

@@ -174,7 +174,7 @@ impl Life<'_> {
 
     fn acknowledge_lines(&mut self, events: Vec<Event>) {
         for event in events {
-            self.model.acknowledge(event, 1, false, 0..=i64::MAX);
+            self.model.acknowledge(event, 1, false);
         }
     }
 

@@ -170,7 +170,6 @@ pub(crate) async fn coordinator(host: HostContext, place: Place) {
         replication: place.replication(),
         regions: place.regions(),
         schema: place.shared.schema(),
-        dimension_values: place.shared.dimension_values,
         calendars: calendars(place.shared.zone),
         ..CoordinatorConfig::default()
     };

@@ -159,12 +159,6 @@ impl Question {
         }
     }
 
-    /// Returns true if the question groups or filters by a field, or by one of its facts.
-    pub(crate) fn names(&self, field: &str) -> bool {
-        let mut names = self.group_by.iter().chain(self.filters.iter().map(|filter| &filter.field));
-        names.any(|name| name.split('.').next() == Some(field))
-    }
-
     fn calendar(&self, default_zone: &str) -> Calendar {
         Calendar::new(self.zone.unwrap_or(default_zone), self.weeks_start_on_sunday)
     }

@@ -68,7 +68,7 @@ impl Life<'_> {
             let reply = self.cluster.run(|host| post.clone().send(host, member.clone()));
             self.cluster.note(format!("  repeat post {} at {member}: rejected {reply:?}", post.number));
             if let Ok(rejected) = reply {
-                self.acknowledge(at, &rejected, self.cluster.now());
+                self.acknowledge(at, &rejected);
             }
         }
         self.wait_for_regions();
@@ -247,22 +247,19 @@ impl Life<'_> {
             Door::Json(_, Times::Sent | Times::Absent) => post.sealed_at + self.cluster.accept_late(),
             _ => i64::MAX,
         };
-        // At the other doors, the receiver seals the events.
-        let sealed_by =
-            if matches!(post.door, Door::Blocks | Door::Rows) { post.sealed_at } else { self.cluster.now() };
         self.posts.push(SentPost { is_accepted: vec![false; post.events.len()], post, repeat_until });
-        self.acknowledge(self.posts.len() - 1, &rejected, sealed_by);
+        self.acknowledge(self.posts.len() - 1, &rejected);
         Ok(())
     }
 
-    fn acknowledge(&mut self, at: usize, rejected: &[usize], sealed_by: i64) {
+    fn acknowledge(&mut self, at: usize, rejected: &[usize]) {
         let SentPost { post, is_accepted, .. } = &mut self.posts[at];
         let keeps_page =
             if post.door == Door::Blocks { post.keeps_page } else { self.cluster.shared.keeps_page };
         for (position, event) in post.events.iter().enumerate() {
             if !rejected.contains(&position) && !is_accepted[position] {
                 is_accepted[position] = true;
-                self.model.acknowledge(event.clone(), post.copies, keeps_page, post.sealed_at..=sealed_by);
+                self.model.acknowledge(event.clone(), post.copies, keeps_page);
             }
         }
     }

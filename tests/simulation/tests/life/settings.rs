@@ -13,9 +13,6 @@ use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 
-/// Smallest limit on the values of a dimension.
-pub(crate) const FEW_VALUES: u32 = 4;
-
 const DIMENSIONS: [&str; 8] =
     ["tag", "country", "device", "topic", "previous_url", "title", "author", "visit_story"];
 /// The measures of visits count plain events here. So the model can compute derived measures without knowing what a visit is.
@@ -111,6 +108,7 @@ impl NodeSettings {
 pub(crate) struct SharedSettings {
     /// True if `?page=` stays in URLs.
     pub(crate) keeps_page: bool,
+    /// It must change no answer.
     pub(crate) dimension_values: u32,
     /// True if the schema has a further dimension and measure.
     pub(crate) has_wider_schema: bool,
@@ -124,7 +122,7 @@ impl SharedSettings {
     pub(crate) fn draw(dice: &mut Dice) -> Self {
         Self {
             keeps_page: dice.one_in(2),
-            dimension_values: dice.pick(&[FEW_VALUES, FEW_VALUES, 7, 10_000]),
+            dimension_values: dice.pick(&[4, 4, 7, 10_000]),
             has_wider_schema: dice.one_in(2),
             is_anonymous: dice.one_in(4),
             zone: dice.pick(&ZONES),

@@ -23,6 +23,11 @@ pub const MAX_AHEAD: Duration = Duration::from_secs(60);
 pub const DEFAULT_ACCEPT_LATE: Duration = Duration::from_secs(48 * 3600);
 /// Grace period after the end of a bucket. An event that is sealed later is *late*.
 pub const GRACE: Duration = Duration::from_secs(30);
+
+/// Returns true if a block was sealed after a bucket had closed, so that its events in this bucket are late.
+pub fn is_sealed_late(bucket: BucketStart, sealed_at_ms: i64) -> bool {
+    sealed_at_ms > bucket.end().plus(GRACE).as_unix_ms()
+}
 /// Upper bound on the delay of a copy from the accepting node to the last owner, including clock differences.
 const MAX_TRANSIT: Duration = Duration::from_secs(3600);
 

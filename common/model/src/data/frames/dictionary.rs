@@ -1,7 +1,6 @@
 //! String interning: strings as small numbers.
 //!
 //! Owns: interning, and the text hash that all tables of this crate use.
-//! Does not own: the limit on distinct strings (`cardinality`).
 //!
 //! Invariant: equal strings have equal ids. Ids count up from 0 in the order of insertion, and never change.
 

@@ -24,12 +24,11 @@ mod site_rows;
 use crate::data::blocks::block::ProducerId;
 use crate::data::blocks::checksum::EventsChecksum;
 use crate::data::blocks::coverage::Coverage;
-use crate::data::frames::cardinality::{KeepOrder, KeptValues, OTHER, OTHER_ID, UNSET_ID, ValueSet};
+use crate::data::frames::cardinality::{OTHER, OTHER_ID, UNSET_ID};
 use crate::data::frames::column::RowSet;
-use crate::data::frames::cutoffs::CardinalityCutoffs;
 use crate::data::frames::dictionary::{Dictionary, hash_text};
 use crate::data::frames::pages::Pages;
-use crate::data::schema::{DimensionSource, MAX_DIMENSIONS, Schema};
+use crate::data::schema::{DimensionSource, Schema};
 use crate::data::time::BucketStart;
 pub use changes::FramePosition;
 pub use closed::ClosedTable;
@@ -68,8 +67,6 @@ pub struct Frame {
     pub(crate) columns: Arc<FrameColumns>,
     /// Number of rows at the position to which the frame is [rewound](Self::rewind). The columns have later rows, too.
     rewound_to: Option<usize>,
-    /// Bitmap of the dimensions whose distinct values are stored by site, because some site may have more of them than the limit.
-    limited: u128,
 }
 
 /// Data of a site apart from its rows.
@@ -78,16 +75,10 @@ pub(crate) struct Site {
     pub(crate) facts: SiteFacts,
     /// Some names of dimensions and values that events have and the schema lacks. Only for frames in memory.
     pub(crate) missed_names: BTreeSet<String>,
-    /// Distinct values of the dimensions in `limited`; empty if there are none.
-    values: Vec<ValueSet>,
 }
 
-// Stored rows have a dimension for each group and filter of their query, or those of their schema and a few of events, such as the kind.
-const _: () = assert!(MAX_DIMENSIONS + 2 * crate::query::MAX_PARTS <= u128::BITS as usize);
-
 pub(crate) const MAX_MISSED_NAMES: usize = 16;
-/// Number of ids in the dictionary of a dimension that are not values.
-const SPECIAL_IDS: usize = 2;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameOrigin {
     /// Counted from blocks.
@@ -96,10 +87,8 @@ pub(crate) enum FrameOrigin {
     Changes,
     /// Committed events of one or more shards ([`ClosedTable`]).
     Closed,
-    /// Loaded from a segment, as one of several parts that may share values of a dimension. It has no coverage.
+    /// Loaded from a stored file. It has no coverage.
     Segment,
-    /// Loaded from rows of a whole day, whose values were cut to the limit when the rows were written.
-    Day,
 }
 
 impl Frame {
@@ -116,7 +105,7 @@ impl Frame {
             FrameOrigin::Memory | FrameOrigin::Changes | FrameOrigin::Closed => {
                 FrameColumns::of_events(&schema)
             }
-            FrameOrigin::Segment | FrameOrigin::Day => FrameColumns::of_measures(&schema),
+            FrameOrigin::Segment => FrameColumns::of_measures(&schema),
         };
         Self {
             start,
@@ -133,7 +122,6 @@ impl Frame {
             sites: Arc::default(),
             columns: Arc::new(columns),
             rewound_to: None,
-            limited: 0,
             schema,
         }
     }
@@ -155,7 +143,6 @@ impl Frame {
             sites: Arc::new(sites),
             columns,
             rewound_to: None,
-            limited: self.limited,
         }
     }
 
@@ -243,17 +230,6 @@ impl Frame {
         }
     }
 
-    /// Returns an upper bound on the number of distinct values of a site's dimension.
-    pub fn value_count(&self, site: &str, dimension: &str) -> u64 {
-        let dimension = self.schema.dimension_index(dimension);
-        self.rows_of(site).zip(dimension).map_or(0, |(site, dimension)| site.value_set(dimension).len())
-    }
-
-    pub(crate) fn rows_of(&self, site: &str) -> Option<SiteRows<'_>> {
-        let id = self.site_names.find(site)?;
-        Some(SiteRows::new(self, id, self.columns.rows_of(id)))
-    }
-
     /// Returns the rows of each spelling of a site.
     pub(crate) fn rows_by_spelling(&self, site: &str) -> Vec<SiteRows<'_>> {
         let ids = self.ids_of(Some(site)).into_iter();
@@ -265,55 +241,9 @@ impl Frame {
         (0..).zip(rows).map(|(id, rows)| SiteRows::new(self, id, rows)).collect()
     }
 
-    /// Stores the distinct values of a dimension from now on.
-    fn limit_values(&mut self, dimension: usize) {
-        if self.limited >> dimension & 1 == 1 {
-            return;
-        }
-        let values: Vec<ValueSet> =
-            self.rows_by_site().iter().map(|site| site.value_set(dimension).into_owned()).collect();
-        self.limited |= 1 << dimension;
-        for (site, values) in Arc::make_mut(&mut self.sites).iter_mut().zip(values) {
-            site.values.resize(self.dictionaries.len(), ValueSet::default());
-            site.values[dimension] = values;
-        }
-    }
-
-    /// Finds the values beyond the limit, after all rows of a segment were added.
-    pub(crate) fn apply_limit(&mut self, limit: u32) {
-        for dimension in 0..self.dictionaries.len() {
-            // All sites together have fewer values than the limit.
-            if self.dictionaries[dimension].len() < limit as usize + SPECIAL_IDS {
-                continue;
-            }
-            self.limit_values(dimension);
-            let dictionary = &self.dictionaries[dimension];
-            let order = self.keep_order(dimension);
-            for site in Arc::make_mut(&mut self.sites) {
-                site.values[dimension].apply_limit(limit, |id| order.rank_of(dictionary, id));
-            }
-        }
-    }
-
-    pub(crate) fn keep_order(&self, dimension: usize) -> KeepOrder {
-        KeepOrder::of(&self.schema.dimensions()[dimension])
-    }
-
-    /// Returns the cutoff that all shards agreed on for a dimension of this bucket.
-    pub(crate) fn cutoff<'a>(
-        &self,
-        dimension: &str,
-        site: &str,
-        cutoffs: &'a CardinalityCutoffs,
-    ) -> Option<&'a KeptValues> {
-        // The frame of a day has the start of its first bucket, whose cutoff does not apply to the day.
-        (self.origin != FrameOrigin::Day).then(|| cutoffs.of(self.start, dimension, site)).flatten()
-    }
-
     /// Returns the approximate size on the heap in bytes.
     pub fn heap_bytes(&self) -> usize {
         let dictionaries: usize = self.dictionaries.iter().map(|dictionary| dictionary.heap_bytes()).sum();
-        let values = self.sites.iter().flat_map(|site| &site.values);
         self.coverage.heap_bytes()
             + dictionaries
             + self.dictionaries.capacity() * (size_of::<Arc<Dictionary>>() + size_of::<Dictionary>())
@@ -322,7 +252,6 @@ impl Frame {
             + self.site_names.heap_bytes()
             + self.pages.heap_bytes()
             + self.sites.capacity() * size_of::<Site>()
-            + values.map(|values| values.heap_bytes() + size_of::<ValueSet>()).sum::<usize>()
             + size_of::<FrameColumns>()
             + self.columns.heap_bytes()
     }
@@ -374,9 +303,7 @@ impl Frame {
         if let Some(id) = self.site_names.find_hashed(name, hash) {
             return id;
         }
-        let values = if self.limited == 0 { 0 } else { self.dictionaries.len() };
-        let values = vec![ValueSet::default(); values];
-        Arc::make_mut(&mut self.sites).push(Site { values, ..Site::default() });
+        Arc::make_mut(&mut self.sites).push(Site::default());
         Arc::make_mut(&mut self.site_names).intern_hashed(name, hash)
     }
 

@@ -17,8 +17,7 @@ pub use events::MeasuredEvents;
 pub use sort::order_by;
 
 use crate::data::blocks::sharding::{ShardCount, ShardId};
-use crate::data::frames::cardinality::{KeptValues, OTHER, OTHER_ID, UNSET_ID};
-use crate::data::frames::cutoffs::CardinalityCutoffs;
+use crate::data::frames::cardinality::{OTHER, UNSET_ID};
 use crate::data::frames::dictionary::Dictionary;
 use crate::data::frames::frame::{Frame, SiteFacts};
 use crate::data::frames::measure::unique::PendingHashes;
@@ -113,22 +112,17 @@ impl SegmentRows {
         self.site.is_empty() && self.facts.is_empty()
     }
 
-    /// Converts frames to rows of `schema`. Values beyond the `cutoffs` become `(other)`.
+    /// Converts frames to rows of `schema`.
     ///
     /// Dimensions that a frame lacks are not set in its rows, and measures that it lacks are empty. Facts with the same site, start and shard are
     /// added up.
-    pub fn of(schema: &Arc<Schema>, parts: &[FramePart<'_>], cutoffs: &CardinalityCutoffs) -> Self {
-        Self::with_starts(schema, parts, cutoffs, &|_, part| part.start)
+    pub fn of(schema: &Arc<Schema>, parts: &[FramePart<'_>]) -> Self {
+        Self::with_starts(schema, parts, &|_, part| part.start)
     }
 
     /// Converts frames like [`SegmentRows::of`]. `start` returns the bucket of the rows of a site and frame.
-    pub fn with_starts(
-        schema: &Arc<Schema>,
-        parts: &[FramePart<'_>],
-        cutoffs: &CardinalityCutoffs,
-        start: RowStart<'_>,
-    ) -> Self {
-        RowConverter::new(schema, parts, cutoffs, start).finish()
+    pub fn with_starts(schema: &Arc<Schema>, parts: &[FramePart<'_>], start: RowStart<'_>) -> Self {
+        RowConverter::new(schema, parts, start).finish()
     }
 
     /// Adds repeated events to the facts of existing sites.
@@ -140,15 +134,13 @@ impl SegmentRows {
 
     /// Converts the rows to frames, by bucket.
     ///
-    /// If `keep` is given, only rows and facts for which it returns true are included. `limit` is the limit on distinct values under which the rows
-    /// were written. It is `None` for rows of days, whose values were cut when they were written.
+    /// If `keep` is given, only rows and facts for which it returns true are included.
     pub fn to_buckets(
         &self,
         shards: ShardCount,
-        limit: Option<u32>,
         keep: Option<&dyn Fn(BucketStart, ShardId) -> bool>,
     ) -> Vec<Frame> {
-        let mut builder = FrameBuilder::new(Arc::clone(&self.schema), shards, limit, keep);
+        let mut builder = FrameBuilder::new(Arc::clone(&self.schema), shards, keep);
         let sites = self.site.chunk_by(|a, b| a == b);
         let dimensions = self.values.iter().zip(&self.dimensions);
         builder.add(&RowColumns {
@@ -204,12 +196,7 @@ struct RowKeys {
 }
 
 impl<'a> RowConverter<'a> {
-    fn new(
-        schema: &'a Arc<Schema>,
-        parts: &'a [FramePart<'a>],
-        cutoffs: &CardinalityCutoffs,
-        start: RowStart<'_>,
-    ) -> Self {
+    fn new(schema: &'a Arc<Schema>, parts: &'a [FramePart<'a>], start: RowStart<'_>) -> Self {
         let mut values: Vec<RankedTexts> = Vec::new();
         values.resize_with(schema.dimensions().len(), RankedTexts::default);
         // The ids of "not set" and `(other)` are the same as in a frame.
@@ -230,12 +217,12 @@ impl<'a> RowConverter<'a> {
             keys,
         };
         for part in parts {
-            converter.read(part, start, cutoffs);
+            converter.read(part, start);
         }
         converter
     }
 
-    fn read(&mut self, part: &FramePart<'_>, start: RowStart<'_>, cutoffs: &CardinalityCutoffs) {
+    fn read(&mut self, part: &FramePart<'_>, start: RowStart<'_>) {
         let bucket = part.bucket;
         let dimensions: Vec<Option<usize>> =
             self.schema.dimensions().iter().map(|name| bucket.schema.dimension_index(name)).collect();
@@ -255,21 +242,11 @@ impl<'a> RowConverter<'a> {
                 let Some(dimension) = dimension.filter(|&dimension| !site.lacks_dimension(dimension)) else {
                     continue;
                 };
-                let name = &bucket.schema.dimensions()[dimension];
-                let agreed = cutoffs.of(bucket.start, name, site.name);
-                // The rows of a day are not cut again when they are read, so the cutoff of the shard itself applies as well.
-                let own = (part.start != bucket.start || agreed.is_some())
-                    .then(|| site.max_kept_hash(dimension))
-                    .flatten();
-                let cutoff = KeptValues::for_frame(name, agreed, own);
                 let dictionary = &bucket.dictionaries[dimension];
                 let ids = &mut value_ids[dimension];
                 let column = &mut self.keys.dimensions[at];
                 column.resize(before, UNSET_ID);
                 column.extend(site.dimension_ids(dimension).iter().map(|&id| {
-                    if cutoff.as_ref().is_some_and(|cutoff| cutoff.folds(dictionary, id)) {
-                        return OTHER_ID;
-                    }
                     let value_id = &mut ids[id as usize];
                     if *value_id == NO_ROW {
                         *value_id = self.values[at].0.intern(dictionary.get(id));

@@ -45,7 +45,7 @@ pub struct ShardRules {
     pub shards: ShardCount,
     /// Times that this node accepts from senders. A shard uses them only for the time for which it remembers blocks.
     pub times: TimeRules,
-    /// Limit on distinct values per site, dimension and bucket.
+    /// Limit on values under which earlier releases have stored rows. A shard keeps all values.
     pub dimension_values: u32,
 }
 
@@ -384,7 +384,6 @@ impl Shard {
         starts.dedup();
 
         let missed_columns = block.missed_columns(&self.rules.schema);
-        let limit = self.rules.dimension_values;
         for start in starts.into_iter().filter(|&start| only.is_none_or(|only| only(start))) {
             let range = placed.partition_point(|&(bucket, _)| bucket < start)
                 ..placed.partition_point(|&(bucket, _)| bucket <= start);
@@ -408,7 +407,7 @@ impl Shard {
             events.clear();
             events.extend(placed[range].iter().map(|&(_, event)| event));
             let timeliness = Timeliness::new(start, block.sealed_at_ms);
-            bucket.count(block, events, move |_| timeliness, limit, count);
+            bucket.count(block, events, move |_| timeliness, count);
             for missed in &missed_columns {
                 let events =
                     miss_name(bucket, block, missed, |event| block.bucket_of(event as usize) == start);

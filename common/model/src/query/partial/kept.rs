@@ -14,7 +14,7 @@ use crate::data::frames::frame::Frame;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW};
 use crate::data::time::{EventTime, Granularity};
 use crate::query::Query;
-use crate::query::scan::{DistinctCounts, RowScan, ScanContext, ScanKind};
+use crate::query::scan::{RowScan, ScanContext, ScanKind};
 use hashbrown::HashTable;
 use std::mem::{replace, take};
 
@@ -124,10 +124,10 @@ impl KeptPartial {
         query: &Query,
         context: &ScanContext,
         allowance: &Allowance,
-    ) -> (Growth, DistinctCounts) {
+    ) -> Growth {
         let known_frames = take(&mut self.rows.facts.rollups_from_memory);
         self.rows.readers.moved = Some(Vec::new());
-        let (mut growth, values) = self.run(RowScan::new(ScanKind::All, query, context, allowance), frames);
+        let mut growth = self.run(RowScan::new(ScanKind::All, query, context, allowance), frames);
         growth.readers = self.rows.readers.moved.take().unwrap_or_default();
         for (column, gains) in self.rows.measures.iter_mut().zip(&growth.measures) {
             for (at, &row) in growth.rows.iter().enumerate() {
@@ -136,19 +136,19 @@ impl KeptPartial {
         }
         // The new events are in frames that have mostly been counted.
         self.rows.facts.rollups_from_memory = self.rows.facts.rollups_from_memory.max(known_frames);
-        (growth, values)
+        growth
     }
 
     /// Lets a scan find and add rows, within its allowance. Their gains are only in the result.
-    fn run(&mut self, scan: RowScan<'_>, frames: &[&Frame]) -> (Growth, DistinctCounts) {
+    fn run(&mut self, scan: RowScan<'_>, frames: &[&Frame]) -> Growth {
         let mut growth = Growth::default();
         let log = GrowthLog { growth: &mut growth, visitors: self.visitors.as_mut() };
         let earlier = replace(&mut self.rows.memory, scan.allowance.meter());
-        let values = scan.grow(&mut self.rows, frames, log);
+        scan.grow(&mut self.rows, frames, log);
         let added = replace(&mut self.rows.memory, earlier);
         _ = self.rows.memory.add(added.bytes());
         self.rows.over_limit |= added.allowance().is_stopped();
-        (growth, values)
+        growth
     }
 
     /// Adds the rows of further events, and returns their [increment](Self::increment).

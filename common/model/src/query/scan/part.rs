@@ -5,12 +5,12 @@
 
 use super::result::{ScanContext, ScanResult};
 use crate::data::frames::active::first_interval;
-use crate::data::frames::cardinality::ValueSet;
-use crate::data::frames::cutoffs::DimensionOfBucket;
+use crate::data::frames::cardinality::OTHER_ID;
 use crate::data::frames::frame::{Frame, FrameOrigin, SiteRows};
-use crate::data::schema::{Aggregate, MORE_PREFIX};
+use crate::data::schema::Aggregate;
 use crate::data::web::canonical::site_name;
 use crate::query::{Field, Filter, Query, QueryColumn, SiteSelection};
+use hashbrown::HashSet;
 use std::borrow::Cow;
 use std::cell::OnceCell;
 
@@ -125,9 +125,8 @@ pub(super) fn parts_of<'a>(frames: &[&'a Frame], query: &Query) -> Vec<Part<'a>>
                 Part::new(frame, query.step_of(query.compared_with(start)), Period::Then).divide(query),
             );
         }
-        // Segments have no log of active visitors. A frame without active visitors still matters to the limit on values.
-        let is_segment = matches!(frame.origin, FrameOrigin::Segment | FrameOrigin::Day);
-        if !is_segment && active_from.is_some_and(|from| frame.start() >= from) {
+        // Segments have no log of active visitors.
+        if frame.origin != FrameOrigin::Segment && active_from.is_some_and(|from| frame.start() >= from) {
             let has_noted_facts = parts.len() > already;
             let part = Part::new(frame, query.step_of(start), Period::Active);
             parts.push(Part { has_noted_facts, ..part });
@@ -159,50 +158,19 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
         FrameOrigin::Memory | FrameOrigin::Closed => {
             facts.rollups_from_memory += u64::from(!sites.is_empty());
         }
-        FrameOrigin::Segment | FrameOrigin::Day => facts.rollups_from_history += u64::from(!sites.is_empty()),
+        FrameOrigin::Segment => facts.rollups_from_history += u64::from(!sites.is_empty()),
         // The frame itself counts for that.
         FrameOrigin::Changes => {}
     }
     for site in sites {
         scanned.partial.facts.rows_scanned += site.len() as u64;
         scanned.partial.facts.note_spelling(site.name);
-        for name in query.dimensions() {
-            let Some(dimension) = frame.schema.dimension_index(name) else { continue };
-            let values = site.value_set(dimension);
-            let key = || DimensionOfBucket {
-                site: site.name.to_owned(),
-                bucket: frame.start(),
-                dimension: name.to_owned(),
-            };
-            match frame.origin {
-                FrameOrigin::Memory if values.len() > u64::from(context.share) => {
-                    scanned.distinct.add(key(), values.len(), true);
-                }
-                // Several parts of history may hold values of one dimension, so only their sum can be compared with the limit.
-                FrameOrigin::Closed | FrameOrigin::Segment if values.len() > 0 => {
-                    scanned.distinct.add(key(), values.len(), false);
-                }
-                FrameOrigin::Memory
-                | FrameOrigin::Changes
-                | FrameOrigin::Closed
-                | FrameOrigin::Segment
-                | FrameOrigin::Day => {}
-            }
-            if values.max_kept_hash().is_some()
-                || was_cut(&values, frame.origin, query, context)
-                || frame.cutoff(name, site.name, &context.cutoffs).is_some()
-            {
-                scanned.partial.facts.capped.insert(name.to_owned());
-            }
-        }
         let facts = &mut scanned.partial.facts;
-        // A shard folds a dimension of its schema, under whichever name a query reads it. Only its own name gets a common cutoff.
-        for name in query.dimension_names().filter_map(|name| name.strip_prefix(MORE_PREFIX)) {
-            if frame.schema.dimension_index(name).is_some_and(|at| site.max_kept_hash(at).is_some()) {
-                facts.capped.insert(name.to_owned());
-                facts.note_gap(format!(
-                    "more.{name} has more values than the limit, so its rows can be too low: ask for {name}"
-                ));
+        if frame.origin == FrameOrigin::Segment {
+            for name in query.dimensions() {
+                if was_cut(site, name, query, context) {
+                    facts.capped.insert(name.to_owned());
+                }
             }
         }
         if part.period != Period::Then {
@@ -216,23 +184,22 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
     }
 }
 
-/// Returns whether stored rows may have lost their values to the limit. Then they are under `(other)`, which is an ordinary text as well.
-fn was_cut(values: &ValueSet, origin: FrameOrigin, query: &Query, context: &ScanContext) -> bool {
-    match origin {
-        // These frames know their cutoffs.
-        FrameOrigin::Memory | FrameOrigin::Changes | FrameOrigin::Closed => false,
-        // All shards together have as many values as the limit, so some have more than their share. Filters may leave out most values.
-        FrameOrigin::Segment | FrameOrigin::Day => {
-            values.has_other() && (values.len() >= u64::from(context.share) || !query.filters.is_empty())
-        }
+/// Returns whether an earlier release may have stored values as `(other)`. Files of rows do not record that, and it is an ordinary text as well.
+fn was_cut(site: &SiteRows<'_>, dimension: &str, query: &Query, context: &ScanContext) -> bool {
+    let Some(dimension) = site.frame.schema.dimension_index(dimension) else { return false };
+    let ids = site.dimension_ids(dimension);
+    if !ids.contains(&OTHER_ID) {
+        return false;
     }
+    let values: HashSet<u32> = ids.iter().copied().filter(|&id| id > OTHER_ID).collect();
+    // All shards together had as many values as the limit, so some have more than their share. Filters may leave out most values.
+    values.len() >= context.share as usize || !query.filters.is_empty()
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::test_frames::{frame, query};
     use super::*;
-    use crate::data::frames::cardinality::OTHER_ID;
     use crate::data::frames::column::Column;
     use tidemark_proto::v1;
 

@@ -12,7 +12,6 @@ use super::urls::wanted_urls;
 use crate::data::allowance::{Allowance, Stopped};
 use crate::data::blocks::hot_keys::salted_urls;
 use crate::data::frames::active::first_interval;
-use crate::data::frames::cutoffs::DistinctCounts;
 use crate::data::frames::frame::{Frame, SiteRows};
 use crate::data::frames::measure::unique::PendingHashes;
 use crate::data::frames::measure::{MeasureColumn, TargetRows};
@@ -43,9 +42,9 @@ pub enum ScanKind<'a> {
 pub struct RowScan<'a> {
     kind: ScanKind<'a>,
     pub(super) query: &'a Query,
-    pub(super) context: &'a ScanContext,
+    context: &'a ScanContext,
     pub(crate) allowance: &'a Allowance,
-    pub(super) scanned: ScanResult,
+    scanned: ScanResult,
     /// By measure of the partial.
     pending: Vec<PendingHashes>,
     /// Takes the measures in place of the partial.
@@ -98,12 +97,7 @@ impl<'a> RowScan<'a> {
     }
 
     /// Reads frames into the rows, readers and facts of an earlier result. The other measures go to the log.
-    pub(crate) fn grow(
-        mut self,
-        rows: &mut Partial,
-        frames: &[&Frame],
-        log: GrowthLog<'a>,
-    ) -> DistinctCounts {
+    pub(crate) fn grow(mut self, rows: &mut Partial, frames: &[&Frame], log: GrowthLog<'a>) {
         log.growth.measures = std::mem::take(&mut self.scanned.partial.measures);
         self.log = Some(log);
         std::mem::swap(&mut self.scanned.partial, rows);
@@ -114,7 +108,6 @@ impl<'a> RowScan<'a> {
         for (column, pending) in gains.zip(&mut self.pending) {
             column.finish(pending);
         }
-        self.scanned.distinct
     }
 
     fn add_part(&mut self, part: &Part<'_>) -> Result<(), Stopped> {
@@ -149,7 +142,7 @@ impl<'a> RowScan<'a> {
         let query = self.query;
         let row_bytes = SCRATCH_BYTES + SCRATCH_BYTES_PER_GROUP * query.group_by.len();
         let _scratch = self.allowance.reserve(site.len() * row_bytes)?;
-        let scan = SiteScan::new(site, query, self.context, self.allowance);
+        let scan = SiteScan::new(site, query, self.allowance);
         let out = &mut self.scanned.partial;
         if mask.is_empty() && part.has_one_target(query) {
             let target = scan.out_row(part.step, 0, &[], out);

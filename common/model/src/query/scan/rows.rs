@@ -6,14 +6,13 @@
 //! A filter evaluates each distinct value once. A row only looks up the results for its ids.
 
 use super::groups::Groups;
-use super::result::ScanContext;
 use crate::data::allowance::Allowance;
 use crate::data::blocks::hot_keys::url_of;
-use crate::data::frames::cardinality::{KeptValues, OTHER_ID, UNSET_ID};
+use crate::data::frames::cardinality::UNSET_ID;
 use crate::data::frames::dictionary::{Dictionary, hash_text};
 use crate::data::frames::frame::SiteRows;
 use crate::data::frames::measure::NO_ROW;
-use crate::data::schema::{DimensionSource, KIND_FIELD};
+use crate::data::schema::KIND_FIELD;
 use crate::data::web::canonical::site_name;
 use crate::data::web::visits::is_mark;
 use crate::query::partial::Partial;
@@ -26,30 +25,16 @@ pub(super) struct SiteScan<'a> {
     site: &'a SiteRows<'a>,
     pub(super) query: &'a Query,
     allowance: &'a Allowance,
-    /// By dimension of the frame. Set only for those that the query uses.
-    cutoffs: Vec<Option<KeptValues>>,
     /// By group of the query. Set for the dimensions that the frame has.
     group_texts: Vec<Option<&'a Dictionary>>,
 }
 
 impl<'a> SiteScan<'a> {
-    pub(super) fn new(
-        site: &'a SiteRows<'a>,
-        query: &'a Query,
-        context: &ScanContext,
-        allowance: &'a Allowance,
-    ) -> Self {
+    pub(super) fn new(site: &'a SiteRows<'a>, query: &'a Query, allowance: &'a Allowance) -> Self {
         let frame = site.frame;
-        let mut cutoffs = vec![None; frame.dictionaries.len()];
-        for name in query.dimensions() {
-            let Some(dimension) = frame.schema.dimension_index(name) else { continue };
-            let agreed = frame.cutoff(name, site.name, &context.cutoffs);
-            let own = site.max_kept_hash(dimension);
-            cutoffs[dimension] = KeptValues::for_frame(name, agreed, own);
-        }
         let group_texts =
             query.group_by.iter().map(|field| frame.texts(frame.schema.dimension_source(field.dimension()?)));
-        Self { site, query, allowance, cutoffs, group_texts: group_texts.collect() }
+        Self { site, query, allowance, group_texts: group_texts.collect() }
     }
 
     /// Returns the result of `resolve` for each row, or [`NO_ROW`] if a filter of dimensions or `mask` excludes it. An empty mask excludes none.
@@ -63,7 +48,7 @@ impl<'a> SiteScan<'a> {
             let source = self.site.frame.schema.dimension_source(name);
             match self.site.frame.texts(source) {
                 Some(texts) => {
-                    let ids = self.ids(source);
+                    let ids = self.site.ids(source);
                     let passes = |value: &str| {
                         !self.allowance.is_stopped() && filter.predicate.passes_on(self.site.name, value)
                     };
@@ -88,7 +73,7 @@ impl<'a> SiteScan<'a> {
                 groups.split_by_nothing();
                 continue;
             };
-            let ids = self.ids(self.site.frame.schema.dimension_source(name));
+            let ids = self.site.ids(self.site.frame.schema.dimension_source(name));
             if name == KIND_FIELD {
                 groups.filter_by(&ids, &texts.iter().map(|kind| self.has_row(kind)).collect::<Vec<_>>());
             }
@@ -108,25 +93,6 @@ impl<'a> SiteScan<'a> {
                 .definitions
                 .iter()
                 .any(|measure| measure.event_kind.is_some() && measure.counts(kind))
-    }
-
-    /// Returns the value under which each row counts.
-    fn ids(&self, source: DimensionSource<'_>) -> Cow<'a, [u32]> {
-        let ids = self.site.ids(source);
-        match source {
-            DimensionSource::Column(dimension) if self.cutoffs[dimension].is_some() => {
-                ids.iter().map(|&id| self.folded(dimension, id)).collect()
-            }
-            _ => ids,
-        }
-    }
-
-    /// Returns the id under which a value counts: its own, or that of `(other)`.
-    fn folded(&self, dimension: usize, id: u32) -> u32 {
-        match &self.cutoffs[dimension] {
-            Some(cutoff) if cutoff.folds(&self.site.frame.dictionaries[dimension], id) => OTHER_ID,
-            _ => id,
-        }
     }
 
     /// Returns the row of `out` for this URL and these ids of grouped dimensions.

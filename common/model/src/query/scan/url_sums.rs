@@ -188,7 +188,7 @@ impl UrlSums {
                 if site.urls().may_have_salts() {
                     lock(&self.salted).extend(salted_urls(site.urls()).map(str::to_owned));
                 }
-                self.add_pages(part.step, site, page_sums(&part, site, query, context, &self.allowance));
+                self.add_pages(part.step, site, page_sums(&part, site, query, &self.allowance));
             }
             note_facts(&part, query, context, &mut scanned);
         }
@@ -210,7 +210,6 @@ impl UrlSums {
         }
         let mut scanned = ScanResult::within(query, &self.allowance);
         scanned.partial.facts = result.partial.facts.clone();
-        scanned.distinct = result.distinct.clone();
         scanned
     }
 
@@ -444,13 +443,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Returns the URLs of a site that have rows in the answer, each with the sum that orders it.
-fn page_sums(
-    part: &Part<'_>,
-    site: &SiteRows<'_>,
-    query: &Query,
-    context: &ScanContext,
-    allowance: &Allowance,
-) -> Vec<PageSum> {
+fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, allowance: &Allowance) -> Vec<PageSum> {
     // Other periods do not affect the order, but their URLs count.
     let order = query.definition(&query.columns[query.order_column()]).filter(|_| part.period == Period::Now);
     let sums_of = |site: &SiteRows<'_>, urls: Option<&[u32]>| match order {
@@ -461,7 +454,7 @@ fn page_sums(
         return (0..).zip(sums_of(site, None)).map(|(page, sum)| PageSum { page, sum }).collect();
     }
     let SelectedRows { site, mask } = part.select(site, wanted_urls(site, query, None, allowance), query);
-    let rows = SiteScan::new(&site, query, context, allowance).rows(&mask, |page, _| page);
+    let rows = SiteScan::new(&site, query, allowance).rows(&mask, |page, _| page);
     let mut is_there = vec![false; site.urls().len()];
     for &page in rows.iter().filter(|&&page| page != NO_ROW) {
         is_there[page as usize] = true;

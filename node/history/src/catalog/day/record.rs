@@ -32,7 +32,7 @@ pub struct DayRecord {
     pub(crate) coverage: Option<v1::Segment>,
     /// Sites with events; `None` if they are unknown, or too many.
     sites: Option<Vec<String>>,
-    /// Limit on values in cold tables and day rows; `None` in records up to version 0.3.0.
+    /// Limit on values with which the cold tables or day rows were made, or [`Self::ALL_VALUES`]; `None` in records up to version 0.3.0.
     pub(crate) value_limit: Option<u32>,
     buckets: BTreeMap<BucketStart, ReplacedBucket>,
     /// Ascending.
@@ -41,6 +41,9 @@ pub struct DayRecord {
 }
 
 impl DayRecord {
+    /// The `value_limit` of files that keep all values. With it, `verify` of 0.5.0 expects them all, too.
+    pub(crate) const ALL_VALUES: Option<u32> = Some(u32::MAX);
+
     /// Creates a record that replaces nothing yet.
     pub(crate) const fn new(start: DayStart) -> Self {
         Self {

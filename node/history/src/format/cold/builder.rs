@@ -1,14 +1,13 @@
 //! Collects events into a slice.
 //!
-//! Owns: the order of events, the numbers of visitors, and applying the limit on values.
-//! Does not own: choosing the events, and computing the cutoffs (`steps::cold_day`).
+//! Owns: the order of events and the numbers of visitors.
+//! Does not own: choosing the events (`steps::cold_day`).
 
 use super::slice::{DIMENSIONS, Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
 use foldhash::fast::RandomState;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tidemark_model::data::calendar::Calendar;
-use tidemark_model::data::cardinality::{KeptValues, OTHER};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::event_table::EventTable;
@@ -235,41 +234,6 @@ impl SliceBuilder {
             values: values.into_iter().map(|column| reordered(&column, &order)).collect(),
         };
         Some(Slice { head, keys, facts, events: Some(events), totals: None })
-    }
-}
-
-/// Cutoffs of a site, by dimension and bucket.
-pub(crate) type SiteCutoffs = BTreeMap<String, BTreeMap<BucketStart, KeptValues>>;
-
-impl Slice {
-    /// Folds the values beyond the cutoffs into `(other)`. Returns true if there were any. A slice without events stays as it is.
-    pub(crate) fn apply_cutoffs(&mut self, schema: &Schema, cutoffs: &SiteCutoffs) -> bool {
-        let Some(events) = &mut self.events else { return false };
-        let head = &mut self.head;
-        let mut has_changed = false;
-        for (name, by_bucket) in cutoffs {
-            let Some(dimension) = schema.dimension_index(name) else { continue };
-            let field = DIMENSIONS + dimension;
-            let mut column = FieldColumn::new();
-            let other = column.texts.intern(OTHER);
-            let ids: Vec<u32> = self.keys[field].iter().map(|key| column.texts.intern(key)).collect();
-            let by_offset: Vec<Option<&KeptValues>> =
-                (0..head.bucket_count()).map(|offset| by_bucket.get(&head.bucket_at(offset))).collect();
-            let mut has_folded = false;
-            for (event, &offset) in events.bucket.iter().enumerate() {
-                let id = ids[events.key(field, event)];
-                let folds = by_offset[offset as usize].is_some_and(|cutoff| cutoff.folds(&column.texts, id));
-                column.ids.push(if folds { other } else { id });
-                has_folded |= folds;
-            }
-            if has_folded {
-                (self.keys[field], events.keys[field]) = column.ranked(head.events);
-                head.capped |= 1 << dimension;
-                self.totals = None;
-                has_changed = true;
-            }
-        }
-        has_changed
     }
 }
 

@@ -39,7 +39,7 @@ mod totals;
 mod write;
 
 pub use batch::{BatchRows, ColdBatch};
-pub(crate) use builder::{LocalDay, SiteCutoffs, SliceBuilder, TextIds};
+pub(crate) use builder::{LocalDay, SliceBuilder, TextIds};
 pub use footer::ColdFooter;
 pub use plan::ColdPlan;
 pub use request::{ColdRequest, Purpose, Span};

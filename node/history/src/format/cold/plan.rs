@@ -234,11 +234,10 @@ impl ColdPlan {
         fits.then_some((column, byline))
     }
 
-    /// Returns true if pages become lists. Later filters and cutoffs apply only to rows, so the table must have all that the request names.
+    /// Returns true if pages become lists. Later filters apply only to rows, so the table must have all that the request names.
     pub(super) fn packs_pages(&self) -> bool {
         let request = &self.request;
         request.packs_pages
-            && request.value_limit.is_none()
             && self.measures.len() == request.measures.len()
             && self.fields.len() == 1 + request.dimensions().len()
     }

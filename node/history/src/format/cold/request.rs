@@ -70,8 +70,6 @@ pub struct ColdRequest {
     pub packs_pages: bool,
     /// See [`Query::sought_pages`].
     pub sought_pages: Vec<u64>,
-    /// Limit on values. If set, each span is one bucket, and its frame takes part in the limit like that of a commit.
-    pub value_limit: Option<u32>,
 }
 
 impl ColdRequest {
@@ -95,22 +93,6 @@ impl ColdRequest {
             first_pages: None,
             packs_pages: query.packs_pages,
             sought_pages: query.sought_pages.clone(),
-            value_limit: None,
-        }
-    }
-
-    /// Returns the request for the values of dimensions in each of these buckets, which ascend.
-    pub fn for_values<'a>(
-        site: Option<&str>,
-        dimensions: impl Iterator<Item = &'a str>,
-        buckets: impl Iterator<Item = BucketStart>,
-        limit: u32,
-    ) -> Self {
-        Self {
-            purpose: Purpose::Answer,
-            group_by: dimensions.map(|name| Field::Dimension(name.to_owned())).collect(),
-            value_limit: Some(limit),
-            ..Self::of_facts(site, buckets)
         }
     }
 
@@ -130,37 +112,6 @@ impl ColdRequest {
         self.spans.get(position).is_some_and(|span| span.first <= bucket)
     }
 
-    /// Moves these buckets into a request of their own, whose rows keep their values, so that a later cutoff can still fold them.
-    /// Returns `None` if no span has any of them.
-    pub fn split_off(&mut self, buckets: &BTreeSet<BucketStart>, limit: u32) -> Option<Self> {
-        let mut rest = Vec::new();
-        let mut single = Vec::new();
-        for span in &self.spans {
-            let mut first = span.first;
-            for &bucket in buckets.range(span.first..=span.last) {
-                if first < bucket {
-                    rest.push(Span::until(first, bucket.time()));
-                }
-                single.push(Span { first: bucket, last: bucket });
-                first = bucket.next();
-            }
-            if first <= span.last {
-                rest.push(Span { first, last: span.last });
-            }
-        }
-        if single.is_empty() {
-            return None;
-        }
-        self.spans = rest;
-        let mut request = Self { spans: single, first_pages: None, value_limit: Some(limit), ..self.clone() };
-        for filter in request.filters.extract_if(.., |filter| matches!(filter.field, Field::Dimension(_))) {
-            if !request.group_by.contains(&filter.field) {
-                request.group_by.push(filter.field);
-            }
-        }
-        Some(request)
-    }
-
     /// Returns the request for the facts of each of these buckets, which ascend.
     pub fn of_facts(site: Option<&str>, buckets: impl Iterator<Item = BucketStart>) -> Self {
         Self {
@@ -176,7 +127,6 @@ impl ColdRequest {
             first_pages: None,
             packs_pages: false,
             sought_pages: Vec::new(),
-            value_limit: None,
         }
     }
 

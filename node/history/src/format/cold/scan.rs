@@ -36,7 +36,7 @@ use tidemark_proto::v1::Cause;
 /// Rows of a cold table.
 #[derive(Debug, Default)]
 pub struct ColdRows {
-    /// A frame for each span with rows or facts, ascending. The limit on values is applied already.
+    /// A frame for each span with rows or facts, ascending.
     pub frames: Vec<Arc<Frame>>,
     /// Facts that the frames do not show.
     pub facts: PartialFacts,
@@ -114,8 +114,7 @@ pub(super) struct ScanOutput<'a> {
 
 impl<'a> ScanOutput<'a> {
     pub(super) fn new(plan: &'a ColdPlan) -> Self {
-        let frames =
-            FrameBuilder::new(Arc::new(plan.schema()), plan.footer.shards(), plan.request.value_limit, None);
+        let frames = FrameBuilder::new(Arc::new(plan.schema()), plan.footer.shards(), None);
         Self { plan, frames, frames_memory: plan.allowance.meter(), rows: ColdRows::default() }
     }
 

@@ -33,7 +33,7 @@ pub(crate) struct SliceHead {
     pub(crate) last: BucketStart,
     pub(crate) events: usize,
     pub(crate) visitors: Visitors,
-    /// Bitmap of the dimensions with values beyond the limit.
+    /// Bitmap of the dimensions in which a release up to 0.5.0 has stored values as `(other)`.
     pub(super) capped: u64,
 }
 

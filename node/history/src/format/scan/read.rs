@@ -47,19 +47,18 @@ impl ReadPlan {
         read(self, &fetched)
     }
 
-    /// Reads the same as frames, ascending by bucket. `limit` and `keep` are those of [`FrameBuilder::new`].
+    /// Reads the same as frames, ascending by bucket. `keep` is that of [`FrameBuilder::new`].
     ///
     /// # Errors
     /// As [`read`](Self::read), and if the allowance stops the read.
     pub fn read_frames(
         &self,
         fetched: Vec<Bytes>,
-        limit: Option<u32>,
         keep: Option<RowFilter<'_>>,
         allowance: &Allowance,
     ) -> Result<Vec<Frame>, SegmentError> {
         let fetched = FetchedRanges::new(&self.segment.path, &self.ranges(), fetched)?;
-        Ok(read_together(vec![FrameRead::new(self, &fetched, limit, keep, allowance)?])?.remove(0))
+        Ok(read_together(vec![FrameRead::new(self, &fetched, keep, allowance)?])?.remove(0))
     }
 }
 
@@ -99,22 +98,16 @@ pub(crate) struct FrameRead<'a> {
 }
 
 impl<'a> FrameRead<'a> {
-    /// `limit` and `keep` are those of [`FrameBuilder::new`].
+    /// `keep` is that of [`FrameBuilder::new`].
     pub(crate) fn new(
         plan: &'a ReadPlan,
         fetched: &'a FetchedRanges,
-        limit: Option<u32>,
         keep: Option<RowFilter<'a>>,
         allowance: &Allowance,
     ) -> Result<Self, SegmentError> {
         Ok(Self {
             collector: RowCollector::new(plan, fetched)?,
-            builder: FrameBuilder::new(
-                Arc::clone(&plan.projection.schema),
-                plan.segment.head.shards,
-                limit,
-                keep,
-            ),
+            builder: FrameBuilder::new(Arc::clone(&plan.projection.schema), plan.segment.head.shards, keep),
             memory: allowance.meter(),
             measured_bytes: 0,
         })

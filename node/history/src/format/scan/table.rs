@@ -14,7 +14,6 @@ use crate::format::{FormatError, SegmentError};
 use prost::Message as _;
 use std::collections::HashMap;
 use std::sync::Arc;
-use tidemark_model::data::cardinality::{LATENESS_FIELD, lateness_ms};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::event_table::MoreObject;
@@ -40,7 +39,6 @@ pub(crate) fn planned_columns(plan: &ReadPlan, index: &TableIndex) -> Vec<TableC
     let stored = &plan.segment.head.schema;
     let projected = &plan.projection.schema;
     columns.extend(projected.dimensions().iter().map(|name| match stored.dimension_source(name) {
-        _ if name == LATENESS_FIELD => TableColumn::SealedAt,
         DimensionSource::Column(at) => TableColumn::Dimension(at),
         DimensionSource::Kind => TableColumn::Kind,
         DimensionSource::Minute => TableColumn::Time,
@@ -117,11 +115,14 @@ impl TableReader<'_> {
             }
             urls = if selection.with_urls { pages } else { TextRows::unset(times.len()) };
         }
-        let dimensions =
-            self.columns.plan.projection.schema.dimensions().iter().map(|name| match name.as_str() {
-                LATENESS_FIELD => self.lateness(group, &spans, &times),
-                _ => self.dimension(group, name, &spans),
-            });
+        let dimensions = self
+            .columns
+            .plan
+            .projection
+            .schema
+            .dimensions()
+            .iter()
+            .map(|name| self.dimension(group, name, &spans));
         let dimensions = dimensions.collect::<Result<_, _>>()?;
         let measures = self.measures(group, &spans)?;
         Ok(GroupRows { spans, times, urls, dimensions, measures })
@@ -169,25 +170,6 @@ impl TableReader<'_> {
             }
         }
         kept
-    }
-
-    fn lateness(
-        &self,
-        group: usize,
-        spans: &[RowSpan],
-        buckets: &[BucketStart],
-    ) -> Result<TextRows, SegmentError> {
-        let mut column = TextRows::unset(0);
-        let mut ids = HashMap::from([(0, 0)]);
-        for (sealed_at_ms, &bucket) in
-            self.integers(group, TableColumn::SealedAt, spans)?.into_iter().zip(buckets)
-        {
-            let lateness = lateness_ms(bucket, sealed_at_ms as i64);
-            column
-                .rows
-                .push(*ids.entry(lateness).or_insert_with(|| column.texts.push(&lateness.to_string())));
-        }
-        Ok(column)
     }
 
     /// Reads a dimension. Values that are too long are not set, as in memory.

@@ -15,7 +15,7 @@ use crate::format::{FetchedRanges, SegmentError};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use tidemark_model::data::cardinality::lateness_ms;
+use tidemark_model::data::event::is_sealed_late;
 use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::rows::FactsRow;
 use tidemark_model::data::rows::builder::RowFilter;
@@ -170,7 +170,7 @@ impl TableReader<'_> {
             let site = self.index.site(&plan.segment.groups[group.group].sites[span.site].site);
             for ((origin, shard), sealed_at_ms) in rows.by_ref().take(span.rows.len()) {
                 let origin = origin as usize;
-                if lateness_ms(self.index.origins[origin].flush.0, sealed_at_ms as i64) > 0
+                if is_sealed_late(self.index.origins[origin].flush.0, sealed_at_ms as i64)
                     && plan.divided.includes(origin, shard as u32)
                     && let Some(site) = site
                 {

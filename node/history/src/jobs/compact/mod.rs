@@ -15,7 +15,7 @@
 //! raw events.
 //!
 //! Invariants:
-//! * Answers are the same before and after, except for the limit on values, which is exact afterwards.
+//! * Answers are the same before and after, except that values which an earlier release has capped may get their names back.
 //! * A block counts once afterwards, also if a writer has committed it twice.
 //! * A reader sees all of a compaction or nothing. An interrupted compaction leaves only unreferenced objects.
 
@@ -130,7 +130,7 @@ pub(crate) async fn compacted(
     let inputs = open_queried(context, day, false).await?;
     let coverage = covered_blocks(context, history, day).await?;
     let mut record = match day.form() {
-        DayForm::Cold { cold } => with_late_events(context, history, day, cold, by_schema(inputs)).await?,
+        DayForm::Cold { cold } => with_late_events(context, day, cold, by_schema(inputs)).await?,
         _ if day.has_rows() => compacted_rows(context, day, &by_schema(inputs)).await?,
         _ => with_tables(context, day.next_record(), inputs).await?,
     };

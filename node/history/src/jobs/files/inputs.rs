@@ -17,7 +17,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::block::BlockId;
-use tidemark_model::data::cardinality::LATENESS_FIELD;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::rows::{FactsRow, SegmentRows};
@@ -39,29 +38,13 @@ pub(crate) struct InputGroup {
     pub(crate) raw: Vec<RawInput>,
     /// Cold tables, each with the division of the day that is read from it.
     pub(crate) cold: Vec<(ColdFooter, DayDivision)>,
-    /// Requests for values of buckets in cold tables. They are not divided by shard, so their group has no other inputs.
-    pub(crate) cold_values: Vec<(ColdFooter, ColdRequest)>,
     /// Approximate number of rows that `raw` and `cold` yield.
     pub(crate) raw_rows: u64,
 }
 
 impl InputGroup {
     pub(crate) fn new(schema: Arc<Schema>) -> Self {
-        Self {
-            schema,
-            inputs: Vec::new(),
-            raw: Vec::new(),
-            cold: Vec::new(),
-            cold_values: Vec::new(),
-            raw_rows: 0,
-        }
-    }
-
-    /// Adds the lateness of events to the frames of tables, so that their cutoffs prefer earlier values.
-    pub(crate) fn select_lateness(&mut self) {
-        for pick in self.inputs.iter_mut().flat_map(|input| &mut input.picks) {
-            pick.selection.dimensions.push(LATENESS_FIELD.to_owned());
-        }
+        Self { schema, inputs: Vec::new(), raw: Vec::new(), cold: Vec::new(), raw_rows: 0 }
     }
 
     pub(crate) fn rows(&self) -> u64 {
@@ -110,7 +93,7 @@ pub(crate) struct LoadedInputs {
     /// Frames by bucket.
     pub(crate) buckets: Vec<Arc<Frame>>,
     pub(crate) facts: FactsByKey,
-    /// Frames of whole days. Cutoffs are applied already.
+    /// Frames of whole days.
     pub(crate) days: Vec<Arc<Frame>>,
     pub(crate) day_facts: FactsByKey,
 }
@@ -139,8 +122,6 @@ pub(crate) struct LoadedPart {
 #[derive(Clone, Debug)]
 pub(crate) struct InputLoader {
     pub(crate) segment_store: SegmentStore,
-    /// Maximum number of distinct values per site, dimension and bucket.
-    pub(crate) limit: u32,
     /// Objects read at once.
     pub(crate) parallel: usize,
 }
@@ -180,9 +161,6 @@ impl InputLoader {
         }
         for (footer, day_rows) in &group.cold {
             loaded.add(self.cold(footer, day_rows, shards).await?);
-        }
-        for (footer, request) in &group.cold_values {
-            loaded.buckets.extend(self.segment_store.cold_rows(footer, request.clone()).await?.frames);
         }
         Ok(loaded)
     }
@@ -237,14 +215,13 @@ impl InputLoader {
             }
             other => other?,
         };
-        let limit = (!input.footer.has_day_rows()).then_some(self.limit);
         Ok(work::run_on_own_thread(move || {
             rows.facts.retain(|facts| shards.contains(&facts.shard.get()));
             if pick.duplicates_only {
                 only_duplicates(&mut rows.facts);
             }
             let keep = |_: BucketStart, shard: ShardId| shards.contains(&shard.get());
-            let buckets = rows.to_buckets(count, limit, Some(&keep)).into_iter().map(Arc::new).collect();
+            let buckets = rows.to_buckets(count, Some(&keep)).into_iter().map(Arc::new).collect();
             LoadedPart { of_days: input.footer.has_day_rows(), buckets, facts: named(&rows) }
         })
         .await)
@@ -257,7 +234,7 @@ impl InputLoader {
             schema: Arc::clone(schema),
             shards: self.segment_store.shards,
             times: TimeRules { accept_late: Duration::MAX, ..TimeRules::default() },
-            dimension_values: self.limit,
+            dimension_values: u32::MAX,
         }
     }
 }

@@ -2,7 +2,6 @@
 
 pub(crate) mod batches;
 pub(crate) mod cold_files;
-pub(crate) mod cutoffs;
 pub(crate) mod inputs;
 pub(crate) mod row_files;
 pub(crate) mod segment_store;

@@ -22,7 +22,6 @@ use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
@@ -45,8 +44,7 @@ pub(crate) async fn make_rows(
     keep_five_minutes: bool,
 ) -> Result<DaySegments, JobError> {
     let day = DayStart::of(day_rows.first());
-    let mut batches = ShardBatches::new(&context.loader, groups, context.settings.rows_at_once);
-    let cutoffs = Arc::new(batches.cutoffs().await?);
+    let batches = ShardBatches::new(&context.loader, groups, context.settings.rows_at_once);
     let mut made = DaySegments::default();
     let attempt = context.attempt();
     for at in 0..batches.len() {
@@ -60,9 +58,8 @@ pub(crate) async fn make_rows(
             let path = ObjectPath::DayFiveMinutes(name(made.five_minutes.len() as u32));
             put_rows(context, &mut made.five_minutes, path, written).await?;
         }
-        let cutoffs = Arc::clone(&cutoffs);
         let day_rows = day_rows.clone();
-        let written = work::run_on_own_thread(move || encoder.days(&loaded, &cutoffs, &day_rows)).await?;
+        let written = work::run_on_own_thread(move || encoder.days(&loaded, &day_rows)).await?;
         let path = ObjectPath::DayRows(name(made.days.len() as u32));
         put_rows(context, &mut made.days, path, written).await?;
     }
@@ -75,7 +72,7 @@ pub(crate) async fn make_five_minutes(
     groups: &[InputGroup],
     path: impl Fn(u32) -> ObjectPath,
 ) -> Result<Vec<v1::Segment>, JobError> {
-    let mut batches = ShardBatches::new(&context.loader, groups, context.settings.rows_at_once);
+    let batches = ShardBatches::new(&context.loader, groups, context.settings.rows_at_once);
     let mut made = Vec::new();
     for at in 0..batches.len() {
         let (loaded, schema, shards) = batches.get(at).await?;
@@ -121,11 +118,10 @@ impl SegmentEncoder {
     fn days(
         &self,
         loaded: &LoadedInputs,
-        cutoffs: &CardinalityCutoffs,
         day_rows: &DayDivision,
     ) -> Result<Option<EncodedSegment>, JobError> {
         let Some(&shard) = self.shards.first() else { return Ok(None) };
-        self.write(&sums::days(&self.schema, loaded, cutoffs, (day_rows, shard, self.count)), DAY_SECONDS)
+        self.write(&sums::days(&self.schema, loaded, day_rows, shard), DAY_SECONDS)
     }
 
     fn write(&self, rows: &SegmentRows, row_seconds: u32) -> Result<Option<EncodedSegment>, JobError> {

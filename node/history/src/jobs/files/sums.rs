@@ -9,36 +9,29 @@ use std::sync::Arc;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::rows::{FactsRow, FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::CardinalityCutoffs;
 
 /// Returns five-minute rows. A key of several commits becomes one row.
 pub(crate) fn five_minutes(schema: &Arc<Schema>, loaded: &LoadedInputs, shard: ShardId) -> SegmentRows {
     let parts: Vec<FramePart<'_>> = parts(&loaded.buckets, shard, None).collect();
-    let mut rows = SegmentRows::of(schema, &parts, &CardinalityCutoffs::default());
+    let mut rows = SegmentRows::of(schema, &parts);
     set_facts(&mut rows, &loaded.facts);
     rows
 }
 
-/// Returns rows of a day, divided by local midnights. Values beyond the cutoffs become `(other)`. Existing rows of days have their cutoffs applied
-/// already.
+/// Returns rows of a day, divided by local midnights.
 pub(crate) fn days(
     schema: &Arc<Schema>,
     loaded: &LoadedInputs,
-    cutoffs: &CardinalityCutoffs,
-    (day_rows, shard, shards): (&DayDivision, ShardId, ShardCount),
+    day_rows: &DayDivision,
+    shard: ShardId,
 ) -> SegmentRows {
     let first = day_rows.first();
     let start = |site: &str, part: &FramePart<'_>| day_rows.start_of(site, part.bucket.start());
-    let parts_now: Vec<FramePart<'_>> = parts(&loaded.buckets, shard, Some(first)).collect();
-    let mut rows = SegmentRows::with_starts(schema, &parts_now, cutoffs, &start);
-    if !loaded.days.is_empty() {
-        let new = rows.to_buckets(shards, None, None).into_iter().map(Arc::new);
-        let all: Vec<Arc<Frame>> = new.chain(loaded.days.iter().cloned()).collect();
-        let all: Vec<FramePart<'_>> = parts(&all, shard, Some(first)).collect();
-        rows = SegmentRows::with_starts(schema, &all, &CardinalityCutoffs::default(), &start);
-    }
+    let all: Vec<FramePart<'_>> =
+        parts(&loaded.buckets, shard, Some(first)).chain(parts(&loaded.days, shard, Some(first))).collect();
+    let mut rows = SegmentRows::with_starts(schema, &all, &start);
     let mut facts = FactsByKey::new();
     for ((site, bucket, _), of_bucket) in loaded.facts.iter().chain(&loaded.day_facts) {
         let start = day_rows.start_of(site, *bucket);

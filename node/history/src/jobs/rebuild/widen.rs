@@ -23,8 +23,7 @@ pub async fn widen(
 ) -> Result<Option<Rebuilt>, RebuildError> {
     let DayForm::Compacted { cold, .. } = day.form() else { return Ok(None) };
     let mut has_narrow_files = false;
-    let stored_limit = day.record().and_then(|record| record.value_limit);
-    let mut would_lose = stored_limit.is_some_and(|limit| limit > context.loader.limit);
+    let mut would_lose = false;
     for segment in cold {
         let footer = context.segments().cold_footer(segment).await.map_err(JobError::from)?;
         let stored = footer.schema();

@@ -7,17 +7,16 @@
 
 use crate::catalog::DayHistory;
 use crate::day::DayStart;
-use crate::format::cold::{ColdFooter, ColdRequest, LocalDay, SiteCutoffs, SliceBuilder, TextIds};
+use crate::format::cold::{LocalDay, SliceBuilder, TextIds};
 use crate::format::scan::Selection;
 use crate::format::table::is_table;
 use crate::jobs::files::ObjectError;
-use crate::jobs::files::batches::ShardBatches;
 use crate::jobs::files::cold_files::{ColdKind, ColdOutput};
 use crate::jobs::files::inputs::InputGroup;
 use crate::jobs::{JobContext, JobError};
 use crate::reader::archive::flush_name;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;
@@ -57,51 +56,15 @@ impl ColdSource {
 /// Facts by site and bucket.
 type Receipts = BTreeMap<String, BTreeMap<BucketStart, SiteFacts>>;
 
-/// Numbers of events by site and bucket.
-type EventCounts = BTreeMap<(String, BucketStart), u64>;
-
-/// Cutoffs by site.
-pub(crate) type Cutoffs = BTreeMap<String, SiteCutoffs>;
-
-/// Result of the first pass over the sources of a day.
-pub(crate) struct ColdDayPlan {
-    /// By source.
-    receipts: Vec<Receipts>,
-    pub(crate) cutoffs: Arc<Cutoffs>,
-}
-
 /// Makes and stores the cold tables of a day.
 pub(crate) async fn make_cold_day(
     context: &JobContext,
     day: DayStart,
     sources: &[ColdSource],
 ) -> Result<Vec<v1::Segment>, JobError> {
-    let plan = plan_cold_day(context, sources, &[]).await?;
-    write_cold_day(context, day, sources, plan).await
-}
-
-/// Reads the receipts and finds the cutoffs. The values of the day's `earlier` cold tables count towards the limit.
-pub(crate) async fn plan_cold_day(
-    context: &JobContext,
-    sources: &[ColdSource],
-    earlier: &[v1::Segment],
-) -> Result<ColdDayPlan, JobError> {
-    let mut receipts = Vec::new();
-    for source in sources {
-        receipts.push(receipts_of(context, &source.queried).await?);
-    }
-    let cutoffs = Arc::new(cutoffs_of(context, sources, &receipts, earlier).await?);
-    Ok(ColdDayPlan { receipts, cutoffs })
-}
-
-pub(crate) async fn write_cold_day(
-    context: &JobContext,
-    day: DayStart,
-    sources: &[ColdSource],
-    ColdDayPlan { receipts, cutoffs }: ColdDayPlan,
-) -> Result<Vec<v1::Segment>, JobError> {
     let mut output = ColdOutput::new(context, ColdKind::Day { day, expires_with: day });
-    for (source, receipts) in sources.iter().zip(receipts) {
+    for source in sources {
+        let receipts = receipts_of(context, &source.queried).await?;
         let mut slices = DaySlices::new(&source.queried.schema, &context.settings.calendars, &receipts);
         for segment in &source.raw {
             let table = events_of(context, segment, &source.queried.schema).await?;
@@ -112,14 +75,14 @@ pub(crate) async fn write_cold_day(
             slices = work::run_on_own_thread(add).await;
             // The events of the next segment need room as well.
             if slices.events >= context.settings.rows_at_once / 2 {
-                slices.write(&cutoffs, &mut output).await?;
+                slices.write(&mut output).await?;
             }
         }
         if let Some((site, _)) = slices.expected.iter().find(|(_, missing)| **missing != 0) {
             return Err(JobError::Miscounted { day, site: site.clone() });
         }
         slices.add_facts(&receipts);
-        slices.write(&cutoffs, &mut output).await?;
+        slices.write(&mut output).await?;
     }
     Ok(output.finish().await?.into_iter().map(|(segment, _)| segment).collect())
 }
@@ -139,83 +102,6 @@ async fn receipts_of(context: &JobContext, group: &InputGroup) -> Result<Receipt
         }
     }
     Ok(receipts)
-}
-
-/// Returns the cutoffs of dimensions beyond the limit on values. Reads events only if a bucket has more of them than the limit.
-async fn cutoffs_of(
-    context: &JobContext,
-    sources: &[ColdSource],
-    receipts: &[Receipts],
-    earlier: &[v1::Segment],
-) -> Result<Cutoffs, JobError> {
-    let mut counted = EventCounts::new();
-    for (site, by_bucket) in receipts.iter().flatten() {
-        for (&bucket, facts) in by_bucket {
-            *counted.entry((site.clone(), bucket)).or_default() += facts.counted;
-        }
-    }
-    let events = counted.values().sum();
-    let earlier = count_earlier_events(context, earlier, &mut counted).await?;
-    let mut crowded: BTreeMap<String, Vec<BucketStart>> = BTreeMap::new();
-    for ((site, bucket), _) in
-        counted.into_iter().filter(|(_, events)| *events > u64::from(context.loader.limit))
-    {
-        crowded.entry(site).or_default().push(bucket);
-    }
-    let mut cutoffs = Cutoffs::new();
-    if crowded.is_empty() {
-        return Ok(cutoffs);
-    }
-    let mut groups: Vec<InputGroup> =
-        sources.iter().map(|source| with_all_values(source, events, context.settings.may_go_back)).collect();
-    for footer in earlier {
-        let mut group = InputGroup::new(Arc::clone(footer.schema()));
-        for (site, buckets) in &crowded {
-            let dimensions = footer.schema().dimensions().iter().map(String::as_str);
-            let request = ColdRequest::for_values(
-                Some(site),
-                dimensions,
-                buckets.iter().copied(),
-                context.loader.limit,
-            );
-            group.cold_values.push((footer.clone(), request));
-        }
-        groups.push(group);
-    }
-    let mut batches = ShardBatches::new(&context.loader, &groups, context.settings.rows_at_once);
-    for (dimension, cutoff) in batches.cutoffs().await?.kept_values() {
-        cutoffs
-            .entry(dimension.site)
-            .or_default()
-            .entry(dimension.dimension)
-            .or_default()
-            .insert(dimension.bucket, cutoff.clone());
-    }
-    Ok(cutoffs)
-}
-
-/// Adds the events that cold tables have of the counted sites and buckets. Returns the footers of the tables.
-async fn count_earlier_events(
-    context: &JobContext,
-    tables: &[v1::Segment],
-    counted: &mut EventCounts,
-) -> Result<Vec<ColdFooter>, JobError> {
-    let store = context.segments();
-    let buckets: BTreeSet<BucketStart> = counted.keys().map(|(_, bucket)| *bucket).collect();
-    let mut footers = Vec::new();
-    for segment in tables {
-        let footer = store.cold_footer(segment).await?;
-        let request = ColdRequest::of_facts(None, buckets.iter().copied());
-        for frame in store.cold_rows(&footer, request).await?.frames {
-            for site in frame.sites() {
-                if let Some(events) = counted.get_mut(&(site.to_owned(), frame.start())) {
-                    *events += frame.facts(site).map_or(0, |facts| facts.counted);
-                }
-            }
-        }
-        footers.push(footer);
-    }
-    Ok(footers)
 }
 
 /// Reads the events that count of a table or raw segment, with the columns of a schema.
@@ -254,22 +140,6 @@ async fn events_of(
         Ok(events.take())
     };
     work::run_on_own_thread(convert).await
-}
-
-/// Returns inputs with the values of each bucket. Rows of days no longer have them.
-fn with_all_values(source: &ColdSource, events: u64, may_go_back: bool) -> InputGroup {
-    let mut group = InputGroup::new(Arc::clone(&source.queried.schema));
-    if source.queried.inputs.iter().all(|input| !input.footer.has_day_rows()) {
-        group.inputs.clone_from(&source.queried.inputs);
-        // Releases up to 0.4.0 order values by hash alone, and would take the day for a damaged one.
-        if !may_go_back {
-            group.select_lateness();
-        }
-        return group;
-    }
-    group.raw_rows = events;
-    group.raw.clone_from(&source.queried.raw);
-    group
 }
 
 /// Slices of a day that are not written yet.
@@ -336,16 +206,10 @@ impl DaySlices {
         }
     }
 
-    async fn write(&mut self, cutoffs: &Cutoffs, output: &mut ColdOutput<'_>) -> Result<(), JobError> {
+    async fn write(&mut self, output: &mut ColdOutput<'_>) -> Result<(), JobError> {
         self.events = 0;
         for (site, builders) in std::mem::take(&mut self.builders) {
-            let cutoffs = cutoffs.get(&site).cloned().unwrap_or_default();
-            let schema = Arc::clone(&self.schema);
-            let finish = move |builder: SliceBuilder| {
-                let mut slice = builder.finish()?;
-                slice.apply_cutoffs(&schema, &cutoffs);
-                Some(Ok(slice))
-            };
+            let finish = |builder: SliceBuilder| builder.finish().map(Ok);
             output.write(&self.schema, &site, builders.into_values().filter_map(finish)).await?;
         }
         Ok(())

@@ -37,7 +37,7 @@ pub(crate) async fn with_tables(
     let groups = by_schema(context.loader.open(&tables).await?);
     record.set_sites(collect_sites(&groups, |_| true));
     record.set_division(&DayDivision::new(record.start(), &context.settings.calendars));
-    record.value_limit = Some(context.loader.limit);
+    record.value_limit = DayRecord::ALL_VALUES;
     let sources: Vec<ColdSource> = groups.into_iter().map(ColdSource::from_tables).collect();
     record.form =
         DayForm::Compacted { tables, cold: make_cold_day(context, record.start(), &sources).await? };

@@ -6,11 +6,10 @@
 //! The rows of a site may be in segments with several schemas. The comparison covers the dimensions and measures that all
 //! of them have. Other ones were counted for an unknown part of the events.
 
-use super::compare::{FactsBySite, RowComparison, compare_facts};
+use super::compare::{FactsBySite, RowComparison, compare_facts, uncapped_schema};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use super::second_count::SecondCount;
 use crate::jobs::JobError;
-use crate::jobs::files::cutoffs::cutoffs_of;
 use crate::jobs::files::inputs::Recount;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -148,16 +147,18 @@ impl BucketCheck {
         let rules = ShardRules { schema: Arc::clone(schema), ..self.rules.clone() };
         let made = Recount::new(self.bucket, rules, 0..shards.get()).add(&self.blocks)?.finish();
         let made: Vec<Arc<Frame>> = made.into_values().collect();
-        // Beyond the limit, the kept values depend on the order of the events. After common cutoffs they do not.
-        let cutoffs = cutoffs_of(&made, self.rules.dimension_values);
         let Some(shard) = shards.shard(0) else { return Ok(FactsBySite::new()) };
-        let lay_out = |frames: &mut dyn Iterator<Item = &Arc<Frame>>| {
+        let lay_out = |schema: &Arc<Schema>, frames: &mut dyn Iterator<Item = &Arc<Frame>>| {
             let parts: Vec<FramePart<'_>> =
                 frames.map(|bucket| FramePart { shard, bucket, start: self.bucket }).collect();
-            SegmentRows::of(schema, &parts, &cutoffs)
+            SegmentRows::of(schema, &parts)
         };
-        let stored = lay_out(&mut self.stored.iter().flat_map(|stored| &stored.frames));
-        let recomputed = lay_out(&mut made.iter());
+        let stored_frames = || self.stored.iter().flat_map(|stored| &stored.frames);
+        let mut stored = lay_out(schema, &mut stored_frames());
+        if let Some(uncapped) = uncapped_schema(&stored) {
+            stored = lay_out(&uncapped, &mut stored_frames());
+        }
+        let recomputed = lay_out(&stored.schema, &mut made.iter());
         RowComparison {
             at: ComparedPart::Bucket(self.bucket),
             stored: &stored,

@@ -5,10 +5,10 @@
 //!
 //! The inputs themselves are compared with raw events, bucket by bucket. So a day that matches them is right, too.
 
-use super::compare::{FactsBySite, RowComparison, compare_facts};
+use super::compare::{FactsBySite, RowComparison, compare_facts, uncapped_schema};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use crate::catalog::replacement::DayCoverage;
-use crate::catalog::{DayForm, DayHistory};
+use crate::catalog::{DayForm, DayHistory, DayRecord};
 use crate::jobs::JobError;
 use crate::jobs::files::batches::ShardBatches;
 use crate::jobs::files::inputs::{InputGroup, InputLoader, by_schema, is_same};
@@ -16,7 +16,6 @@ use crate::jobs::files::sums;
 use crate::legacy::rows::recount::from_raw;
 use std::sync::Arc;
 use tidemark_model::data::rows::SegmentRows;
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_server::work;
 
 /// Compares a day's rows with those that `five_minutes` make.
@@ -56,16 +55,8 @@ pub(super) async fn compare_days(
             "none of their schema",
         ));
     }
-    let (mut inputs, days): (Vec<InputGroup>, Vec<InputGroup>) = pairs.into_iter().unzip();
-    // No record tells the order of values beyond the limit. Days of rows, and those of releases up to 0.4.0, go by hash alone.
-    let mut compared = compare_groups(loader, rows_at_once, day, &inputs, &days).await?;
-    if !compared.is_equal() && matches!(day.form(), DayForm::Compacted { .. }) {
-        for input in &mut inputs {
-            input.select_lateness();
-        }
-        compared = compare_groups(loader, rows_at_once, day, &inputs, &days).await?;
-    }
-    report.merge(compared);
+    let (inputs, days): (Vec<InputGroup>, Vec<InputGroup>) = pairs.into_iter().unzip();
+    report.merge(compare_groups(loader, rows_at_once, day, &inputs, &days).await?);
     Ok(())
 }
 
@@ -78,23 +69,25 @@ async fn compare_groups(
     days: &[InputGroup],
 ) -> Result<VerifyReport, JobError> {
     let mut report = VerifyReport::default();
-    let mut batches = ShardBatches::new(loader, inputs, rows_at_once);
-    let cutoffs = Arc::new(batches.cutoffs().await?);
+    let batches = ShardBatches::new(loader, inputs, rows_at_once);
+    // Rows keep their `(other)` when late events are added, whatever the new record says.
+    let may_be_capped =
+        day.has_rows() || day.record().is_none_or(|record| record.value_limit != DayRecord::ALL_VALUES);
     // The facts of a cold table are in its first batch.
     let mut facts = (FactsBySite::new(), FactsBySite::new());
     for at in 0..batches.len() {
         let (loaded, schema, shards) = batches.get(at).await?;
         let day_group = &days[batches.batch(at).group];
-        let stored = loader.load(day_group, &batches.batch(at).shards).await?;
-        let cutoffs = Arc::clone(&cutoffs);
-        let count = loader.segment_store.shards;
+        let stored_day = loader.load(day_group, &batches.batch(at).shards).await?;
         let Some(&shard) = shards.first() else { continue };
         let day_rows = day.division();
         let at = ComparedPart::Day(day.start());
         let (batch_report, all_facts) = work::run_on_own_thread(move || {
-            let place = (&day_rows, shard, count);
-            let recomputed = sums::days(&schema, &loaded, &cutoffs, place);
-            let stored = sums::days(&schema, &stored, &CardinalityCutoffs::default(), place);
+            let mut stored = sums::days(&schema, &stored_day, &day_rows, shard);
+            if may_be_capped && let Some(uncapped) = uncapped_schema(&stored) {
+                stored = sums::days(&uncapped, &stored_day, &day_rows, shard);
+            }
+            let recomputed = sums::days(&stored.schema, &loaded, &day_rows, shard);
             let mut report = VerifyReport::default();
             RowComparison { at, stored: &stored, recomputed: &recomputed, sites: None }.compare(&mut report);
             add_facts(&stored, &mut facts.0);

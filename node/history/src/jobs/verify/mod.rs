@@ -84,9 +84,8 @@ impl Verifier {
     /// Creates a verifier for `store` and its catalog. It writes nothing.
     pub fn new(store: Store, catalog: Arc<Catalog>, settings: &JobSettings) -> Self {
         let segment_store = SegmentStore::new(store, settings.shards, settings.seed);
-        let limit = settings.dimension_values;
         let parallel = settings.parallel.max(1);
-        let loader = InputLoader { segment_store, limit, parallel };
+        let loader = InputLoader { segment_store, parallel };
         Self { catalog, loader, rows_at_once: settings.rows_at_once }
     }
 
@@ -275,10 +274,7 @@ impl Verifier {
             self.compare_buckets(&groups, buckets, at, report).await?;
             buckets = rest;
         }
-        // The limit on values may have changed since the day was compacted.
-        let limit = record.value_limit.unwrap_or(self.loader.limit);
-        let loader = InputLoader { limit, ..self.loader.clone() };
-        let compared = compare_days(&loader, self.rows_at_once, day, groups, coverage, report).await;
+        let compared = compare_days(&self.loader, self.rows_at_once, day, groups, coverage, report).await;
         compared.or_else(|error| report_damage(at, error, report))
     }
 

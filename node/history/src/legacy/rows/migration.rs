@@ -54,7 +54,7 @@ async fn migrate(context: &JobContext, history: &History, day: DayStart) -> Resu
     let mut migrated = record.clone();
     migrated.drop_raw_events();
     migrated.form = DayForm::Cold { cold };
-    migrated.value_limit = Some(context.loader.limit);
+    migrated.value_limit = DayRecord::ALL_VALUES;
     migrated.set_division(&DayDivision::new(day, &context.settings.calendars));
     let attempt = replace(context, history, "migration", &[migrated]).await?;
     let ReplaceAttempt::Done(record) = attempt else { return Ok(false) };

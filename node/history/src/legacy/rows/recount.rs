@@ -15,7 +15,6 @@ use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
@@ -88,7 +87,7 @@ fn part_of_site(raw: &RawInput, recount: Recount) -> Result<LoadedPart, JobError
     let mut part = LoadedPart::default();
     for (shard, bucket) in made {
         let laid_out = FramePart { shard, bucket: &bucket, start: raw.bucket };
-        let rows = SegmentRows::of(&rules.schema, &[laid_out], &CardinalityCutoffs::default());
+        let rows = SegmentRows::of(&rules.schema, &[laid_out]);
         let selected = match &raw.site {
             None => vec![rows],
             Some(site) => {
@@ -98,7 +97,7 @@ fn part_of_site(raw: &RawInput, recount: Recount) -> Result<LoadedPart, JobError
         };
         for rows in selected {
             part.facts.extend(named(&rows));
-            let buckets = rows.to_buckets(rules.shards, Some(rules.dimension_values), None);
+            let buckets = rows.to_buckets(rules.shards, None);
             part.buckets.extend(buckets.into_iter().map(Arc::new));
         }
     }

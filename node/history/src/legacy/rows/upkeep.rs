@@ -40,7 +40,7 @@ pub(super) async fn with_rows(
     let mut record = day.next_record();
     record.form =
         if keeps_five_minutes { DayForm::Rows { five_minutes, days } } else { DayForm::DayRows { days } };
-    record.value_limit = Some(context.loader.limit);
+    record.value_limit = DayRecord::ALL_VALUES;
     record.set_division(division);
     record.set_sites(collect_sites(groups, |_| true));
     Ok(record)
@@ -74,7 +74,7 @@ pub(crate) async fn forget_in_rows(
     if rewritten.values().any(|table| five_minutes.contains(table)) {
         let groups = by_schema(context.loader.open(five_minutes).await?);
         *days = make_rows(context, &division, &groups, false).await?.days;
-        record.value_limit = Some(context.loader.limit);
+        record.value_limit = DayRecord::ALL_VALUES;
     }
     Ok(())
 }

@@ -10,7 +10,6 @@ use tidemark_history::store::faults::Faults;
 #[tokio::test]
 async fn days_of_rows_become_months_despite_interruptions() {
     let mut cold = ColdWorld::new(NEW_YORK, OldEvents::Auto).await;
-    cold.world.limit = 5;
     cold.world.format = Format::RowsAndRaw;
     for number in 0..3 {
         cold.commit_day(number, 300, |_, _| {}).await;
@@ -56,7 +55,7 @@ async fn a_day_keeps_its_rows_if_its_events_would_give_other_numbers() {
     cold.compact().await;
     // A raw segment of this format loses the events of a forgotten visitor.
     assert!(cold.findable(0, false).await > 0);
-    let expected = naive(&cold.world.events, &cold.world.schema, cold.world.limit, true);
+    let expected = naive(&cold.world.events, &cold.world.schema, true);
     cold.world.format = Format::Table;
     cold.commit_day(60, 10, |_, _| {}).await;
     cold.expire_through(0).await;

@@ -1,6 +1,6 @@
 //! Random questions, their answers from cold tables, and the same from a plain loop over the events.
 
-use crate::world::{TestEvent, World, kept_hashes};
+use crate::world::{TestEvent, World};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -10,13 +10,12 @@ use tidemark_history::day::DayStart;
 use tidemark_history::format::SegmentError;
 use tidemark_history::format::cold::{ColdFooter, ColdRequest, ColdRows};
 use tidemark_history::reader::ShardSet;
-use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::schema::KIND_FIELD;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{DimensionOfBucket, ScanContext, scan_all};
+use tidemark_model::query::scan::{ScanContext, scan_all};
 use tidemark_model::query::{Field, Filter, Predicate, Query, split_measures};
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;
@@ -165,7 +164,6 @@ pub(super) async fn ask(world: &World, query: &Query, reading: Reading) -> (Rows
 
 /// Answers a question with a plain loop. `identity` returns what else than its name tells a visitor apart.
 pub(super) fn plain_loop(world: &World, query: &Query, identity: impl Fn(&TestEvent) -> String) -> Rows {
-    let kept = kept_hashes(&world.events, world.limit);
     let mut groups: BTreeMap<(u32, Vec<String>), Vec<&TestEvent>> = BTreeMap::new();
     for event in &world.events {
         let bucket = BucketStart::containing(EventTime::from_unix_ms(event.time_ms));
@@ -173,13 +171,7 @@ pub(super) fn plain_loop(world: &World, query: &Query, identity: impl Fn(&TestEv
             Field::Site => event.site.clone(),
             Field::Url => event.url.clone(),
             Field::Dimension(name) if name == KIND_FIELD => event.kind.to_owned(),
-            Field::Dimension(name) => {
-                let value = event.dimensions.get(name.as_str()).cloned().unwrap_or_default();
-                let of = DimensionOfBucket { site: event.site.clone(), bucket, dimension: name.clone() };
-                let is_cut =
-                    !value.is_empty() && kept.get(&of).is_some_and(|kept| !kept.contains(&hash_text(&value)));
-                if is_cut { "(other)".to_owned() } else { value }
-            }
+            Field::Dimension(name) => event.dimensions.get(name.as_str()).cloned().unwrap_or_default(),
         };
         if (query.from..query.to).contains(&bucket.time())
             && query.site.only().is_none_or(|site| site == event.site)

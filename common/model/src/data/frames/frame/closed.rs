@@ -9,7 +9,6 @@ use super::merge::merge_rows;
 use super::{Frame, FrameOrigin, SiteFacts};
 use crate::data::blocks::sharding::{ShardCount, ShardId};
 use crate::data::frames::column::RowSet;
-use crate::data::frames::shard::ShardRules;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -31,7 +30,7 @@ impl ClosedTable {
     }
 
     /// Merges tables of one bucket that have no event in common. Returns `None` if there are none.
-    pub fn merge(tables: &[&Self], rules: &ShardRules) -> Option<Self> {
+    pub fn merge(tables: &[&Self]) -> Option<Self> {
         let buckets: Vec<&Frame> = tables.iter().map(|table| table.rows.as_ref()).collect();
         let mut rows = merge_rows(&buckets)?;
         let mut facts: BTreeMap<ShardId, BTreeMap<u32, SiteFacts>> = BTreeMap::new();
@@ -45,7 +44,6 @@ impl ClosedTable {
                 }
             }
         }
-        rows.apply_limit(rules.dimension_values);
         Some(Self { rows: Arc::new(rows), facts })
     }
 

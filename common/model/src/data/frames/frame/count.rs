@@ -1,6 +1,6 @@
 //! Appends the events of a block to a bucket.
 //!
-//! Owns: the ids of sites, URLs, kinds and dimension values, the limit on distinct values, and the facts of sites.
+//! Owns: the ids of sites, URLs, kinds and dimension values, and the facts of sites.
 //! Does not own: the selection of the events (`shard`), the columns (`columns`).
 //!
 //! Between two blocks of a shard come those of all other shards. Few of its tables are then left in the CPU caches, and counting would mostly wait
@@ -8,12 +8,12 @@
 
 use super::events::ACTIVE_FLAG;
 use super::more::MoreRecords;
-use super::{Cells, Frame, SPECIAL_IDS};
+use super::{Cells, Frame};
 use crate::data::blocks::block::{DecodedBlock, DimensionColumn};
 use crate::data::blocks::checksum::EventsChecksum;
-use crate::data::events::event::MAX_DIMENSION_BYTES;
+use crate::data::events::event::{MAX_DIMENSION_BYTES, is_sealed_late};
 use crate::data::frames::active::{INTERVAL_MS, MAX_DELAY, interval_of};
-use crate::data::frames::cardinality::{OTHER_ID, UNSET_ID, lateness_ms};
+use crate::data::frames::cardinality::UNSET_ID;
 use crate::data::frames::dictionary::prefetch;
 use crate::data::schema::is_of_person;
 use crate::data::time::BucketStart;
@@ -46,8 +46,7 @@ pub(crate) struct CountScratch {
 /// Effect of the time of sealing on events of a bucket. The time of counting has no part, so that the result is a function of the blocks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeliness {
-    /// Time since the bucket had closed, or 0.
-    lateness_ms: u64,
+    is_late: bool,
     /// Earlier events do not make their visitor active.
     active_from_ms: i64,
 }
@@ -55,7 +54,7 @@ pub(crate) struct Timeliness {
 impl Timeliness {
     pub(crate) fn new(bucket: BucketStart, sealed_at_ms: i64) -> Self {
         Self {
-            lateness_ms: lateness_ms(bucket, sealed_at_ms),
+            is_late: is_sealed_late(bucket, sealed_at_ms),
             active_from_ms: sealed_at_ms.saturating_sub(MAX_DELAY.as_millis() as i64),
         }
     }
@@ -79,12 +78,10 @@ impl Frame {
         block: &DecodedBlock,
         events: &[u32],
         timeliness: impl Fn(u32) -> Timeliness + Copy,
-        limit: u32,
         scratch: &mut CountScratch,
     ) {
         self.resolve_pages(block, events, scratch);
-        // The limit on values depends on the facts.
-        self.add_event_facts(block, events, |event| timeliness(event).lateness_ms > 0, scratch);
+        self.add_event_facts(block, events, |event| timeliness(event).is_late, scratch);
         self.resolve_kinds(block, events, scratch);
         scratch.dimensions.resize_with(self.dictionaries.len(), Vec::new);
         for ids in &mut scratch.dimensions {
@@ -95,7 +92,7 @@ impl Frame {
         scratch.id_of_text.resize(block.text_count(), UNKNOWN);
         for dimension in &block.dimensions {
             if let Some(index) = self.schema.dimension_index(&dimension.name) {
-                self.resolve_dimension(index, &BlockDimension { block, dimension, events }, limit, scratch);
+                self.resolve_dimension(index, &BlockDimension { block, dimension, events }, scratch);
             }
         }
         self.append(block, events, timeliness, scratch);
@@ -145,13 +142,7 @@ impl Frame {
         }
     }
 
-    fn resolve_dimension(
-        &mut self,
-        index: usize,
-        source: &BlockDimension<'_>,
-        limit: u32,
-        scratch: &mut CountScratch,
-    ) {
+    fn resolve_dimension(&mut self, index: usize, source: &BlockDimension<'_>, scratch: &mut CountScratch) {
         let &BlockDimension { block, dimension, events } = source;
         let CountScratch { distinct, candidates, id_of_text, dimensions, .. } = scratch;
         // A dimension has few of the block's texts, so only the entries of the previous one are reset.
@@ -170,66 +161,18 @@ impl Frame {
                 id_of_text[text as usize] = existing.unwrap_or(UNKNOWN);
             }
         }
-        // While all sites together have fewer values than the limit, each of them has.
-        if self.limited >> index & 1 == 0 && dictionary.len() + new <= limit as usize + SPECIAL_IDS {
-            if new > 0 {
-                let dictionary = Arc::make_mut(dictionary);
-                for &text in &*distinct {
-                    let id = &mut id_of_text[text as usize];
-                    let value = block.text(text);
-                    if *id == UNKNOWN {
-                        let fits = value.len() <= MAX_DIMENSION_BYTES;
-                        *id = if fits { dictionary.intern_hashed(value, hash_of(text)) } else { UNSET_ID };
-                    }
+        if new > 0 {
+            let dictionary = Arc::make_mut(dictionary);
+            for &text in &*distinct {
+                let id = &mut id_of_text[text as usize];
+                let value = block.text(text);
+                if *id == UNKNOWN {
+                    let fits = value.len() <= MAX_DIMENSION_BYTES;
+                    *id = if fits { dictionary.intern_hashed(value, hash_of(text)) } else { UNSET_ID };
                 }
             }
-            translate(&dimension.ids, events, id_of_text, &mut dimensions[index]);
-            return;
         }
-        self.limit_values(index);
-        self.resolve_limited(index, source, limit, scratch);
-    }
-
-    /// Finds the values of a dimension if some site may have more of them than the limit.
-    fn resolve_limited(
-        &mut self,
-        index: usize,
-        source: &BlockDimension<'_>,
-        limit: u32,
-        scratch: &mut CountScratch,
-    ) {
-        let &BlockDimension { block, dimension, events } = source;
-        let order = self.keep_order(index);
-        let dictionary = &mut self.dictionaries[index];
-        let sites = Arc::make_mut(&mut self.sites);
-        let mut resolve = |&event: &u32| {
-            let (site, _) = scratch.pages[block.page[event as usize] as usize];
-            // Beside late values, a large hash may keep its name. Only a census can tell, so the row keeps the value.
-            let may_fold = sites[site as usize].facts.late == 0;
-            let values = &mut sites[site as usize].values[index];
-            let text = dimension.ids[event as usize];
-            let value = block.text(text);
-            let hash = block.text_hashes[text as usize];
-            // A site may be the first to have room for the value, so the result of another site does not count.
-            let found = Some(scratch.id_of_text[text as usize]).filter(|&id| id != UNKNOWN);
-            let id = match found.or_else(|| dictionary.find_hashed(value, hash)) {
-                Some(existing) => existing,
-                None if value.len() > MAX_DIMENSION_BYTES => UNSET_ID,
-                None if may_fold
-                    && !values
-                        .has_room_for(order.rank(value, hash), limit, |id| order.rank_of(dictionary, id)) =>
-                {
-                    OTHER_ID
-                }
-                None => Arc::make_mut(dictionary).intern_hashed(value, hash),
-            };
-            if values.admit(id, limit, |id| order.rank_of(dictionary, id)) || !may_fold {
-                id
-            } else {
-                OTHER_ID
-            }
-        };
-        scratch.dimensions[index].extend(events.iter().map(&mut resolve));
+        translate(&dimension.ids, events, id_of_text, &mut dimensions[index]);
     }
 
     fn append(
@@ -253,7 +196,6 @@ impl Frame {
         let Cells::Events(columns) = &mut rows.cells else { return };
         columns.kind.extend(scratch.kinds.iter().map(|&kind| u64::from(kind)));
         columns.visitor.extend(events.iter().map(|&event| block.visitor[event as usize]));
-        columns.lateness.extend(events.iter().map(|&event| timeliness(event).lateness_ms));
         // Events of one kind are mostly adjacent.
         let mut last_kind = UNKNOWN;
         let mut is_person = false;

@@ -29,8 +29,6 @@ pub(crate) struct EventColumns {
     pub(crate) interval: Column,
     /// Milliseconds within the interval, which order the events of a reader. 0 without a visitor, or if the event was too late to make one active.
     pub(crate) millis: Column,
-    /// [Lateness](crate::data::frames::cardinality::lateness_ms) of the block. It takes no memory while all are on time.
-    pub(crate) lateness: Column,
     /// Hash of the visitor, or 0.
     pub(crate) visitor: Column,
     /// Values that the schema reads ([`Schema::values`]): each plus one, or 0 if it is not set.
@@ -138,7 +136,6 @@ impl EventColumns {
             kind: self.kind.select(rows),
             interval: self.interval.select(rows),
             millis: self.millis.select(rows),
-            lateness: self.lateness.select(rows),
             visitor: self.visitor.select(rows),
             more: self.more.select(rows),
             values: self.values.iter().map(|column| column.select(rows)).collect(),
@@ -146,7 +143,7 @@ impl EventColumns {
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        let columns = [&self.kind, &self.interval, &self.millis, &self.lateness, &self.visitor, &self.more]
+        let columns = [&self.kind, &self.interval, &self.millis, &self.visitor, &self.more]
             .into_iter()
             .chain(&self.values);
         columns.map(Column::heap_bytes).sum::<usize>() + self.values.capacity() * size_of::<Column>()

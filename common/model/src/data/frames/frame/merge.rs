@@ -68,7 +68,6 @@ pub(super) fn merge_rows(frames: &[&Frame]) -> Option<Frame> {
         kind: moved.ids(|frame| (&events_of(frame).kind, &frame.kinds), &mut merged.kinds),
         interval: moved.numbers(|events| &events.interval),
         millis: moved.numbers(|events| &events.millis),
-        lateness: moved.numbers(|events| &events.lateness),
         visitor: moved.numbers(|events| &events.visitor),
         values: values.collect(),
         more: moved.records(&mut merged.more),

@@ -7,7 +7,7 @@
 
 use super::{Cells, EventColumns, Frame, FrameOrigin, FramePosition, SiteRows};
 use crate::data::allowance::{Allowance, MemoryMeter};
-use crate::data::frames::cardinality::{OTHER, OTHER_ID};
+use crate::data::frames::cardinality::OTHER;
 use crate::data::frames::column::{Column, RowSet};
 use crate::data::frames::dictionary::Dictionary;
 use crate::data::frames::pages::Pages;
@@ -30,8 +30,6 @@ pub struct NewEvents {
     /// Positions in the schema. The other dimensions are not set in the copies.
     dimensions: BTreeSet<usize>,
     copies: BTreeMap<BucketStart, Box<BucketCopy>>,
-    /// Dimensions in which a new value may have displaced an earlier one.
-    folded: BTreeSet<(BucketStart, usize)>,
     memory: MemoryMeter,
 }
 
@@ -45,7 +43,6 @@ impl NewEvents {
         Self {
             dimensions: dimensions.filter_map(|name| find_column(schema, name)).collect(),
             copies: BTreeMap::new(),
-            folded: BTreeSet::new(),
             memory: allowance.meter(),
         }
     }
@@ -69,8 +66,6 @@ impl NewEvents {
             for rows in rows.chunks(USUAL_EVENTS) {
                 copy.append(&site, own_id, rows);
             }
-            let folded = self.dimensions.iter().filter(|&&at| site.max_kept_hash(at).is_some());
-            self.folded.extend(folded.map(|&at| (frame.start, at)));
         }
         Some(())
     }
@@ -79,36 +74,12 @@ impl NewEvents {
     pub fn take_frames(&mut self) -> Vec<Frame> {
         std::mem::take(&mut self.copies).into_values().map(|copy| copy.into_frame()).collect()
     }
-
-    /// Returns true if one of these frames may have moved earlier events of a dimension to `(other)`.
-    pub fn has_folded(&self, frame: &Frame, dimension: &str) -> bool {
-        !self.folded.is_empty()
-            && find_column(&frame.schema, dimension)
-                .is_some_and(|at| self.folded.contains(&(frame.start, at)))
-    }
 }
 
 fn find_column(schema: &Schema, dimension: &str) -> Option<usize> {
     match schema.dimension_source(dimension) {
         DimensionSource::Column(at) => Some(at),
         _ => None,
-    }
-}
-
-impl Frame {
-    /// Returns the hashes of the values of a site's dimension; `None` if they exceed the limit.
-    pub fn value_hashes(&self, site: &str, dimension: &str) -> Option<Vec<u64>> {
-        let at = self.schema.dimension_index(dimension)?;
-        let Some(site) = self.rows_of(site) else { return Some(Vec::new()) };
-        let texts = &self.dictionaries[at];
-        let mut is_seen = vec![false; texts.len()];
-        let mut hashes = Vec::new();
-        for &id in &*site.dimension_ids(at) {
-            if id > OTHER_ID && !std::mem::replace(&mut is_seen[id as usize], true) {
-                hashes.push(texts.hash_of(id));
-            }
-        }
-        site.max_kept_hash(at).is_none().then_some(hashes)
     }
 }
 
@@ -152,7 +123,7 @@ impl BucketCopy {
             texts.push(TextColumn { dimension: Some(at), texts: values, ids: Vec::with_capacity(events) });
         }
         Self {
-            // Like a closed table, it has several shards, and a scan reports the number of its values.
+            // Like a closed table, it has several shards.
             frame: Frame::with_origin(source.start, Arc::clone(&source.schema), FrameOrigin::Closed),
             sites: Column::default(),
             pages: Pages::with_capacity(count, bytes),
@@ -207,8 +178,6 @@ impl BucketCopy {
             kind: Column::default(),
             interval,
             millis,
-            // Only a census reads it.
-            lateness: zeros.clone(),
             visitor,
             values: numbers.collect(),
             more: self.more,

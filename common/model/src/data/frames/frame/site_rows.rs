@@ -4,7 +4,6 @@
 //! Does not own: the columns (`columns`), the meaning of a query (`scan`).
 
 use super::{Cells, EventNames, Frame, FrameOrigin, Site, SiteFacts};
-use crate::data::frames::cardinality::{BottomKSketch, LATENESS_FIELD, OTHER_ID, ValueSet};
 use crate::data::frames::column::RowSet;
 use crate::data::frames::dictionary::mix;
 use crate::data::frames::measure::unique::{PendingHashes, Unique};
@@ -141,48 +140,6 @@ impl<'a> SiteRows<'a> {
     /// Returns true if no row has a value of this dimension.
     pub(crate) fn lacks_dimension(&self, dimension: usize) -> bool {
         self.frame.columns.dimensions[dimension].is_zero()
-    }
-
-    /// Returns the distinct values of a dimension.
-    pub(crate) fn value_set(&self, dimension: usize) -> Cow<'a, ValueSet> {
-        match self.limited_values(dimension) {
-            Some(values) => Cow::Borrowed(values),
-            None => Cow::Owned(ValueSet::of(&self.dimension_ids(dimension))),
-        }
-    }
-
-    /// Returns the first values of a dimension.
-    pub(crate) fn census(&self, dimension: usize) -> BottomKSketch {
-        let dictionary = &self.frame.dictionaries[dimension];
-        let order = self.frame.keep_order(dimension);
-        let sketch = self.value_set(dimension).sketch(|id| order.rank_of(dictionary, id));
-        let lateness = self.lateness();
-        if lateness.iter().all(|&lateness| lateness == 0) {
-            return sketch;
-        }
-        let ids = self.dimension_ids(dimension);
-        let events = lateness.iter().zip(&*ids).filter(|&(_, &id)| id > OTHER_ID);
-        sketch.with_lateness(events.map(|(&lateness, &id)| (lateness, order.rank_of(dictionary, id))))
-    }
-
-    /// Returns the lateness of each row, or nothing if the rows lack it.
-    fn lateness(&self) -> Cow<'a, [u64]> {
-        if let Cells::Events(events) = &self.frame.columns.cells {
-            return events.lateness.values(&self.rows);
-        }
-        let Some(at) = self.frame.schema.dimension_index(LATENESS_FIELD) else { return Cow::default() };
-        let texts = &self.frame.dictionaries[at];
-        self.dimension_ids(at).iter().map(|&id| texts.get(id).parse::<u64>().unwrap_or(0)).collect()
-    }
-
-    /// Returns the largest hash that keeps its name, if the dimension has more values than the limit.
-    pub(crate) fn max_kept_hash(&self, dimension: usize) -> Option<u64> {
-        self.limited_values(dimension)?.max_kept_hash()
-    }
-
-    /// Returns the distinct values of a dimension, if the frame stores them because they may exceed the limit.
-    fn limited_values(&self, dimension: usize) -> Option<&'a ValueSet> {
-        self.site.values.get(dimension).filter(|_| self.frame.limited >> dimension & 1 == 1)
     }
 
     /// Returns the number of distinct combinations of a URL and values, as [`Unique`] counts them.

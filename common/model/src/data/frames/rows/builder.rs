@@ -138,21 +138,14 @@ pub type RowFilter<'a> = &'a dyn Fn(BucketStart, ShardId) -> bool;
 pub struct FrameBuilder<'a> {
     schema: Arc<Schema>,
     shards: ShardCount,
-    limit: Option<u32>,
     keep: Option<RowFilter<'a>>,
     buckets: BTreeMap<BucketStart, Frame>,
 }
 
 impl<'a> FrameBuilder<'a> {
-    /// Makes a builder for rows of this schema. If `keep` is given, only rows and facts for which it returns true are included. `limit` is the limit
-    /// on distinct values under which the rows were written. It is `None` for rows of days, whose values were cut when they were written.
-    pub fn new(
-        schema: Arc<Schema>,
-        shards: ShardCount,
-        limit: Option<u32>,
-        keep: Option<RowFilter<'a>>,
-    ) -> Self {
-        Self { schema, shards, limit, keep, buckets: BTreeMap::new() }
+    /// Makes a builder for rows of this schema. If `keep` is given, only rows and facts for which it returns true are included.
+    pub fn new(schema: Arc<Schema>, shards: ShardCount, keep: Option<RowFilter<'a>>) -> Self {
+        Self { schema, shards, keep, buckets: BTreeMap::new() }
     }
 
     /// Adds rows.
@@ -198,19 +191,13 @@ impl<'a> FrameBuilder<'a> {
         for bucket in &mut buckets {
             bucket.group_all_rows();
         }
-        if let Some(limit) = self.limit {
-            for bucket in &mut buckets {
-                bucket.apply_limit(limit);
-            }
-        }
         buckets
     }
 
     fn frame(&mut self, start: BucketStart) -> &mut Frame {
-        self.buckets.entry(start).or_insert_with(|| {
-            let origin = if self.limit.is_some() { FrameOrigin::Segment } else { FrameOrigin::Day };
-            Frame::with_origin(start, Arc::clone(&self.schema), origin)
-        })
+        self.buckets
+            .entry(start)
+            .or_insert_with(|| Frame::with_origin(start, Arc::clone(&self.schema), FrameOrigin::Segment))
     }
 
     /// Returns the positions of the included rows by bucket, ascending.

@@ -33,7 +33,6 @@ impl MeasuredEvents {
                 kind,
                 interval: unset.clone(),
                 millis: unset.clone(),
-                lateness: unset.clone(),
                 visitor: unset.clone(),
                 values,
                 more: unset,

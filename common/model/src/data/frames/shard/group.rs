@@ -50,7 +50,6 @@ impl Shard {
             }
         }
         let missed_columns = block.missed_columns(&self.rules.schema);
-        let limit = self.rules.dimension_values;
         for (start, mut members) in by_bucket {
             blocks.entry(start).or_default().extend(members.iter().map(|(member, _)| member.id));
             members.retain(|&(_, is_unknown)| is_unknown);
@@ -68,7 +67,7 @@ impl Shard {
                     timeliness[event as usize] = of_member;
                 }
             }
-            bucket.count(block, &events, |event| timeliness[event as usize], limit, scratch);
+            bucket.count(block, &events, |event| timeliness[event as usize], scratch);
             for missed in &missed_columns {
                 super::miss_name(bucket, block, missed, |event| events.binary_search(&event).is_ok());
             }

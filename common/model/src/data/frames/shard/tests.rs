@@ -66,7 +66,7 @@ fn names_that_the_schema_lacks_are_reported_and_remembered_by_site() {
     assert!(shard.apply(&blocks[0]).unwrap().ignored.is_empty(), "a repeated block");
     let bucket = shard.buckets().next().unwrap();
     let missed =
-        |site: &str| bucket.rows_of(site).unwrap().missed_names().iter().cloned().collect::<Vec<_>>();
+        |site: &str| bucket.rows_by_spelling(site)[0].missed_names().iter().cloned().collect::<Vec<_>>();
     assert_eq!(missed("a.example"), ["desk"]);
     assert_eq!((missed("b.example").len(), missed("b.example")[15].as_str()), (MAX_MISSED_NAMES, "n25"));
 }
