@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::export::Destination;
 use tidemark_history::format::cold::OldEvents;
+use tidemark_history::jobs::JobSettings;
 use tidemark_history::jobs::publish::Publisher;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::{StoreIdentity, StoreLocation};
@@ -171,6 +172,8 @@ tidemark_server::settings! {
         pub store: Option<StoreLocation>,
         /// Retention of history.
         pub retention: Retention,
+        /// Most events that a merge has in memory, if the budget has room for them. Tests lower it, so that small days have many parts.
+        pub merged_events: u64 = JobSettings::MAX_MERGED_EVENTS,
         /// Writer of files that derive from history, such as tables for other engines. The same on all nodes.
         pub publisher: Option<Arc<dyn Publisher>>,
         /// Services that get committed events. The same on all nodes.

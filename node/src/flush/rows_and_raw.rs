@@ -54,6 +54,7 @@ pub(super) fn write_rows_and_raw(
     let rollup_path = ObjectPath::BucketRows(name.clone()).to_string();
     let raw_path = ObjectPath::Raw(name).to_string();
     Ok(WrittenBucket {
+        site_ranges: Vec::new(),
         rollup: rollup.to_segment(&rollup_path),
         raw: raw.to_segment(&raw_path),
         objects: vec![(rollup_path, rollup.bytes), (raw_path, raw.bytes)],

@@ -41,6 +41,7 @@ pub(super) struct WrittenBucket {
     pub(super) raw: v1::Segment,
     pub(super) coverage: Vec<(ShardId, Coverage)>,
     pub(super) sites: BTreeSet<String>,
+    pub(super) site_ranges: Vec<v1::SiteRange>,
 }
 
 impl Flusher {
@@ -94,6 +95,7 @@ impl Flusher {
             raw: Some(written.raw),
             coverage: written.coverage.iter().map(|(shard, blocks)| blocks.to_shard_wire(*shard)).collect(),
             sites: listed_sites(written.sites),
+            site_ranges: written.site_ranges,
         };
         Ok(DraftCommit { message, coverage: written.coverage })
     }
@@ -150,6 +152,7 @@ fn write_table(
         raw: table,
         coverage,
         sites,
+        site_ranges: encoded.site_ranges,
     })
 }
 

@@ -12,6 +12,7 @@ use crate::committed::commit_snapshot::CommitSnapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use tidemark_history::catalog::DayForm;
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::{ShardFilter, ShardSet};
 use tidemark_model::data::sharding::ShardId;
@@ -26,7 +27,7 @@ pub(crate) struct QueryContext {
     pub query: Query,
     /// Settings of its scans.
     pub scan_context: ScanContext,
-    /// Only the buckets of this time are read. It has all of each of `days`, or nothing.
+    /// Only the buckets of this time are read. Of `days`, it divides only compacted ones.
     pub span: Span,
     /// Separates open buckets from closed ones.
     pub now: EventTime,
@@ -59,9 +60,16 @@ impl QueryContext {
         self.span.contains(&start.time()) && needs_bucket(&self.query, start)
     }
 
-    /// Returns the tables of a bucket, unless daily rows answer for it.
+    /// Returns the tables of a bucket, unless daily rows or parts answer for it.
     pub(crate) fn tables_of(&self, start: BucketStart) -> Option<&BucketTables> {
-        self.committed.tables().of(start).filter(|_| !self.days.contains(&DayStart::of(start)))
+        let day = DayStart::of(start);
+        let is_unmerged = || {
+            let day = self.committed.history().and_then(|history| history.day(day));
+            day.is_some_and(|day| {
+                matches!(day.form(), DayForm::Compacted { .. }) && day.bucket(start).through == 0
+            })
+        };
+        self.committed.tables().of(start).filter(|_| !self.days.contains(&day) || is_unmerged())
     }
 
     /// Returns a filter for these shards that skips what memory has. Each comes with the partly committed buckets that it answers for.

@@ -195,6 +195,8 @@ impl Reading<'_> {
         let ScanResult { mut partial } = self.merge(sources).await?;
 
         partial.facts.note_gaps(&files.gaps);
+        partial.facts.history_digest =
+            partial.facts.history_digest.wrapping_add(self.cold_requests.digest(&files.cold));
         for (timezone, end_s) in &files.other_days {
             partial.facts.note_other_day(timezone, *end_s);
         }
@@ -235,7 +237,8 @@ impl Reading<'_> {
         for file in &files.segments {
             sources.push(Source::Segment(file, seat.map(|seat| seat.announce_segment(file, &self.filter))));
         }
-        for file in &files.cold {
+        let shards = self.executor.resources.rules.shards;
+        for file in files.cold.iter().filter(|file| self.cold_requests.includes(&file.segment, shards)) {
             sources.push(Source::Cold(file, seat.map(|seat| seat.announce_cold(file, &self.cold_requests))));
         }
         self.ctx.seat.end_announcements(&self.pass);

@@ -67,7 +67,7 @@ impl QueryExecutor {
                     let selected = select_segments(&query, &ALL_TIME, history, &BTreeSet::new(), &keep);
                     gaps.extend(selected.gaps.texts());
                     let mut cold_reads = Vec::new();
-                    for SelectedCold { segment, days } in selected.cold {
+                    for SelectedCold { segment, days, .. } in selected.cold {
                         let buckets = days
                             .iter()
                             .flat_map(|day| day.buckets())

@@ -8,8 +8,9 @@ mod day_fit;
 use super::live::spans::{Span, overlap, span_of_day};
 use day_fit::{DayFit, OtherDays, day_fit};
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tidemark_history::catalog::part::{SiteHash, is_part, time_range};
 use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::format::table::is_table;
@@ -52,6 +53,8 @@ pub(crate) struct SelectedCold {
     pub(crate) segment: v1::Segment,
     /// Ascending.
     pub(crate) days: Vec<DayStart>,
+    /// Time that is read of it, as far as the query asks for that.
+    pub(crate) times: Span,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -75,6 +78,7 @@ pub(crate) fn whole_days(query: &Query, history: &History) -> BTreeSet<DayStart>
 fn is_read_whole(query: &Query, day: &DayHistory) -> bool {
     match day.form() {
         DayForm::Commits | DayForm::Expired => false,
+        DayForm::Compacted { .. } if reads_parts(query, day) => true,
         // Memory may still have the tables of a day at the edge of the range, and they let a read skip the other buckets.
         DayForm::Compacted { .. } => {
             // Nodes of 0.3.0 divide a day by its tables, and would apply the limit on values differently.
@@ -91,6 +95,17 @@ fn is_read_whole(query: &Query, day: &DayHistory) -> bool {
         }
         DayForm::DayRows { .. } => day_fit(query, &day.division()) != DayFit::None,
     }
+}
+
+/// Returns true if the parts of a large day answer for any of its times. Its tables have all sites, and memory seldom holds it. All nodes must
+/// choose alike, so this does not depend on what memory has.
+fn reads_parts(query: &Query, day: &DayHistory) -> bool {
+    let cold = day.form().cold_tables();
+    let last_merged = day.record().and_then(|record| record.buckets().next_back());
+    let needs_raw_events = query.has_ad_hoc_names()
+        || query.has_minute_steps()
+        || query.active_from().is_some_and(|first| Some(first) <= last_merged);
+    cold.len() > 1 && cold.iter().all(is_part) && !needs_raw_events
 }
 
 /// Returns the days before and after the ranges of a query that have rows for its dates. A day of another time zone can be in two UTC days.
@@ -142,6 +157,8 @@ pub(crate) fn select_segments(
     filter: &ShardFilter,
 ) -> SelectedSegments {
     let mut selected = SelectedSegments::default();
+    let site = query.site.only().map(SiteHash::new);
+    let mut cold_positions: BTreeMap<&str, usize> = BTreeMap::new();
     let ranges: Vec<(EventTime, EventTime)> = ranges_of(query)
         .map(|(from, to)| (from.max(span.start), to.min(span.end)))
         .filter(|(from, to)| from < to)
@@ -165,7 +182,21 @@ pub(crate) fn select_segments(
             _ => None,
         };
         if let Some(cold) = cold {
-            selected.add_cold(day.start(), cold);
+            for segment in cold.iter().filter(|segment| site.is_none_or(|site| site.may_be_in(segment))) {
+                let times = time_range(segment);
+                if ranges.iter().any(|&(from, to)| overlap(&(from..to), &times)) {
+                    let position = *cold_positions.entry(&segment.path).or_insert_with(|| {
+                        let times = times.start.max(span.start)..times.end.min(span.end);
+                        selected.cold.push(SelectedCold {
+                            segment: segment.clone(),
+                            days: Vec::new(),
+                            times,
+                        });
+                        selected.cold.len() - 1
+                    });
+                    selected.cold[position].days.push(day.start());
+                }
+            }
             if day.open_buckets().next().is_none() {
                 continue;
             }
@@ -230,15 +261,6 @@ impl SelectedSegments {
         }
     }
 
-    fn add_cold(&mut self, day: DayStart, tables: &[v1::Segment]) {
-        for segment in tables {
-            match self.cold.iter_mut().rfind(|cold| cold.segment.path == segment.path) {
-                Some(cold) => cold.days.push(day),
-                None => self.cold.push(SelectedCold { segment: segment.clone(), days: vec![day] }),
-            }
-        }
-    }
-
     /// Adds the tables or rows that have replaced commits.
     fn add_replacement(
         &mut self,
@@ -279,7 +301,14 @@ impl SelectedSegments {
             request: request(),
             other_days: other_days.clone(),
         };
-        self.segments.extend(segments.iter().map(selected));
+        let is_needed = |segment: &&v1::Segment| {
+            let times = time_range(segment);
+            as_day
+                || needed
+                    .iter()
+                    .any(|&bucket| times.contains(&bucket.time()) && !is_in_memory(bucket, None, filter))
+        };
+        self.segments.extend(segments.iter().filter(is_needed).map(selected));
     }
 
     fn add_commits(
@@ -290,12 +319,8 @@ impl SelectedSegments {
         request: &dyn Fn() -> Arc<ScanRequest>,
         filter: &ShardFilter,
     ) {
-        let selected = |segment: &v1::Segment| SelectedSegment {
-            segment: segment.clone(),
-            day: day.start(),
-            request: request(),
-            other_days: None,
-        };
+        let selected =
+            |segment| SelectedSegment { segment, day: day.start(), request: request(), other_days: None };
         for &bucket in needed {
             for commit in day.bucket(bucket).commits {
                 let message = commit.message();
@@ -305,7 +330,7 @@ impl SelectedSegments {
                     && !shards.is_empty()
                     && !is_in_memory(bucket, Some(&shards), filter)
                 {
-                    self.segments.extend(commit.queried().map(selected));
+                    self.segments.extend(commit.queried_for(query.site.only()).map(selected));
                 }
             }
         }

@@ -14,7 +14,6 @@ use super::read::ColdRequests;
 use super::segment_selection::{SelectedCold, SelectedSegment};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::ColdRows;
 use tidemark_history::reader::{ReadError, Reader, ScanRequest, ShardFilter};
 use tidemark_model::data::frame::Frame;
@@ -49,7 +48,7 @@ pub(crate) struct SharedReads {
 struct ColdRead {
     /// Gone if the pass has ended.
     requests: Weak<ColdRequests>,
-    days: Vec<DayStart>,
+    file: SelectedCold,
     reply: Reply<Arc<ColdRows>>,
 }
 
@@ -59,21 +58,26 @@ struct SegmentRead {
     reply: Reply<Vec<Arc<Frame>>>,
 }
 
-struct ByFile<Read>(Mutex<BTreeMap<String, Vec<Read>>>);
+/// The ranges of sites in one table differ by their size.
+struct ByFile<Read>(Mutex<BTreeMap<(String, u64), Vec<Read>>>);
 
 impl<Read> ByFile<Read> {
     fn push(&self, file: &v1::Segment, read: Read) {
         self.0
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .entry(file.path.clone())
+            .entry((file.path.clone(), file.size_bytes))
             .or_default()
             .push(read);
     }
 
     /// Removes the reads of a file. Returns them if they are several, and the job can pay for them.
     fn take(&self, file: &v1::Segment, job: &Job) -> Option<Vec<Read>> {
-        let reads = self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&file.path)?;
+        let reads = self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&(file.path.clone(), file.size_bytes))?;
         (reads.len() > 1 && job.check().is_ok()).then_some(reads)
     }
 }
@@ -109,7 +113,7 @@ impl SharedReads {
         let mut replies = Vec::new();
         for read in reads {
             if let Some(pass) = read.requests.upgrade() {
-                requests.push(pass.for_days(&read.days));
+                requests.push(pass.for_file(&read.file));
                 replies.push(read.reply);
             }
         }
@@ -155,7 +159,7 @@ impl Seat {
 
     pub(super) fn announce_cold(&self, file: &SelectedCold, requests: &Arc<ColdRequests>) -> ColdTicket {
         let (reply, ticket) = oneshot::channel();
-        let read = ColdRead { requests: Arc::downgrade(requests), days: file.days.clone(), reply };
+        let read = ColdRead { requests: Arc::downgrade(requests), file: file.clone(), reply };
         self.reads.cold.push(&file.segment, read);
         ticket
     }

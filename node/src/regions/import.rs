@@ -150,6 +150,7 @@ impl Exchange {
             raw: Some(segment),
             coverage: write_coverage(&coverage),
             sites: listed_sites(sites),
+            site_ranges: encoded.site_ranges,
         };
         while let Some(number) = self.free_number(bucket, &coverage).await? {
             if let CommitOutcome::Committed(record) = history.commit(number, commit.clone()).await? {

@@ -5,10 +5,15 @@ use crate::committed::history::NodeHistory;
 use crate::config::NodeConfig;
 use std::sync::Arc;
 use tidemark_history::jobs::JobContext;
+use tidemark_history::jobs::merge::BYTES_PER_EVENT;
 use tidemark_history::rules::StoreRules;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
+use tidemark_server::work::budget::Budget;
+
+/// A merge gets a quarter of the budget, but at least this much.
+const MIN_MERGE_BYTES: u64 = 32 << 20;
 
 /// Source of contexts. There are none until the store has answered.
 #[derive(Clone)]
@@ -17,6 +22,9 @@ pub(crate) struct JobContexts {
     clock: Arc<dyn Clock>,
     id: NodeId,
     shards: ShardCount,
+    merged_events: u64,
+    /// Memory of the current step of the merge.
+    pub(super) merge_memory: Budget,
     rules: Arc<StoreRules>,
     pub(crate) rollback: Arc<Rollback>,
 }
@@ -35,11 +43,14 @@ impl JobContexts {
             old_events: config.old_events.clone(),
             retention: config.retention,
         };
+        let merge_bytes = (config.memory_budget_bytes / 4).max(MIN_MERGE_BYTES);
         Self {
             history: Arc::clone(history),
             clock: Arc::clone(clock),
             id: config.id.clone(),
             shards: config.shards,
+            merged_events: config.merged_events.min(merge_bytes / BYTES_PER_EVENT),
+            merge_memory: Budget::new(merge_bytes),
             rules: Arc::new(rules),
             rollback: Arc::new(rollback),
         }
@@ -57,6 +68,7 @@ impl JobContexts {
     pub(super) fn with_rules(&self, rules: &StoreRules) -> Option<JobContext> {
         let catalog = Arc::clone(self.history.catalog()?);
         let mut settings = rules.job_settings(self.shards, self.id.clone(), self.history.new_attempt());
+        settings.merged_events = self.merged_events;
         settings.may_go_back = self.rollback.may_go_back();
         Some(JobContext::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))
     }

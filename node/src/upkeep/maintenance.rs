@@ -1,4 +1,4 @@
-//! Runs compaction and retention periodically, and updates the tables for other engines.
+//! Takes this node's steps of the merge, applies retention, and updates the tables for other engines.
 
 mod rules;
 
@@ -11,15 +11,16 @@ use rules::RulesKeeper;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::catalog::DayForm;
+use tidemark_history::catalog::{DayForm, DayHistory};
 use tidemark_history::day::DayStart;
+use tidemark_history::jobs::merge::{self, BYTES_PER_EVENT, Schedule};
 use tidemark_history::jobs::publish::{HistoryAccess, Publisher};
 use tidemark_history::jobs::retention::{GARBAGE_AFTER, Retention};
-use tidemark_history::jobs::{self, JobContext, compact};
+use tidemark_history::jobs::{self, JobContext};
 use tidemark_history::rules::StoreRules;
 use tidemark_model::cluster::member::{MemberState, View};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::time::Clock;
+use tidemark_server::work::budget::Owner;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -37,7 +38,6 @@ const WIDEN_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
 pub(super) struct DayMaintainer {
     history: Arc<NodeHistory>,
-    clock: Arc<dyn Clock>,
     job_contexts: JobContexts,
     rules: RulesKeeper,
     compact_after: Duration,
@@ -45,7 +45,7 @@ pub(super) struct DayMaintainer {
     meter: NodeMeter,
     /// Days that are due and have a damaged segment, with the time of their next attempt.
     damaged_days: BTreeMap<DayStart, Instant>,
-    /// Compacted days that were checked for narrow files since their last compaction.
+    /// Compacted days that were checked for narrow files since their last commit was merged.
     widened_days: BTreeSet<DayStart>,
     /// Days whose check has failed, with the time of their next attempt.
     widen_again_at: BTreeMap<DayStart, Instant>,
@@ -58,7 +58,6 @@ impl DayMaintainer {
     pub(super) fn new(context: &TaskContext) -> Self {
         Self {
             history: Arc::clone(&context.history),
-            clock: Arc::clone(&context.clock),
             job_contexts: context.job_contexts.clone(),
             rules: RulesKeeper::new(context),
             compact_after: context.config.compact_after,
@@ -81,63 +80,64 @@ impl DayMaintainer {
             if may_delete {
                 self.rules.withdraw_former_rules(&routing.view).await;
             }
+            let has_merged = may_delete && self.merge(&routing, &stop).await;
             // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
             if may_delete && routing.is_maintainer() {
-                self.compact(&routing.view, &stop).await;
                 self.widen_next_day(&routing.view, &stop).await;
                 self.retain_if_due(&stop).await;
             }
-            tokio::select! {
-                biased;
-                () = stop.cancelled() => {}
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+            if !has_merged {
+                stop.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await;
             }
         }
     }
 
-    async fn compact(&mut self, view: &View, stop: &CancellationToken) {
-        let committed = self.history.committed();
-        let Some(history) = committed.history() else { return };
-        let keep_raw = self.job_contexts.rules().retention.raw;
-        let mut due = compact::plan_with_imports(history, self.clock.now(), self.compact_after, keep_raw);
-        self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
-        due.retain(|day| !self.damaged_days.contains_key(day));
-        if due.is_empty() {
-            return;
-        }
-        let context = match self.rules.agreed(view).await {
-            Ok(agreed) => self.job_contexts.with_rules(&agreed),
-            Err(_) => {
-                // Days that keep their raw events need not wait for rules that cannot be read.
-                due.retain(|&day| {
-                    history.day(day).is_some_and(|day| {
-                        !matches!(day.form(), DayForm::Cold { .. } | DayForm::DayRows { .. })
-                    })
-                });
-                self.job_contexts.get()
-            }
+    /// Takes the steps that are due. Returns true if one of them has succeeded, so that further ones may be.
+    async fn merge(&mut self, routing: &ShardRouting, stop: &CancellationToken) -> bool {
+        let Some((history, context)) =
+            self.history.catalog().map(|catalog| catalog.current()).zip(self.job_contexts.get())
+        else {
+            return false;
         };
-        let Some(context) = context else { return };
-        for day in due {
-            self.widened_days.remove(&day);
+        self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
+        let mut schedule = Schedule {
+            compact_after: Some(self.compact_after),
+            keep_raw: self.job_contexts.rules().retention.raw,
+            own: routing.placement.shards().filter(|&shard| routing.rank(shard) == Some(0)).collect(),
+            skipped: self.damaged_days.keys().copied().collect(),
+            ..Schedule::new(&context)
+        };
+        if merge::plan(&history, &schedule).is_empty() {
+            return false;
+        }
+        let agreed = self.rules.agreed(&routing.view).await.ok();
+        // Only months delete something, so only they wait for rules that cannot be read.
+        schedule.keep_raw = agreed.as_ref().map_or(Duration::MAX, |agreed| agreed.retention.raw);
+        let context = agreed.and_then(|agreed| self.job_contexts.with_rules(&agreed)).unwrap_or(context);
+        let mut has_merged = false;
+        for step in merge::plan(&history, &schedule) {
+            self.widened_days.remove(&step.day);
             let began = Instant::now();
-            tokio::select! {
-                biased;
-                compacted = jobs::compact(&context, day) => match compacted {
-                    Ok(compacted) => self.replaced(usize::from(compacted.is_some())).await,
-                    Err(error) => {
-                        self.meter.store_failures.inc();
-                        tracing::warn!(%error, %day, "cannot compact a day; retrying later");
-                        if !error.is_damage() {
-                            return;
-                        }
-                        let pause = DAMAGED_PAUSE.max(began.elapsed() * DAMAGED_PAUSE_FACTOR);
-                        self.damaged_days.insert(day, Instant::now() + pause);
+            let bytes = step.events.min(schedule.merged_events) * BYTES_PER_EVENT;
+            let Ok(_memory) = self.job_contexts.merge_memory.reserve(&Owner::default(), bytes) else { break };
+            match stop.run_until_cancelled(merge::run(&context, &history, &step)).await {
+                None => break,
+                Some(Ok(record)) => {
+                    has_merged |= record.is_some();
+                    self.replaced(record.map_or(0, |record| record.days().count())).await;
+                }
+                Some(Err(error)) => {
+                    self.meter.store_failures.inc();
+                    tracing::warn!(%error, day = %step.day, "cannot compact a day; retrying later");
+                    if !error.is_damage() {
+                        return false;
                     }
-                },
-                () = stop.cancelled() => return,
+                    let pause = DAMAGED_PAUSE.max(began.elapsed() * DAMAGED_PAUSE_FACTOR);
+                    self.damaged_days.insert(step.day, Instant::now() + pause);
+                }
             }
         }
+        has_merged
     }
 
     /// Gives one day the dimensions that had no columns during the time for going back. The oldest comes first: its raw events expire next.
@@ -146,10 +146,10 @@ impl DayMaintainer {
             return;
         }
         let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return };
-        self.widened_days.retain(|&day| history.day(day).is_some_and(|day| is_compacted(day.form())));
+        self.widened_days.retain(|&day| history.day(day).is_some_and(|day| is_compacted(day)));
         self.widen_again_at.retain(|_, again_at| Instant::now() < *again_at);
         let next = history.all_days().find(|day| {
-            is_compacted(day.form())
+            is_compacted(day)
                 && !self.widened_days.contains(&day.start())
                 && !self.widen_again_at.contains_key(&day.start())
         });
@@ -203,8 +203,6 @@ impl DayMaintainer {
         let retaining = async {
             let expired = jobs::expire(context, retention).await.map_err(|error| error.to_string())?;
             self.replaced(expired.map_or(0, |record| record.days().count())).await;
-            let merged = jobs::merge_months(context, retention).await.map_err(|error| error.to_string())?;
-            self.replaced(merged).await;
             let garbage =
                 jobs::collect_garbage(context, GARBAGE_AFTER).await.map_err(|error| error.to_string())?;
             if !garbage.paths.is_empty() {
@@ -232,8 +230,8 @@ impl DayMaintainer {
     }
 }
 
-const fn is_compacted(form: &DayForm) -> bool {
-    matches!(form, DayForm::Compacted { .. })
+fn is_compacted(day: &DayHistory) -> bool {
+    matches!(day.form(), DayForm::Compacted { .. }) && day.commits().next().is_none()
 }
 
 /// Calls the publisher after each change of history.

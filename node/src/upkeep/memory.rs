@@ -21,6 +21,7 @@ use tidemark_model::data::active;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::event::GRACE;
 use tidemark_model::data::time::{BucketStart, Clock, EventTime};
+use tidemark_server::work::budget::Budget;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -54,6 +55,7 @@ pub(super) struct MemoryMonitor {
     budget_bytes: u64,
     cache_limit_bytes: u64,
     query_budgets: Arc<QueryBudgets>,
+    merge_memory: Budget,
     /// Recent peaks of the memory of queries, the oldest first.
     query_peaks: Mutex<VecDeque<(Instant, u64)>>,
     keep: Duration,
@@ -76,6 +78,7 @@ impl MemoryMonitor {
             budget_bytes: context.config.memory_budget_bytes,
             cache_limit_bytes: context.config.cache_memory_bytes,
             query_budgets: Arc::clone(&context.query_budgets),
+            merge_memory: context.job_contexts.merge_memory.clone(),
             query_peaks: Mutex::default(),
             keep: context.config.keep,
             meter: context.meter.clone(),
@@ -107,7 +110,8 @@ impl MemoryMonitor {
         let mut evicted_at = EventTime::EPOCH;
         while !stop.is_cancelled() {
             let usages = self.measure().await;
-            let used_bytes = self.admission.memory_used_bytes();
+            // Committed buckets and the cache make room for a merge.
+            let used_bytes = self.admission.memory_used_bytes() + self.merge_memory.used();
             let mut sizes: BTreeMap<BucketStart, u64> = BTreeMap::new();
             let in_tables: Vec<(BucketStart, u64)> = self
                 .history
@@ -153,14 +157,15 @@ impl MemoryMonitor {
             let limit_bytes = (process_budget_bytes / 8).saturating_mul(9);
             self.query_budgets.limit_growth(limit_bytes.saturating_sub(resident_bytes));
         }
-        // Queries must not make the node refuse events. But they may reserve more than they use, so events stop at the same limit.
+        // Queries and merges must not make the node refuse events. But they may reserve more than they use, so events stop at the same limit.
         let query_bytes = self.recent_query_bytes().min(process_budget_bytes / 16 * 3);
-        let resident_bytes = resident_bytes.map(|bytes| bytes.saturating_sub(query_bytes));
+        let merge_bytes = self.merge_memory.used();
+        let resident_bytes = resident_bytes.map(|bytes| bytes.saturating_sub(query_bytes.max(merge_bytes)));
         let cache_bytes = self.history.reader.usage().memory_bytes;
         let others_bytes = 2 * self.admission.in_flight_bytes() as u64 + cache_bytes;
         let used_bytes = used(frame_bytes, others_bytes, resident_bytes);
         self.admission.set_memory_used(used_bytes);
-        let room_bytes = cache_room(used_bytes.saturating_sub(cache_bytes), self.budget_bytes);
+        let room_bytes = cache_room(used_bytes.saturating_sub(cache_bytes) + merge_bytes, self.budget_bytes);
         self.history.reader.limit_memory_cache(room_bytes.min(self.cache_limit_bytes));
         used_bytes
     }

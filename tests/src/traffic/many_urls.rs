@@ -135,6 +135,7 @@ impl ManyUrls {
                 raw: None,
                 coverage: shards.shards().map(of_shard).collect(),
                 sites: vec![SITE.to_owned()],
+                site_ranges: Vec::new(),
             };
             assert!(matches!(commit(store, 1, &message).await.unwrap(), CommitOutcome::Committed(_)));
         }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_client::ProducerConfig;
-use tidemark_history::jobs::compact::plan;
 use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::faults::{Action, Faults, FaultyStore};
 use tidemark_history::store::retry::SplitMix64;
@@ -214,7 +213,7 @@ async fn a_day_that_two_compact_at_once_is_replaced_as_a_whole_and_answers_stay(
     one.until_committed().await;
 
     let catalogs = [catalog(&store).await, catalog(&store).await];
-    let days = plan(&catalogs[0].current(), clock.now(), Some(Duration::ZERO));
+    let days: Vec<_> = catalogs[0].current().all_days().map(|day| day.start()).collect();
     assert_eq!(days.len(), 2);
     let job_contexts = [0, 1].map(|who| {
         let settings = JobSettings { seed: who as u64, ..job_settings(SHARDS) };

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::BlockId;
+use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -102,6 +103,16 @@ impl CommitRecord {
     /// Returns the segment that queries read: the table, or five-minute rows in an old store.
     pub const fn queried(&self) -> Option<&v1::Segment> {
         self.message.rollup.as_ref()
+    }
+
+    /// Returns as little of that segment as has all rows and facts of a site, or of all sites.
+    pub fn queried_for(&self, site: Option<&str>) -> Option<v1::Segment> {
+        let table = self.queried()?.clone();
+        let ranges = &self.message.site_ranges;
+        let Some(site) = site.filter(|_| !ranges.is_empty()).map(site_name) else { return Some(table) };
+        let &v1::SiteRange { size_bytes, rows, checksum, footer_bytes, footer_checksum, .. } =
+            ranges.iter().rfind(|range| *range.first_site <= *site)?;
+        Some(v1::Segment { size_bytes, rows, checksum, footer_bytes, footer_checksum, ..table })
     }
 
     /// Returns the segment with the raw events: the same table, or a raw segment in an old store.

@@ -39,8 +39,8 @@ pub struct History {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Replacements {
-    /// Numbers of the replacements that were read, in effect or not.
-    known: BTreeSet<u64>,
+    /// By number: the time and the days of the replacements that were read, in effect or not.
+    known: BTreeMap<u64, (EventTime, Arc<[DayStart]>)>,
     faults: BTreeMap<u64, HistoryFault>,
 }
 
@@ -70,7 +70,8 @@ impl History {
             self.change(day, |day| day.add_replacement(Arc::new(part)));
         }
         let replacements = Arc::make_mut(&mut self.replacements);
-        replacements.known.insert(record.number());
+        let committed_at = EventTime::from_unix_ms(record.message().committed_at_ms);
+        replacements.known.insert(record.number(), (committed_at, record.days().collect()));
         replacements.faults.remove(&record.number());
         self
     }
@@ -108,14 +109,14 @@ impl History {
         if self
             .replacements
             .known
-            .iter()
+            .keys()
             .chain(self.replacements.faults.keys())
             .any(|number| lost.contains(number))
         {
             let held: BTreeSet<u64> =
                 self.days.values().filter_map(|day| Some(day.replacement()?.number)).collect();
             let replacements = Arc::make_mut(&mut self.replacements);
-            replacements.known.retain(|number| !lost.contains(number) || held.contains(number));
+            replacements.known.retain(|number, _| !lost.contains(number) || held.contains(number));
             replacements.faults.retain(|number, _| !lost.contains(number));
         }
         self
@@ -179,7 +180,7 @@ impl History {
         let replacements = &self.replacements;
         let faulty = replacements.faults.last_key_value().map(|(&number, _)| number);
         let missing = self.days.values().filter_map(|day| day.missing_replacement()).max();
-        let highest = replacements.known.last().copied().max(faulty).max(missing);
+        let highest = replacements.known.keys().next_back().copied().max(faulty).max(missing);
         highest.map_or(1, |highest| highest.saturating_add(1))
     }
 
@@ -210,7 +211,7 @@ impl History {
             paths.extend(day.segments().map(|segment| segment.path.clone()));
         }
         // The highest replacement determines the number of the next one.
-        let numbers = self.replacements.faults.keys().chain(self.replacements.known.last());
+        let numbers = self.replacements.faults.keys().chain(self.replacements.known.keys().next_back());
         paths.extend(numbers.map(|&number| ObjectPath::Replacement { number }.to_string()));
         paths
     }
@@ -221,6 +222,21 @@ impl History {
             matches!(day.form(), DayForm::Compacted { .. } | DayForm::Cold { .. })
                 || day.segments().any(is_table)
         })
+    }
+
+    /// Returns the replacements whose days all had later ones by this time.
+    pub(crate) fn superseded_by(&self, time: EventTime) -> BTreeSet<u64> {
+        let mut replaced_days = BTreeSet::new();
+        let mut superseded = BTreeSet::new();
+        for (&number, (committed_at, days)) in self.replacements.known.iter().rev() {
+            if days.iter().all(|day| replaced_days.contains(day)) {
+                superseded.insert(number);
+            }
+            if *committed_at <= time {
+                replaced_days.extend(days.iter().copied());
+            }
+        }
+        superseded
     }
 
     /// Returns the highest number of a replacement of the days that overlap these ranges; 0 if none is replaced.
@@ -290,12 +306,12 @@ impl History {
 
     /// Returns whether a replacement need not be read.
     pub(super) fn has_replacement(&self, number: u64) -> bool {
-        self.replacements.known.contains(&number) && !self.replacements.faults.contains_key(&number)
+        self.replacements.known.contains_key(&number) && !self.replacements.faults.contains_key(&number)
     }
 
     /// Returns the numbers of all known replacements, including damaged ones.
     pub(super) fn replacement_numbers(&self) -> BTreeSet<u64> {
         let faulty = self.replacements.faults.keys();
-        self.replacements.known.iter().chain(faulty).copied().collect()
+        self.replacements.known.keys().chain(faulty).copied().collect()
     }
 }

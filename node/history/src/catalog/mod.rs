@@ -13,6 +13,7 @@ mod day;
 mod error;
 mod history;
 pub mod known_records;
+pub mod part;
 #[cfg(feature = "test-util")]
 pub mod receipts;
 mod refresh;

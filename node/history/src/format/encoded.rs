@@ -23,6 +23,8 @@ pub struct EncodedSegment {
     pub events_checksum: u64,
     /// Number of forgotten events in a table.
     pub removed_events: u64,
+    /// Further footers of a table.
+    pub site_ranges: Vec<v1::SiteRange>,
 }
 
 impl EncodedSegment {
@@ -41,6 +43,7 @@ impl EncodedSegment {
             table_blocks: 0,
             events_checksum: 0,
             removed_events: 0,
+            site_ranges: Vec::new(),
         }
     }
 

@@ -29,6 +29,8 @@ pub struct JobSettings {
     /// Approximate number of rows in memory at once. More makes fewer and larger segments, and takes about 200 bytes per
     /// row.
     pub rows_at_once: u64,
+    /// Most events that the [merge](super::merge) has in memory, which is also the size of a day's parts.
+    pub merged_events: u64,
     /// Maximum number of rows in a row group. Fewer let a reader of one site read less; more compress better.
     pub group_rows: usize,
     /// Objects read at once.
@@ -37,11 +39,14 @@ pub struct JobSettings {
     pub calendars: SiteCalendars,
     /// Form of events in months, by site; `*` stands for all other sites.
     pub old_events: BTreeMap<String, OldEvents>,
-    /// True while releases up to 0.4.0 must be able to read new files.
+    /// True while a program of 0.5.0 may read the store.
     pub may_go_back: bool,
 }
 
 impl JobSettings {
+    /// A query reads a part on one core, so larger ones would be slower.
+    pub const MAX_MERGED_EVENTS: u64 = 4_000_000;
+
     /// Returns settings for 4 million rows in memory, 65,536 rows in a row group, and 8 objects read at once.
     pub fn new(shards: ShardCount, writer: NodeId, seed: u64) -> Self {
         Self {
@@ -49,6 +54,7 @@ impl JobSettings {
             writer,
             seed,
             rows_at_once: 4_000_000,
+            merged_events: Self::MAX_MERGED_EVENTS,
             group_rows: 65_536,
             parallel: 8,
             calendars: SiteCalendars::default(),

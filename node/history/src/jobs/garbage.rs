@@ -178,7 +178,7 @@ fn unreferenced<'a>(
             Some((day.start(), EventTime::from_unix_ms(at)))
         })
         .collect();
-    let newest = replaced_at.values().max();
+    let superseded = history.superseded_by(now.minus(grace));
     let outdated_rules = rules::outdated(listed);
     let may_go = |object: &&ObjectInfo| {
         let Ok(path) = object.path.parse::<ObjectPath>() else {
@@ -188,8 +188,7 @@ fn unreferenced<'a>(
         };
         let replaced_at = match &path {
             ObjectPath::Cluster | ObjectPath::Identity => return false,
-            ObjectPath::Probe { .. } => None,
-            ObjectPath::Replacement { .. } => newest,
+            ObjectPath::Replacement { number } if !superseded.contains(number) => return false,
             _ => path.day().and_then(|day| replaced_at.get(&day)),
         };
         // A marker of a destination stays as long as its segment. Without it, the segment would be exported again.

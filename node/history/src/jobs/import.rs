@@ -52,7 +52,7 @@ pub fn import(
             record.replace_commits(bucket, 1, Some(vec![flush]));
         }
         record.coverage = Some(put_coverage(context, day, &coverage).await?);
-        let record = with_tables(context, record, context.loader.open(&[table]).await?).await?;
+        let record = with_tables(context, record, vec![table]).await?;
         // Compared with an empty history, anything that the record would hide is a lost race.
         match replace(context, &History::default(), "import", &[record]).await? {
             ReplaceAttempt::Done(_) => Ok(()),

@@ -4,9 +4,8 @@
 //!
 //! | module | entry | effect |
 //! | --- | --- | --- |
-//! | [`mod@compact`] | [`compact()`], [`repair()`] | merges the commits of a day |
+//! | [`merge`] | [`merge::run()`], [`repair()`] | merges commits into hours, days and months |
 //! | [`retention`] | [`expire()`] | removes expired data from the records of days |
-//! | [`months`] | [`merge_months()`] | moves cold tables into their month |
 //! | [`garbage`] | [`collect_garbage()`], [`find_garbage()`] | deletes the objects that no record names |
 //! | [`mod@forget`] | [`forget()`] | removes a visitor |
 //! | [`mod@rebuild`] | [`rebuild()`], [`widen()`] | recounts raw events under another schema |
@@ -18,7 +17,6 @@
 //!
 //! [`verify`] checks a store, [`transfer`] copies one, and [`publish`] opens one to extensions.
 
-pub mod compact;
 mod context;
 mod error;
 pub mod exported_rows;
@@ -26,7 +24,7 @@ pub mod files;
 pub mod forget;
 pub mod garbage;
 pub mod import;
-pub mod months;
+pub mod merge;
 pub mod publish;
 pub mod rebuild;
 pub mod retention;
@@ -34,13 +32,12 @@ pub(crate) mod steps;
 pub mod transfer;
 pub mod verify;
 
-pub use compact::{compact, repair};
 pub use context::{JobContext, JobSettings};
 pub use error::JobError;
 pub use exported_rows::{five_minute_rows, rows_of_day};
 pub use forget::forget;
 pub use garbage::{collect_garbage, find_garbage};
 pub use import::import;
-pub use months::merge_months;
+pub use merge::{compact, merge_months, repair};
 pub use rebuild::{rebuild, widen};
 pub use retention::expire;

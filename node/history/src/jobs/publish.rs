@@ -60,10 +60,8 @@ impl RowSource {
 /// Returns the sources that together have each row of a day once.
 pub fn row_sources(day: &DayHistory) -> Vec<RowSource> {
     let replaced = match day.form() {
-        DayForm::Commits | DayForm::Expired => None,
-        DayForm::Compacted { tables: segments, .. } | DayForm::Rows { five_minutes: segments, .. } => {
-            Some(SourceContent::FiveMinutes(segments.clone()))
-        }
+        DayForm::Commits | DayForm::Compacted { .. } | DayForm::Expired => None,
+        DayForm::Rows { five_minutes, .. } => Some(SourceContent::FiveMinutes(five_minutes.clone())),
         DayForm::Cold { .. } => Some(SourceContent::Cold(day.clone())),
         DayForm::DayRows { days } => Some(SourceContent::DayRows(days.clone())),
     };
@@ -71,7 +69,9 @@ pub fn row_sources(day: &DayHistory) -> Vec<RowSource> {
     if let Some((name, content)) = replacement_name(day).zip(replaced) {
         sources.push(RowSource { name, content });
     }
-    for segment in day.commits().filter_map(|commit| commit.queried()) {
+    // Most tables outlast the many replacements of a large day, and so do their rows.
+    let tables = if let DayForm::Compacted { tables, .. } = day.form() { &tables[..] } else { &[] };
+    for segment in tables.iter().chain(day.commits().filter_map(|commit| commit.queried())) {
         sources.push(RowSource {
             name: name_of(segment),
             content: SourceContent::FiveMinutes(vec![segment.clone()]),

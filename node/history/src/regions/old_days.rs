@@ -59,6 +59,10 @@ pub fn records(
         record.drop_raw_events();
         let sites = record.sites().into_iter().flatten().filter(|site| !bindings.is_bound(site));
         record.set_sites(sites.cloned().collect());
+        if !bindings.is_empty() {
+            // The entry of a part names its sites. The other region makes its own.
+            record.form.map_segments(|part| Some(v1::Segment { site_hashes: Vec::new(), ..part.clone() }));
+        }
         messages.push(record.encode());
     }
     messages
@@ -135,8 +139,7 @@ async fn unbound_cold(
 ) -> Result<Option<EncodedSegment>, JobError> {
     let mut file = ColdFile::open(context.segments(), segment).await?;
     let footer = file.footer.clone();
-    let mut writer =
-        ColdWriter::new(footer.schema(), context.settings.shards, Layout::new(context.settings.may_go_back))?;
+    let mut writer = ColdWriter::new(footer.schema(), context.settings.shards, Layout::PACKED)?;
     for site in footer.sites().filter(|site| !bindings.is_bound(site)) {
         let Some(mut section) = file.section(site).await? else { continue };
         let site = site.to_owned();
@@ -148,8 +151,8 @@ async fn unbound_cold(
         };
         writer = work::run_on_own_thread(copy).await?;
     }
-    let (encoded, days) = work::run_on_own_thread(move || writer.finish()).await?;
-    Ok((!days.is_empty()).then_some(encoded))
+    let (encoded, buckets) = work::run_on_own_thread(move || writer.finish()).await?;
+    Ok((!buckets.is_empty()).then_some(encoded))
 }
 
 /// Stores a file of another region under its path.

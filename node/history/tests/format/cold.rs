@@ -18,7 +18,6 @@ use std::time::Duration;
 use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::{ColdRequest, OldEvents, Span};
-use tidemark_history::jobs::compact::plan;
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::jobs::verify::Verifier;
@@ -26,7 +25,7 @@ use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::list::ListDimension;
-use tidemark_model::data::time::{BucketStart, Clock as _, EventTime, Granularity};
+use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::Query;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
@@ -65,6 +64,7 @@ impl ColdWorld {
             calendars: self.calendars(),
             old_events: BTreeMap::from([("*".to_owned(), self.form)]),
             rows_at_once: self.rows_at_once,
+            merged_events: self.rows_at_once,
             ..self.world.settings(self.seeds)
         })
     }
@@ -88,8 +88,8 @@ impl ColdWorld {
     }
 
     async fn compact(&mut self) {
-        for day in plan(&self.world.catalog.current(), self.world.clock.now(), None) {
-            jobs::compact(&self.context(), day).await.unwrap().unwrap();
+        for day in self.world.catalog.current().all_days().filter(|day| day.commits().next().is_some()) {
+            jobs::compact(&self.context(), day.start()).await.unwrap().unwrap();
         }
     }
 

@@ -10,11 +10,23 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::catalog::replacement::replace;
-use tidemark_history::jobs::compact::{plan, plan_with_imports};
+use tidemark_history::day::DayStart;
+use tidemark_history::jobs::merge::{self, Schedule};
 use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::faults::{Action, Faults};
 use tidemark_history::store::{Operation, Store};
+use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
+
+fn due_days(
+    world: &World,
+    now: EventTime,
+    compact_after: Option<Duration>,
+    keep_raw: Duration,
+) -> Vec<DayStart> {
+    let schedule = Schedule { now, compact_after, keep_raw, ..Schedule::new(&world.context(1)) };
+    merge::plan(&world.catalog.current(), &schedule).iter().map(|step| step.day).collect()
+}
 
 async fn assert_whole(world: &World) {
     let schema = &world.schema;
@@ -215,23 +227,24 @@ async fn a_store_that_fails_now_and_then_is_asked_again() {
 }
 
 #[tokio::test]
-async fn days_are_due_when_they_and_their_newest_commit_are_old_enough() {
+async fn days_are_due_when_they_and_their_oldest_commit_are_old_enough() {
     let mut world = World::new(2).await;
     world.commit(&events(1, 20, day(), &[0])).await;
     let now = day().end();
     let wait = Some(hours(1));
-    let due = |now, wait| plan(&world.catalog.current(), now, wait);
+    let due = |now, wait| due_days(&world, now, wait, days(30));
     assert_eq!(due(now, wait), []);
     assert_eq!(due(now.plus(hours(1)), wait), [day()]);
     assert_eq!(due(day().time(), None), [day()]);
-    // A late commit restarts the delay.
+    // A late commit delays no earlier one, and waits if it is alone.
     world.clock.set(now.plus(hours(2)));
-    world.commit(&events(2, 20, day(), &[3])).await;
-    let due = |now, wait| plan(&world.catalog.current(), now, wait);
-    assert_eq!(due(now.plus(hours(2)), wait), []);
-    assert_eq!(due(now.plus(hours(3)), wait), [day()]);
-    jobs::compact(&world.context(1), day()).await.unwrap();
-    assert_eq!(plan(&world.catalog.current(), now.plus(days(9)), wait), []);
+    for expected in [&[day()][..], &[]] {
+        world.commit(&events(2, 20, day(), &[3])).await;
+        assert_eq!(due_days(&world, now.plus(hours(2)), wait, days(30)), expected);
+        assert_eq!(due_days(&world, now.plus(hours(3)), wait, days(30)), [day()]);
+        jobs::compact(&world.context(1), day()).await.unwrap();
+    }
+    assert_eq!(due_days(&world, now.plus(days(9)), wait, days(30)), []);
 }
 
 #[tokio::test]
@@ -241,7 +254,7 @@ async fn an_imported_day_is_due_after_seconds() {
     world.clock.set(now);
     let is_due = |world: &World, seconds, keep_raw| {
         let now = now.plus(Duration::from_secs(seconds));
-        plan_with_imports(&world.catalog.current(), now, hours(1), keep_raw) == [day()]
+        due_days(world, now, Some(hours(1)), keep_raw) == [day()]
     };
     for at in 0..12 {
         assert!(!is_due(&world, 3_599, days(30)), "{at} commits");

@@ -126,7 +126,7 @@ async fn compaction_makes_one_table_of_a_day() {
 async fn a_large_day_stays_in_several_tables() {
     let mut world = World::of_tables(4).await;
     world.commit(&events(1, 600, day(), &[0, 1, 2, 3, 4, 5])).await;
-    let settings = JobSettings { rows_at_once: 500, ..world.settings(1) };
+    let settings = JobSettings { merged_events: 500, ..world.settings(1) };
     jobs::compact(&world.context_with(settings), day()).await.unwrap().unwrap();
     assert_compacted(&world).await;
     let sizes: Vec<u64> = day_tables(&world).iter().map(|table| table.rows).collect();

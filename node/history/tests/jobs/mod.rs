@@ -4,6 +4,7 @@ mod compaction;
 mod event_tables;
 mod forget;
 mod local_days;
+mod merge;
 mod rebuild;
 mod rebuilt_tables;
 mod repair;

@@ -57,6 +57,7 @@ pub fn commit(
         raw: Some(segment(&ObjectPath::Raw(of))),
         coverage: vec![v1::ShardCoverage { shard: 1, coverage: Some(blocks(seqs).to_wire()) }],
         sites: vec![format!("{writer}.example.com")],
+        site_ranges: Vec::new(),
     }
 }
 

@@ -183,6 +183,8 @@ pub enum Format {
 
 pub struct World {
     pub format: Format,
+    /// Size of the row groups of commits.
+    pub group_rows: usize,
     pub inner: Arc<InMemory>,
     pub faulty: FaultyStore,
     pub store: Store,
@@ -213,6 +215,7 @@ impl World {
         let shards = ShardCount::new(shards).unwrap();
         Self {
             format: Format::RowsAndRaw,
+            group_rows: 40,
             inner,
             faulty,
             store,
@@ -327,10 +330,12 @@ impl World {
     pub async fn commit_flush_as(&self, writer: &str, attempt: u64, bucket: BucketStart, flush: Flush) {
         let number = self.catalog.current().next_number(bucket);
         let name = BucketSegment { bucket, writer: NodeId::new(writer).unwrap(), attempt };
+        let mut site_ranges = Vec::new();
         let (rollup, raw) = match self.format {
             Format::RowsAndRaw => self.put_rows_and_raw(name, &flush).await,
             Format::Table => {
                 let table = self.table(&name, &flush.raw);
+                site_ranges.clone_from(&table.site_ranges);
                 let table = self.put(ObjectPath::Raw(name), table).await;
                 (table.clone(), table)
             }
@@ -349,6 +354,7 @@ impl World {
             raw: Some(raw),
             coverage: flush.rollups.iter().map(coverage).collect(),
             sites: Vec::new(),
+            site_ranges,
         };
         match commit(&self.store, number, &message).await.unwrap() {
             CommitOutcome::Committed(record) => self.catalog.note_commit(record),
@@ -378,7 +384,7 @@ impl World {
             decoded.read(block, self.shards).unwrap();
             writer.push_part(BlockId::of(block, self.shards).unwrap(), &decoded, BlockPart::whole(&decoded));
         }
-        writer.finish(40).unwrap().0
+        writer.finish(self.group_rows).unwrap().0
     }
 
     async fn put(&self, path: ObjectPath, encoded: EncodedSegment) -> v1::Segment {

@@ -7,6 +7,7 @@ use super::{LOOK_EVERY, NodeHistory};
 use std::collections::BTreeSet;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
+use tidemark_history::catalog::part::{SiteHash, is_part};
 use tidemark_history::catalog::{History, KnownSites};
 use tidemark_history::reader::ReadError;
 use tidemark_proto::v1;
@@ -18,25 +19,33 @@ const READ_WITHIN: Duration = Duration::from_millis(300);
 #[derive(Debug, Default)]
 pub(super) struct UnlistedSites {
     names: BTreeSet<String>,
+    hashes: BTreeSet<SiteHash>,
     /// Paths of the segments that were read.
     paths: BTreeSet<String>,
 }
 
+impl UnlistedSites {
+    /// Returns true if a part has no new site. Two years have too many parts to read them all.
+    fn has_all(&self, table: &v1::Segment) -> bool {
+        is_part(table) && table.site_hashes.iter().all(|&hash| self.hashes.contains(&SiteHash(hash)))
+    }
+}
+
 /// Segment whose record lists no sites.
-struct UnlistedSegment {
-    segment: v1::Segment,
+struct UnlistedSegment<'a> {
+    segment: &'a v1::Segment,
     is_cold: bool,
 }
 
-fn unlisted_segments(history: &History) -> Vec<UnlistedSegment> {
+fn unlisted_segments(history: &History) -> Vec<UnlistedSegment<'_>> {
     let mut segments = Vec::new();
     for day in history.all_days() {
         if day.record().is_some_and(|record| record.sites().is_none()) {
-            segments.extend(day.form().day_rows().iter().map(|segment| (segment.clone(), false)));
-            segments.extend(day.form().cold_tables().iter().map(|segment| (segment.clone(), true)));
+            segments.extend(day.form().day_rows().iter().map(|segment| (segment, false)));
+            segments.extend(day.form().cold_tables().iter().map(|segment| (segment, true)));
         }
         for commit in day.commits().filter(|commit| commit.message().sites.is_empty() && commit.rows() > 0) {
-            segments.extend(commit.queried().map(|segment| (segment.clone(), false)));
+            segments.extend(commit.queried().map(|segment| (segment, false)));
         }
     }
     segments.into_iter().map(|(segment, is_cold)| UnlistedSegment { segment, is_cold }).collect()
@@ -71,17 +80,22 @@ impl NodeHistory {
 
     /// Reads the footers that were not read yet. Returns false if some cannot be read; the next call tries them again.
     async fn read_unlisted_sites(&self, history: &History) -> bool {
-        let segments = unlisted_segments(history);
+        let mut segments = unlisted_segments(history);
+        segments.retain(|unlisted| !self.lock_unlisted_sites().has_all(unlisted.segment));
         let named: BTreeSet<&String> = segments.iter().map(|unlisted| &unlisted.segment.path).collect();
         self.lock_unlisted_sites().paths.retain(|path| named.contains(path));
         let mut has_all = true;
         for unlisted in &segments {
-            if self.lock_unlisted_sites().paths.contains(&unlisted.segment.path) {
+            let is_read = |sites: &UnlistedSites| {
+                sites.paths.contains(&unlisted.segment.path) || sites.has_all(unlisted.segment)
+            };
+            if is_read(&self.lock_unlisted_sites()) {
                 continue;
             }
             match self.sites_in(unlisted).await {
                 Ok(names) => {
                     let mut sites = self.lock_unlisted_sites();
+                    sites.hashes.extend(names.iter().map(|name| SiteHash::new(name)));
                     sites.names.extend(names);
                     sites.paths.insert(unlisted.segment.path.clone());
                 }
@@ -94,11 +108,11 @@ impl NodeHistory {
         has_all
     }
 
-    async fn sites_in(&self, unlisted: &UnlistedSegment) -> Result<Vec<String>, ReadError> {
+    async fn sites_in(&self, unlisted: &UnlistedSegment<'_>) -> Result<Vec<String>, ReadError> {
         if !unlisted.is_cold {
-            return self.reader.sites(&unlisted.segment).await;
+            return self.reader.sites(unlisted.segment).await;
         }
-        Ok(self.reader.cold_footer(&unlisted.segment).await?.sites().map(str::to_owned).collect())
+        Ok(self.reader.cold_footer(unlisted.segment).await?.sites().map(str::to_owned).collect())
     }
 
     fn lock_unlisted_sites(&self) -> MutexGuard<'_, UnlistedSites> {

@@ -246,7 +246,10 @@ impl KeptQuery {
     }
 
     fn can_read_alone(&self, span: &Span) -> bool {
-        !self.days.iter().any(|&day| overlap(&span_of_day(day), span))
+        let mut days = self.days.iter().filter(|&&day| overlap(&span_of_day(day), span));
+        days.all(|&day| {
+            self.moment.history.day(day).is_some_and(|day| matches!(day.form(), DayForm::Compacted { .. }))
+        })
     }
 
     /// Returns `None` if the total gains no events.

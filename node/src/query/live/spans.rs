@@ -110,7 +110,11 @@ pub(super) fn pieces(ctx: &QueryContext, history: &History, seed: u32) -> Vec<Sp
     let cold = ctx.days.iter().find(is_cold).zip(ctx.days.iter().rfind(is_cold));
     let can_cut = |start: &BucketStart| {
         let day = DayStart::of(*start);
-        let is_replaced = history.day(day).is_some_and(|day| day.replacement().is_some());
+        let is_replaced = history.day(day).and_then(|day| Some((day.form(), day.record()?))).is_some_and(
+            |(form, record)| {
+                !matches!(form, DayForm::Compacted { .. }) || Some(*start) <= record.buckets().next_back()
+            },
+        );
         cold.is_none_or(|(first, last)| start.time() <= first.time() || start.time() >= last.end())
             && (start.time() == day.time() || !is_replaced || ctx.tables_of(*start).is_some())
     };

@@ -80,7 +80,11 @@ fn segment() -> SelectedSegment {
 }
 
 fn cold_table() -> SelectedCold {
-    SelectedCold { segment: v1::Segment::default(), days: vec![DayStart::containing(NOW)] }
+    SelectedCold {
+        times: EventTime::EPOCH..EventTime::MAX,
+        segment: v1::Segment::default(),
+        days: vec![DayStart::containing(NOW)],
+    }
 }
 
 /// Names a strategy, in capitals if its read is large.

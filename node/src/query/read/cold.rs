@@ -10,11 +10,15 @@ use crate::query::query_context::QueryContext;
 use crate::query::segment_selection::SelectedCold;
 use crate::query::shared_reads::{ColdTicket, FileRows};
 use std::sync::Arc;
+use tidemark_history::catalog::part::is_part;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::{ColdRequest, ColdRows, Purpose};
 use tidemark_history::reader::{ReadError, ShardSet};
 use tidemark_model::data::allowance::Stopped;
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::query::Field;
 use tidemark_model::query::scan::ScanResult;
+use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 
 /// Requests of a pass. Each is made when its table is read, because filters and lists of pages can have megabytes.
@@ -27,12 +31,36 @@ pub(in crate::query) struct ColdRequests {
 }
 
 impl ColdRequests {
-    /// Returns the request for the table that has these days.
-    pub(in crate::query) fn for_days(&self, days: &[DayStart]) -> ColdRequest {
+    /// Returns true if one node reads a part for all. Rows of URLs must come from the node of their shard, which drops the small ones.
+    fn is_read_once(&self, table: &v1::Segment) -> bool {
+        self.shards.is_some()
+            && self.ctx.scan_context.shares_totals
+            && is_part(table)
+            && !self.ctx.query.group_by.contains(&Field::Url)
+    }
+
+    /// Returns false if the node of another shard reads this part.
+    pub(super) fn includes(&self, table: &v1::Segment, shards: ShardCount) -> bool {
+        !self.is_read_once(table)
+            || self.shards.as_ref().is_some_and(|own| own.contains(shards.shard_of(table.checksum)))
+    }
+
+    /// Returns a digest of the parts that only one node reads. If that of another node differs, the coordinator asks again, shard by shard.
+    pub(super) fn digest(&self, files: &[SelectedCold]) -> u64 {
+        let once = files.iter().filter(|file| self.is_read_once(&file.segment));
+        once.map(|file| file.segment.checksum.wrapping_mul(2 * file.days.len() as u64 + 1))
+            .fold(0, u64::wrapping_add)
+    }
+
+    pub(in crate::query) fn for_file(
+        &self,
+        SelectedCold { segment, days, times }: &SelectedCold,
+    ) -> ColdRequest {
         let query = &self.ctx.query;
         let mut request = ColdRequest::of_query(query, days);
-        request.shards.clone_from(&self.shards);
-        request.shares_totals = self.shards.is_some() && self.ctx.scan_context.shares_totals;
+        request.limit_to(times);
+        request.shards = self.shards.clone().filter(|_| !self.is_read_once(segment));
+        request.shares_totals = request.shards.is_some() && self.ctx.scan_context.shares_totals;
         match &self.pass {
             ReadPass::Everything | ReadPass::Live => {}
             ReadPass::UrlSums(_) => {
@@ -56,7 +84,7 @@ impl Reading<'_> {
     ) -> Result<Vec<ScanResult>, ReadError> {
         let executor = self.executor;
         let shared = self.ctx.seat.cold_rows(executor, &file.segment, ticket).await;
-        let request = self.cold_requests.for_days(&file.days);
+        let request = self.cold_requests.for_file(file);
         let FileRows { rows, reader: _keeps_rows_reserved } = match shared {
             Some(shared) => shared,
             None => {
@@ -82,7 +110,10 @@ impl Reading<'_> {
             .ctx
             .job
             .run_sized(bytes, move || (scan_by_day(&rows, &days, &ctx, &pass), rows.facts.clone()));
-        let (scans, facts) = scan.await.map_err(|_| Stopped)?;
+        let (scans, mut facts) = scan.await.map_err(|_| Stopped)?;
+        if self.cold_requests.is_read_once(&file.segment) {
+            facts.history_digest = 0;
+        }
         let mut scans: Vec<ScanResult> = scans.into_iter().map(count_rows).collect();
         if let Some(last) = scans.last_mut() {
             last.partial.facts.merge(&facts);

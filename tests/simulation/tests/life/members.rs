@@ -120,6 +120,7 @@ pub(crate) async fn node(
         calendars: calendars(settings.zone),
         keep: duration(settings.keep_hours * HOUR),
         compact_after: duration(settings.compact_after_hours * HOUR),
+        merged_events: settings.merged_events,
         settle: settings.settle(),
         cache_memory_bytes: settings.cache_bytes,
         backup_flush: duration(2 * SECOND),

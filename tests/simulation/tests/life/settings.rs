@@ -44,6 +44,8 @@ pub(crate) struct NodeSettings {
     pub(crate) keep_raw_days: i64,
     pub(crate) keep_hours: i64,
     pub(crate) compact_after_hours: i64,
+    /// A small number divides the days into hours and lanes, like those of a large cluster.
+    pub(crate) merged_events: u64,
     pub(crate) settle_seconds: i64,
     pub(crate) cache_bytes: u64,
     pub(crate) zone: &'static str,
@@ -58,6 +60,7 @@ impl NodeSettings {
             keep_raw_days: dice.pick(&[3, 9, 30]),
             keep_hours: dice.pick(&[0, 1, 24]),
             compact_after_hours: dice.pick(&[0, 1, 1]),
+            merged_events: dice.pick(&[8, 40, 4_000_000]),
             settle_seconds: dice.pick(&[0, 2]),
             cache_bytes: dice.pick(&[4 << 10, 256 << 20]),
             zone: dice.pick(&ZONES),

@@ -12,6 +12,7 @@
 //! Does not own: the steps between them (`jobs`), choosing the segments for a query (`tidemark-node`).
 
 use crate::format::table::is_table;
+use std::collections::BTreeSet;
 use tidemark_proto::v1;
 
 /// Form of a day. In each form, the commits of late events count beside these segments until the next compaction.
@@ -19,7 +20,7 @@ use tidemark_proto::v1;
 pub enum DayForm {
     /// The day is not compacted yet.
     Commits,
-    /// The day has each event twice.
+    /// The day has each event twice. A large day gets this form hour by hour.
     Compacted {
         /// Tables, which answer for parts of the day.
         tables: Vec<v1::Segment>,
@@ -109,11 +110,9 @@ impl DayForm {
             Self::DayRows { days } => vec![days],
         };
         for list in lists {
-            for segment in std::mem::take(list).iter().filter_map(&map) {
-                if !list.contains(&segment) {
-                    list.push(segment);
-                }
-            }
+            let mut paths = BTreeSet::new();
+            *list =
+                list.iter().filter_map(&map).filter(|segment| paths.insert(segment.path.clone())).collect();
         }
     }
 }

@@ -240,6 +240,16 @@ impl DayHistory {
         record
     }
 
+    /// Returns the day with only some of its commits, which must be the first ones of their buckets.
+    pub(crate) fn with_commits(&self, is_kept: impl Fn(&CommitRecord) -> bool) -> Self {
+        let mut day = self.clone();
+        day.buckets.retain(|_, commits| {
+            Arc::make_mut(commits).held.retain(|commit| is_kept(commit));
+            !commits.held.is_empty()
+        });
+        day
+    }
+
     /// Returns the day with other segments, as the input of its next replacement. `queried` maps the segments that queries read, and `raw`
     /// maps the raw events of a flush. `None` drops a segment.
     pub(crate) fn with_segments(

@@ -130,6 +130,14 @@ impl DayRecord {
         self.sites = Some(listed_sites(sites)).filter(|listed| !listed.is_empty());
     }
 
+    /// Adds sites, unless the earlier ones are unknown.
+    pub(crate) fn add_sites(&mut self, mut sites: BTreeSet<String>) {
+        if let Some(earlier) = self.sites.take() {
+            sites.extend(earlier);
+            self.set_sites(sites);
+        }
+    }
+
     /// Returns the local midnights that the sites had when the day was compacted.
     pub(crate) fn division(&self) -> DayDivision {
         DayDivision::decode(self.start, &self.local_midnights)

@@ -128,6 +128,10 @@ impl SliceBuilder {
         }
     }
 
+    pub(crate) fn event_count(&self) -> u64 {
+        self.buckets.len() as u64
+    }
+
     /// Adds these events of a table with the same schema.
     pub(crate) fn push_events(&mut self, table: &EventTable, events: &[u32], ids: &mut TextIds) {
         let before = self.buckets.len();

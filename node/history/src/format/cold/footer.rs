@@ -540,8 +540,13 @@ impl ColdFooter {
     }
 
     /// Returns the sites, ascending.
-    pub fn sites(&self) -> impl Iterator<Item = &str> {
+    pub fn sites(&self) -> impl DoubleEndedIterator<Item = &str> {
         self.0.sites.iter().map(|(site, _)| site.name.as_str())
+    }
+
+    /// Returns each spelling of a site with the number of its events.
+    pub(crate) fn events_by_site(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.0.sites.iter().map(|(site, _)| (site.name.as_str(), site.events))
     }
 
     /// Returns the number of events of a site, or of all sites.

@@ -7,6 +7,7 @@ use super::slice::after_buckets;
 use crate::day::DayStart;
 use crate::reader::ShardSet;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use tidemark_model::data::schema::{Measure, Schema};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
 use tidemark_model::query::scan::ranges_of;
@@ -94,6 +95,15 @@ impl ColdRequest {
             packs_pages: query.packs_pages,
             sought_pages: query.sought_pages.clone(),
         }
+    }
+
+    /// Leaves out all other times. So a range that moves keeps the requests, and the cached rows, of the parts within it.
+    pub fn limit_to(&mut self, times: &Range<EventTime>) {
+        let limit = Span::until(BucketStart::containing(times.start), times.end);
+        self.spans.retain_mut(|span| {
+            *span = Span { first: span.first.max(limit.first), last: span.last.min(limit.last) };
+            span.first <= span.last
+        });
     }
 
     /// Returns the dimensions of the filters and groups.

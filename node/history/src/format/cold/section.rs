@@ -21,7 +21,7 @@ use crate::format::{FetchedRanges, FormatError, SegmentError};
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use prost::Message as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
 use tidemark_model::data::frame::SiteFacts;
@@ -160,6 +160,28 @@ impl SectionReader {
         let visits = list.iter().zip(&offsets[1..]);
         Ok(visits
             .map(|(&hash, &(first, last))| (hash, slice.head.bucket_at(first), slice.head.bucket_at(last)))
+            .collect())
+    }
+
+    /// Returns the buckets in which a slice has events of a visitor.
+    pub(crate) fn visited_buckets(
+        &mut self,
+        position: usize,
+        visitor: u64,
+    ) -> Result<BTreeSet<BucketStart>, SegmentError> {
+        let index = Arc::clone(&self.index);
+        let slice = &index.slices[position];
+        let Some(place) = slice.events.as_ref().filter(|_| slice.head.has_hashes()) else {
+            return Ok(BTreeSet::new());
+        };
+        let Some(listed) = self.list(place)?.to_wide().iter().position(|&hash| hash == visitor) else {
+            return Ok(BTreeSet::new());
+        };
+        let buckets = self.buckets(slice, place)?;
+        let events = self.visitors(slice, place)?.into_iter().zip(buckets.iter());
+        Ok(events
+            .filter(|&(number, _)| number as usize == listed + 1)
+            .map(|(_, &bucket)| slice.head.bucket_at(bucket))
             .collect())
     }
 

@@ -15,7 +15,6 @@ use super::slice::{Events, KIND, Slice, URL, field_count};
 use super::stories::{StoryCounter, VIEW, encode_column};
 use super::summary::{NAMES_PER_SLICE, Summary};
 use super::totals::{TOTALS_FROM_EVENTS, Totals};
-use crate::day::DayStart;
 use crate::format::{EncodedSegment, WriteError};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +23,7 @@ use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::time::BucketStart;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Number of events from which a compressed block ends. It has whole slices, and a reader decodes all of them.
@@ -42,13 +42,7 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    pub(super) const PACKED: Self = Self { packed_from_events: 4_096, parts_from_texts: TEXTS_PER_PART + 1 };
-    /// The only one that releases up to 0.4.0 read.
-    const WHOLE: Self = Self { packed_from_events: usize::MAX, parts_from_texts: usize::MAX };
-
-    pub(crate) const fn new(may_go_back: bool) -> Self {
-        if may_go_back { Self::WHOLE } else { Self::PACKED }
-    }
+    pub(crate) const PACKED: Self = Self { packed_from_events: 4_096, parts_from_texts: TEXTS_PER_PART + 1 };
 }
 
 /// Writer of a cold table. It holds the compressed file in memory, and the texts and totals of one site.
@@ -60,7 +54,7 @@ pub(crate) struct ColdWriter {
     file: Vec<u8>,
     sites: Vec<SiteMessage>,
     section: Option<SectionWriter>,
-    days: BTreeSet<DayStart>,
+    buckets: BTreeSet<BucketStart>,
     /// Lower in the seeds of the fuzzer, whose tables must be small.
     pub(super) names_per_slice: usize,
 }
@@ -75,7 +69,7 @@ impl ColdWriter {
             file: Vec::new(),
             sites: Vec::new(),
             section: None,
-            days: BTreeSet::new(),
+            buckets: BTreeSet::new(),
             names_per_slice: NAMES_PER_SLICE,
         })
     }
@@ -98,7 +92,7 @@ impl ColdWriter {
         if slice.totals.is_none() && slice.head.events >= TOTALS_FROM_EVENTS {
             slice.totals = Totals::of(&slice, &self.schema);
         }
-        self.days.extend(slice.facts.keys().map(|&bucket| DayStart::of(bucket)));
+        self.buckets.extend(slice.facts.keys());
         let section = self.section.get_or_insert_with(|| SectionWriter::new(site, &self.schema, self.layout));
         section.push(&slice, &mut self.encoder)
     }
@@ -108,12 +102,19 @@ impl ColdWriter {
     }
 
     pub(crate) fn event_count(&self) -> u64 {
-        let sites = self.sites.iter().chain(self.section.as_ref().map(|section| &section.site));
-        sites.map(|site| site.events).sum()
+        self.site_entries().map(|site| site.events).sum()
     }
 
-    /// Returns the table, and the UTC days of its events and facts.
-    pub(crate) fn finish(mut self) -> Result<(EncodedSegment, BTreeSet<DayStart>), WriteError> {
+    pub(crate) fn sites(&self) -> impl Iterator<Item = &str> {
+        self.site_entries().map(|site| site.name.as_str())
+    }
+
+    fn site_entries(&self) -> impl Iterator<Item = &SiteMessage> {
+        self.sites.iter().chain(self.section.as_ref().map(|section| &section.site))
+    }
+
+    /// Returns the table, and the buckets of its events and facts.
+    pub(crate) fn finish(mut self) -> Result<(EncodedSegment, BTreeSet<BucketStart>), WriteError> {
         self.finish_section()?;
         let events = self.event_count();
         let footer = FooterMessage {
@@ -126,7 +127,7 @@ impl ColdWriter {
         self.file.extend_from_slice(&footer);
         self.file.extend((footer.len() as u32).to_le_bytes());
         self.file.extend(MAGIC);
-        Ok((EncodedSegment::of(self.file, events), self.days))
+        Ok((EncodedSegment::of(self.file, events), self.buckets))
     }
 
     fn finish_section(&mut self) -> Result<(), WriteError> {
@@ -218,7 +219,7 @@ impl SectionWriter {
         if is_packed {
             self.close_block(encoder)?;
         }
-        let block = slice.events.as_ref().map(|events| self.push_events(slice, events));
+        let block = slice.events.as_ref().map(|events| self.push_events(slice, events, is_packed));
         let keys = slice.keys.iter().map(|keys| keys.len() as u32).collect();
         let mut message = SliceMessage::new(&slice.head, keys, fact_rows, block, slice.totals.is_some());
         message.is_packed = is_packed;
@@ -289,7 +290,7 @@ impl SectionWriter {
     }
 
     /// Returns the block of the events.
-    fn push_events(&mut self, slice: &Slice, events: &Events) -> u32 {
+    fn push_events(&mut self, slice: &Slice, events: &Events, is_packed: bool) -> u32 {
         let block = self.block;
         let before = self.block_events;
         self.block_events += slice.head.events;
@@ -324,6 +325,10 @@ impl SectionWriter {
             let numbers = self.chunk(chunk(EventColumn::Key(field as u8)));
             numbers.resize(before, 0);
             numbers.extend(keys.iter().map(|&key| u64::from(key)));
+            // All wide columns together would take twice the memory of the slice.
+            if is_packed {
+                self.pack_columns();
+            }
         }
         for (value, values) in events.values.iter().enumerate().filter(|(_, values)| !values.is_empty()) {
             let numbers = self.chunk(chunk(EventColumn::Value(value as u8)));

@@ -11,6 +11,7 @@ pub(crate) mod flat_events;
 pub(crate) mod index;
 mod read;
 mod search;
+mod site_ranges;
 mod write;
 
 pub(crate) use copy::VerifiedFlushes;

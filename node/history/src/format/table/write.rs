@@ -5,15 +5,14 @@
 
 use super::columns::{EventIds, TableColumn, encode_rejected, parquet_schema, table_columns_of, values_of};
 use super::index::{
-    self, FactsMessage, IndexMessage, OriginMessage, PlaceMessage, RejectedMessage, SiteMessage,
-    TotalsMessage,
+    FactsMessage, IndexMessage, OriginMessage, PlaceMessage, RejectedMessage, SiteMessage, TotalsMessage,
 };
+use super::site_ranges;
 use super::{FlushId, Origin, StoredTable};
 use crate::format::parquet::chunk_writer::{ChunkIndex, ChunkWriter};
 use crate::format::parquet::file::{base_properties, checksums};
-use crate::format::scan::index::{self as group_index, shard_runs};
+use crate::format::scan::index::shard_runs;
 use crate::format::{EncodedSegment, WriteError};
-use parquet::file::metadata::KeyValue;
 use parquet::file::writer::SerializedFileWriter;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
@@ -200,10 +199,19 @@ impl<'a> SortedEvents<'a> {
         let columns: Vec<TableColumn> = columns.into_iter().map(|(_, column)| column).collect();
         let mut chunks = ChunkWriter::new()?;
         let mut row_groups = Vec::new();
-        // Groups of equal size: a small last one would repeat the dictionaries for few events.
-        let groups = self.rows.len().div_ceil(group_rows.max(1)).max(1);
-        for rows in self.rows.chunks(self.rows.len().div_ceil(groups).max(1)) {
-            row_groups.push(self.write_group(rows, &columns, &mut chunks, &mut file)?);
+        let sites: Vec<usize> = self.by_site(&self.rows).map(|(_, rows)| rows.len()).collect();
+        // Only a commit names ranges.
+        let lengths = if origins.len() == 1 { site_ranges::divide(&sites) } else { vec![self.rows.len()] };
+        let mut ranges = Vec::new();
+        let mut rest = self.rows.as_slice();
+        for range in lengths.into_iter().filter_map(|len| rest.split_off(..len)) {
+            let first = row_groups.len();
+            // Groups of equal size: a small last one would repeat the dictionaries for few events.
+            let groups = range.len().div_ceil(group_rows.max(1)).max(1);
+            for rows in range.chunks(range.len().div_ceil(groups).max(1)) {
+                row_groups.push(self.write_group(rows, &columns, &mut chunks, &mut file)?);
+            }
+            ranges.push(first..row_groups.len());
         }
         let table_index = self.write_summaries(&mut file)?;
         let group_index = v1::SegmentIndex {
@@ -213,15 +221,15 @@ impl<'a> SortedEvents<'a> {
             measures: schema.measures().iter().map(ToString::to_string).collect(),
             row_groups,
         };
-        file.append_key_value_metadata(KeyValue::new(
-            group_index::KEY.to_owned(),
-            group_index::to_text(&group_index),
-        ));
-        file.append_key_value_metadata(KeyValue::new(index::KEY.to_owned(), table_index.to_text()));
+        let site_ranges = site_ranges::write_footers(&mut file, &ranges, &group_index, &table_index)?;
+        for pair in site_ranges::key_values(&group_index, &table_index) {
+            file.append_key_value_metadata(pair);
+        }
         file.finish()?;
         let encoded = EncodedSegment {
             table_blocks: events.blocks.len() as u64,
             events_checksum: origins.iter().map(|origin| origin.checksum).sum::<EventsChecksum>().0,
+            site_ranges,
             removed_events: forgotten.len() as u64,
             ..EncodedSegment::of(std::mem::take(file.inner_mut()), self.rows.len() as u64)
         };

@@ -1,30 +1,22 @@
-//! Access to cold tables for batch jobs.
-//!
-//! Owns: reading sections in order, dividing new slices into files, and naming these in the records of days.
-//! Does not own: the format (`cold`), the slices (`cold_day`, `months`, `forget`).
+//! Cold tables as jobs see them: files that are read site by site, and entries that are replaced in the records of their days.
 
+use super::cold_output::ColdOutput;
 use super::segment_store::{ObjectError, SegmentStore};
 use crate::catalog::{DayForm, DayRecord, History};
 use crate::day::DayStart;
 use crate::format::SegmentError;
-use crate::format::cold::{ColdFooter, ColdWriter, Layout, SectionReader, Slice, SliceHead};
+use crate::format::cold::{ColdFooter, SectionReader, Slice, SliceHead};
 use crate::jobs::{JobContext, JobError};
 use crate::store::paths::{DaySegment, ObjectPath};
 use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
-use tidemark_server::work;
 
 /// Size of a request for small sections. The sections of further sites follow them.
-const READ_AHEAD_BYTES: u64 = 1 << 20;
-
-/// Size of a file, per row that a job may have in memory.
-const FILE_BYTES_PER_ROW: u64 = 64;
-
-/// Events of a file, per row that a job may have in memory.
-const FILE_EVENTS_PER_ROW: u64 = 8;
+const READ_AHEAD_BYTES: u64 = 256 << 10;
+/// Footers that are read at once.
+const PARALLEL: usize = 8;
 
 /// Cold table whose sites are read in ascending order.
 pub(crate) struct ColdFile<'a> {
@@ -45,16 +37,20 @@ impl<'a> ColdFile<'a> {
         store: &'a SegmentStore,
         segments: &[v1::Segment],
     ) -> Result<Vec<Self>, ObjectError> {
-        let mut files = Vec::new();
-        for segment in segments {
-            files.push(Self::open(store, segment).await?);
-        }
-        Ok(files)
+        let files =
+            stream::iter(segments.to_vec()).map(|segment| async move { Self::open(store, &segment).await });
+        files.buffered(PARALLEL).try_collect().await
     }
 
     /// Returns the section of a site, if the table has one.
     pub(crate) async fn section(&mut self, site: &str) -> Result<Option<SectionReader>, ObjectError> {
-        let Some(position) = self.footer.position(site) else { return Ok(None) };
+        let Some(position) = self.footer.position(site) else {
+            // A merge has hundreds of files open, and is done with most of them.
+            if self.footer.sites().next_back() < Some(site) {
+                self.window = (0, Bytes::new());
+            }
+            return Ok(None);
+        };
         let range = self.footer.section(position);
         let bytes = if range.end - range.start > READ_AHEAD_BYTES {
             self.store.range(self.footer.path(), range).await?
@@ -88,6 +84,13 @@ pub(crate) enum ColdKind {
 }
 
 impl ColdKind {
+    /// Returns the day in the path of such a table.
+    pub(crate) const fn day(self) -> DayStart {
+        match self {
+            Self::Day { day, .. } | Self::Month { last_day: day } => day,
+        }
+    }
+
     /// Returns the kind of a table; `None` if it is no cold table.
     pub(crate) fn of(segment: &v1::Segment) -> Option<Self> {
         match segment.path.parse().ok()? {
@@ -103,91 +106,6 @@ impl ColdKind {
 
 /// Stored cold table, with the UTC days that it has events or facts of.
 pub(crate) type WrittenCold = (v1::Segment, BTreeSet<DayStart>);
-
-/// New cold tables of one kind. Each has one schema, and a limited size.
-pub(crate) struct ColdOutput<'a> {
-    context: &'a JobContext,
-    kind: ColdKind,
-    attempt: u64,
-    writers: Vec<ColdWriter>,
-    written: Vec<WrittenCold>,
-}
-
-impl<'a> ColdOutput<'a> {
-    pub(crate) fn new(context: &'a JobContext, kind: ColdKind) -> Self {
-        Self { context, kind, attempt: context.attempt(), writers: Vec::new(), written: Vec::new() }
-    }
-
-    /// Adds slices of a site. The iterator runs on another thread, and may do the work of making them.
-    pub(crate) async fn write(
-        &mut self,
-        schema: &Arc<Schema>,
-        site: &str,
-        mut slices: impl Iterator<Item = Result<Slice, SegmentError>> + Send + 'static,
-    ) -> Result<(), JobError> {
-        let rows = self.context.settings.rows_at_once;
-        let is_full = move |writer: &ColdWriter| {
-            writer.memory_bytes() as u64 >= rows * FILE_BYTES_PER_ROW
-                || writer.event_count() >= rows * FILE_EVENTS_PER_ROW
-        };
-        loop {
-            let mut writer = self.take_writer(schema, site).await?;
-            let site = site.to_owned();
-            let fill = move || {
-                while !is_full(&writer) {
-                    let Some(slice) = slices.next() else { break };
-                    writer.push(&site, slice.map_err(ObjectError::from)?)?;
-                }
-                Ok::<_, JobError>((writer, slices))
-            };
-            (writer, slices) = work::run_on_own_thread(fill).await?;
-            if !is_full(&writer) {
-                self.writers.push(writer);
-                return Ok(());
-            }
-            self.store(writer).await?;
-        }
-    }
-
-    /// Stores the remaining tables, and returns all.
-    pub(crate) async fn finish(mut self) -> Result<Vec<WrittenCold>, JobError> {
-        for writer in std::mem::take(&mut self.writers) {
-            self.store(writer).await?;
-        }
-        Ok(self.written)
-    }
-
-    async fn take_writer(&mut self, schema: &Arc<Schema>, site: &str) -> Result<ColdWriter, JobError> {
-        if let Some(position) = self.writers.iter().position(|writer| writer.schema() == schema) {
-            let writer = self.writers.swap_remove(position);
-            if writer.accepts(site) {
-                return Ok(writer);
-            }
-            self.store(writer).await?;
-        }
-        let settings = &self.context.settings;
-        Ok(ColdWriter::new(schema, settings.shards, Layout::new(settings.may_go_back))?)
-    }
-
-    async fn store(&mut self, writer: ColdWriter) -> Result<(), JobError> {
-        let (encoded, days) = work::run_on_own_thread(move || writer.finish()).await?;
-        if days.is_empty() {
-            return Ok(());
-        }
-        let writer = self.context.settings.writer.clone();
-        let name = |day| DaySegment { day, writer, attempt: self.attempt, n: self.written.len() as u32 };
-        let (path, expires_with_day_s) = match self.kind {
-            ColdKind::Day { day, expires_with } => {
-                (ObjectPath::ColdDay(name(day)), expires_with.as_unix_seconds())
-            }
-            ColdKind::Month { last_day } => (ObjectPath::ColdMonth(name(last_day)), 0),
-        };
-        let segment = v1::Segment { expires_with_day_s, ..encoded.to_segment(&path.to_string()) };
-        self.context.segments().put(&segment.path, encoded.bytes).await?;
-        self.written.push((segment, days));
-        Ok(())
-    }
-}
 
 /// Writes a cold table again. `change` returns the new slice for a site, its section, and the position of the old slice.
 pub(crate) async fn rewrite_cold(
@@ -212,26 +130,52 @@ pub(crate) async fn rewrite_cold(
     output.finish().await
 }
 
-/// Returns the records of all days that name one of the `old` tables, with the `new` ones in their place.
-pub(crate) fn with_cold_replaced(
-    history: &History,
-    old: &[v1::Segment],
-    new: &[WrittenCold],
-) -> Vec<DayRecord> {
-    let mut records = Vec::new();
-    for record in history.all_days().filter_map(|day| day.record()) {
-        if !record.form.cold_tables().iter().any(|segment| old.contains(segment)) {
-            continue;
-        }
+/// Cold tables, and those that take their place.
+pub(crate) struct ColdChange {
+    pub(crate) old: Vec<v1::Segment>,
+    pub(crate) new: Vec<WrittenCold>,
+}
+
+impl ColdChange {
+    fn old_paths(&self) -> BTreeSet<&str> {
+        self.old.iter().map(|table| table.path.as_str()).collect()
+    }
+
+    /// Changes a record if it names one of the old tables.
+    pub(crate) fn apply(&self, record: &mut DayRecord) {
         let day = record.start();
-        let mut record = record.clone();
-        if let DayForm::Compacted { cold, .. } | DayForm::Cold { cold } = &mut record.form {
-            cold.retain(|segment| !old.contains(segment));
+        let old = self.old_paths();
+        if let DayForm::Compacted { cold, .. } | DayForm::Cold { cold } = &mut record.form
+            && cold.extract_if(.., |table| old.contains(table.path.as_str())).count() > 0
+        {
             cold.extend(
-                new.iter().filter(|(_, days)| days.contains(&day)).map(|(segment, _)| segment.clone()),
+                self.new.iter().filter(|(_, days)| days.contains(&day)).map(|(table, _)| table.clone()),
             );
         }
-        records.push(record);
     }
-    records
+}
+
+/// Returns the changed records of all days; `None` if another writer has replaced one of the old tables.
+pub(crate) fn with_cold_replaced(history: &History, changes: &[ColdChange]) -> Option<Vec<DayRecord>> {
+    let old: BTreeSet<&str> = changes.iter().flat_map(ColdChange::old_paths).collect();
+    let mut found = BTreeSet::new();
+    let mut records = Vec::new();
+    for record in history.all_days().filter_map(|day| day.record()) {
+        let named: Vec<&str> = record
+            .form
+            .cold_tables()
+            .iter()
+            .map(|table| table.path.as_str())
+            .filter(|path| old.contains(path))
+            .collect();
+        if !named.is_empty() {
+            found.extend(named);
+            let mut record = record.clone();
+            for change in changes {
+                change.apply(&mut record);
+            }
+            records.push(record);
+        }
+    }
+    (found == old).then_some(records)
 }

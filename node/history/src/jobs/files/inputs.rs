@@ -129,11 +129,10 @@ pub(crate) struct InputLoader {
 impl InputLoader {
     /// Opens whole tables or rows, in this order.
     pub(crate) async fn open(&self, segments: &[v1::Segment]) -> Result<Vec<SegmentInput>, JobError> {
-        let mut inputs = Vec::new();
-        for segment in segments {
-            inputs.push(SegmentInput::whole(self.segment_store.footer(segment).await?, segment));
-        }
-        Ok(inputs)
+        let open = |segment: v1::Segment| async move {
+            Ok(SegmentInput::whole(self.segment_store.footer(&segment).await?, &segment))
+        };
+        stream::iter(segments.to_vec()).map(open).buffered(self.parallel).try_collect().await
     }
 
     /// Loads a range of shards of a group.

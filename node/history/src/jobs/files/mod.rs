@@ -2,6 +2,7 @@
 
 pub(crate) mod batches;
 pub(crate) mod cold_files;
+pub(crate) mod cold_output;
 pub(crate) mod inputs;
 pub(crate) mod row_files;
 pub(crate) mod segment_store;

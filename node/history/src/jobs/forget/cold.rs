@@ -1,24 +1,69 @@
 //! Removes the hash of a visitor from cold tables.
 //!
-//! Owns: finding the tables that have it, and writing them again.
-//! Does not own: raw events (`forget`).
+//! They are divided by site, so they also tell cheaply which of a day's raw tables must be searched.
 
 use super::{ForgetReport, ForgetRequest};
-use crate::catalog::{DayForm, History, RefreshScope};
+use crate::catalog::part::SiteHash;
+use crate::catalog::{DayForm, DayRecord, History, RefreshScope};
 use crate::format::SegmentError;
 use crate::format::cold::{SectionReader, Slice, SliceBuilder};
 use crate::jobs::files::ObjectError;
-use crate::jobs::files::cold_files::{ColdFile, WrittenCold, rewrite_cold, with_cold_replaced};
-use crate::jobs::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, replace};
+use crate::jobs::files::cold_files::{ColdChange, ColdFile, rewrite_cold};
+use crate::jobs::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, replace_cold};
 use crate::jobs::{JobContext, JobError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::canonical::{is_same_site, spellings_in};
 use tidemark_model::data::schema::Schema;
+use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
-/// Removes a visitor from all cold tables. Reports only those of days without raw events: the others have the same events.
+/// Returns the cold tables of a compacted day that have the visitor, and the buckets of these events.
+pub(super) async fn find_in_day(
+    context: &JobContext,
+    form: &DayForm,
+    request: &ForgetRequest,
+) -> Result<(Vec<v1::Segment>, BTreeSet<BucketStart>), JobError> {
+    let mut tables = Vec::new();
+    let mut buckets = BTreeSet::new();
+    for table in form.cold_tables() {
+        if !SiteHash::new(&request.site).may_be_in(table) {
+            continue;
+        }
+        let sections =
+            open_site(&mut ColdFile::open(context.segments(), table).await?, &request.site).await?;
+        let visitor = request.visitor;
+        let search = move || {
+            let mut found = BTreeSet::new();
+            for mut section in sections {
+                for position in 0..section.heads().len() {
+                    found.extend(section.visited_buckets(position, visitor)?);
+                }
+            }
+            Ok::<_, SegmentError>(found)
+        };
+        let found = work::run_on_own_thread(search).await?;
+        tables.extend((!found.is_empty()).then(|| table.clone()));
+        buckets.extend(found);
+    }
+    Ok((tables, buckets))
+}
+
+/// Removes a visitor from the cold tables of a compacted day.
+pub(super) async fn forget_in_day(
+    context: &JobContext,
+    record: &mut DayRecord,
+    request: &ForgetRequest,
+) -> Result<(), JobError> {
+    for table in find_in_day(context, &record.form, request).await?.0 {
+        let file = ColdFile::open(context.segments(), &table).await?;
+        cold_without_visitor(context, &table, file, request).await?.apply(record);
+    }
+    Ok(())
+}
+
+/// Removes a visitor from the days that have only cold tables.
 /// Returns the first damaged table as an error after all others are done.
 pub(super) async fn forget_in_cold(
     context: &JobContext,
@@ -31,11 +76,11 @@ pub(super) async fn forget_in_cold(
     context.catalog.refresh(RefreshScope::All).await?;
     loop {
         let history = context.catalog.current();
-        let Some((segment, has_raw)) = next_table(&history, &searched) else {
+        let Some(segment) = next_table(&history, SiteHash::new(&request.site), &searched) else {
             return damage.map_or(Ok(report), Err);
         };
         match forget_in_table(context, &history, segment, request, &mut searched).await {
-            Ok(Some(events_by_slice)) if !events_by_slice.is_empty() && !has_raw => {
+            Ok(Some(events_by_slice)) if !events_by_slice.is_empty() => {
                 report.days += events_by_slice.len() as u64;
                 report.segments += 1;
                 report.events += events_by_slice.iter().sum::<u64>();
@@ -66,12 +111,13 @@ async fn forget_in_table(
     let mut file = ColdFile::open(context.segments(), segment).await?;
     let events_by_slice = events_by_slice(&mut file, request).await?;
     if !events_by_slice.is_empty() && !request.dry_run {
-        let written = cold_without_visitor(context, segment, file, request).await?;
-        let days = with_cold_replaced(history, std::slice::from_ref(segment), &written);
-        if let ReplaceAttempt::Raced = replace(context, history, "forget", &days).await? {
+        let change = cold_without_visitor(context, segment, file, request).await?;
+        if let ReplaceAttempt::Raced =
+            replace_cold(context, history, "forget", std::slice::from_ref(&change)).await?
+        {
             return Ok(None);
         }
-        searched.extend(written.into_iter().map(|(segment, _)| segment.path));
+        searched.extend(change.new.into_iter().map(|(segment, _)| segment.path));
     }
     Ok(Some(events_by_slice))
 }
@@ -81,7 +127,7 @@ async fn cold_without_visitor(
     segment: &v1::Segment,
     file: ColdFile<'_>,
     request: &ForgetRequest,
-) -> Result<Vec<WrittenCold>, JobError> {
+) -> Result<ColdChange, JobError> {
     let schema = Arc::clone(file.footer.schema());
     let request = request.clone();
     let written = rewrite_cold(context, segment, file, move |site, section, position| {
@@ -92,27 +138,36 @@ async fn cold_without_visitor(
         }
         section.slice(position)
     });
-    written.await
+    Ok(ColdChange { old: vec![segment.clone()], new: written.await? })
 }
 
-/// Returns a table of an undamaged day that was not searched yet, and true if that day has its raw events.
-fn next_table<'a>(history: &'a History, searched: &BTreeSet<String>) -> Option<(&'a v1::Segment, bool)> {
+/// Returns a table of an undamaged day that was not searched yet.
+fn next_table<'a>(
+    history: &'a History,
+    site: SiteHash,
+    searched: &BTreeSet<String>,
+) -> Option<&'a v1::Segment> {
     history.all_days().find_map(|day| {
-        let has_raw = matches!(day.form(), DayForm::Compacted { .. });
-        let segment = day.form().cold_tables().iter().find(|segment| !searched.contains(&segment.path))?;
-        history.damage_of(day.start()).is_empty().then_some((segment, has_raw))
+        let DayForm::Cold { cold } = day.form() else { return None };
+        let table = cold.iter().find(|table| site.may_be_in(table) && !searched.contains(&table.path))?;
+        history.damage_of(day.start()).is_empty().then_some(table)
     })
+}
+
+/// Returns the sections of all spellings of a site, if they have hashes of visitors.
+async fn open_site(file: &mut ColdFile<'_>, site: &str) -> Result<Vec<SectionReader>, ObjectError> {
+    let mut sections = Vec::new();
+    if file.footer.has_hashes(site) {
+        for spelling in spellings_in(site, || file.footer.sites()) {
+            sections.extend(file.section(&spelling).await?);
+        }
+    }
+    Ok(sections)
 }
 
 /// Returns the number of the visitor's events in each slice that has some.
 async fn events_by_slice(file: &mut ColdFile<'_>, request: &ForgetRequest) -> Result<Vec<u64>, ObjectError> {
-    if !file.footer.has_hashes(&request.site) {
-        return Ok(Vec::new());
-    }
-    let mut sections = Vec::new();
-    for spelling in spellings_in(&request.site, || file.footer.sites()) {
-        sections.extend(file.section(&spelling).await?);
-    }
+    let sections = open_site(file, &request.site).await?;
     let schema = Arc::clone(file.footer.schema());
     let visitor = request.visitor;
     let count = move || {
@@ -135,7 +190,7 @@ fn without_visitor(
     schema: &Arc<Schema>,
     visitor: u64,
 ) -> Result<Option<(Slice, u64)>, SegmentError> {
-    if !section.visits(position)?.iter().any(|(hash, ..)| *hash == visitor) {
+    if section.visited_buckets(position, visitor)?.is_empty() {
         return Ok(None);
     }
     let slice = section.slice(position)?;

@@ -9,23 +9,23 @@
 //!
 //! Invariants:
 //! * All counts, sums and distributions stay. So do the identities of blocks: a late copy of a block never counts again.
-//! * A replacement takes effect for a whole day. An interrupted run leaves finished days and unreferenced objects, and the next one does the rest.
+//! * A replacement takes effect for a whole day, in its raw and its cold tables. An interrupted run leaves finished days and unreferenced objects, and the next one does the rest.
 
 mod cold;
 
-use super::compact::compacted;
 use super::files::ObjectError;
+use super::merge::compacted;
 use super::steps::day::check_damage;
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
 use super::steps::tables::{ReplacedTables, put_table, replace_tables};
 use super::{JobContext, JobError};
-use crate::catalog::{DayHistory, DayRecord, History, RefreshScope};
+use crate::catalog::part::time_range;
+use crate::catalog::{DayForm, DayHistory, DayRecord, History, RefreshScope};
 use crate::day::DayStart;
 use crate::format::table::{TableWriter, is_table};
 use crate::legacy::forget::{RewrittenSegments, keep_markers, rewrite_raw, times_in_raw};
 use crate::legacy::rows::upkeep::forget_in_rows;
-use crate::reader::archive::flush_name;
-use cold::forget_in_cold;
+use cold::{find_in_day, forget_in_cold, forget_in_day};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -134,25 +134,36 @@ async fn without_visitor(
     times: &mut TimesBySegment,
 ) -> Result<(ForgetReport, Option<DayRecord>), JobError> {
     let Some(day) = history.day(day) else { return Ok((ForgetReport::default(), None)) };
-    let before = day.event_files();
+    let mut before = day.event_files();
+    let mut is_in_cold = false;
+    if let DayForm::Compacted { .. } = day.form() {
+        let (_, buckets) = find_in_day(context, day.form(), request).await?;
+        let unmerged: BTreeSet<&String> =
+            day.commits().flat_map(|commit| commit.segments()).map(|table| &table.path).collect();
+        before.retain(|table| unmerged.contains(&table.path) || has_any(table, &buckets));
+        is_in_cold = !buckets.is_empty();
+    }
     let times = Arc::new(times_in_all(context, &before, request, times).await?);
-    if times.is_empty() {
+    if times.is_empty() && !is_in_cold {
         return Ok((ForgetReport::default(), None));
     }
     let has_excerpts = day.record().is_some_and(DayRecord::has_excerpts);
     if request.dry_run {
-        let rewritten = rewrite_all(context, day, &before, request, &times).await?;
+        let rewritten = rewrite_all(context, day, &day.event_files(), request, &times).await?;
         return Ok((rewritten.report(&day.next_record(), has_excerpts), None));
     }
     let mut record = match day.record().filter(|_| day.open_buckets().next().is_none()) {
         Some(record) => record.clone(),
-        None => compacted(context, history, day).await?,
+        None => compacted(context, day).await?,
     };
     let rewritten = rewrite_all(context, day, &record.event_files(), request, &times).await?;
     let report = rewritten.report(&record, has_excerpts);
     record.map_raw_events(|raw| Some(rewritten.raw.get(&raw.path).map_or(raw, |new| &new.segment).clone()));
     replace_tables(&mut record, &rewritten.tables);
     forget_in_rows(context, &mut record, &rewritten.tables).await?;
+    if let DayForm::Compacted { .. } = record.form {
+        forget_in_day(context, &mut record, request).await?;
+    }
     keep_markers(context, &rewritten.raw).await?;
     Ok((report, Some(record)))
 }
@@ -194,11 +205,7 @@ async fn rewrite_all(
     let buckets: BTreeSet<BucketStart> =
         times.iter().map(|&time| BucketStart::containing(EventTime::from_unix_ms(time))).collect();
     let mut rewritten = RewrittenDay::default();
-    // A table of a day has no bucket in its name.
-    for segment in segments
-        .iter()
-        .filter(|segment| flush_name(segment).is_none_or(|name| buckets.contains(&name.bucket)))
-    {
+    for segment in segments.iter().filter(|segment| has_any(segment, &buckets)) {
         if is_table(segment) {
             let Some((table, events)) =
                 rewrite_table(context, day.start(), segment, request, Arc::clone(times)).await?
@@ -213,6 +220,11 @@ async fn rewrite_all(
         }
     }
     Ok(rewritten)
+}
+
+fn has_any(segment: &v1::Segment, buckets: &BTreeSet<BucketStart>) -> bool {
+    let times = time_range(segment);
+    buckets.iter().any(|bucket| times.contains(&bucket.time()))
 }
 
 /// Makes the visitor's events in a table anonymous. Returns the new table and their number, if there are any.

@@ -17,8 +17,8 @@ mod widen;
 
 pub use widen::widen;
 
-use super::compact::repair;
 use super::files::row_files::first_bucket;
+use super::merge::repair;
 use super::steps::day::{check_damage, covered_blocks, open_queried, put_coverage};
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
 use super::{JobContext, JobError};
@@ -216,20 +216,19 @@ async fn rebuilt_days(
     let total = planned.iter().map(|(_, buckets)| buckets.len() as u64).sum();
     let mut replaced = Vec::new();
     for (day, buckets) in planned {
-        replaced.push(rebuilt_day(context, history, day, &buckets, request).await?);
+        replaced.push(rebuilt_day(context, day, &buckets, request).await?);
     }
     Ok((!replaced.is_empty()).then_some((replaced, total)))
 }
 
 async fn rebuilt_day(
     context: &JobContext,
-    history: &History,
     day: &DayHistory,
     buckets: &[BucketStart],
     request: &RebuildRequest,
 ) -> Result<DayRecord, JobError> {
     let day = &without_repeated_blocks(context, day).await?;
-    let coverage = covered_blocks(context, history, day).await?;
+    let coverage = covered_blocks(context, day).await?;
     let next = day.next_record();
     let mut record = if request.repairs(day.start()) && next.raw_files().iter().all(is_table) {
         rebuilt_from_raw(context, next, &request.schema).await?

@@ -38,7 +38,7 @@ pub(super) async fn rebuilt_from_raw(
         });
         tables.extend(put_copies(context, &mut record, &segment, copies.await?).await?);
     }
-    with_tables(context, record, context.loader.open(&tables).await?).await
+    with_tables(context, record, tables).await
 }
 
 /// Rebuilds one site or some buckets, from the tables that queries read.
@@ -62,7 +62,7 @@ pub(super) async fn rebuilt_in_part(
             tables.extend(put_copies(context, &mut record, &segment, copies).await?);
         }
     }
-    with_tables(context, record, context.loader.open(&tables).await?).await
+    with_tables(context, record, tables).await
 }
 
 /// Reads and verifies a table, and makes its copies on another thread.

@@ -5,7 +5,7 @@
 
 use super::{Retention, plan};
 use crate::catalog::{DayForm, DayHistory};
-use crate::jobs::compact::repair;
+use crate::jobs::merge::repair;
 use crate::jobs::{JobContext, JobError};
 use crate::legacy::faults::has_known_faults;
 

@@ -1,7 +1,7 @@
 //! Makes the cold tables of a day from its raw events.
 //!
 //! Owns: dividing the events by site and local day, the number of them in memory, and checking them against the receipts.
-//! Does not own: choosing the inputs (`tables`, `compact`, `legacy`), the slices (`cold`).
+//! Does not own: choosing the inputs (`tables`, `merge`, `legacy`), the slices (`cold`).
 //!
 //! Invariant: a site has as many events in the cold tables as its receipts have counted.
 
@@ -11,7 +11,8 @@ use crate::format::cold::{LocalDay, SliceBuilder, TextIds};
 use crate::format::scan::Selection;
 use crate::format::table::is_table;
 use crate::jobs::files::ObjectError;
-use crate::jobs::files::cold_files::{ColdKind, ColdOutput};
+use crate::jobs::files::cold_files::ColdKind;
+use crate::jobs::files::cold_output::{ColdOutput, Division};
 use crate::jobs::files::inputs::InputGroup;
 use crate::jobs::{JobContext, JobError};
 use crate::reader::archive::flush_name;
@@ -61,28 +62,28 @@ pub(crate) async fn make_cold_day(
     context: &JobContext,
     day: DayStart,
     sources: &[ColdSource],
+    division: Division,
 ) -> Result<Vec<v1::Segment>, JobError> {
     let mut output = ColdOutput::new(context, ColdKind::Day { day, expires_with: day });
     for source in sources {
         let receipts = receipts_of(context, &source.queried).await?;
         let mut slices = DaySlices::new(&source.queried.schema, &context.settings.calendars, &receipts);
         for segment in &source.raw {
+            if slices.events + segment.rows > context.settings.merged_events {
+                slices.write(&mut output, division).await?;
+            }
             let table = events_of(context, segment, &source.queried.schema).await?;
             let add = move || {
                 slices.add_events(&table);
                 slices
             };
             slices = work::run_on_own_thread(add).await;
-            // The events of the next segment need room as well.
-            if slices.events >= context.settings.rows_at_once / 2 {
-                slices.write(&mut output).await?;
-            }
         }
         if let Some((site, _)) = slices.expected.iter().find(|(_, missing)| **missing != 0) {
             return Err(JobError::Miscounted { day, site: site.clone() });
         }
         slices.add_facts(&receipts);
-        slices.write(&mut output).await?;
+        slices.write(&mut output, division).await?;
     }
     Ok(output.finish().await?.into_iter().map(|(segment, _)| segment).collect())
 }
@@ -206,11 +207,15 @@ impl DaySlices {
         }
     }
 
-    async fn write(&mut self, output: &mut ColdOutput<'_>) -> Result<(), JobError> {
+    async fn write(&mut self, output: &mut ColdOutput<'_>, division: Division) -> Result<(), JobError> {
         self.events = 0;
-        for (site, builders) in std::mem::take(&mut self.builders) {
-            let finish = |builder: SliceBuilder| builder.finish().map(Ok);
-            output.write(&self.schema, &site, builders.into_values().filter_map(finish)).await?;
+        let sizes = self
+            .builders
+            .iter()
+            .map(|(site, days)| (site.clone(), days.values().map(SliceBuilder::event_count).sum()));
+        for site in output.divide(sizes.collect(), division) {
+            let builders = self.builders.remove(&site).unwrap_or_default().into_values();
+            output.write(&self.schema, &site, builders.filter_map(SliceBuilder::finish).map(Ok)).await?;
         }
         Ok(())
     }

@@ -36,7 +36,6 @@ pub(crate) fn check_damage_except(
 /// Returns the blocks that a day's commits cover, replaced or not.
 pub(crate) async fn covered_blocks(
     context: &JobContext,
-    history: &History,
     day: &DayHistory,
 ) -> Result<CoverageByBucket, JobError> {
     let mut coverage = CoverageByBucket::new();
@@ -50,8 +49,7 @@ pub(crate) async fn covered_blocks(
             shards.entry(shard).or_default().merge(&packed.of(shard));
         }
     }
-    let commits = history.day(day.start()).into_iter().flat_map(|day| day.commits());
-    for commit in commits {
+    for commit in day.commits() {
         let shards = coverage.entry(commit.bucket()).or_default();
         for shard in commit.shards() {
             shards.entry(shard).or_default().merge(&commit.coverage(shard));

@@ -12,6 +12,7 @@
 use crate::catalog::replacement::{self, ReplaceOutcome, ReplacementRecord};
 use crate::catalog::{DayRecord, History, RefreshScope};
 use crate::day::DayStart;
+use crate::jobs::files::cold_files::{ColdChange, with_cold_replaced};
 use crate::jobs::{JobContext, JobError};
 use crate::store::paths::ObjectPath;
 use crate::store::retry::retry;
@@ -41,9 +42,46 @@ pub(crate) async fn replace(
     reason: &str,
     records: &[DayRecord],
 ) -> Result<ReplaceAttempt, JobError> {
+    check_new_segments(context, then, records).await?;
+    replace_checked(context, then, reason, records).await
+}
+
+/// Replaces cold tables in the records as they are by now. Only a writer that has replaced one of these tables wins the race.
+pub(crate) async fn replace_cold(
+    context: &JobContext,
+    then: &History,
+    reason: &str,
+    changes: &[ColdChange],
+) -> Result<ReplaceAttempt, JobError> {
+    check_new_segments(context, then, &with_cold_replaced(then, changes).unwrap_or_default()).await?;
+    for _ in 0..MAX_ATTEMPTS {
+        let now = context.catalog.current();
+        let Some(records) = with_cold_replaced(&now, changes) else { break };
+        if let done @ ReplaceAttempt::Done(_) = replace_checked(context, &now, reason, &records).await? {
+            return Ok(done);
+        }
+    }
+    Ok(ReplaceAttempt::Raced)
+}
+
+/// Reads the segments back that the days of these records did not name before.
+pub(crate) async fn check_new_segments(
+    context: &JobContext,
+    then: &History,
+    records: &[DayRecord],
+) -> Result<(), JobError> {
+    Ok(context.segments().check_all(new_segments(then, records)).await?)
+}
+
+/// Like [`replace`], for records whose new segments have been read back.
+pub(crate) async fn replace_checked(
+    context: &JobContext,
+    then: &History,
+    reason: &str,
+    records: &[DayRecord],
+) -> Result<ReplaceAttempt, JobError> {
     let message = &encode_replacement(context, reason, records);
     let days: Vec<DayStart> = records.iter().map(DayRecord::start).collect();
-    context.segments().check_all(new_segments(then, records)).await?;
     for _ in 0..MAX_NUMBERS {
         context.catalog.refresh(RefreshScope::Days(&days)).await?;
         let now = context.catalog.current();

@@ -1,7 +1,6 @@
-//! Gives a day its compacted form: few large tables, and their cold tables.
+//! Gives tables their compacted form: the parts of their events, and one table in place of many small ones.
 //!
-//! Owns: the tables that become one, and the record of where each flush went.
-//! Does not own: the format (`format::table`), cold tables (`cold_day`).
+//! Larger tables stay as they were flushed. Only searches, SQL and rebuilds read them, and writing them again would double the work.
 //!
 //! Invariants:
 //! * No two flushes of a table have the same identity. That lacks the writer, so a reader would take one of them for both.
@@ -13,6 +12,7 @@ use crate::catalog::{DayDivision, DayForm, DayRecord};
 use crate::day::DayStart;
 use crate::format::table::{FlushId, TableWriter, read_table};
 use crate::jobs::files::ObjectError;
+use crate::jobs::files::cold_output::Division;
 use crate::jobs::files::inputs::{SegmentInput, by_schema};
 use crate::jobs::{JobContext, JobError};
 use crate::store::paths::{DaySegment, ObjectPath};
@@ -23,53 +23,103 @@ use tidemark_server::work;
 
 /// Tables that are read at once.
 const PARALLEL: usize = 4;
+/// Events below which a table is merged with others. Its footer and dictionaries outweigh them.
+const SMALL_TABLE_EVENTS: u64 = 16_384;
 
 /// New tables by the paths of those that they replace.
 pub(crate) type ReplacedTables = BTreeMap<String, v1::Segment>;
 
-/// Gives a record the compacted form: merges the tables that have its events, and makes their cold tables.
+/// Tables with their parts, before a record names them.
+#[derive(Default)]
+pub(crate) struct Runs {
+    tables: Vec<v1::Segment>,
+    replaced: ReplacedTables,
+    parts: Vec<v1::Segment>,
+    sites: BTreeSet<String>,
+}
+
+impl Runs {
+    /// Writes a run for as many of these tables as fit into memory, and so on. `record` names their flushes.
+    pub(crate) async fn write(
+        context: &JobContext,
+        record: &DayRecord,
+        tables: Vec<v1::Segment>,
+    ) -> Result<Self, JobError> {
+        let mut runs = Self::default();
+        let mut rest = tables.as_slice();
+        while !rest.is_empty() {
+            let mut events = 0;
+            let fitting = rest.iter().take_while(|table| {
+                events += table.rows;
+                events <= context.settings.merged_events
+            });
+            let (run, later) = rest.split_at(fitting.count().max(1));
+            rest = later;
+            let division = if run.len() == tables.len() { Division::ForQueries } else { Division::ForMerge };
+            let groups = by_schema(runs.merge_small_tables(context, record, run).await?);
+            runs.sites.extend(collect_sites(&groups, |_| true));
+            let sources: Vec<ColdSource> = groups.into_iter().map(ColdSource::from_tables).collect();
+            runs.parts.extend(make_cold_day(context, record.start(), &sources, division).await?);
+        }
+        Ok(runs)
+    }
+
+    /// Returns the compacted form of a record, with these tables beside those that it has.
+    pub(crate) fn add_to(&self, context: &JobContext, mut record: DayRecord) -> DayRecord {
+        if record.form.cold_tables().is_empty() {
+            record.set_sites(self.sites.clone());
+            record.value_limit = DayRecord::ALL_VALUES;
+        } else {
+            record.add_sites(self.sites.clone());
+        }
+        record.set_division(&DayDivision::new(record.start(), &context.settings.calendars));
+        replace_tables(&mut record, &self.replaced);
+        record.form = DayForm::Compacted {
+            tables: [record.form.five_minutes(), &self.tables].concat(),
+            cold: [record.form.cold_tables(), &self.parts].concat(),
+        };
+        record
+    }
+
+    /// Returns the tables that remain.
+    async fn merge_small_tables(
+        &mut self,
+        context: &JobContext,
+        record: &DayRecord,
+        tables: &[v1::Segment],
+    ) -> Result<Vec<SegmentInput>, JobError> {
+        let inputs = context.loader.open(tables).await?;
+        let (small, mut remaining): (Vec<_>, Vec<_>) =
+            inputs.into_iter().partition(|table| table.segment.rows < SMALL_TABLE_EVENTS);
+        // Excerpts must stay apart, or the raw files would have their events twice.
+        let (raw, others) = small.iter().partition(|table| record.is_raw_file(&table.segment));
+        // While a table is written, its events are in memory twice.
+        let most_events = context.settings.merged_events / 2;
+        for group in [groups(raw, most_events), groups(others, most_events)].concat() {
+            if let [only] = group[..] {
+                remaining.push(only.clone());
+                continue;
+            }
+            let segments: Vec<v1::Segment> = group.iter().map(|table| table.segment.clone()).collect();
+            let writer = TableWriter::new(group[0].footer.schema(), context.settings.shards);
+            let merged =
+                put_table(context, record.start(), append_tables(context, writer, &segments).await?).await?;
+            self.replaced.extend(segments.into_iter().map(|segment| (segment.path, merged.clone())));
+            remaining.extend(context.loader.open(&[merged]).await?);
+        }
+        self.tables.extend(remaining.iter().map(|table| table.segment.clone()));
+        Ok(remaining)
+    }
+}
+
+/// Returns the compacted form of a record with only these tables, and new parts for all of them.
 pub(crate) async fn with_tables(
     context: &JobContext,
     mut record: DayRecord,
-    inputs: Vec<SegmentInput>,
+    tables: Vec<v1::Segment>,
 ) -> Result<DayRecord, JobError> {
-    let tables = merge_tables(context, &mut record, &inputs).await?;
-    let groups = by_schema(context.loader.open(&tables).await?);
-    record.set_sites(collect_sites(&groups, |_| true));
-    record.set_division(&DayDivision::new(record.start(), &context.settings.calendars));
-    record.value_limit = DayRecord::ALL_VALUES;
-    let sources: Vec<ColdSource> = groups.into_iter().map(ColdSource::from_tables).collect();
-    record.form =
-        DayForm::Compacted { tables, cold: make_cold_day(context, record.start(), &sources).await? };
-    Ok(record)
-}
-
-/// Merges tables of a day, and notes the new place of each flush in its record. Returns the remaining tables. A table that is too large for any other stays as it is.
-async fn merge_tables(
-    context: &JobContext,
-    record: &mut DayRecord,
-    tables: &[SegmentInput],
-) -> Result<Vec<v1::Segment>, JobError> {
-    // Excerpts must stay apart, or the raw files would have their events twice.
-    let (raw, others) = tables.iter().partition(|table| record.is_raw_file(&table.segment));
-    // While a table is written, its events are in memory twice.
-    let most_events = context.settings.rows_at_once / 2;
-    let mut remaining = Vec::new();
-    let mut replaced = ReplacedTables::new();
-    for group in [groups(raw, most_events), groups(others, most_events)].concat() {
-        let segments: Vec<v1::Segment> = group.iter().map(|table| table.segment.clone()).collect();
-        if segments.len() == 1 {
-            remaining.extend(segments);
-            continue;
-        }
-        let writer = TableWriter::new(group[0].footer.schema(), context.settings.shards);
-        let writer = append_tables(context, writer, &segments).await?;
-        let merged = put_table(context, record.start(), writer).await?;
-        replaced.extend(segments.into_iter().map(|segment| (segment.path, merged.clone())));
-        remaining.push(merged);
-    }
-    replace_tables(record, &replaced);
-    Ok(remaining)
+    record.form = DayForm::Commits;
+    Ok(Runs::write(context, &record, tables).await?.add_to(context, record))
 }
 
 /// Names the new tables in the record of a day, in place of the old ones.
@@ -141,9 +191,16 @@ pub(crate) async fn put_table(
     writer: TableWriter,
 ) -> Result<v1::Segment, JobError> {
     let group_rows = context.settings.group_rows;
+    let flushes = writer.flushes();
     let (encoded, _) = work::run_on_own_thread(move || writer.finish(group_rows)).await?;
     let name = DaySegment { day, writer: context.settings.writer.clone(), attempt: context.attempt(), n: 0 };
-    let segment = encoded.to_segment(&ObjectPath::DayTable(name).to_string());
+    let [first_bucket_s, last_bucket_s] = [flushes.first(), flushes.last()]
+        .map(|flush| flush.map_or(0, |(bucket, _)| bucket.as_unix_seconds()));
+    let segment = v1::Segment {
+        first_bucket_s,
+        last_bucket_s,
+        ..encoded.to_segment(&ObjectPath::DayTable(name).to_string())
+    };
     context.segments().put(&segment.path, encoded.bytes).await?;
     Ok(segment)
 }

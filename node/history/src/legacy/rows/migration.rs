@@ -11,6 +11,7 @@
 use super::recount::raw_inputs;
 use crate::catalog::{DayDivision, DayForm, DayRecord, History, RefreshScope};
 use crate::day::DayStart;
+use crate::jobs::files::cold_output::Division;
 use crate::jobs::files::inputs::{InputGroup, by_schema};
 use crate::jobs::retention::{Retention, plan};
 use crate::jobs::steps::cold_day::{ColdSource, make_cold_day};
@@ -69,5 +70,5 @@ async fn cold_from_rows(context: &JobContext, record: &DayRecord) -> Result<Vec<
         raw: record.raw_files(),
     };
     let sources: Vec<ColdSource> = by_schema(inputs).into_iter().map(source).collect();
-    make_cold_day(context, record.start(), &sources).await
+    make_cold_day(context, record.start(), &sources, Division::ForMerge).await
 }

@@ -85,15 +85,6 @@ fn one_text_is_decoded_without_most_others() {
 }
 
 #[test]
-fn nothing_is_packed_or_in_parts_while_a_cluster_may_go_back() {
-    for may_go_back in [true, false] {
-        let mut section = section(&pages(5_000), Layout::new(may_go_back));
-        assert_eq!(matches!(*section.texts(URL).unwrap(), Texts::Whole(_)), may_go_back);
-        assert_eq!(section.index.slices[0].events.as_ref().unwrap().is_packed, !may_go_back);
-    }
-}
-
-#[test]
 fn texts_that_compress_well_are_reserved_at_their_full_size() {
     let urls: Vec<String> = (0..100).map(|page| format!("/{page:02000}")).collect();
     let (footer, file) = table(&urls, Layout::PACKED);

@@ -1,0 +1,254 @@
+//! Joins parts, one site after the other.
+//!
+//! The slices of a site and local day become one, as far as they fit into memory. So a small site gets one slice a day, and a large one
+//! several that follow each other in time. Slices with different schemas stay apart: "not set" differs from a dimension that a schema lacks.
+
+use super::months::{self, MonthMove};
+use super::returning::ReturningVisitors;
+use crate::catalog::History;
+use crate::day::DayStart;
+use crate::format::SegmentError;
+use crate::format::cold::{LocalDay, OldEvents, SectionReader, Slice, SliceBuilder, SliceHead};
+use crate::jobs::files::cold_files::{ColdChange, ColdFile, ColdKind, WrittenCold};
+use crate::jobs::files::cold_output::{ColdOutput, Division};
+use crate::jobs::steps::replace::{ReplaceAttempt, replace_cold};
+use crate::jobs::{JobContext, JobError};
+use std::collections::BTreeMap;
+use std::hash::RandomState;
+use std::sync::Arc;
+use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::schema::Schema;
+use tidemark_proto::v1;
+
+/// Parts that are replaced by others with the same events.
+#[derive(Clone, Debug)]
+pub(super) struct PartMerge {
+    pub(super) inputs: Vec<v1::Segment>,
+    pub(super) kind: ColdKind,
+    pub(super) division: Division,
+    pub(super) month: Option<MonthMove>,
+}
+
+impl PartMerge {
+    pub(super) const fn new(inputs: Vec<v1::Segment>, kind: ColdKind, division: Division) -> Self {
+        Self { inputs, kind, division, month: None }
+    }
+
+    /// Only the parts of a month can be wanted by the merges of two lanes.
+    pub(super) fn shares_input(&self, other: &Self) -> bool {
+        self.month.is_some()
+            && self.inputs.iter().any(|input| other.inputs.iter().any(|theirs| theirs.path == input.path))
+    }
+}
+
+pub(super) async fn merge_parts(
+    context: &JobContext,
+    history: &History,
+    merges: &[PartMerge],
+) -> Result<ReplaceAttempt, JobError> {
+    let mut changes = Vec::new();
+    for merge in merges {
+        changes.push(ColdChange { old: merge.inputs.clone(), new: Merger::run(context, merge).await? });
+    }
+    let reason = if merges.iter().any(|merge| merge.month.is_some()) { months::REASON } else { "compaction" };
+    replace_cold(context, history, reason, &changes).await
+}
+
+/// Slice of an input.
+#[derive(Clone, Copy)]
+struct SlicePlace {
+    file: usize,
+    position: usize,
+    head: SliceHead,
+}
+
+struct Merger<'a> {
+    context: &'a JobContext,
+    merge: &'a PartMerge,
+    /// Inputs whose visitors still have their hashes.
+    days: Vec<ColdFile<'a>>,
+    months: Vec<ColdFile<'a>>,
+    returning: ReturningVisitors<'a>,
+    merged: ColdOutput<'a>,
+    /// First halves of local days that are not due for their month.
+    waiting: ColdOutput<'a>,
+    /// By site: the events that the new parts must have.
+    expected: BTreeMap<String, u64>,
+}
+
+impl<'a> Merger<'a> {
+    async fn run(context: &'a JobContext, merge: &'a PartMerge) -> Result<Vec<WrittenCold>, JobError> {
+        let store = context.segments();
+        let is_month = |part: &v1::Segment| matches!(ColdKind::of(part), Some(ColdKind::Month { .. }));
+        let (months, days): (Vec<_>, Vec<_>) = merge.inputs.iter().cloned().partition(is_month);
+        let days = ColdFile::open_all(store, &days).await?;
+        let months = ColdFile::open_all(store, &months).await?;
+        let expected = count_by_site(days.iter().chain(&months));
+        let mut merged = ColdOutput::new(context, merge.kind);
+        let sites = merged.divide(expected.clone(), merge.division);
+        let day = merge.month.as_ref().map_or(merge.kind.day(), |month| month.through);
+        let waiting = merged.with_kind(ColdKind::Day { day, expires_with: day.next().unwrap_or(day) });
+        let returning =
+            ReturningVisitors::open(store, merge.month.as_ref().map_or(&[], |month| &month.nearby)).await?;
+        let mut merger = Self { context, merge, days, months, returning, merged, waiting, expected };
+        for site in &sites {
+            merger.copy_months(site).await?;
+            merger.join_days(site).await?;
+        }
+        merger.finish().await
+    }
+
+    /// Returns the new parts, after a check that their stored footers have all events of each site.
+    async fn finish(self) -> Result<Vec<WrittenCold>, JobError> {
+        let mut written = self.merged.finish().await?;
+        written.extend(self.waiting.finish().await?);
+        let parts: Vec<v1::Segment> = written.iter().map(|(part, _)| part.clone()).collect();
+        let stored = count_by_site(ColdFile::open_all(self.context.segments(), &parts).await?.iter());
+        match self.expected.into_iter().find(|(site, events)| stored.get(site).unwrap_or(&0) != events) {
+            Some((site, _)) => Err(JobError::Miscounted { day: self.merge.kind.day(), site }),
+            None => Ok(written),
+        }
+    }
+
+    /// Copies the slices that a month has already, unless their days have expired.
+    async fn copy_months(&mut self, site: &str) -> Result<(), JobError> {
+        for file in &mut self.months {
+            let Some(mut section) = file.section(site).await? else { continue };
+            let mut live = Vec::new();
+            for (position, head) in section.heads().into_iter().enumerate() {
+                let days = [head.first, head.last].map(DayStart::of);
+                if self
+                    .merge
+                    .month
+                    .as_ref()
+                    .is_none_or(|month| days.iter().any(|day| month.live.contains(day)))
+                {
+                    live.push(position);
+                } else if let Some(expected) = self.expected.get_mut(site) {
+                    *expected = expected.saturating_sub(head.events as u64);
+                }
+            }
+            let slices = live.into_iter().map(move |position| section.slice(position));
+            self.merged.write(file.footer.schema(), site, slices).await?;
+        }
+        Ok(())
+    }
+
+    async fn join_days(&mut self, site: &str) -> Result<(), JobError> {
+        let mut by_day: BTreeMap<LocalDay, Vec<SlicePlace>> = BTreeMap::new();
+        for (file, table) in self.days.iter_mut().enumerate() {
+            for (position, head) in table.heads(site).await?.into_iter().enumerate() {
+                by_day.entry(head.day).or_default().push(SlicePlace { file, position, head });
+            }
+        }
+        let month = match self.merge.month.as_ref().filter(|_| !by_day.is_empty()) {
+            Some(month) => Some((month.through, self.form_in_month(site).await?)),
+            None => None,
+        };
+        for (day, places) in by_day {
+            let form = month.filter(|(through, _)| DayStart::of(day.last) <= *through).map(|(_, form)| form);
+            let batches = self.batches(places, form);
+            let identity = match batches.len() {
+                1 => Identity::Numbers(self.context.attempt()),
+                _ => Identity::Pseudonyms(RandomState::new()),
+            };
+            for places in batches {
+                let schema = Arc::clone(self.days[places[0].file].footer.schema());
+                let mut slices = Vec::new();
+                for place in places {
+                    slices.extend(
+                        self.days[place.file].section(site).await?.map(|section| (section, place.position)),
+                    );
+                }
+                let change =
+                    SliceChange { schema: Arc::clone(&schema), day, identity: identity.clone(), form };
+                let slice = std::iter::once_with(move || change.apply(slices)).filter_map(Result::transpose);
+                let output =
+                    if month.is_some() && form.is_none() { &mut self.waiting } else { &mut self.merged };
+                output.write(&schema, site, slice).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Divides the slices of a local day into those that become one.
+    fn batches(&self, mut places: Vec<SlicePlace>, form: Option<OldEvents>) -> Vec<Vec<SlicePlace>> {
+        let settings = &self.context.settings;
+        // Without events, only a single slice can tell the visitors of a page. That must not depend on the memory of a node.
+        let most_events =
+            if form == Some(OldEvents::Totals) { settings.rows_at_once } else { settings.merged_events };
+        let schema = |place: &SlicePlace| self.days[place.file].footer.schema();
+        places.sort_by_key(|place| (place.head.last, place.head.first));
+        let mut batches: Vec<(u64, Vec<SlicePlace>)> = Vec::new();
+        for place in places {
+            let more = place.head.events as u64;
+            match batches.iter_mut().rfind(|(_, batch)| schema(&batch[0]) == schema(&place)) {
+                Some((events, batch)) if *events + more <= most_events => {
+                    *events += more;
+                    batch.push(place);
+                }
+                _ => batches.push((more, vec![place])),
+            }
+        }
+        batches.into_iter().map(|(_, batch)| batch).collect()
+    }
+
+    async fn form_in_month(&mut self, site: &str) -> Result<OldEvents, JobError> {
+        Ok(match OldEvents::for_site(&self.context.settings.old_events, &site_name(site)) {
+            OldEvents::Auto if self.returning.are_in(site, &mut self.days).await? => OldEvents::Returning,
+            OldEvents::Auto => OldEvents::Anonymous,
+            form => form,
+        })
+    }
+}
+
+fn count_by_site<'a>(files: impl Iterator<Item = &'a ColdFile<'a>>) -> BTreeMap<String, u64> {
+    let mut by_site = BTreeMap::new();
+    for (site, events) in files.flat_map(|file| file.footer.events_by_site()) {
+        *by_site.entry(site.to_owned()).or_default() += events;
+    }
+    by_site
+}
+
+/// Identity that visitors get in place of their hashes.
+#[derive(Clone)]
+enum Identity {
+    Numbers(u64),
+    /// The key has random bits of the operating system, and is never stored.
+    Pseudonyms(RandomState),
+}
+
+/// Change of the slices of a local day.
+struct SliceChange {
+    schema: Arc<Schema>,
+    day: LocalDay,
+    identity: Identity,
+    /// Not set while the day is not due.
+    form: Option<OldEvents>,
+}
+
+impl SliceChange {
+    /// Merges slices, each given by its section and position, and changes their form.
+    fn apply(self, mut parts: Vec<(SectionReader, usize)>) -> Result<Option<Slice>, SegmentError> {
+        let merged = if let [(section, position)] = parts.as_mut_slice() {
+            Some(section.slice(*position)?)
+        } else {
+            let mut builder = SliceBuilder::new(&self.schema, self.day);
+            for (mut section, position) in parts {
+                builder.push_slice(&section.slice(position)?);
+            }
+            builder.finish()
+        };
+        let Some(mut slice) = merged else { return Ok(None) };
+        if matches!(self.form, Some(OldEvents::Anonymous | OldEvents::Totals)) {
+            match &self.identity {
+                Identity::Numbers(seed) => slice.number_visitors(*seed),
+                Identity::Pseudonyms(key) => slice.rename_visitors(key),
+            }
+        }
+        if self.form == Some(OldEvents::Totals) {
+            slice.drop_events(&self.schema);
+        }
+        Ok(Some(slice))
+    }
+}

@@ -1,0 +1,304 @@
+//! Chooses the next steps of the merge, and the node for each. Pure.
+//!
+//! Large pieces of work get a shard, and the first owner of that shard does them. The shard follows from the catalog alone, so nodes need not
+//! talk. If two nodes take the same step while owners change, the work of one is wasted, without further harm.
+
+use super::months::month_step;
+use super::parts::PartMerge;
+use crate::catalog::commit::CommitRecord;
+use crate::catalog::part::{Lanes, is_part};
+use crate::catalog::{DayForm, DayHistory, History};
+use crate::day::DayStart;
+use crate::jobs::JobContext;
+use crate::jobs::files::cold_files::ColdKind;
+use crate::jobs::files::cold_output::{Division, PartLimit};
+use crate::reader::ShardSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_proto::v1;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+const HOUR_SECONDS: u32 = 3_600;
+/// Runs after which a step is committed. Each replacement repeats the record of its day, and makes live queries read that day again.
+const RUNS_PER_STEP: u64 = 32;
+/// Runs that are joined at once. Each has some bytes in memory.
+const MAX_JOINED_RUNS: usize = 160;
+/// Most merged events that are written again for each new one. This keeps the work for late events and for long imports linear.
+const REWRITTEN_PER_NEW: u64 = 4;
+/// Events from which work is worth a step before the end of its day, and a node of its own.
+const MANY_EVENTS: u64 = 1 << 16;
+/// Events from which an hour has a node of its own.
+const LARGE_HOUR_EVENTS: u64 = 1 << 20;
+/// Fewest commits that make an import. Queries read fewer ones fast enough.
+const IMPORT_COMMITS: usize = 12;
+/// Time without a commit after which the import of a day has ended.
+const IMPORT_PAUSE: Duration = Duration::from_secs(10);
+
+/// Inputs of a plan, beside the catalog.
+#[derive(Clone, Debug)]
+pub struct Schedule {
+    /// Current time.
+    pub now: EventTime,
+    /// Wait after the end of an hour or a day, and after a late commit. If it is not set, all commits are due.
+    pub compact_after: Option<Duration>,
+    /// Age from which a day moves into its month.
+    pub keep_raw: Duration,
+    /// Shards whose work this node does.
+    pub own: ShardSet,
+    /// Days whose steps have met a damaged file.
+    pub skipped: BTreeSet<DayStart>,
+    /// Shard count of the cluster.
+    pub shards: ShardCount,
+    /// See [`JobSettings`](crate::jobs::JobSettings).
+    pub merged_events: u64,
+    /// While this is true, only whole days are merged, and nothing is converted.
+    pub may_go_back: bool,
+}
+
+/// Work that ends with one replacement.
+#[derive(Clone, Debug)]
+pub struct Step {
+    /// Its day, or the last one that moves into a month.
+    pub day: DayStart,
+    /// Number of events that it reads.
+    pub events: u64,
+    pub(super) planned_at: EventTime,
+    pub(super) work: Work,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Work {
+    /// The commits of these buckets become runs.
+    Commits(BTreeSet<BucketStart>),
+    Parts(Vec<PartMerge>),
+}
+
+type Commits<'a> = Vec<&'a Arc<CommitRecord>>;
+
+impl Schedule {
+    /// Returns a schedule for the work of all nodes, without a wait, and without months.
+    pub fn new(context: &JobContext) -> Self {
+        let settings = &context.settings;
+        Self {
+            now: context.clock.now(),
+            compact_after: None,
+            keep_raw: Duration::MAX,
+            own: settings.shards.shards().collect(),
+            skipped: BTreeSet::new(),
+            shards: settings.shards,
+            merged_events: settings.merged_events,
+            may_go_back: settings.may_go_back,
+        }
+    }
+
+    /// Returns true if this node does a piece of a day's work. Small work stays with the first shard, so that it takes one step.
+    pub(super) fn owns(&self, day: DayStart, piece: Option<u32>, events: u64) -> bool {
+        let hash = xxh3_64_with_seed(&piece.unwrap_or(u32::MAX).to_le_bytes(), day.as_unix_seconds().into());
+        // A node of 0.5.0 takes no share.
+        let is_shared = events >= self.many_events() && !self.may_go_back;
+        self.own.contains(self.shards.shard_of(if is_shared { hash } else { 0 }))
+    }
+
+    pub(super) const fn step_events(&self) -> u64 {
+        RUNS_PER_STEP * self.merged_events
+    }
+
+    /// Returns a step with the first of these merges.
+    pub(super) fn step(&self, day: DayStart, merges: impl IntoIterator<Item = PartMerge>) -> Option<Step> {
+        let mut taken: Vec<PartMerge> = Vec::new();
+        let mut events = 0;
+        for merge in merges {
+            if events < self.step_events() && !taken.iter().any(|other| other.shares_input(&merge)) {
+                events += count_events(&merge.inputs);
+                taken.push(merge);
+            }
+        }
+        (!taken.is_empty()).then_some(Step { day, events, planned_at: self.now, work: Work::Parts(taken) })
+    }
+
+    fn many_events(&self) -> u64 {
+        MANY_EVENTS.min(self.merged_events)
+    }
+
+    fn has_waited(&self, since: EventTime) -> bool {
+        self.compact_after.is_none_or(|after| since.plus(after) <= self.now)
+    }
+
+    fn has_expired(&self, day: DayStart) -> bool {
+        day.end().plus(self.keep_raw) <= self.now
+    }
+}
+
+/// Returns the next step of each day, the oldest first, and then that of a month. Old files are converted when nothing else is due.
+pub fn plan(history: &History, schedule: &Schedule) -> Vec<Step> {
+    let days = || history.all_days().filter(|day| !schedule.skipped.contains(&day.start()));
+    let is_whole = |day: DayStart| history.damage_of(day).is_empty();
+    let mut steps: Vec<Step> =
+        days().filter_map(|day| day_step(day, schedule)).filter(|step| is_whole(step.day)).collect();
+    // A visitor would count twice if the events of a day went into its month one after the other.
+    let mut expired = days().filter(|day| schedule.has_expired(day.start()));
+    if expired.all(|day| due_commits(day, schedule).is_empty() || !is_whole(day.start())) {
+        steps.extend(month_step(history, schedule));
+    }
+    if steps.is_empty() && !schedule.may_go_back && history.damaged().is_empty() {
+        steps.extend(days().rev().find_map(|day| conversion_step(day, schedule)));
+    }
+    steps
+}
+
+pub(super) fn day_step(day: &DayHistory, schedule: &Schedule) -> Option<Step> {
+    let due = due_commits(day, schedule);
+    if due.is_empty() { runs_step(day, schedule) } else { commits_step(day.start(), &due, schedule) }
+}
+
+/// Returns true if a day has ended, and needs no further step for what was committed before this time.
+pub(super) fn is_merged(day: &DayHistory, schedule: &Schedule, before: EventTime) -> bool {
+    day.start().end() <= schedule.now
+        && day.commits().all(|commit| committed_at(commit) > before)
+        && runs_step(day, schedule).is_none()
+}
+
+/// Returns the commits that any node should merge now, by bucket.
+fn due_commits<'a>(day: &'a DayHistory, schedule: &Schedule) -> Commits<'a> {
+    let mut commits: Commits<'a> = day.commits().collect();
+    if commits.is_empty() || schedule.has_waited(day.start().end()) {
+        return if have_settled(day, &commits, schedule) { commits } else { Vec::new() };
+    }
+    if schedule.may_go_back || day.has_rows() {
+        return Vec::new();
+    }
+    commits.retain(|commit| schedule.has_waited(hour_end(commit.bucket())));
+    // Late events have a run of their own. Otherwise the parts of each hour would span the whole day.
+    let merged: BTreeSet<EventTime> =
+        day.record().into_iter().flat_map(|record| record.buckets()).map(hour_end).collect();
+    let (late, fresh): (Commits<'a>, _) =
+        commits.into_iter().partition(|commit| merged.contains(&hour_end(commit.bucket())));
+    let fresh = Some(fresh).filter(|fresh| count_committed(fresh) >= schedule.many_events());
+    fresh.into_iter().chain([late]).find(|commits| have_settled(day, commits, schedule)).unwrap_or_default()
+}
+
+/// Returns true if these commits need not wait for further ones. The oldest one decides, so that a trickle of late events delays nothing.
+fn have_settled(day: &DayHistory, commits: &Commits<'_>, schedule: &Schedule) -> bool {
+    let times = || commits.iter().map(|commit| committed_at(commit));
+    let Some((oldest, newest)) = times().min().zip(times().max()) else { return false };
+    // In a month, the visitors of a second import would count again.
+    if day.start().end().plus(schedule.keep_raw) <= newest.plus(schedule.compact_after.unwrap_or_default()) {
+        return schedule.has_waited(newest);
+    }
+    schedule.has_waited(oldest) || newest.plus(IMPORT_PAUSE) <= schedule.now && is_import(day, commits)
+}
+
+/// Returns true if many commits have come after the end of a day, with many events or a large part of all.
+fn is_import(day: &DayHistory, commits: &Commits<'_>) -> bool {
+    let late: Commits<'_> =
+        commits.iter().copied().filter(|commit| committed_at(commit) >= day.start().end()).collect();
+    let merged = count_events(day.form().five_minutes());
+    matches!(day.form(), DayForm::Commits | DayForm::Compacted { .. })
+        && late.len() >= IMPORT_COMMITS
+        && count_committed(&late) >= merged.div_ceil(REWRITTEN_PER_NEW).min(MANY_EVENTS)
+}
+
+/// Returns a step for the first hours of this node, as far as they follow each other.
+fn commits_step(day: DayStart, due: &Commits<'_>, schedule: &Schedule) -> Option<Step> {
+    // The node that expires days also merges the expired ones, so that the days of an import reach their month together.
+    let shared_events = if schedule.has_expired(day) { 0 } else { count_committed(due) };
+    let is_own = |hour: &&[&Arc<CommitRecord>]| {
+        let number = hour[0].bucket().as_unix_seconds() / HOUR_SECONDS;
+        schedule.owns(day, (count_committed(hour) >= LARGE_HOUR_EVENTS).then_some(number), shared_events)
+    };
+    let hours = due.chunk_by(|a, b| hour_end(a.bucket()) == hour_end(b.bucket()));
+    let mut buckets = BTreeSet::new();
+    let mut events = 0;
+    let mut left = count_committed(due);
+    for commit in hours.skip_while(|hour| !is_own(hour)).take_while(is_own).flatten() {
+        // A short rest would not look like an import, and wait.
+        if events >= schedule.step_events()
+            && left >= schedule.step_events() / 2
+            && !buckets.contains(&commit.bucket())
+        {
+            break;
+        }
+        buckets.insert(commit.bucket());
+        events += commit.rows();
+        left -= commit.rows();
+    }
+    (!buckets.is_empty()).then_some(Step {
+        day,
+        events,
+        planned_at: schedule.now,
+        work: Work::Commits(buckets),
+    })
+}
+
+/// Returns a step that joins the runs of each lane: those of an hour, or all once the day is over.
+fn runs_step(day: &DayHistory, schedule: &Schedule) -> Option<Step> {
+    let DayForm::Compacted { cold, .. } = day.form() else { return None };
+    let start = day.start();
+    let kind = ColdKind::Day { day: start, expires_with: start };
+    let limit = PartLimit::new(kind, schedule.merged_events);
+    let is_over = schedule.has_waited(start.end());
+    let mut groups: BTreeMap<(Option<u32>, u32), Vec<&v1::Segment>> = BTreeMap::new();
+    for part in cold.iter().filter(|part| is_part(part) && !schedule.may_go_back) {
+        if part.site_hashes.len() > 1 || !limit.is_half_reached(part) {
+            let hour = if is_over { 0 } else { part.last_bucket_s / HOUR_SECONDS };
+            groups.entry((Lanes::used_by([part]).only(), hour)).or_default().push(part);
+        }
+    }
+    let mut due: Vec<_> =
+        groups.into_iter().filter_map(|((lane, _), parts)| Some((lane, similar_runs(parts)?))).collect();
+    // Parts of several lanes come first, because their merge may divide them.
+    if due.iter().any(|(lane, _)| lane.is_none()) {
+        due.retain(|(lane, _)| lane.is_none());
+    }
+    due.retain(|&(lane, _)| schedule.owns(start, lane, count_events(cold)));
+    schedule
+        .step(start, due.into_iter().map(|(_, inputs)| PartMerge::new(inputs, kind, Division::ForQueries)))
+}
+
+/// Returns the parts of the runs that are worth joining: all but those that are far larger than the smaller ones together.
+fn similar_runs(parts: Vec<&v1::Segment>) -> Option<Vec<v1::Segment>> {
+    let mut by_name: BTreeMap<&str, Vec<&v1::Segment>> = BTreeMap::new();
+    for part in parts {
+        // The paths of a run differ only in their last number.
+        by_name.entry(part.path.trim_end_matches(|letter| letter != '-')).or_default().push(part);
+    }
+    let mut runs: Vec<(u64, _)> =
+        by_name.into_values().map(|run| (count_events(run.iter().copied()), run)).collect();
+    runs.sort_by_key(|(events, _)| *events);
+    let mut all: u64 = runs.iter().map(|(events, _)| events).sum();
+    while let Some((events, _)) = runs.pop_if(|(events, _)| *events > REWRITTEN_PER_NEW * (all - *events)) {
+        all -= events;
+    }
+    runs.truncate(MAX_JOINED_RUNS);
+    (runs.len() > 1).then(|| runs.into_iter().flat_map(|(_, run)| run).cloned().collect())
+}
+
+/// Returns a step that turns the cold tables of earlier releases into parts, each by itself.
+fn conversion_step(day: &DayHistory, schedule: &Schedule) -> Option<Step> {
+    let old = day.form().cold_tables().iter().filter(|table| !is_part(table));
+    let merges = old.filter_map(|table| {
+        let kind = ColdKind::of(table)?;
+        let is_own = schedule.owns(kind.day(), None, table.rows);
+        is_own.then(|| PartMerge::new(vec![table.clone()], kind, Division::ForQueries))
+    });
+    schedule.step(day.start(), merges)
+}
+
+pub(super) fn count_events<'a>(tables: impl IntoIterator<Item = &'a v1::Segment>) -> u64 {
+    tables.into_iter().map(|table| table.rows).sum()
+}
+
+fn count_committed(commits: &[&Arc<CommitRecord>]) -> u64 {
+    commits.iter().map(|commit| commit.rows()).sum()
+}
+
+fn committed_at(commit: &CommitRecord) -> EventTime {
+    EventTime::from_unix_ms(commit.message().committed_at_ms)
+}
+
+fn hour_end(bucket: BucketStart) -> EventTime {
+    bucket.time().plus(Duration::from_secs((HOUR_SECONDS - bucket.as_unix_seconds() % HOUR_SECONDS).into()))
+}

@@ -1,0 +1,302 @@
+//! The merge divides history by site, in small steps that any nodes take in any order.
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+use crate::world::{TestEvent, World, assert_same, bucket, day, days, events, hours, naive};
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use tidemark_history::catalog::part::{SiteHash, is_part, time_range};
+use tidemark_history::format::cold::OldEvents;
+use tidemark_history::jobs::forget::ForgetRequest;
+use tidemark_history::jobs::merge::{self, Schedule, Step};
+use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::{self, JobContext, JobSettings};
+use tidemark_history::store::faults::Action;
+use tidemark_model::data::dictionary::hash_text;
+use tidemark_model::data::time::Clock as _;
+use tidemark_proto::v1;
+use tokio::sync::Notify;
+
+const MERGED_EVENTS: u64 = 400;
+const LARGE: &str = "site0.com";
+const SMALL: &str = "site7.com";
+
+/// Returns events of which a third are of the large site, and the others of small ones.
+fn traffic(count: usize, sites: usize, bucket: usize) -> Vec<TestEvent> {
+    let mut all = events(bucket as u64, count, day(), &[bucket]);
+    for (at, event) in all.iter_mut().enumerate() {
+        event.site = format!("site{}.com", if at % 3 == 0 { 0 } else { at % sites });
+    }
+    all
+}
+
+/// Commits 900 events in each of the first hours.
+async fn world_with_hours(count: usize) -> World {
+    let mut world = World::of_tables(4).await;
+    for at in (0..count * 12).step_by(4) {
+        world.clock.set(bucket(day(), at).end());
+        world.commit(&traffic(300, 100, at)).await;
+    }
+    world
+}
+
+fn settings(world: &World) -> JobSettings {
+    JobSettings {
+        merged_events: MERGED_EVENTS,
+        old_events: [("*".to_owned(), OldEvents::Returning)].into(),
+        ..world.settings(world.catalog.current().next_replacement())
+    }
+}
+
+fn schedule(context: &JobContext) -> Schedule {
+    Schedule { compact_after: Some(hours(1)), keep_raw: days(30), ..Schedule::new(context) }
+}
+
+/// Takes all steps that are due, and returns them.
+async fn merge_all(world: &World, settings: JobSettings) -> Vec<Step> {
+    let context = world.context_with(settings);
+    let mut taken = Vec::new();
+    while let Some(step) = merge::plan(&world.catalog.current(), &schedule(&context)).pop() {
+        merge::run(&context, &world.catalog.current(), &step).await.unwrap().unwrap();
+        taken.push(step);
+        assert!(taken.len() < 100, "the merge ends");
+    }
+    taken
+}
+
+fn parts(world: &World, site: Option<&str>) -> Vec<v1::Segment> {
+    let mut parts = world.catalog.current().day(day()).unwrap().form().cold_tables().to_vec();
+    parts.retain(|part| site.is_none_or(|site| SiteHash::new(site).may_be_in(part)));
+    parts
+}
+
+async fn assert_whole(world: &World) {
+    assert_same(&world.day_rows(&world.schema).await, &naive(&world.events, &world.schema, true));
+    let report = world.verify(day()).await;
+    assert!(report.is_equal(), "{:?}", report.differences);
+}
+
+#[tokio::test]
+async fn a_small_site_has_one_part_for_each_hour_and_then_one_for_the_day() {
+    let world = world_with_hours(3).await;
+    for hour in 1..=3 {
+        world.clock.set(day().time().plus(hours(hour + 1)));
+        merge_all(&world, settings(&world)).await;
+        let small = parts(&world, Some("www.site7.com"));
+        assert_eq!(small.len() as u64, hour);
+        assert!(small.iter().map(time_range).all(|times| times.end.since(times.start) <= hours(1)));
+    }
+    assert_whole(&world).await;
+    world.clock.set(day().end().plus(hours(1)));
+    merge_all(&world, settings(&world)).await;
+    assert_eq!(parts(&world, Some(SMALL)).len(), 1);
+    let large = parts(&world, Some(LARGE));
+    assert!(large.len() == 3 && large.iter().all(|part| part.site_hashes.len() == 1), "{large:?}");
+    assert!(parts(&world, None).iter().all(|part| part.rows < 2 * MERGED_EVENTS));
+    assert_whole(&world).await;
+}
+
+#[tokio::test]
+async fn sites_share_one_part_up_to_its_limit() {
+    for (sites, is_one) in [(64, true), (65, false), (1_500, false)] {
+        let mut world = World::of_tables(4).await;
+        let mut all = events(1, sites, day(), &[0]);
+        for (at, event) in all.iter_mut().enumerate() {
+            event.site = format!("site{at}.com");
+        }
+        world.commit(&all).await;
+        jobs::compact(&world.context(1), day()).await.unwrap();
+        let parts = parts(&world, None);
+        assert_eq!(parts.len() == 1, is_one);
+        assert!(parts.iter().all(|part| part.site_hashes.len() <= 64));
+    }
+}
+
+#[tokio::test]
+async fn late_events_leave_the_parts_of_their_day_alone() {
+    let mut world = world_with_hours(3).await;
+    world.clock.set(day().end().plus(hours(1)));
+    merge_all(&world, settings(&world)).await;
+    let before = parts(&world, None);
+    for late in 1..=10 {
+        world.commit(&traffic(1, 1, late)).await;
+        world.clock.set(world.clock.now().plus(hours(1)));
+        assert!(merge_all(&world, settings(&world)).await.iter().all(|step| step.events <= 10));
+    }
+    let after = parts(&world, None);
+    assert!(after.starts_with(&before) && after.len() <= before.len() + 2);
+    assert_whole(&world).await;
+}
+
+#[tokio::test]
+async fn nodes_share_the_lanes_and_none_undoes_the_work_of_another() {
+    let world = world_with_hours(2).await;
+    world.clock.set(day().end().plus(hours(1)));
+    let context = world.context_with(settings(&world));
+    for expected_nodes in [1, 4, 0] {
+        let history = world.catalog.current();
+        let mut nodes = 0;
+        for shard in world.shards.shards() {
+            for step in
+                merge::plan(&history, &Schedule { own: [shard].into_iter().collect(), ..schedule(&context) })
+            {
+                assert!(merge::run(&context, &history, &step).await.unwrap().is_some());
+                assert!(merge::run(&context, &history, &step).await.unwrap().is_none(), "a step counts once");
+                nodes += 1;
+            }
+        }
+        assert_eq!(nodes, expected_nodes);
+    }
+    assert_whole(&world).await;
+}
+
+/// `TIDEMARK_MERGE_SEEDS` runs more seeds.
+#[tokio::test]
+async fn each_event_counts_once_after_outdated_steps_and_kills_at_any_request() {
+    for seed in 0..std::env::var("TIDEMARK_MERGE_SEEDS").map_or(3, |seeds| seeds.parse().unwrap()) {
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut world = world_with_hours(2).await;
+        let mut planned = Vec::new();
+        for round in 0..24 {
+            let age = [hours(2), hours(3), hours(25), hours(27), days(32), days(33)][round / 4];
+            world.clock.set(day().time().plus(age));
+            if random.random_bool(0.3) {
+                world.commit(&traffic(random.random_range(1..200), 100, random.random_range(0..24))).await;
+            }
+            let node = JobSettings {
+                seed: random.random(),
+                merged_events: random.random_range(30..800),
+                ..settings(&world)
+            };
+            let context = world.context_with(JobSettings { seed: random.random(), ..node.clone() });
+            jobs::expire(&context, &Retention::default()).await.unwrap();
+            let history = world.catalog.current();
+            for shard in world.shards.shards() {
+                let schedule = Schedule { own: [shard].into_iter().collect(), ..schedule(&context) };
+                planned.extend(
+                    merge::plan(&history, &schedule).into_iter().map(|step| (Arc::clone(&history), step)),
+                );
+            }
+            if !planned.is_empty() {
+                let (history, step) =
+                    planned.remove(random.random_range(planned.len().saturating_sub(4)..planned.len()));
+                let context = JobContext::new(
+                    world.store.clone(),
+                    Arc::new(world.fresh().await),
+                    node,
+                    world.clock.clone(),
+                );
+                let killed = kill_after(&world, random.random_range(0..200));
+                tokio::select! {
+                    result = merge::run(&context, &history, &step) => drop(result.unwrap()),
+                    () = killed.notified() => {}
+                }
+                world.faulty.set_hook(|_, _| Action::AsSet);
+                world.refresh().await;
+            }
+        }
+        for _ in 0..2 {
+            world.clock.set(world.clock.now().plus(days(1)));
+            jobs::expire(&world.context(seed), &Retention::default()).await.unwrap();
+            merge_all(&world, settings(&world)).await;
+        }
+        assert!(parts(&world, None).iter().all(|part| part.path.starts_with("months/")), "seed {seed}");
+        assert_whole(&world).await;
+    }
+}
+
+/// Returns the signal that the store has carried out a request to which it never replies.
+fn kill_after(world: &World, requests: u32) -> Arc<Notify> {
+    let killed = Arc::new(Notify::new());
+    let signal = Arc::clone(&killed);
+    let seen = AtomicU32::new(0);
+    world.faulty.set_hook(move |_, _| {
+        if seen.fetch_add(1, Ordering::Relaxed) < requests {
+            return Action::Pass;
+        }
+        signal.notify_one();
+        Action::Hang
+    });
+    killed
+}
+
+#[tokio::test]
+async fn files_stay_as_0_5_0_has_them_until_going_back_has_ended() {
+    for age in [days(1), days(31)] {
+        let world = world_with_hours(2).await;
+        let going_back = || JobSettings { may_go_back: true, ..settings(&world) };
+        world.clock.set(day().time().plus(hours(12)));
+        assert!(merge_all(&world, going_back()).await.is_empty());
+        world.clock.set(day().end().plus(age));
+        merge_all(&world, going_back()).await;
+        jobs::expire(&world.context(0), &Retention::default()).await.unwrap();
+        merge_all(&world, going_back()).await;
+        assert!(!parts(&world, None).iter().any(is_part));
+        assert_whole(&world).await;
+        merge_all(&world, settings(&world)).await;
+        assert!(parts(&world, None).iter().all(is_part));
+        assert_eq!(parts(&world, Some(SMALL)).len(), 1);
+        assert_whole(&world).await;
+    }
+}
+
+#[tokio::test]
+async fn forget_needs_only_the_parts_of_its_site_and_the_tables_of_its_visitor() {
+    let mut world = world_with_hours(2).await;
+    world
+        .commit(&[TestEvent { site: SMALL.to_owned(), visitor: Some(99), ..traffic(1, 1, 50).remove(0) }])
+        .await;
+    jobs::compact(&world.context_with(settings(&world)), day()).await.unwrap();
+    let history = world.catalog.current();
+    let tables = history.day(day()).unwrap().form().five_minutes().iter().filter(|table| table.rows > 1);
+    let own = parts(&world, Some(SMALL));
+    for other in parts(&world, None).iter().filter(|part| !own.contains(part)).chain(tables) {
+        world.store.delete(&other.path).await.unwrap();
+    }
+    let request = ForgetRequest {
+        site: SMALL.to_owned(),
+        visitor: hash_text("v99"),
+        schema: Arc::clone(&world.schema),
+        dry_run: false,
+    };
+    assert_eq!(jobs::forget(&world.context(0), &request).await.unwrap().events, 1);
+    assert_ne!(parts(&world, Some(SMALL)), own);
+}
+
+#[tokio::test]
+async fn hourly_replacements_become_garbage_although_further_ones_follow() {
+    let world = world_with_hours(3).await;
+    for hour in 2..=4 {
+        world.clock.set(day().time().plus(hours(hour)));
+        merge_all(&world, settings(&world)).await;
+    }
+    let garbage = jobs::find_garbage(&world.context(0), hours(1)).await.unwrap().paths;
+    assert_eq!(garbage, ["replacements/00000001", "replacements/00000002", "replacements/00000003"]);
+}
+
+#[tokio::test]
+async fn a_site_finds_all_its_rows_and_receipts_in_its_range_of_a_large_commit() {
+    let mut world = World::of_tables(1).await;
+    world.group_rows = 16_384;
+    let blocks: Vec<v1::Block> =
+        traffic(65_536, 100, 0).chunks(4_096).flat_map(|some| world.blocks(some)).collect();
+    world.commit_blocks(&blocks).await;
+    let history = world.catalog.current();
+    let commit = &history.bucket(bucket(day(), 0)).commits[0];
+    let mut ranges = Vec::new();
+    let mut counted = 0;
+    for site in world.events.iter().map(|event| event.site.as_str()).collect::<BTreeSet<_>>() {
+        let range = commit.queried_for(Some(site)).unwrap();
+        assert!(range.rows <= 8_192 || site == LARGE);
+        if ranges.last().is_none_or(|(last, _)| *last != range) {
+            let rows = world.read(&range).await;
+            counted += rows.facts.iter().map(|row| row.facts.counted).sum::<u64>();
+            ranges.push((range, rows));
+        }
+        assert!(ranges.last().unwrap().1.sites.iter().any(|name| name == site));
+    }
+    assert_eq!([counted, ranges.iter().map(|(range, _)| range.rows).sum()], [65_536; 2]);
+    assert_eq!(commit.queried_for(Some("a.example")), None);
+}
