@@ -71,10 +71,10 @@ tidemark_server::settings! {
         /// A longer time makes fewer and larger commits during a backfill.
         pub settle: Duration = Duration::from_secs(10) => Flag::duration().under("Storage"),
 
-        /// Time after an upgrade for which the earlier release can still read the store
+        /// Time after an upgrade for which 0.5.0 can still read the store
         ///
-        /// For 0.1.0, it begins when this node starts, or when the last node of that version leaves. Until it ends, commits take twice the space.
-        /// For as long after the last node of a release up to 0.4.0, all sites share their producers and keys, and files have at most 32 dimensions.
+        /// It begins when the last node of 0.5.0 stops, or at the first start on a store of an earlier release. After an upgrade from a
+        /// release up to 0.4.0, all sites share their producers and keys for as long.
         pub keep_rollback: Duration = Duration::from_hours(24) => Flag::duration().under("Storage"),
 
         /// Disk space for cached parts of segments in a remote store (LRU)

@@ -111,8 +111,6 @@ pub(crate) struct NodeHistory {
     outage: Mutex<Option<StoreOutage>>,
     /// True once the node has joined the store.
     joined: AtomicBool,
-    /// True if the store is known to have tables, or to be made for them.
-    has_tables: AtomicBool,
     identity: OnceLock<StoreIdentity>,
     /// Name of the store in the known records.
     timeline: OnceLock<StoreIdentity>,
@@ -157,7 +155,6 @@ impl NodeHistory {
             attempts,
             outage,
             joined,
-            has_tables: AtomicBool::new(false),
             identity: OnceLock::new(),
             timeline: OnceLock::new(),
             unlisted_sites: Mutex::default(),
@@ -259,7 +256,6 @@ impl NodeHistory {
             let joining = async {
                 let identity = join(&self.store, self.shards, expected, unique).await?;
                 let facts = store_facts(&self.store).await?;
-                self.has_tables.store(facts.is_made_for_tables, Ordering::Relaxed);
                 Ok((identity, facts.timeline(identity)))
             };
             let joined: Result<_, StoreRefused> = joining.await;
@@ -288,14 +284,6 @@ impl NodeHistory {
         self.shutdown.run_until_cancelled(loading).await.ok_or(RetryError::Cancelled)?;
         self.hand_over.apply_commits(|committed| Some(committed.loaded())).await;
         Ok(())
-    }
-
-    /// Returns whether the store has tables, or was made for them; `None` until the commits are known.
-    pub(crate) fn has_tables(&self) -> Option<bool> {
-        let history = self.catalog.get()?.current();
-        let has_tables = self.has_tables.load(Ordering::Relaxed) || history.has_tables();
-        self.has_tables.store(has_tables, Ordering::Relaxed);
-        Some(has_tables)
     }
 
     /// Returns the identity of the cluster's store, once the node has joined it.

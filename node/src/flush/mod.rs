@@ -15,7 +15,6 @@ mod block_reader;
 mod checksums;
 mod commit;
 mod repetitions;
-mod rows_and_raw;
 mod schedule;
 mod uncommitted;
 mod write;
@@ -28,16 +27,15 @@ use crate::committed::history::{HistoryError, NodeHistory};
 use crate::metrics::NodeMeter;
 use crate::replication::anti_entropy::AntiEntropy;
 use crate::shard::{ShardHandle, ShardResources};
-use crate::upkeep::{Rollback, TaskContext};
+use crate::upkeep::TaskContext;
 use checksums::FlushChecksums;
 use futures::StreamExt as _;
 use schedule::FlushSchedule;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::commit::CommitOutcome;
 use tidemark_history::day::DayStart;
-use tidemark_history::legacy::commit_format::{CommitFormat, FormatChoice, FormatFacts};
 use tidemark_journal::Full;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardId;
@@ -80,8 +78,6 @@ pub(crate) struct Flusher {
     pub(crate) metrics: NodeMeter,
     /// A flush holds the lock while it encodes its table, but not while it uploads. So each table reuses the memory of the previous one.
     pub(crate) reader: Arc<tokio::sync::Mutex<BlockReader>>,
-    pub(crate) format: Mutex<FormatChoice>,
-    pub(crate) rollback: Arc<Rollback>,
 }
 
 struct RoundResult {
@@ -106,8 +102,6 @@ impl Flusher {
             backup_delay: config.backup_flush,
             metrics: meter.clone(),
             reader: Arc::default(),
-            format: FormatChoice::new(config.keep_rollback).into(),
-            rollback: Arc::clone(&context.job_contexts.rollback),
         }
     }
 
@@ -124,7 +118,6 @@ impl Flusher {
         // Time since which the journal is full although the store answers.
         let mut full_since: Option<Instant> = None;
         while !shutdown.is_cancelled() {
-            self.update_format();
             let (first, others) = self.unflushed();
             let now = self.clock.now();
             let instant = Instant::now();
@@ -197,21 +190,6 @@ impl Flusher {
         self.metrics.unflushed(&buckets);
         let routing = Arc::clone(&self.resources.routing.borrow());
         buckets.into_iter().partition(|(_, shard, _)| routing.rank(*shard) == Some(0))
-    }
-
-    /// Returns the format of the next commit. Announces tables before it writes the first one into a store of an earlier version.
-    fn update_format(&self) -> CommitFormat {
-        let mut choice = self.format.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(store_has_tables) = self.history.has_tables() else { return choice.format() };
-        let has_old_node =
-            self.resources.routing.borrow().view.nodes().any(|node| node.version.starts_with("0.1."));
-        if let Some(wait) = choice.update(FormatFacts { has_old_node, store_has_tables }, Instant::now()) {
-            tracing::warn!(
-                from = %self.clock.now().plus(wait), remedy = "go back before that time, or raise --keep-rollback",
-                "version 0.1.0 cannot read later commits"
-            );
-        }
-        choice.format()
     }
 
     /// Returns whether senders wait until commits free space.

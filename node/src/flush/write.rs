@@ -5,7 +5,6 @@
 use super::block_reader::{BlockReader, BlockSink};
 use super::checksums::FlushChecksums;
 use super::commit::DraftCommit;
-use super::rows_and_raw::write_rows_and_raw;
 use super::uncommitted::UncommittedShard;
 use super::{FlushError, Flusher};
 use crate::shard::ShardResources;
@@ -14,12 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::commit::listed_sites;
 use tidemark_history::format::table::TableWriter;
-use tidemark_history::legacy::commit_format::CommitFormat;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::data::block::{BlockId, DecodedBlock, JoinedBlocks, MAX_BLOCK_EVENTS};
 use tidemark_model::data::checksum::EventsChecksum;
 use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
@@ -33,15 +30,13 @@ pub(crate) const GROUP_EVENTS: usize = 1 << 17;
 /// Repeated events by shard and site.
 pub(super) type Duplicates = Vec<(ShardId, BTreeMap<String, u64>)>;
 
-/// Objects of a commit, and what the commit says about them.
-pub(super) struct WrittenBucket {
-    /// Paths with their bytes.
-    pub(super) objects: Vec<(String, Bytes)>,
-    pub(super) rollup: v1::Segment,
-    pub(super) raw: v1::Segment,
-    pub(super) coverage: Vec<(ShardId, Coverage)>,
-    pub(super) sites: BTreeSet<String>,
-    pub(super) site_ranges: Vec<v1::SiteRange>,
+/// The table of a commit, and what the commit says about it.
+struct WrittenBucket {
+    bytes: Bytes,
+    table: v1::Segment,
+    coverage: Vec<(ShardId, Coverage)>,
+    sites: BTreeSet<String>,
+    site_ranges: Vec<v1::SiteRange>,
 }
 
 impl Flusher {
@@ -71,28 +66,22 @@ impl Flusher {
     ) -> Result<DraftCommit, FlushError> {
         let attempt = self.history.new_attempt();
         let name = BucketSegment { bucket, writer: self.id.clone(), attempt };
-        let format = self.update_format();
-        let schema = self.rollback.file_schema().await;
         let resources = Arc::clone(&self.resources);
         let checksums = checksums.clone();
         let mut reader = Arc::clone(&self.reader).lock_owned().await;
-        let written = tidemark_server::work::run_on_own_thread(move || match format {
-            CommitFormat::Table => {
-                write_table(&resources, &schema, &mut reader, name, uncommitted, &checksums)
-            }
-            CommitFormat::RowsAndRaw => write_rows_and_raw(&resources, &mut reader, name, uncommitted),
+        let written = tidemark_server::work::run_on_own_thread(move || {
+            write_table(&resources, &mut reader, name, uncommitted, &checksums)
         })
         .await?;
-        let uploads = written.objects.iter().map(|(path, bytes)| self.history.put(path, bytes.clone()));
-        futures::future::try_join_all(uploads).await?;
+        self.history.put(&written.table.path, written.bytes).await?;
         let message = v1::Commit {
             bucket_start_s: bucket.as_unix_seconds(),
             shard_count: self.resources.rules.shards.get(),
             writer: self.id.to_string(),
             attempt,
             committed_at_ms: self.clock.now().as_unix_ms(),
-            rollup: Some(written.rollup),
-            raw: Some(written.raw),
+            rollup: Some(written.table.clone()),
+            raw: Some(written.table),
             coverage: written.coverage.iter().map(|(shard, blocks)| blocks.to_shard_wire(*shard)).collect(),
             sites: listed_sites(written.sites),
             site_ranges: written.site_ranges,
@@ -103,7 +92,6 @@ impl Flusher {
 
 fn write_table(
     resources: &ShardResources,
-    schema: &Arc<Schema>,
     reader: &mut BlockReader,
     name: BucketSegment,
     uncommitted: Vec<UncommittedShard>,
@@ -114,7 +102,8 @@ fn write_table(
     for (site, events) in uncommitted.iter().flat_map(|part| &part.duplicates) {
         *duplicates.entry(site.clone()).or_default() += events;
     }
-    let mut writer = TableWriter::of_flush(schema, rules.shards, (name.bucket, name.attempt), duplicates);
+    let mut writer =
+        TableWriter::of_flush(&rules.schema, rules.shards, (name.bucket, name.attempt), duplicates);
     let frames = uncommitted.iter().filter_map(|part| part.bucket.as_ref());
     writer.reserve(frames.map(|frame| frame.row_count()).sum::<usize>().min(TABLE_EVENTS + MAX_BLOCK_EVENTS));
     resources.journal.read_ahead(uncommitted.iter().flat_map(|part| &part.entries));
@@ -146,14 +135,7 @@ fn write_table(
     }
     let (encoded, sites) = writer.finish(GROUP_EVENTS)?;
     let table = encoded.to_segment(&ObjectPath::Raw(name).to_string());
-    Ok(WrittenBucket {
-        objects: vec![(table.path.clone(), encoded.bytes)],
-        rollup: table.clone(),
-        raw: table,
-        coverage,
-        sites,
-        site_ranges: encoded.site_ranges,
-    })
+    Ok(WrittenBucket { bytes: encoded.bytes, table, coverage, sites, site_ranges: encoded.site_ranges })
 }
 
 /// Adds the blocks of one shard to a table, in their order.

@@ -159,9 +159,9 @@ impl Acceptance {
         self.change_scopes(now, |scopes| scopes.note_sender(sites, now));
     }
 
-    /// Notes that the store has identities of a release up to 0.4.0, from before `rollback_end`. New data folders do not tell that.
-    pub(crate) fn note_upgraded_store(&self, rollback_end: Option<EventTime>, now: EventTime) {
-        let until = rollback_end.unwrap_or(now).min(now);
+    /// Notes that the store has identities of a release up to 0.4.0, from before `until`. New data folders do not tell that.
+    pub(crate) fn note_upgraded_store(&self, until: Option<EventTime>, now: EventTime) {
+        let until = until.unwrap_or(now).min(now);
         self.change_scopes(now, |scopes| scopes.scoped_from_ms() == 0 && scopes.note_mixed(until));
     }
 
@@ -172,9 +172,9 @@ impl Acceptance {
     fn change_scopes(&self, now: EventTime, change: impl FnOnce(&mut ScopeHistory) -> bool) {
         self.scopes.send_if_modified(|scopes| {
             let scopes = Arc::make_mut(scopes);
-            let was_scoping = !scopes.may_go_back(now);
+            let was_scoping = !scopes.is_before_switch(now);
             let has_changed = change(scopes);
-            if was_scoping && scopes.may_go_back(now) {
+            if was_scoping && scopes.is_before_switch(now) {
                 scopes.note_mixed(now);
             }
             has_changed

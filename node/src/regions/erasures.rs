@@ -140,7 +140,7 @@ impl Exchange {
     async fn run_erasure(&self, id: u64, run: Run) -> Result<(), ExchangeError> {
         let store = self.node.history.store();
         if let Some(v1::Erasure { site, visitor_hash, .. }) = erasures::read(store, id).await? {
-            let schema = self.node.job_contexts.rollback.file_schema().await;
+            let schema = std::sync::Arc::clone(&self.node.resources.rules.schema);
             let request = ForgetRequest { site, visitor: visitor_hash, schema, dry_run: false };
             let report = jobs::forget(&self.job_context()?, &request).await?;
             self.node.history.publish().await;

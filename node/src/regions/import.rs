@@ -83,7 +83,6 @@ impl Exchange {
         buckets: &[(BucketStart, u64)],
         shards: &[ShardId],
     ) -> Result<(), ExchangeError> {
-        self.check_format()?;
         let mut client = region.history_client()?;
         let mut wanted = BTreeMap::new();
         for mut parts in self.compare(region, &mut client, buckets).await? {
@@ -124,8 +123,7 @@ impl Exchange {
 
     async fn commit_parts(&self, region: &OtherRegion, table: PendingTable) -> Result<(), ExchangeError> {
         let history = &self.node.history;
-        let mut rules = self.node.resources.rules.clone();
-        rules.schema = self.node.job_contexts.rollback.file_schema().await;
+        let rules = self.node.resources.rules.clone();
         let shard_count = rules.shards.get();
         let bucket = table.wanted.bucket;
         let name =

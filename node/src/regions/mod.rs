@@ -147,6 +147,7 @@ struct OtherRegion {
 impl Exchange {
     pub(crate) fn new(node: ExchangeParts, connect: &Arc<dyn Connect>) -> Self {
         let other = |watcher: RegionWatcher| {
+            node.job_contexts.rollback.watch(watcher.view());
             Arc::new(OtherRegion {
                 progress: Mutex::new(Progress::new(node.config.region_lag, Instant::now())),
                 listed: Notify::new(),
@@ -323,16 +324,6 @@ impl Exchange {
 
     fn job_context(&self) -> Result<JobContext, HistoryError> {
         self.node.job_contexts.get().ok_or(HistoryError::NotLoaded)
-    }
-
-    /// Checks that this store may get tables, which version 0.1.0 cannot read.
-    fn check_format(&self) -> Result<(), ExchangeError> {
-        if self.node.history.has_tables() == Some(true) {
-            return Ok(());
-        }
-        Err(ExchangeError::Refused(
-            "the store is kept readable for version 0.1.0: wait, or lower --keep-rollback".to_owned(),
-        ))
     }
 }
 

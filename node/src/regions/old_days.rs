@@ -47,7 +47,6 @@ impl Exchange {
     }
 
     async fn copy_days(&self, region: &OtherRegion, state: &mut CopyState) -> Result<(), ExchangeError> {
-        self.check_format()?;
         let context = self.job_context()?;
         let request = v1::ListOldDaysRequest { region: self.name().to_owned() };
         let offered =

@@ -103,6 +103,7 @@ impl RunningParts {
 
         let admission = Arc::new(Admission::new(config.in_flight_bytes, config.memory_budget_bytes));
         let rollback = Rollback::new(&config, &storage.acceptance, &storage.history, &parts.clock);
+        rollback.watch(view.clone());
         let job_contexts = JobContexts::new(&config, &storage.history, &parts.clock, rollback);
         let exchange = ExchangeParts {
             config: config.regions.clone(),

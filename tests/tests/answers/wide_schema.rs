@@ -84,8 +84,8 @@ impl Single {
     }
 }
 
-/// Runs a command on the store, which must succeed. Returns its warnings.
-async fn run_on_store(program: &Path, data: &Path, arguments: &[&str]) -> String {
+/// Runs a command on the store, which must succeed.
+async fn run_on_store(program: &Path, data: &Path, arguments: &[&str]) {
     let output = Command::new(program)
         .args(arguments)
         .args(["--since", "5d", "--data"])
@@ -94,10 +94,9 @@ async fn run_on_store(program: &Path, data: &Path, arguments: &[&str]) -> String
         .await
         .unwrap();
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stderr).unwrap()
 }
 
-async fn upgrade_and_go_back(old: &Path, keeps_data_folder: bool) {
+async fn upgrade(old: &Path, keeps_data_folder: bool) {
     let folder = tempfile::tempdir().unwrap();
     let new = program();
     let mut data = folder.path().join("data");
@@ -117,13 +116,6 @@ async fn upgrade_and_go_back(old: &Path, keeps_data_folder: bool) {
     node.post(&["a"]).await;
     assert_eq!(node.answer("loyalty").await["rows"], json!([["a", 2]]));
     node.process.terminate().await;
-    run_on_store(old, &data, &["verify"]).await;
-    let warnings = run_on_store(&new, &data, &["rebuild", "--site", "*"]).await;
-    assert!(warnings.contains("only raw events have tag, "), "{warnings}");
-
-    let node = Single::start(old, &data, 12, &[]).await;
-    assert_eq!(node.cold_answer("d11").await["rows"], json!([["a", 2]]));
-    node.process.terminate().await;
 
     let node = Single::start(&new, &data, 12, &["--keep-rollback", "0s"]).await;
     assert_eq!(node.cold_answer("loyalty").await["rows"], json!([["a", 2]]));
@@ -132,10 +124,10 @@ async fn upgrade_and_go_back(old: &Path, keeps_data_folder: bool) {
 }
 
 #[tokio::test]
-async fn files_get_all_dimensions_only_after_the_time_to_go_back_and_lose_no_values() {
+async fn files_of_0_4_0_get_all_dimensions_and_lose_no_values() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.4.0", "going back", folder.path()) else { return };
-    tokio::join!(upgrade_and_go_back(&old, true), upgrade_and_go_back(&old, false));
+    let Some(old) = unpack_release("0.4.0", "narrow files", folder.path()) else { return };
+    tokio::join!(upgrade(&old, true), upgrade(&old, false));
 }
 
 #[tokio::test]

@@ -12,6 +12,9 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tidemark_client::QueryClient;
+use tidemark_history::catalog::History;
+use tidemark_history::rules::UpgradeTimes;
+use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
@@ -425,21 +428,54 @@ fn count_files(folder: &Path) -> usize {
         .sum()
 }
 
+/// Returns the times that a command finds in the store of a single node.
+async fn upgrade_times(data: &Path) -> UpgradeTimes {
+    let store = Store::open(&StoreLocation::Folder(data.join("history"))).unwrap();
+    UpgradeTimes::read(&store, &History::default()).await.unwrap()
+}
+
+/// Runs a single node until it has recorded its rules, and returns the times in them.
+async fn record_rules(program: &Path, data: &Path, keep_rollback: &str) -> UpgradeTimes {
+    let record = || std::fs::read(data.join("history/rules/node-n")).ok();
+    let before = record();
+    let (node, _) = start_single(program, data, &["--id", "n", "--keep-rollback", keep_rollback]).await;
+    until("the node records its rules", WAIT_TIMEOUT, || async { (record() == before).then(String::new) })
+        .await;
+    node.terminate().await;
+    upgrade_times(data).await
+}
+
 #[tokio::test]
-async fn a_store_of_the_released_version_gets_tables_only_after_the_time_to_go_back() {
+async fn the_time_to_go_back_begins_with_an_upgrade_and_with_no_other_start() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.1.0", "going back", folder.path()) else { return };
+    let Some(old) = unpack_release("0.5.0", "the time to go back", folder.path()) else { return };
     let new = program();
-    let data = folder.path().join("data");
-    let rollups = || count_files(&data.join("history/rollup"));
-    assert_eq!(commit_a_view(&old, &data, &[]).await, 1);
-    assert_eq!(commit_a_view(&new, &data, &[]).await, 2);
-    assert_eq!(commit_a_view(&old, &data, &[]).await, 3);
-    assert_eq!(rollups(), 3);
-    assert_eq!(commit_a_view(&new, &data, &["--keep-rollback", "0s"]).await, 4);
-    // A store with tables gets no other format.
-    assert_eq!(commit_a_view(&new, &data, &[]).await, 5);
-    assert_eq!((rollups(), count_files(&data.join("history/raw"))), (3, 5));
+    let with_new_folder = |data: &Path| {
+        let other = data.join("other");
+        std::fs::create_dir(&other).unwrap();
+        std::fs::rename(data.join("history"), other.join("history")).unwrap();
+        other
+    };
+    let mut data = folder.path().join("data");
+    assert_eq!(record_rules(&new, &data, "1h").await, UpgradeTimes::NEVER);
+    assert_eq!(record_rules(&new, &data, "1h").await, UpgradeTimes::NEVER);
+    data = with_new_folder(&data);
+    assert_eq!(record_rules(&new, &data, "1h").await, UpgradeTimes::NEVER);
+    for keeps_folder in [true, false] {
+        assert_eq!(record_rules(&old, &data, "0s").await.rollback_end, None);
+        if !keeps_folder {
+            data = with_new_folder(&data);
+        }
+        let hour = Duration::from_hours(1);
+        let before = SystemClock.now();
+        let upgraded = record_rules(&new, &data, "1h").await;
+        assert!(
+            upgraded.may_go_back(before.plus(hour)) && !upgraded.may_go_back(SystemClock.now().plus(hour))
+        );
+        data = with_new_folder(&data);
+        assert_eq!(record_rules(&new, &data, "1h").await, upgraded);
+        assert!(!record_rules(&new, &data, "0s").await.may_go_back(SystemClock.now()));
+    }
 }
 
 #[tokio::test]

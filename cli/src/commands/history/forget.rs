@@ -52,7 +52,7 @@ pub(crate) async fn run(options: &ForgetOptions) -> anyhow::Result<()> {
     let request = ForgetRequest {
         site: options.site.clone(),
         visitor: options.visitor_hash.or(of_text).unwrap_or_default(),
-        schema: maintenance.file_schema(),
+        schema: std::sync::Arc::clone(&maintenance.rules.schema),
         dry_run: options.dry_run,
     };
     let context = maintenance.job_context("forget")?;

@@ -26,12 +26,11 @@ use std::sync::Arc;
 use tidemark_history::catalog::known_records::KnownRecords;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::jobs::{JobContext, JobSettings};
-use tidemark_history::rules::{StoreRules, rollback_end};
+use tidemark_history::rules::{StoreRules, UpgradeTimes};
 use tidemark_history::store::Store;
 use tidemark_history::store::known_store::read_known_store;
 use tidemark_history::store::probe::{check_cluster, store_facts, stored_shards};
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
@@ -103,7 +102,7 @@ struct Maintenance {
     rules: StoreRules,
     /// Rules that nodes have recorded, if any have.
     recorded: Option<StoreRules>,
-    /// True while releases up to 0.4.0 must be able to read the store.
+    /// True while a program of 0.5.0 may still read the store.
     may_go_back: bool,
 }
 
@@ -142,7 +141,7 @@ impl MaintenanceOptions {
             rules.old_events = cluster.site_old_events.iter().cloned().collect();
         }
         let may_go_back =
-            rollback_end(&store, &catalog.current()).await?.is_none_or(|end| SystemClock.now() < end);
+            UpgradeTimes::read(&store, &catalog.current()).await?.may_go_back(SystemClock.now());
         Ok(Maintenance { store, catalog, shards, rules, recorded, may_go_back })
     }
 }
@@ -151,20 +150,6 @@ impl Maintenance {
     fn job_settings(&self, writer: &str) -> anyhow::Result<JobSettings> {
         let settings = self.rules.job_settings(self.shards, NodeId::new(writer)?, random::seed()?);
         Ok(JobSettings { may_go_back: self.may_go_back, ..settings })
-    }
-
-    /// Returns the schema of new files. Warns if it lacks dimensions.
-    fn file_schema(&self) -> Arc<Schema> {
-        let schema = &self.rules.schema;
-        if !self.may_go_back || !schema.is_wide() {
-            return Arc::clone(schema);
-        }
-        let narrow = schema.narrow();
-        output::note(&format!(
-            "warning: files keep 32 dimensions until the nodes' --keep-rollback has passed, so only raw events have {}",
-            schema.dimensions_beyond(&narrow).join(", ")
-        ));
-        Arc::new(narrow)
     }
 
     fn job_context(&self, writer: &str) -> anyhow::Result<JobContext> {

@@ -27,7 +27,7 @@ pub(crate) async fn run(options: &RebuildOptions) -> anyhow::Result<()> {
     let maintenance = options.tool.open().await?;
     let context = maintenance.job_context("rebuild")?;
     let site = Some(options.site.as_str()).filter(|site| *site != "*");
-    let text = match jobs::rebuild(&context, site, from, to, &maintenance.file_schema()).await? {
+    let text = match jobs::rebuild(&context, site, from, to, &maintenance.rules.schema).await? {
         Some(rebuilt) => format!(
             "rebuilt {} buckets; {} is valid now, and nodes read it within five minutes\n",
             rebuilt.buckets,

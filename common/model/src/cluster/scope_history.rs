@@ -3,8 +3,8 @@
 //! Owns: the moment from which an upgraded cluster scopes identities, and the sites of the tokens that have sent blocks.
 //! Does not own: scopes (`identity_scope`), exchanging and storing this history, looking for blocks (`tidemark-node`).
 //!
-//! Releases up to 0.4.0 recognise only unscoped identities. So identities stay unscoped while a retry may still reach such a node. The same moment
-//! ends going back for everything else that these releases cannot read.
+//! Releases up to 0.4.0 recognise only unscoped identities. So identities stay unscoped for a while after an upgrade from them, and
+//! while a retry may still reach a region that runs one.
 //!
 //! Invariant: the moment only grows, so nodes that have exchanged their histories agree on it.
 
@@ -73,8 +73,8 @@ impl ScopeHistory {
         self.scoped_from.map_or(0, EventTime::as_unix_ms)
     }
 
-    /// Returns true if a release up to 0.4.0 runs in the cluster, or may still come back.
-    pub fn may_go_back(&self, now: EventTime) -> bool {
+    /// Returns true if the moment is still to come.
+    pub fn is_before_switch(&self, now: EventTime) -> bool {
         self.scoped_from.is_some_and(|from| now < from)
     }
 
@@ -109,6 +109,11 @@ impl ScopeHistory {
         is_later
     }
 
+    /// Returns the last time at which a node of a release up to 0.5.0 is known to have run.
+    pub const fn unvoted_until(&self) -> Option<EventTime> {
+        self.unvoted_until
+    }
+
     /// Returns true if an order may have been stored without a vote at `time` or later.
     pub fn has_unvoted_since(&self, time: EventTime) -> bool {
         self.unvoted_until >= Some(time)
@@ -116,7 +121,7 @@ impl ScopeHistory {
 
     /// Notes the start of a node. At the first one after the moment, 0.3.0 or 0.1.0 may have run until now: they leave the history as it is.
     pub fn note_start(&mut self, now: EventTime) {
-        if !self.may_go_back(now) && self.mixed_until < self.scoped_from {
+        if !self.is_before_switch(now) && self.mixed_until < self.scoped_from {
             self.note_mixed(now);
         }
     }
@@ -180,7 +185,7 @@ mod tests {
             !history.stays_unscoped(minute(0), minute(0)) && !history.may_have_switched(minute(0), minute(9))
         );
         assert!(history.note_earlier_release(minute(96)) && !history.note_earlier_release(minute(97)));
-        assert!(history.may_go_back(minute(99)) && !history.may_go_back(minute(100)));
+        assert!(history.is_before_switch(minute(99)) && !history.is_before_switch(minute(100)));
         let mut peer = ScopeHistory::default();
         assert!(peer.merge(&history.to_wire()) && !history.merge(&peer.to_wire()));
         for (sealed, now, expected) in [

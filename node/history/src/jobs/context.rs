@@ -39,7 +39,7 @@ pub struct JobSettings {
     pub calendars: SiteCalendars,
     /// Form of events in months, by site; `*` stands for all other sites.
     pub old_events: BTreeMap<String, OldEvents>,
-    /// True while a program of 0.5.0 may read the store.
+    /// True while a program of 0.5.0 may still read the store.
     pub may_go_back: bool,
 }
 

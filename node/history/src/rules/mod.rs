@@ -13,7 +13,7 @@ mod losses;
 mod rollback;
 
 pub use losses::{Loss, LossKind, losses, losses_without_record};
-pub use rollback::rollback_end;
+pub use rollback::UpgradeTimes;
 
 use crate::catalog::History;
 use crate::day::DayStart;
@@ -105,21 +105,26 @@ struct RulesMessage {
     /// Not set by version 0.4.0, which ignores it.
     #[prost(int64, optional, tag = "9")]
     recorded_at_ms: Option<i64>,
-    /// End of going back to a release up to 0.4.0. Not set by such a release.
+    /// See [`UpgradeTimes`]. For 0.5.0 it is also the end of going back to 0.4.0.
     #[prost(int64, optional, tag = "10")]
-    rollback_end_ms: Option<i64>,
-    /// Set if `dimensions` has only as many as 0.4.0 reads.
+    unscoped_until_ms: Option<i64>,
+    /// Set by 0.5.0 if `dimensions` has only as many as 0.4.0 reads.
     #[prost(string, repeated, tag = "11")]
     all_dimensions: Vec<String>,
     /// Not set by version 0.4.0, whose edges fill every default name.
     #[prost(string, repeated, tag = "12")]
     own_defaults: Vec<String>,
+    /// See [`UpgradeTimes`], also for the next field.
+    #[prost(int64, optional, tag = "13")]
+    old_node_until_ms: Option<i64>,
+    #[prost(int64, optional, tag = "14")]
+    rollback_end_ms: Option<i64>,
 }
 
 struct RulesRecord {
     rules: StoreRules,
     recorded_at: Option<EventTime>,
-    rollback_end: Option<EventTime>,
+    upgrade: UpgradeTimes,
 }
 
 impl RulesRecord {
@@ -132,13 +137,13 @@ impl RulesRecord {
         let message: RulesMessage =
             record::decode(RecordKind::Rules, &bytes).map_err(|fault| fault.at(path))?;
         let recorded_at = message.recorded_at_ms.map(EventTime::from_unix_ms);
-        let rollback_end = message.rollback_end_ms.map(EventTime::from_unix_ms);
+        let upgrade = UpgradeTimes {
+            old_node_until: message.old_node_until_ms.map(EventTime::from_unix_ms),
+            rollback_end: message.rollback_end_ms.map(EventTime::from_unix_ms),
+            unscoped_until: message.unscoped_until_ms.map(EventTime::from_unix_ms),
+        };
         let invalid = || RecordFault::Invalid("a setting is unknown to this version".to_owned()).at(path);
-        Ok(Some(Self {
-            rules: StoreRules::from_message(message).ok_or_else(invalid)?,
-            recorded_at,
-            rollback_end,
-        }))
+        Ok(Some(Self { rules: StoreRules::from_message(message).ok_or_else(invalid)?, recorded_at, upgrade }))
     }
 }
 
@@ -177,7 +182,7 @@ impl StoreRules {
         }
     }
 
-    /// Records these rules as those of a node. Before `rollback_end`, 0.4.0 can read the record.
+    /// Records these rules as those of a node.
     ///
     /// # Errors
     /// See [`StoreError`]. Retries are idempotent.
@@ -186,14 +191,14 @@ impl StoreRules {
         store: &Store,
         node: &NodeId,
         now: EventTime,
-        rollback_end: EventTime,
+        upgrade: UpgradeTimes,
     ) -> Result<(), StoreError> {
-        let mut message =
-            RulesMessage { rollback_end_ms: Some(rollback_end.as_unix_ms()), ..self.to_message(now) };
-        if now < rollback_end && self.schema.is_wide() {
-            message.all_dimensions =
-                std::mem::replace(&mut message.dimensions, self.schema.narrow().dimensions().to_vec());
-        }
+        let message = RulesMessage {
+            old_node_until_ms: upgrade.old_node_until.map(EventTime::as_unix_ms),
+            rollback_end_ms: upgrade.rollback_end.map(EventTime::as_unix_ms),
+            unscoped_until_ms: upgrade.unscoped_until.map(EventTime::as_unix_ms),
+            ..self.to_message(now)
+        };
         store.put(&format!("{PREFIX}{node}"), record::encode(RecordKind::Rules, &message)).await
     }
 
@@ -259,9 +264,8 @@ impl StoreRules {
             keep_raw_ms: milliseconds(self.retention.raw),
             keep_days_ms: milliseconds(self.retention.days),
             recorded_at_ms: Some(now.as_unix_ms()),
-            rollback_end_ms: None,
-            all_dimensions: Vec::new(),
             own_defaults: self.schema.own_defaults().to_vec(),
+            ..RulesMessage::default()
         }
     }
 
@@ -457,8 +461,8 @@ mod tests {
         let long = StoreRules { calendars: calendars.clone(), ..rules(900, &[("a", OldEvents::Returning)]) };
         let short = StoreRules { calendars, dimension_values: 5, ..rules(40, &[]) };
         let [a, b] = ["a", "b"].map(|id| NodeId::new(id).unwrap());
-        long.record(&store, &a, EventTime::EPOCH, EventTime::EPOCH).await.unwrap();
-        short.record(&store, &b, EventTime::EPOCH, EventTime::EPOCH).await.unwrap();
+        long.record(&store, &a, EventTime::EPOCH, UpgradeTimes::NEVER).await.unwrap();
+        short.record(&store, &b, EventTime::EPOCH, UpgradeTimes::NEVER).await.unwrap();
         assert_eq!(StoreRules::read_node(&store, &b).await.unwrap(), Some(short));
         assert_eq!(StoreRules::read_current(&store).await.unwrap(), Some(long));
 
@@ -476,7 +480,7 @@ mod tests {
         let undated = RulesMessage { recorded_at_ms: None, ..dated.clone() };
         for earlier in [dated, undated] {
             let store = Store::of(Arc::new(InMemory::new()));
-            last.record(&store, &NodeId::new("z").unwrap(), now, now).await.unwrap();
+            last.record(&store, &NodeId::new("z").unwrap(), now, UpgradeTimes::NEVER).await.unwrap();
             store.put("rules/node-a", record::encode(RecordKind::Rules, &earlier)).await.unwrap();
             assert_eq!(StoreRules::read_current(&store).await.unwrap().as_ref(), Some(&last));
         }

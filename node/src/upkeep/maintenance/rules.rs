@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::History;
 use tidemark_history::rules::{
-    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, decide_own_names, losses,
-    losses_without_record, renew_after_stop,
+    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, UpgradeTimes, current_nodes, decide_own_names,
+    losses, losses_without_record, renew_after_stop,
 };
 use tidemark_history::store::StoreError;
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::data::time::Clock;
 use tidemark_server::work;
 use tokio::time::Instant;
 
@@ -37,8 +37,8 @@ pub(super) struct RulesKeeper {
     /// Not set until the node has warned of its losses.
     record_at: Option<Instant>,
     rollback: Arc<Rollback>,
-    /// End of going back at the last look, if it was still to come.
-    pending_end: Option<EventTime>,
+    /// Times at the last look.
+    upgrade: Option<UpgradeTimes>,
 }
 
 impl RulesKeeper {
@@ -53,7 +53,7 @@ impl RulesKeeper {
             own: Arc::clone(context.job_contexts.rules()),
             record_at: None,
             rollback: Arc::clone(&context.job_contexts.rollback),
-            pending_end: None,
+            upgrade: None,
         }
     }
 
@@ -61,7 +61,7 @@ impl RulesKeeper {
     pub(super) async fn announce(&mut self) -> bool {
         let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return false };
         // This comes before the record, which would hide that an earlier release has used the store last.
-        let Some(rollback_end) = self.rollback.load_end().await else { return false };
+        let Some(upgrade) = self.rollback.load().await else { return false };
         if self.record_at.is_none() {
             // After a start without the store, a presumption must not replace the recorded decision.
             let Ok(schema) = decide_own_names(self.history.store(), &self.own.schema).await else {
@@ -73,10 +73,13 @@ impl RulesKeeper {
                 warn(&loss);
             }
         }
-        let has_changed = self.note_rollback_end(rollback_end);
+        let has_changed = self.upgrade.replace(upgrade) != Some(upgrade);
+        if has_changed && let Some(until) = upgrade.rollback_end.filter(|&end| self.clock.now() < end) {
+            tracing::info!(%until, "the store stays readable for 0.5.0");
+        }
         if has_changed || self.record_at.is_none_or(|at| at <= Instant::now()) {
             // Retention must go on if this fails: the store may be full.
-            let pause = match self.record(rollback_end).await {
+            let pause = match self.record(upgrade).await {
                 Ok(()) => RECORD_EVERY,
                 Err(error) => {
                     tracing::debug!(%error, "cannot record the rules; retrying later");
@@ -88,27 +91,9 @@ impl RulesKeeper {
         true
     }
 
-    /// Logs when files begin and cease to be narrow. Returns true if the end has moved or passed.
-    fn note_rollback_end(&mut self, end: EventTime) -> bool {
-        let pending = (self.clock.now() < end).then_some(end);
-        let before = std::mem::replace(&mut self.pending_end, pending);
-        let schema = &self.own.schema;
-        if schema.is_wide() && before.is_some() != pending.is_some() {
-            if pending.is_some() {
-                let without_column = schema.dimensions_beyond(&schema.narrow()).join(",");
-                let effect =
-                    "queries read these from raw events until --keep-rollback ends: docs/older-releases.md";
-                tracing::warn!(%without_column, until = %end, effect, "files keep 32 dimensions for going back");
-            } else {
-                tracing::info!("going back has ended; files get all dimensions");
-            }
-        }
-        before != pending
-    }
-
-    async fn record(&self, rollback_end: EventTime) -> Result<(), StoreError> {
+    async fn record(&self, upgrade: UpgradeTimes) -> Result<(), StoreError> {
         renew_after_stop(self.history.store(), &self.id, self.clock.now()).await?;
-        self.own.record(self.history.store(), &self.id, self.clock.now(), rollback_end).await
+        self.own.record(self.history.store(), &self.id, self.clock.now(), upgrade).await
     }
 
     /// Withdraws the rules of this node's earlier names. If a member has such a name, the data folder is a copy, and the rules are that member's.

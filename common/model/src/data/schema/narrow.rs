@@ -1,7 +1,6 @@
 //! Schemas for releases up to 0.4.0, which refuse more than 32 dimensions.
 //!
-//! Owns: the dimensions that these releases see in files and placements, and the schema in a placement.
-//! Does not own: the time for which files stay narrow (`cluster::scope_history`).
+//! Their edges and clients get such a schema in the placement. Stores can have files with one, until their days are widened.
 //!
 //! A narrow schema loses no values: blocks have all names of their events, and tables keep those without a column in `more`.
 
@@ -18,7 +17,7 @@ impl Schema {
         self.dimensions.len() > NARROW_DIMENSIONS
     }
 
-    /// Returns the schema of files that releases up to 0.4.0 must read. As in 0.4.0, the last defaults are left out first.
+    /// Returns the schema that 0.4.0 gave its files, and 0.5.0 while one could go back. The last defaults are left out first.
     #[must_use]
     pub fn narrow(&self) -> Self {
         Self::unchecked(self.dimensions_within(NARROW_DIMENSIONS, &[]), self.measures.clone())
