@@ -6,6 +6,7 @@
 use super::options::WireFormat;
 use super::recorder::Recorder;
 use super::stats::Timeline;
+use crate::traffic::profile::Profile;
 use crate::traffic::views::{View, ViewGenerator};
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,13 +26,16 @@ const MAX_UNYIELDED_EVENTS: u64 = 4_096;
 const MOST_IN_BLOCKS: u64 = MAX_BLOCK_EVENTS as u64;
 /// Events in a batch that is sent as rows, in one message. With the longest names it stays below the 4 MiB that a node accepts.
 const MOST_IN_ROWS: u64 = 8_192;
+/// Size of an event with stories, in plain views.
+const STORY_WEIGHT: u64 = 4;
 
 /// Returns the largest number of events in a batch. A batch that is sent twice is sent as rows.
-fn most_events(form: WireFormat, is_sent_twice: bool) -> u64 {
-    match form {
+fn most_events(form: WireFormat, is_sent_twice: bool, profile: &Profile) -> u64 {
+    let views = match form {
         WireFormat::Blocks if !is_sent_twice => MOST_IN_BLOCKS,
         WireFormat::Blocks | WireFormat::Rows => MOST_IN_ROWS,
-    }
+    };
+    if profile.stories { views / STORY_WEIGHT } else { views }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -123,7 +127,7 @@ impl<'a> Batcher<'a> {
         let options = &self.recorder.options;
         let first = self.batched;
         let is_sent_twice = self.recorder.generator.is_sent_twice(self.number_in_run(first));
-        let limit = first + most_events(options.form, is_sent_twice);
+        let limit = first + most_events(options.form, is_sent_twice, &options.profile);
         let send_at = self.due_at(limit - 1).min(self.due_at(first) + self.linger());
         let mut views = Vec::new();
         loop {
@@ -174,7 +178,7 @@ impl<'a> Batcher<'a> {
             let due = self.due_times(from, count);
             for place in 0..count {
                 let number = self.number_in_run(from + place);
-                let time = self.started_at.plus(due.at(place));
+                let time = self.recorder.options.event_time(self.started_at, due.at(place));
                 views.push(self.recorder.generator.view(number, self.viral.contains(&number), time));
             }
             tokio::task::yield_now().await;
@@ -209,7 +213,7 @@ impl<'a> Batcher<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::traffic::profile::{MAX_URLS, Profile};
+    use crate::traffic::profile::MAX_URLS;
     use prost::Message as _;
     use tidemark_model::data::canonical::KeepParams;
     use tidemark_model::data::event::TimeRules;
@@ -222,7 +226,7 @@ mod tests {
     /// Profile with long names, in which nearly every event has a URL of its own.
     fn extreme() -> Profile {
         Profile {
-            sites: 1_000,
+            sites: 10_000,
             urls: MAX_URLS / 10,
             url_exponent: 0.0,
             new_visitors: 1.0,
@@ -235,8 +239,8 @@ mod tests {
 
     /// Returns the largest batch of such events.
     fn largest(form: WireFormat, profile: &Profile) -> v1::EventBatch {
-        let generator = ViewGenerator::new(profile, 7, &"r".repeat(40));
-        let views = (0..most_events(form, false)).map(|number| generator.view(number, false, NOW));
+        let generator = ViewGenerator::new(profile, 7, &"r".repeat(40), NOW, 20_000.0);
+        let views = (0..most_events(form, false, profile)).map(|number| generator.view(number, false, NOW));
         v1::EventBatch {
             producer: vec![7; 16].into(),
             seq: u64::MAX,
@@ -247,13 +251,17 @@ mod tests {
 
     #[test]
     fn the_largest_batch_of_rows_is_small_enough_for_a_node() {
-        let bytes = largest(WireFormat::Rows, &extreme()).encoded_len();
-        assert!(bytes < MAX_BATCH_BYTES, "{bytes} bytes");
+        for stories in [false, true] {
+            let bytes = largest(WireFormat::Rows, &Profile { stories, ..extreme() }).encoded_len();
+            assert!(bytes < MAX_BATCH_BYTES, "{bytes} bytes");
+        }
     }
 
     #[test]
     fn the_largest_block_is_small_enough_for_a_node_although_there_are_few_shards() {
-        for (shards, profile) in [(1, Profile::default()), (2, extreme())] {
+        for (shards, profile) in
+            [(1, Profile::default()), (2, extreme()), (2, Profile { stories: true, ..extreme() })]
+        {
             let shards = ShardCount::new(shards).unwrap();
             let keep_params = KeepParams::default();
             let times = TimeRules::default();
@@ -267,7 +275,8 @@ mod tests {
     #[test]
     fn events_of_a_delayed_batch_belong_to_the_seconds_in_which_they_were_due() {
         let second = Duration::from_secs(1);
-        let view = View { url: 0, reader: Default::default(), load_ms: 1, engaged_ms: 1, time: NOW };
+        let view =
+            View { url: 0, reader: Default::default(), load_ms: 1, engaged_ms: 1, time: NOW, step: None };
         let batch = |count: u64, from: Duration, to| Batch {
             views: Arc::new(vec![view; count as usize]),
             is_sent_twice: false,

@@ -177,7 +177,7 @@ impl<'a> SiteCheck<'a> {
             let label = format!("bucket={time}");
             self.compare(&label, "views", value(1), bounds(sent.events));
             // Uncertain events would blur the other measures.
-            if sent.events.unsure > 0 {
+            if sent.has_unsure {
                 continue;
             }
             let visitors = sent.visitors.len() as f64;
@@ -214,6 +214,8 @@ impl<'a> SiteCheck<'a> {
             for (value, sent) in values {
                 self.compare(&format!("{dimension}={value}"), "views", counted.remove(value), bounds(sent));
             }
+            // Not all views have each dimension. The buckets have shown that their sum is right.
+            counted.remove("");
             for (value, views) in counted {
                 self.compare(&format!("{dimension}={value}"), "views", Some(views), (0.0, 0.0));
             }
@@ -222,7 +224,8 @@ impl<'a> SiteCheck<'a> {
     }
 
     async fn check_urls(&mut self) -> Result<(), CheckError> {
-        let all: Vec<(u32, &str)> = self.generator.urls_of(self.number).collect();
+        let urls = self.generator.urls_to_check(self.number, self.sent.urls.keys().copied());
+        let all: Vec<(u32, &str)> = urls.iter().map(|(number, url)| (*number, text(url))).collect();
         for part in all.chunks(URLS) {
             let wanted = part.iter().map(|&(_, url)| url.to_owned()).collect();
             let filter = v1::Filter { dimension: "url".into(), r#in: wanted, ..v1::Filter::default() };

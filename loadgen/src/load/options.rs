@@ -4,15 +4,20 @@
 
 use super::schedule::Schedule;
 use crate::traffic::profile::{Profile, ProfileError, seconds};
+use crate::traffic::views::ViewGenerator;
 use serde::Serialize;
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use tidemark_client::Dialer;
 use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::time::EventTime;
 
 /// Valid values of [`RunOptions::linger`].
 pub const LINGER: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(1);
+
+/// Time from the first to the last millisecond of a day.
+const DAY: Duration = Duration::from_millis(86_399_999);
 
 /// Format in which events are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -64,6 +69,26 @@ pub struct RunOptions {
 }
 
 impl RunOptions {
+    pub(super) fn generator(&self, now: EventTime) -> ViewGenerator {
+        let span = if self.profile.day.is_some() { DAY } else { self.schedule.duration };
+        let events_per_second = self.schedule.total() as f64 / span.as_secs_f64();
+        ViewGenerator::new(
+            &self.profile,
+            self.seed,
+            &self.run,
+            self.profile.day.unwrap_or(now),
+            events_per_second,
+        )
+    }
+
+    /// Returns the time of an event that is due this long after the start of the run.
+    pub(super) fn event_time(&self, started_at: EventTime, due: Duration) -> EventTime {
+        match self.profile.day {
+            Some(day) => day.plus(DAY.mul_f64(due.div_duration_f64(self.schedule.duration).min(1.0))),
+            None => started_at.plus(due),
+        }
+    }
+
     /// Checks that all settings are within bounds.
     ///
     /// # Errors

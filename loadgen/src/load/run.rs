@@ -11,7 +11,6 @@ use super::scopes;
 use super::sender::Sender;
 use super::stats::{LoadStats, Timeline};
 use crate::traffic::profile::ProfileError;
-use crate::traffic::views::ViewGenerator;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::{ClientError, QueryClient};
@@ -98,7 +97,7 @@ pub async fn run(
     on_start: impl FnOnce(RunMonitor),
 ) -> Result<RunReport, RunError> {
     options.check()?;
-    let generator = Arc::new(ViewGenerator::new(&options.profile, options.seed, &options.run));
+    let generator = Arc::new(options.generator(clock.now()));
     let needs_coordinator = options.queries_per_second > 0.0 || options.subscribers > 0 || options.keeps_sent;
     let client = match (&options.coordinator, needs_coordinator) {
         (Some(coordinator), true) => Some(QueryClient::connect_with(coordinator, &options.dial).await?),

@@ -24,6 +24,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Blocks in flight.
 const IN_FLIGHT: usize = 4_096;
+/// A past day is mostly due faster than nodes take it, so its blocks are full, and all of these wait in memory.
+const IN_FLIGHT_FOR_DAY: usize = 512;
 /// Interval at which a batch that waits for capacity checks for the end of the run.
 const CAPACITY_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -73,7 +75,7 @@ impl Sender {
             WireFormat::Rows => Transport::Rows(rows()),
             WireFormat::Blocks => {
                 let config = ProducerConfig {
-                    max_in_flight: IN_FLIGHT,
+                    max_in_flight: if options.profile.day.is_some() { IN_FLIGHT_FOR_DAY } else { IN_FLIGHT },
                     more_addresses: nodes.iter().skip(1).cloned().collect(),
                     retry_for: options.retry_for,
                     ..ProducerConfig::new(nodes.first().cloned().unwrap_or_default())

@@ -37,7 +37,9 @@ pub(super) struct SiteCounts {
 /// Events of one site in one bucket. Visitors and load times are those of certainly counted events.
 #[derive(Default)]
 pub(super) struct BucketCounts {
+    /// Views only.
     pub(super) events: EventCount,
+    pub(super) has_unsure: bool,
     pub(super) visitors: HashSet<u64>,
     pub(super) load_ms: Vec<u32>,
 }
@@ -53,14 +55,20 @@ impl SentEvents {
         let count = EventCount { sure: is_sure.into(), unsure: (!is_sure).into() };
         self.total += count;
         let site = self.sites.entry(site).or_default();
+        let bucket = site.buckets.entry(BucketStart::containing(view.time)).or_default();
+        bucket.has_unsure |= !is_sure;
+        if is_sure && view.step.is_none_or(|step| step.has_visitor()) {
+            bucket.visitors.insert(view.reader.hash);
+        }
+        if view.step.is_some_and(|step| !step.is_view()) {
+            return;
+        }
         *site.urls.entry(view.url).or_default() += count;
         for attribute in view.reader.attributes() {
             *site.attributes.entry(attribute).or_default() += count;
         }
-        let bucket = site.buckets.entry(BucketStart::containing(view.time)).or_default();
         bucket.events += count;
         if is_sure {
-            bucket.visitors.insert(view.reader.hash);
             bucket.load_ms.push(u32::try_from(view.load_ms).unwrap_or(u32::MAX));
         }
     }
@@ -78,6 +86,7 @@ impl SentEvents {
             for (start, theirs) in theirs.buckets {
                 let mine = mine.buckets.entry(start).or_default();
                 mine.events += theirs.events;
+                mine.has_unsure |= theirs.has_unsure;
                 mine.visitors.extend(theirs.visitors);
                 mine.load_ms.extend(theirs.load_ms);
             }

@@ -11,11 +11,13 @@
 //!
 //! Every profile draws its readers from an `audience`. A load test sends at the times of its schedule and from many tasks, so each of its
 //! views is a function of a number. A newspaper has a rhythm of its own, and each page of a visit follows from the previous one.
+//! For a load test with stories, `publishers` makes the events of visits as a function of a number, too.
 
 pub mod access_log;
 pub(crate) mod audience;
 pub mod newspaper;
 pub mod profile;
+mod publishers;
 pub(crate) mod random;
 pub(crate) mod views;
 

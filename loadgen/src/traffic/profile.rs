@@ -5,6 +5,7 @@
 
 use serde::Serialize;
 use std::time::Duration;
+use tidemark_model::data::time::EventTime;
 
 /// Largest number of URLs; all of them are kept in memory.
 pub const MAX_URLS: u32 = 10_000_000;
@@ -13,7 +14,7 @@ pub const MAX_URLS: u32 = 10_000_000;
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Profile {
-    /// Sites, 1 to 1,000.
+    /// Sites, 1 to 10,000.
     pub sites: u32,
     /// URLs of all sites together, at least one each; at most [`MAX_URLS`].
     pub urls: u32,
@@ -40,6 +41,12 @@ pub struct Profile {
     pub duplicates: f64,
     /// URL that is viral for a while.
     pub viral: Option<Viral>,
+    /// Makes the events of visits to publishers instead of independent views. `urls` is then the archive of the largest site, and
+    /// `url_exponent` and `viral` have no effect.
+    pub stories: bool,
+    /// Start of a day over which the times of events are spread, however long the run takes.
+    #[serde(serialize_with = "time")]
+    pub day: Option<EventTime>,
 }
 
 /// URL that gets a large share of all events for a while.
@@ -79,12 +86,18 @@ impl Default for Profile {
             late_by: Duration::from_secs(30 * 60),
             duplicates: 0.001,
             viral: None,
+            stories: false,
+            day: None,
         }
     }
 }
 
 pub(crate) fn seconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_f64(duration.as_secs_f64())
+}
+
+fn time<S: serde::Serializer>(time: &Option<EventTime>, to: S) -> Result<S::Ok, S::Error> {
+    time.map(|time| time.to_string()).serialize(to)
 }
 
 /// Error: a setting of the profile or of the run is out of bounds.
@@ -107,7 +120,7 @@ impl Profile {
     pub fn check(&self) -> Result<(), ProfileError> {
         let viral = self.viral.map_or(0.0, |viral| viral.share);
         let settings = [
-            ("sites", f64::from(self.sites), 1.0..=1_000.0, "1 to 1,000"),
+            ("sites", f64::from(self.sites), 1.0..=10_000.0, "1 to 10,000"),
             (
                 "urls",
                 f64::from(self.urls),

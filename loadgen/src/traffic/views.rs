@@ -5,12 +5,12 @@
 
 use super::audience::{Agent, Audience, AudienceProfile, Reader};
 use super::profile::Profile;
-use super::random::stream;
+use super::publishers::{self, Publishers, VisitStep};
+use super::random::{Random, stream};
 use super::{dimension, text, value};
 use bytes::Bytes;
 use rand::RngExt as _;
 use rand_distr::Zipf;
-use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
@@ -21,12 +21,13 @@ const MAX_ENGAGED_MS: i64 = 60_000;
 /// Event in compact form.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct View {
-    /// Number of the URL. URLs belong to sites in turn.
+    /// Number of the URL. URLs belong to sites in turn, unless the event has a step.
     pub(crate) url: u32,
     pub(crate) reader: Reader,
     pub(crate) load_ms: i64,
     pub(crate) engaged_ms: i64,
     pub(crate) time: EventTime,
+    pub(crate) step: Option<VisitStep>,
 }
 
 pub(crate) struct ViewGenerator {
@@ -35,33 +36,50 @@ pub(crate) struct ViewGenerator {
     sites: Vec<Bytes>,
     urls: Vec<Bytes>,
     url_ranks: Zipf<f64>,
+    publishers: Option<Publishers>,
     pub(crate) audience: Audience,
 }
 
 impl ViewGenerator {
-    /// Makes the generator. The name of each site contains `run`, so that runs do not share counts.
+    /// Makes the generator. The name of each site contains `run`, so that runs do not share counts. Stories age as if the events
+    /// had times from `start` on, at this rate.
     ///
     /// # Panics
     /// If the profile was not [checked](Profile::check).
-    pub(crate) fn new(profile: &Profile, seed: u64, run: &str) -> Self {
+    pub(crate) fn new(
+        profile: &Profile,
+        seed: u64,
+        run: &str,
+        start: EventTime,
+        events_per_second: f64,
+    ) -> Self {
         let Ok(url_ranks) = Zipf::new(f64::from(profile.urls), profile.url_exponent) else {
             unreachable!("the profile is checked")
         };
+        let mut audience = audience_profile(profile);
+        if profile.stories {
+            publishers::enrich(&mut audience);
+        }
+        let fixed_urls = if profile.stories { 0 } else { profile.urls };
         Self {
             profile: profile.clone(),
             seed,
             sites: (0..profile.sites).map(|site| format!("site-{site}.{run}.example").into()).collect(),
-            urls: (0..profile.urls)
+            urls: (0..fixed_urls)
                 .map(|url| format!("/stories/2026/some-words-of-a-title-{url}").into())
                 .collect(),
             url_ranks,
-            audience: Audience::new(seed, audience_profile(profile)),
+            publishers: profile.stories.then(|| Publishers::new(seed, start, events_per_second)),
+            audience: Audience::new(seed, audience),
         }
     }
 
     pub(crate) fn view(&self, number: u64, is_viral: bool, due: EventTime) -> View {
         let profile = &self.profile;
         let random = &mut stream(self.seed, "view", number);
+        if let Some(publishers) = &self.publishers {
+            return publishers.view(profile, &self.audience, number, self.draw_time(random, due));
+        }
         let url = if is_viral && profile.viral.is_some_and(|viral| random.random_bool(viral.share)) {
             // A URL of average rank, which had hardly any events before.
             profile.urls / 2
@@ -71,15 +89,23 @@ impl ViewGenerator {
         let link = random.random_range(0..profile.referrers as usize);
         let country = random.random_range(0..profile.countries as usize);
         let reader = self.audience.reader(random, link, country, profile.new_visitors);
-        let is_late = random.random_bool(profile.late);
-        let delay = if is_late { profile.late_by.mul_f64(random.random()) } else { Duration::ZERO };
+        let time = self.draw_time(random, due);
         View {
             url,
             reader,
             load_ms: self.audience.load_ms(random, &reader),
             engaged_ms: random.random_range(0..MAX_ENGAGED_MS),
-            time: due.minus(delay),
+            time,
+            step: None,
         }
+    }
+
+    fn draw_time(&self, random: &mut Random, due: EventTime) -> EventTime {
+        if !random.random_bool(self.profile.late) {
+            return due;
+        }
+        let time = due.minus(self.profile.late_by.mul_f64(random.random()));
+        self.profile.day.map_or(time, |day| time.max(day))
     }
 
     /// Returns true if the batch that begins with this view is sent a second time.
@@ -88,8 +114,12 @@ impl ViewGenerator {
     }
 
     pub(crate) fn event(&self, view: &View) -> v1::Event {
+        let site = self.sites[self.site_of(view) as usize].clone();
+        if let (Some(publishers), Some(step)) = (&self.publishers, view.step) {
+            return v1::Event { site, ..publishers.event(&self.audience, view, step) };
+        }
         v1::Event {
-            site: self.sites[self.site_of(view) as usize].clone(),
+            site,
             url: self.urls[view.url as usize].clone(),
             time_ms: view.time.as_unix_ms(),
             kind: "view".into(),
@@ -101,17 +131,20 @@ impl ViewGenerator {
     }
 
     pub(crate) fn site_of(&self, view: &View) -> u32 {
-        view.url % self.profile.sites
+        view.step.map_or(view.url % self.profile.sites, |step| step.site)
     }
 
     pub(crate) fn site_name(&self, site: u32) -> &str {
         text(&self.sites[site as usize])
     }
 
-    /// Returns the numbers and names of a site's URLs.
-    pub(crate) fn urls_of(&self, site: u32) -> impl Iterator<Item = (u32, &str)> {
+    /// Returns the numbers and names of all URLs of a site. Stories have no end, so of them it returns those that were sent.
+    pub(crate) fn urls_to_check(&self, site: u32, sent: impl Iterator<Item = u32>) -> Vec<(u32, Bytes)> {
+        if self.publishers.is_some() {
+            return sent.map(|page| (page, publishers::page_url(site, page))).collect();
+        }
         let numbered = (0_u32..).zip(&self.urls).skip(site as usize).step_by(self.sites.len());
-        numbered.map(|(number, url)| (number, text(url)))
+        numbered.map(|(number, url)| (number, url.clone())).collect()
     }
 }
 
@@ -148,7 +181,7 @@ mod tests {
     const NOW: EventTime = EventTime::from_unix_ms(1_700_000_000_000);
 
     fn views(profile: &Profile, seed: u64, count: u64) -> Vec<View> {
-        let generator = ViewGenerator::new(profile, seed, "r1");
+        let generator = ViewGenerator::new(profile, seed, "r1", NOW, 1.0);
         (0..count).map(|number| generator.view(number, false, NOW)).collect()
     }
 
@@ -158,7 +191,11 @@ mod tests {
         let first = views(&profile, 7, 1000);
         assert_eq!(first, views(&profile, 7, 1000));
         assert_ne!(first, views(&profile, 8, 1000));
-        assert_eq!(ViewGenerator::new(&profile, 7, "r1").view(999, false, NOW), first[999], "in any order");
+        assert_eq!(
+            ViewGenerator::new(&profile, 7, "r1", NOW, 1.0).view(999, false, NOW),
+            first[999],
+            "in any order"
+        );
     }
 
     #[test]
@@ -207,7 +244,7 @@ mod tests {
     #[test]
     fn a_viral_url_takes_its_share_while_it_is_viral() {
         let profile = Profile { viral: Some(Viral::default()), ..Profile::default() };
-        let generator = ViewGenerator::new(&profile, 7, "r1");
+        let generator = ViewGenerator::new(&profile, 7, "r1", NOW, 1.0);
         let hits = |is_viral| {
             (0..1_000).filter(|&number| generator.view(number, is_viral, NOW).url == 100_000).count()
         };
@@ -217,13 +254,15 @@ mod tests {
     #[test]
     fn an_event_has_the_names_of_its_numbers() {
         let profile = Profile { sites: 2, urls: 4, referrers: 3, countries: 30, ..Profile::default() };
-        let generator = ViewGenerator::new(&profile, 7, "r1");
+        let generator = ViewGenerator::new(&profile, 7, "r1", NOW, 1.0);
         let reader = Reader { hash: 5, link: 1, country: 27, agent: 0, is_new: true };
-        let event = generator.event(&View { url: 3, reader, load_ms: 10, engaged_ms: 20, time: NOW });
+        let event =
+            generator.event(&View { url: 3, reader, load_ms: 10, engaged_ms: 20, time: NOW, step: None });
         let values: Vec<&str> = event.dimensions.iter().map(|entry| text(&entry.value)).collect();
         assert_eq!(values, ["www.referrer-1.example", "social", "BB", "mobile", "new"]);
         assert_eq!(text(&event.site), "site-1.r1.example");
-        let urls: Vec<u32> = generator.urls_of(1).map(|(number, _)| number).collect();
+        let urls: Vec<u32> =
+            generator.urls_to_check(1, [].into_iter()).into_iter().map(|(number, _)| number).collect();
         assert_eq!((urls, generator.site_name(1)), (vec![1, 3], "site-1.r1.example"));
     }
 }

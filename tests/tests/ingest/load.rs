@@ -309,3 +309,22 @@ async fn a_token_without_a_scope_stops_the_run_before_it_starts() {
         assert!(!has_started && error.contains(&format!("lacks the scope {lacking}")), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_stories_of_a_past_day_are_counted_as_they_were_sent_and_fill_that_day() {
+    let cluster = cluster(1).await;
+    let day = SystemClock.now().minus(Duration::from_hours(30));
+    let day = tidemark_model::data::time::BucketStart::containing(day).time();
+    let profile = Profile { stories: true, day: Some(day), ..profile() };
+    let report = run_load(RunOptions { profile, ..options(&cluster, 1, WireFormat::Blocks) }).await;
+    assert!(report.is_good() && report.total().accepted == 6_000, "{}", report::text(&report));
+    let mut views = Vec::new();
+    for hours in [0, 12] {
+        let [from, to] = [hours, hours + 12].map(|hours| day.plus(Duration::from_hours(hours)));
+        let (_, body) =
+            cluster.http.get(&format!("/v1/query?site=*&measures=views&from={from}&to={to}")).await;
+        views.push(serde_json::from_str::<Value>(&body).unwrap()["rows"][0][0].as_u64().expect(&body));
+    }
+    // Five of 17 events are views, and a third of the ramp is in its first half.
+    assert!(views[0] + views[1] == 1_765 && (550..650).contains(&views[0]), "{views:?}");
+}

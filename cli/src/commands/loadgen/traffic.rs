@@ -6,6 +6,7 @@ use crate::settings::values;
 use clap::Args;
 use std::time::Duration;
 use tidemark_loadgen::traffic::profile::{Profile, Viral};
+use tidemark_model::data::time::EventTime;
 
 /// Profile of the generated events.
 #[derive(Clone, Debug, Args)]
@@ -15,7 +16,19 @@ pub(super) struct TrafficOptions {
     #[arg(long, value_name = "N", default_value_t = Profile::default().sites)]
     sites: u32,
 
-    /// Number of URLs, over all sites
+    /// Send the visits of publishers, with all dimensions of an edge
+    ///
+    /// Sites have very different sizes, and stories rise and fade beside a long tail of old pages.
+    #[arg(long, conflicts_with_all = ["viral", "url_exponent"])]
+    stories: bool,
+
+    /// Spread the times of the events over this past day in UTC, like 2026-11-28
+    ///
+    /// --rate and --for still decide how many events are sent, and how fast. The day must be within --accept-late of the nodes.
+    #[arg(long, value_name = "DATE", value_parser = day)]
+    day: Option<EventTime>,
+
+    /// Number of URLs, over all sites; with --stories, of the largest site's old pages
     #[arg(long, value_name = "N", default_value_t = Profile::default().urls)]
     urls: u32,
 
@@ -72,6 +85,11 @@ pub(super) struct TrafficOptions {
     viral_for: Duration,
 }
 
+fn day(text: &str) -> Result<EventTime, String> {
+    EventTime::parse_rfc3339(&format!("{text}T00:00:00Z"))
+        .map_err(|_| format!("{text:?} is not a day: give one like 2026-11-28"))
+}
+
 impl TrafficOptions {
     pub(super) fn profile(&self) -> Profile {
         let viral = |share| Viral { share, after: self.viral_after, lasts: self.viral_for };
@@ -89,6 +107,8 @@ impl TrafficOptions {
             late_by: self.late_by,
             duplicates: self.duplicates,
             viral: self.viral.map(viral),
+            stories: self.stories,
+            day: self.day,
         }
     }
 }
