@@ -191,7 +191,7 @@ where
                     "unanswered shards",
                     reply.requested.len().saturating_sub(reply.answered.len()) as u64,
                 );
-                self.latencies.push(self.scheduler.elapsed(id, Instant::now()));
+                self.latencies.push(self.scheduler.record_latency(id, Instant::now()));
                 if reply.data == ReplyData::Complete {
                     let verdict = self.scheduler.on_reply(id, &reply.answered);
                     self.apply(verdict, id, reply);

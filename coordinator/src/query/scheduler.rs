@@ -9,6 +9,10 @@
 //! A node may lack some data of its shards, for example if it cannot read the store. Its reply is a fallback: it counts only if no other
 //! reader has all of the data.
 //!
+//! A request is hedged if another node has answered, and the request takes clearly longer than that one did. If all nodes take long, the
+//! query is expensive, and hedges would only multiply it. A round may also have no other node to compare with. So after half of the time,
+//! a request is hedged if one of its readers has nothing to do in this round.
+//!
 //! Invariants:
 //! * No two counted replies have a shard in common. A shard counts once, however many requests ask for it.
 //! * The number of counted shards never decreases.
@@ -89,7 +93,7 @@ pub(super) enum MissingShard {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FanoutTiming {
-    /// Delay before a slow request is hedged. At most half of the remaining time is used.
+    /// Shortest delay before a slow request is hedged. At most half of the remaining time is used.
     pub(super) hedge_delay: Duration,
     /// Deadline of the whole fan-out.
     pub(super) until: Instant,
@@ -120,7 +124,8 @@ struct RequestState {
     /// Requested shards; empty once the request is finished.
     shards: Vec<u32>,
     sent_at: Instant,
-    hedge_at: Instant,
+    /// End of the usual latency.
+    slow_at: Instant,
     is_finished: bool,
     /// Shards that count through the reply to this request.
     counted_shards: Vec<u32>,
@@ -132,6 +137,8 @@ pub(super) struct FanoutScheduler {
     timing: FanoutTiming,
     shards: BTreeMap<u32, ShardState>,
     requests: Vec<RequestState>,
+    /// Longest time that each node has taken for a reply.
+    latencies: BTreeMap<Arc<Peer>, Duration>,
     /// Time of the next retry of readers that all failed.
     retry_at: Option<Instant>,
     retries: u32,
@@ -165,6 +172,7 @@ impl FanoutScheduler {
             timing,
             shards: shards.collect(),
             requests: Vec::new(),
+            latencies: BTreeMap::new(),
             retry_at: None,
             retries: 0,
             refusals: BTreeMap::new(),
@@ -224,8 +232,27 @@ impl FanoutScheduler {
 
     /// Returns `true` if the shard does not count yet, and all its requests in flight are slow.
     fn needs_request(&self, shard: &ShardState, now: Instant) -> bool {
-        let is_slow = |id: &RequestId| self.requests[id.0].hedge_at <= now;
-        shard.counted_by.is_none() && shard.in_flight.iter().all(is_slow)
+        let mut in_flight = shard.in_flight.iter().map(|id| &self.requests[id.0]);
+        shard.counted_by.is_none()
+            && in_flight.all(|request| {
+                self.hedge_time(request) <= now
+                    && (self.other_latency(request).is_some() || shard.has_idle_reader(&self.requests))
+            })
+    }
+
+    /// Returns the longest time that another node has taken; `None` if none has answered.
+    fn other_latency(&self, request: &RequestState) -> Option<Duration> {
+        self.latencies.iter().filter(|(peer, _)| **peer != request.peer).map(|(_, &latency)| latency).max()
+    }
+
+    fn hedge_time(&self, request: &RequestState) -> Instant {
+        let available = self.timing.until.saturating_duration_since(request.sent_at);
+        let patience = match self.other_latency(request) {
+            // Nodes never finish at the same moment, but the hedge needs most of the remaining time.
+            Some(latency) => latency + (latency / 2).min(available.saturating_sub(latency) / 4),
+            None => available / 2,
+        };
+        request.slow_at.max(request.sent_at + patience)
     }
 
     fn request(
@@ -243,12 +270,12 @@ impl FanoutScheduler {
             }
         }
         let half = self.timing.until.saturating_duration_since(now) / 2;
-        let hedge_at = now + self.timing.hedge_delay.max(MIN_HEDGE_DELAY).min(half);
+        let slow_at = now + self.timing.hedge_delay.max(MIN_HEDGE_DELAY).min(half);
         self.requests.push(RequestState {
             peer: Arc::clone(&peer),
             shards: shards.clone(),
             sent_at: now,
-            hedge_at,
+            slow_at,
             is_finished: false,
             counted_shards: Vec::new(),
         });
@@ -371,7 +398,7 @@ impl FanoutScheduler {
     /// Returns the time at which to call [`next_requests`](Self::next_requests) again if no reply arrives before.
     pub(super) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
         let pending = self.requests.iter().filter(|request| !request.is_finished);
-        let hedges = pending.map(|request| request.hedge_at).filter(|&at| at > now);
+        let hedges = pending.map(|request| self.hedge_time(request)).filter(|&at| at > now);
         hedges.chain(self.retry_at).min()
     }
 
@@ -420,7 +447,7 @@ impl FanoutScheduler {
         let in_flight = shard.in_flight.first().map(|id| &self.requests[id.0]);
         match (in_flight, &shard.last_failure) {
             // A request sent at the very end had no time to be answered. The failure before it says more.
-            (Some(request), last) if last.is_none() || request.hedge_at <= now => MissingShard::Failed {
+            (Some(request), last) if last.is_none() || request.slow_at <= now => MissingShard::Failed {
                 peer: Arc::clone(&request.peer),
                 reason: Arc::clone(timeout_reason),
                 cause: Cause::TimedOut,
@@ -430,9 +457,13 @@ impl FanoutScheduler {
         }
     }
 
-    /// Returns the time since a request was sent.
-    pub(super) fn elapsed(&self, id: RequestId, now: Instant) -> Duration {
-        now.saturating_duration_since(self.requests[id.0].sent_at)
+    /// Records that the reply to a request has arrived. Returns its latency.
+    pub(super) fn record_latency(&mut self, id: RequestId, now: Instant) -> Duration {
+        let request = &self.requests[id.0];
+        let latency = now.saturating_duration_since(request.sent_at);
+        let longest = self.latencies.entry(Arc::clone(&request.peer)).or_default();
+        *longest = latency.max(*longest);
+        latency
     }
 }
 
@@ -443,6 +474,12 @@ impl ShardState {
         let is_out =
             |reader| [&self.failed, &self.excluded, &self.incomplete].iter().any(|out| out.contains(reader));
         self.readers.iter().find(|reader| !is_out(reader) && !has_request(reader))
+    }
+
+    /// Returns `true` if a reader has no request in flight for any shard.
+    fn has_idle_reader(&self, requests: &[RequestState]) -> bool {
+        let mut readers = self.readers.iter().filter(|reader| !self.excluded.contains(reader));
+        readers.any(|reader| requests.iter().all(|request| request.is_finished || request.peer != *reader))
     }
 
     /// Returns `true` if every reader is excluded.

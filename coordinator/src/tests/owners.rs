@@ -94,7 +94,36 @@ async fn the_hedge_delay_follows_the_latency_of_replies() {
     cluster.nodes[1].set_behavior(Behavior::HangsOn(NodeCall::Partial));
     let (answer, took) = query_totals(&cluster).await;
     assert_complete(&answer);
-    assert_eq!(took, 60 * MS);
+    assert_eq!(took, (45 + 30) * MS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_query_that_is_slow_everywhere_takes_one_request_per_node() {
+    let cluster = PausedCluster::of(3).await;
+    cluster.ingest(traffic());
+    for (node, ms) in cluster.nodes.iter().zip([500, 700, 950]) {
+        node.set_behavior(Behavior::Slow(ms * MS));
+    }
+    assert_complete(&query_totals(&cluster).await.0);
+    for node in &cluster.nodes {
+        assert_eq!(node.take_calls(), [NodeCall::Partial]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_url_is_answered_whichever_node_hangs() {
+    let cluster = PausedCluster::of(3).await;
+    cluster.ingest(traffic());
+    let query =
+        json!({"site": "s.de", "measures": ["views"], "filters": [{"dimension": "url", "in": ["/1"]}]});
+    for node in &cluster.nodes {
+        node.set_behavior(Behavior::HangsOn(NodeCall::Partial));
+        let start = Instant::now();
+        let answer = cluster.query(&query).await;
+        assert_eq!((&answer["rows"], &answer["facts"]["complete"]), (&json!([[11]]), &json!(true)));
+        assert_eq!(start.elapsed(), HEDGE);
+        node.set_behavior(Behavior::Healthy);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -104,7 +133,7 @@ async fn a_slow_reply_that_completes_the_answer_replaces_a_hedge() {
     cluster.nodes[0].set_behavior(Behavior::Slow(HEDGE + 10 * MS));
     // One hedge is answered at once, the other one never.
     cluster.nodes[1].set_behavior(Behavior::Healthy);
-    cluster.nodes[2].set_behavior(Behavior::Slow(HEDGE - MS));
+    cluster.nodes[2].set_behavior(Behavior::Slow(HEDGE / 2));
     let start = Instant::now();
     let query = totals();
     let hang = async {

@@ -48,6 +48,11 @@ fn missing(scheduler: &FanoutScheduler, now: Instant) -> BTreeMap<u32, MissingSh
     scheduler.missing_shards(now, &"silent".into())
 }
 
+fn answer(scheduler: &mut FanoutScheduler, request: &ShardRequest, now: Instant) {
+    scheduler.record_latency(request.id, now);
+    scheduler.on_reply(request.id, &request.shards);
+}
+
 fn counted_alone() -> ReplyVerdict {
     ReplyVerdict::Counted { replaces: Vec::new() }
 }
@@ -73,7 +78,7 @@ fn a_slow_request_is_hedged_after_the_delay_and_not_before() {
     let (mut scheduler, now) = scheduler(&routing);
     let requests = scheduler.next_requests(now);
     for request in &requests[1..] {
-        scheduler.on_reply(request.id, &request.shards);
+        answer(&mut scheduler, request, now);
     }
     assert_eq!(scheduler.next_wakeup(now), Some(now + 100 * MS));
     assert_eq!(scheduler.next_requests(now + 99 * MS), []);
@@ -89,13 +94,37 @@ fn a_slow_request_is_hedged_after_the_delay_and_not_before() {
 }
 
 #[test]
+fn a_query_that_is_slow_on_all_nodes_is_hedged_only_well_after_a_reply() {
+    for (reply_ms, hedge_ms) in [(1_000, 1_500), (6_000, 7_000)] {
+        let (mut scheduler, now) = scheduler(&routing(&[0, 1, 2], 64, 2));
+        let requests = scheduler.next_requests(now);
+        assert_eq!(scheduler.next_requests(now + reply_ms * MS), []);
+        answer(&mut scheduler, &requests[0], now + reply_ms * MS);
+        assert_eq!(scheduler.next_requests(now + (hedge_ms - 1) * MS), []);
+        assert_eq!(shards_of(&scheduler.next_requests(now + hedge_ms * MS)), shards_of(&requests[1..]));
+    }
+}
+
+#[test]
+fn the_only_request_of_a_round_is_hedged_after_half_of_the_time() {
+    let (mut scheduler, now) = scheduler(&routing(&[0, 1, 2], 1, 3));
+    scheduler.next_requests(now);
+    assert_eq!(scheduler.next_wakeup(now), Some(now + 5_000 * MS));
+    assert_eq!(
+        [4_999, 5_000, 7_499, 7_500].map(|ms| scheduler.next_requests(now + ms * MS).len()),
+        [0, 1, 0, 1]
+    );
+}
+
+#[test]
 fn the_hedge_delay_is_at_most_half_of_the_remaining_time() {
-    let routing = routing(&[0, 1], 1, 2);
+    let routing = routing(&[0, 1], 2, 2);
     let now = Instant::now();
     for (hedge_delay, left, expected) in [(100, 60, 30), (1, 1000, 20), (1, 10, 5)] {
         let timing = FanoutTiming { hedge_delay: hedge_delay * MS, until: now + left * MS };
         let mut scheduler = FanoutScheduler::for_all_shards(&routing, timing);
-        scheduler.next_requests(now);
+        let requests = scheduler.next_requests(now);
+        answer(&mut scheduler, &requests[0], now);
         assert_eq!(scheduler.next_wakeup(now), Some(now + expected * MS));
     }
 }
@@ -185,6 +214,7 @@ fn a_reader_that_was_not_ready_is_retried_although_another_one_hangs() {
     let routing = routing(&[0, 1], 1, 2);
     let (mut scheduler, now) = scheduler(&routing);
     scheduler.next_requests(now);
+    let now = now + 5_000 * MS;
     let hedge = scheduler.next_requests(now + 100 * MS).remove(0);
     scheduler.on_reply(hedge.id, &[]);
     assert_eq!(scheduler.next_requests(now + 100 * MS), []);
@@ -228,6 +258,7 @@ fn an_overlapping_reply_counts_only_if_it_increases_the_number_of_counted_shards
     let routing = routing(&[0, 1, 2], 64, 3);
     let (mut scheduler, now) = scheduler(&routing);
     let requests = scheduler.next_requests(now);
+    answer(&mut scheduler, &requests[1], now);
     let hedges = scheduler.next_requests(now + 100 * MS);
     let slow = &requests[0];
     let mut of_slow = hedges.iter().filter(|hedge| hedge.reason == RequestReason::Hedge(slow.id));
@@ -246,8 +277,6 @@ fn shards_that_only_a_discarded_reply_covered_are_requested_again() {
     let routing = routing(&[0, 1], 2, 2);
     let (mut scheduler, now) = scheduler(&routing);
     let requests = scheduler.next_requests(now);
-    let hedges = scheduler.next_requests(now + 100 * MS);
-    assert_eq!((requests.len(), hedges.len()), (2, 2), "a shard each: {:?}", requests);
     // A second scheduler asks one node for both shards, so that its reply overlaps with the hedge.
     let both: BTreeMap<u32, Arc<Peer>> = [0, 1].map(|shard| (shard, Arc::clone(&requests[0].peer))).into();
     let mut scheduler = FanoutScheduler::for_shards(
@@ -257,6 +286,7 @@ fn shards_that_only_a_discarded_reply_covered_are_requested_again() {
     );
     let slow = scheduler.next_requests(now).remove(0);
     assert_eq!(slow.shards, [0, 1]);
+    let now = now + 5_000 * MS;
     let hedge = scheduler.next_requests(now + 100 * MS).remove(0);
     assert_eq!(scheduler.on_reply(hedge.id, &[0]), counted_alone());
     // The node is not ready for shard 1, so its reply does not replace that of the hedge.
@@ -436,6 +466,7 @@ impl Model {
         let request = self.pending.swap_remove(at);
         let answered: Vec<u32> =
             request.shards.iter().copied().filter(|shard| mask & (1 << shard) != 0).collect();
+        self.scheduler.record_latency(request.id, self.now);
         let before = self.counted().len();
         if let ReplyVerdict::Counted { replaces } = self.scheduler.on_reply(request.id, &answered) {
             for other in replaces {
@@ -499,12 +530,14 @@ proptest! {
             model.now = at;
             model.step();
         }
-        // A shard may be missing only if each of its readers hangs or is excluded.
+        // A shard may be missing only if each of its readers hangs or is excluded. Until two nodes have answered, a reader may hang for any shard.
         let hang = |shard: &u32| {
             let (number, shard) = (*shard, &model.scheduler.shards[shard]);
             shard.readers.iter().all(|reader| {
                 let asked = |id: &RequestId| model.scheduler.requests[id.0].peer == *reader;
-                model.excluded.contains(&(Arc::clone(reader), number)) || shard.in_flight.iter().any(asked)
+                let is_busy = model.scheduler.requests.iter().any(|request| !request.is_finished && request.peer == *reader);
+                let is_spared = is_busy && model.scheduler.latencies.len() < 2 && !shard.in_flight.is_empty();
+                is_spared || model.excluded.contains(&(Arc::clone(reader), number)) || shard.in_flight.iter().any(asked)
             })
         };
         prop_assert!(missing(&model.scheduler, model.now).keys().all(hang));
