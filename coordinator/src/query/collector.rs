@@ -31,7 +31,6 @@ use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::{Peer, ReadRouting};
 use crate::metrics::CoordinatorMetrics;
-use futures::FutureExt as _;
 use gathering::{Occasion, WaitingQuery};
 use node_call::{Outcome, Question};
 use std::collections::BTreeMap;

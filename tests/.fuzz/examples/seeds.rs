@@ -226,6 +226,7 @@ fn commits() -> io::Result<()> {
         raw: Some(segment("raw/2026-11-18/10-30/n1-0000000000000007.parquet")),
         coverage: coverage.clone(),
         sites: vec!["a.example".into()],
+        site_ranges: Vec::new(),
     };
     let start = seconds - seconds % 86_400;
     let replaced = v1::ReplacedBucket { bucket_start_s: seconds, through: 2, raw: vec![] };

@@ -6,6 +6,7 @@ mod lists_and_minutes;
 pub(crate) mod months;
 mod old_days;
 mod page_facts;
+mod parts;
 mod runner;
 mod shared_pass;
 mod stories;

@@ -427,15 +427,15 @@ async fn a_site_that_changes_its_zone_has_exact_days_of_the_new_one() {
 }
 
 #[tokio::test]
-async fn a_thousand_small_sites_share_one_file_until_their_days_expire() {
+async fn a_thousand_small_sites_share_a_few_parts_until_their_days_expire() {
     let mut cold = ColdWorld::new("UTC", OldEvents::Auto).await;
     for number in [0, 1] {
         cold.commit_day(number, 1_000, |at, event| event.site = format!("site{at}.com")).await;
     }
     cold.compact().await;
     cold.expire_through(1).await;
-    let [(table, _)] = &cold_tables(&cold.world)[..] else { panic!("{:?}", cold.folders()) };
-    assert!(table.footer_bytes < 40_000, "{table:?}");
+    let footers: Vec<u64> = cold_tables(&cold.world).iter().map(|(part, _)| part.footer_bytes).collect();
+    assert!(footers.len() <= 32 && footers.iter().all(|&bytes| bytes < 3_000), "{footers:?}");
     cold.assert_days().await;
     cold.expire_through(700).await;
     cold.world.events.drain(..1_000);

@@ -105,17 +105,17 @@ async fn a_table_returns_the_blocks_of_a_raw_segment() {
 }
 
 #[tokio::test]
-async fn compaction_makes_one_table_of_a_day() {
+async fn a_small_day_becomes_one_table_and_its_late_events_another() {
     let mut world = World::of_tables(8).await;
     for seed in 0..3 {
         world.commit(&events(seed, 200, day(), &[0, 7, 287])).await;
     }
     assert_same(&world.five_minutes(&world.schema).await, &naive(&world.events, &world.schema, false));
-    for late_seed in 3..5 {
+    for (late_seed, tables) in [(3, 1), (4, 2)] {
         let flushes = archive(&world).await;
         jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         assert_compacted(&world).await;
-        assert_eq!(day_tables(&world).iter().map(is_table).collect::<Vec<_>>(), [true]);
+        assert_eq!(day_tables(&world).iter().map(is_table).collect::<Vec<_>>(), vec![true; tables]);
         assert_eq!(archive(&world).await, flushes, "destinations see the same flushes");
         world.commit(&events(late_seed, 90, day(), &[7, 8])).await;
     }

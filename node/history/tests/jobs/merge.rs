@@ -280,14 +280,14 @@ async fn hourly_replacements_become_garbage_although_further_ones_follow() {
 async fn a_site_finds_all_its_rows_and_receipts_in_its_range_of_a_large_commit() {
     let mut world = World::of_tables(1).await;
     world.group_rows = 16_384;
-    let blocks: Vec<v1::Block> =
-        traffic(65_536, 100, 0).chunks(4_096).flat_map(|some| world.blocks(some)).collect();
+    let all = traffic(65_536, 100, 0);
+    let blocks: Vec<v1::Block> = all.chunks(4_096).flat_map(|some| world.blocks(some)).collect();
     world.commit_blocks(&blocks).await;
     let history = world.catalog.current();
     let commit = &history.bucket(bucket(day(), 0)).commits[0];
     let mut ranges = Vec::new();
     let mut counted = 0;
-    for site in world.events.iter().map(|event| event.site.as_str()).collect::<BTreeSet<_>>() {
+    for site in all.iter().map(|event| event.site.as_str()).collect::<BTreeSet<_>>() {
         let range = commit.queried_for(Some(site)).unwrap();
         assert!(range.rows <= 8_192 || site == LARGE);
         if ranges.last().is_none_or(|(last, _)| *last != range) {

@@ -250,7 +250,7 @@ async fn a_lost_commit_is_no_gap_after_a_rebuild() {
 async fn rows_of_an_earlier_rebuild_become_tables_if_all_sites_are_rebuilt() {
     let world = compacted_day().await;
     let context = world.context(1);
-    let mut message = jobs::compact(&context, day()).await.unwrap().unwrap().message().clone();
+    let mut message = jobs::repair(&context, day()).await.unwrap().unwrap().message().clone();
     // As a rebuild of version 0.3.0 has left the day.
     let record = &mut message.days[0];
     record.five_minutes = jobs::five_minute_rows(&context, day(), &record.five_minutes[0]).await.unwrap();
