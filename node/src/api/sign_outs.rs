@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 /// Interval of listings without a change. They find sign-outs that no running coordinator has.
-const LIST_INTERVAL: Duration = Duration::from_secs(60);
+const LIST_INTERVAL: Duration = Duration::from_secs(150);
 const STORE_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]

@@ -8,13 +8,12 @@
 //! cannot be read.
 
 mod coverage;
-
+mod follow;
 mod sites;
 
 use crate::committed::commit_snapshot::{CommitSnapshot, UnloadedDay};
 use crate::committed::committed_blocks::CommittedBlocks;
 use crate::committed::hand_over::HandOver;
-use crate::ingest::acceptance::Acceptance;
 use crate::metrics::NodeMeter;
 use crate::replication::peers::store_discovery::StoreDiscovery;
 use sites::UnlistedSites;
@@ -37,17 +36,12 @@ use tidemark_history::store::retry::{Backoff, RetryError, RetryPolicy, Retryable
 use tidemark_history::store::{Store, StoreError, StoreIdentity};
 use tidemark_journal::Journal;
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::time::{BucketStart, Clock, EventTime};
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-/// Interval of looking for commits of the last days. Every [`LOOK_AT_ALL`]th time, all days are included.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
-const LOOK_AT_ALL: u32 = 30;
-/// Number of these last days.
-const RECENT_DAYS: u32 = 3;
 /// Time for which queries wait for a replacement that another node has read.
 const REPLACEMENT_PATIENCE: Duration = Duration::from_millis(500);
 /// Shortest pause between two writes of the known records, and the pause as a multiple of the time that a write takes.
@@ -363,34 +357,6 @@ impl NodeHistory {
             }
             new_attempt = new_attempt.saturating_add(1);
             tokio::time::sleep(BACKOFF.delay(new_attempt, random.next_share())).await;
-        }
-    }
-
-    /// Loads new commits of other nodes until the node stops. Drops coverage and blocks that are no longer needed.
-    pub(crate) async fn follow_commits(&self, clock: &dyn Clock, acceptance: &Acceptance) {
-        for round in 1_u32.. {
-            tokio::select! {
-                biased;
-                () = self.shutdown.cancelled() => return,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
-                () = self.look_now.notified() => {}
-            }
-            let Some(catalog) = self.catalog.get() else { continue };
-            let today = DayStart::containing(clock.now());
-            let recent: Vec<DayStart> =
-                std::iter::successors(Some(today), |day| day.previous()).take(RECENT_DAYS as usize).collect();
-            if round % LOOK_AT_ALL == 0 {
-                _ = self.refresh(catalog, RefreshScope::All).await;
-                // Not each time: a transfer between regions would load its day again and again.
-                self.drop_spare_days().await;
-            } else {
-                _ = self.refresh(catalog, RefreshScope::Days(&recent)).await;
-            }
-            let now = clock.now();
-            let window = acceptance.rules().times_since(now).dedup_window();
-            self.committed_blocks.rotate(now, window);
-            // The next round reads the days that fail.
-            _ = self.read_unread_days(now.minus(window)).await;
         }
     }
 

@@ -246,6 +246,7 @@ impl AntiEntropy {
             asker: self.me.to_string(),
             shards: shards.iter().map(|shard| shard.get()).collect(),
             life: incarnation.map_or(0, |incarnation| incarnation.0),
+            commits_day_s: None,
         };
         let reply = tokio::time::timeout(COMPARE_WITHIN, client.compare_coverage(request)).await;
         let reply =

@@ -55,9 +55,8 @@ impl BackgroundTasks {
             tokio::spawn(memory::MemoryMonitor::new(context).run(stop.clone())),
             tokio::spawn(merge::TableMerger::new(context).run(stop.clone())),
             tokio::spawn({
-                let (history, clock) = (Arc::clone(history), Arc::clone(clock));
-                let acceptance = Arc::clone(&context.acceptance);
-                async move { history.follow_commits(clock.as_ref(), &acceptance).await }
+                let context = context.clone();
+                async move { context.history.follow_commits(&context).await }
             }),
             tokio::spawn({
                 let history = Arc::clone(history);

@@ -12,7 +12,7 @@ use super::history::History;
 use super::settings::{CatalogSettings, RefreshScope};
 use crate::catalog::commit::CommitRecord;
 use crate::catalog::replacement::ReplacementRecord;
-use crate::store::paths::{COMMITS, ObjectPath, REPLACEMENTS, commits_of};
+use crate::store::paths::{COMMITS, ObjectPath, REPLACEMENTS, bucket_commits, commits_of};
 use crate::store::retry::{RetryError, RetryPolicy, retry};
 use crate::store::{ObjectInfo, Store, StoreError};
 use bytes::Bytes;
@@ -120,6 +120,7 @@ impl<'a> RefreshPass<'a> {
         let folders = match scope {
             RefreshScope::All => vec![COMMITS.to_owned()],
             RefreshScope::Days(days) => days.iter().map(|&day| commits_of(day)).collect(),
+            RefreshScope::Buckets(buckets) => buckets.iter().copied().map(bucket_commits).collect(),
         };
         let lists: Vec<_> = stream::iter(folders)
             .map(|folder| self.list(folder))
@@ -220,7 +221,7 @@ impl<'a> RefreshPass<'a> {
         for day in self.before.all_days().filter(|day| scope.includes(day.start())) {
             for (bucket, number) in day.commit_keys() {
                 let replaced = number <= then.bucket(bucket).through;
-                if !replaced && !listed.contains(&(bucket, number)) {
+                if !replaced && scope.includes_bucket(bucket) && !listed.contains(&(bucket, number)) {
                     tracing::error!(path = %ObjectPath::Commit { bucket, number }, "a commit is missing from the store");
                     changes.faulty_commits.push(((bucket, number), HistoryFault::Missing));
                 }

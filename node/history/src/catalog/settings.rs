@@ -3,6 +3,7 @@
 use crate::day::DayStart;
 use crate::store::retry::Backoff;
 use std::time::Duration;
+use tidemark_model::data::time::BucketStart;
 
 /// Settings of a catalog.
 #[derive(Clone, Copy, Debug)]
@@ -25,13 +26,15 @@ impl CatalogSettings {
     }
 }
 
-/// Days whose commits a refresh reads.
+/// Times whose commits a refresh reads.
 #[derive(Clone, Copy, Debug)]
 pub enum RefreshScope<'a> {
     /// All days.
     All,
     /// Some days.
     Days(&'a [DayStart]),
+    /// Some buckets. Each takes a request, however many commits its day has.
+    Buckets(&'a [BucketStart]),
 }
 
 impl RefreshScope<'_> {
@@ -39,6 +42,14 @@ impl RefreshScope<'_> {
         match self {
             Self::All => true,
             Self::Days(days) => days.contains(&day),
+            Self::Buckets(buckets) => buckets.iter().any(|&bucket| DayStart::of(bucket) == day),
+        }
+    }
+
+    pub(super) fn includes_bucket(&self, bucket: BucketStart) -> bool {
+        match self {
+            Self::All | Self::Days(_) => self.includes(DayStart::of(bucket)),
+            Self::Buckets(buckets) => buckets.contains(&bucket),
         }
     }
 }

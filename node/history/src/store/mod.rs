@@ -227,6 +227,12 @@ impl Store {
         }
     }
 
+    /// Returns true if the store answers that it has no such object. In a cloud this takes one request, and does not check the identity.
+    pub async fn lacks(&self, path: &str) -> bool {
+        let read = if self.pin.lifetime().is_zero() { self.get(path).await } else { self.fetch(path).await };
+        read.is_err_and(|error| error.is_not_found())
+    }
+
     fn fetch<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Bytes, StoreError>> {
         Box::pin(async move {
             // The size is unknown before the store replies, so the reply and the body have separate time limits.

@@ -120,6 +120,11 @@ pub fn commits_of(day: DayStart) -> String {
     format!("{COMMITS}/{day}")
 }
 
+/// Returns the folder of a bucket's commits.
+pub(crate) fn bucket_commits(bucket: BucketStart) -> String {
+    format!("{COMMITS}/{}", BucketText(bucket))
+}
+
 impl ObjectPath {
     /// Returns the day of the object, if the object belongs to one.
     pub fn day(&self) -> Option<DayStart> {

@@ -458,3 +458,16 @@ async fn sites_are_those_that_commits_name_and_say_if_they_are_complete() {
     let many = v1::Commit { sites: vec![], ..commit(bucket(4), "n1", 3, [3]) };
     assert!(!history.with_commit(commit_record(1, many)).sites().complete);
 }
+
+#[tokio::test]
+async fn a_refresh_of_one_bucket_neither_reads_nor_misses_the_commits_of_others() {
+    let store = memory();
+    committed(&store, 1, &commit(bucket(3), "n1", 1, [1])).await;
+    let catalog = load(&store).await;
+    committed(&store, 1, &commit(bucket(4), "n1", 2, [2])).await;
+    committed(&store, 1, &commit(bucket(5), "n1", 3, [3])).await;
+    catalog.refresh(RefreshScope::Buckets(&[bucket(4)])).await.unwrap();
+    let history = catalog.current();
+    assert_eq!([3, 4, 5].map(|at| numbers(&history, bucket(at)).len()), [1, 1, 0]);
+    assert!(history.damaged().is_empty());
+}

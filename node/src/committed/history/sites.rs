@@ -3,7 +3,8 @@
 //! Owns: the sites that records do not list, because they have too many. The footers of their segments have the names.
 //! Does not own: the sites of uncommitted events (`shard`), the limit of a record (`tidemark_history::catalog::commit`).
 
-use super::{LOOK_EVERY, NodeHistory};
+use super::NodeHistory;
+use super::follow::LOOK_EVERY;
 use std::collections::BTreeSet;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;

@@ -4,6 +4,7 @@ use super::{AntiEntropy, COMPARE_WITHIN};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tidemark_history::day::DayStart;
 use tidemark_journal::Entry;
 use tidemark_model::cluster::member::{Incarnation, NodeId};
 use tidemark_model::data::coverage::Coverage;
@@ -38,7 +39,9 @@ impl AntiEntropy {
         });
         let journaled_shards: Vec<Option<(ShardId, Option<Coverage>)>> = join_all(journaled_shards).await;
         let names = |ids: &BTreeSet<NodeId>| ids.iter().map(ToString::to_string).collect();
+        let today = request.commits_day_s.and_then(DayStart::from_unix_seconds);
         let mut reply = v1::CompareReply {
+            next_commits: today.and_then(|today| self.history.next_commits(today)).unwrap_or_default(),
             complete: evidence.complete.iter().map(|shard| shard.get()).collect(),
             lacking: names(&evidence.lacking),
             missing: names(&evidence.missing),

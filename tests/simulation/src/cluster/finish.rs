@@ -163,7 +163,7 @@ impl Cluster {
                     shard_count: self.settings.shards.get(),
                     asker: placement.nodes[*asker as usize].id.clone(),
                     shards: vec![shard],
-                    life: 0,
+                    ..v1::CompareRequest::default()
                 };
                 let address = node.address.clone();
                 let reply = self.call(move |context| async move {

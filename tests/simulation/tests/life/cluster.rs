@@ -49,6 +49,8 @@ pub(crate) struct Cluster {
     pub(crate) shared: SharedSettings,
     /// Time of the latest start of a node.
     pub(crate) started_at: i64,
+    /// Opens the store of a node.
+    pub(crate) open: fn(&FaultyStore) -> Store,
     diary: Vec<String>,
 }
 
@@ -82,7 +84,7 @@ impl Cluster {
         world.start(operator, |_| std::future::pending());
         world.start(reader, |_| std::future::pending());
         let shared = SharedSettings::draw(dice);
-        Self { world, nodes, regions, edge, operator, reader, shared, started_at: 0, diary: Vec::new() }
+        Self { world, nodes, regions, edge, operator, reader, shared, started_at: 0, open, diary: Vec::new() }
     }
 
     pub(crate) fn now(&self) -> i64 {
@@ -128,7 +130,7 @@ impl Cluster {
         self.nodes[number].handle = NodeHandle::default();
         let node = &self.nodes[number];
         let place = self.place(node.region);
-        let store = open(&self.regions[node.region].store);
+        let store = (self.open)(&self.regions[node.region].store);
         self.world.start(node.machine.host, |host| {
             members::node(host, place, node.settings, store, node.handle.clone())
         });

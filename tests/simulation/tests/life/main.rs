@@ -19,6 +19,7 @@ mod question;
 mod schedule;
 mod sending;
 mod settings;
+mod store_requests;
 mod stories;
 mod traffic;
 
