@@ -90,11 +90,11 @@ tidemark_server::settings! {
         /// A day is compacted again after it received late events.
         pub compact_after: Duration = Duration::from_hours(1) => Flag::duration().under("Storage"),
 
-        /// Pause between two commits that the node verifies in the background; 0s or off: none
+        /// Pause of the background verification when no commit waits for it; 0s or off: no verification
         ///
         /// Verification recounts raw events. A difference is logged as an error, and shown in /metrics and on the dashboard. A shorter
-        /// pause finds differences sooner. A bucket of 300,000 events (1,000 per second) takes a quarter of a second of a core. After
-        /// larger buckets the pause is longer, so that verification takes at most about a tenth of a core.
+        /// pause finds differences sooner. A bucket of 300,000 events (1,000 per second) takes a quarter of a second of a core.
+        /// Verification takes at most about a tenth of a core, or half of one while a commit has waited for over an hour.
         pub verify_every: Option<Duration> = Some(Duration::from_secs(30))
             => Flag::new("DURATION", pause_or_off).format(|pause| values::duration_text(pause.unwrap_or_default())).under("Storage"),
 

@@ -25,8 +25,10 @@ use tokio_util::sync::CancellationToken;
 const VERIFY_AFTER: Duration = Duration::from_secs(10);
 /// Shortest pause between two commits, whatever is configured.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
-/// Shortest pause, as a multiple of the time that the last verification took.
-const MIN_PAUSE_FACTOR: u32 = 9;
+/// Pause as a multiple of the time that the last verification took.
+const PAUSE_FACTOR: u32 = 9;
+/// Wait of the oldest commit from which verification takes half of the time instead of a tenth.
+const HURRY_AFTER: Duration = Duration::from_hours(1);
 /// Concurrent reads of objects.
 const PARALLEL: usize = 1;
 /// Logged differences of a bucket. All are counted.
@@ -64,27 +66,32 @@ impl CommitVerifier {
             // Only current commits: the set does not grow beyond their number.
             let mut done: BTreeSet<Key> = BTreeSet::new();
             loop {
-                let took = self.step(&mut done).await;
-                tokio::time::sleep(self.every.max(took * MIN_PAUSE_FACTOR)).await;
+                let pause = self.step(&mut done).await;
+                tokio::time::sleep(pause).await;
             }
         };
         stop.run_until_cancelled(verifying).await;
     }
 
-    /// Verifies one commit, if one is due. Returns the time that this took.
+    /// Verifies one commit, if one is due. Returns the pause before the next one.
     async fn step(&self, done: &mut BTreeSet<Key>) -> Duration {
         let unverified = self.unverified(done);
         let since = |commit: &Arc<CommitRecord>| made_at(commit).max(self.started);
         self.meter.flow().unverified_since(unverified.iter().map(since).min());
         let (Some(commit), Some(verifier)) = (unverified.last(), self.verifier()) else {
-            return Duration::ZERO;
+            return self.every;
         };
         let began = Instant::now();
         let verified = verifier.verify_commit(Arc::clone(commit)).await;
         let took = began.elapsed();
+        let has_failed = verified.is_err();
         self.record(commit, verified, took, done);
-        self.meter.flow().unverified_since(self.unverified(done).iter().map(since).min());
-        took
+        let oldest = self.unverified(done).iter().map(since).min();
+        self.meter.flow().unverified_since(oldest);
+        match oldest {
+            Some(oldest) if !has_failed => pause_in_backlog(took, self.clock.now().since(oldest)),
+            _ => self.every.max(took * PAUSE_FACTOR),
+        }
     }
 
     /// Returns the unverified commits of this node, by bucket.
@@ -144,6 +151,11 @@ impl CommitVerifier {
     }
 }
 
+/// Returns the pause while commits wait. It depends on the work alone: any fixed pause is too long from some rate of commits on.
+fn pause_in_backlog(took: Duration, longest_wait: Duration) -> Duration {
+    SHORTEST_PAUSE.max(if longest_wait > HURRY_AFTER { took } else { took * PAUSE_FACTOR })
+}
+
 fn key(commit: &CommitRecord) -> Key {
     (commit.bucket(), commit.number())
 }
@@ -160,5 +172,17 @@ fn log(commit: &CommitRecord, report: &VerifyReport) {
     );
     for difference in report.differences.iter().take(MAX_LOGGED) {
         tracing::error!(%bucket, %difference, "difference to raw events");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn verification_takes_a_tenth_of_the_time_and_half_if_it_is_behind() {
+        let second = Duration::from_secs(1);
+        assert_eq!(pause_in_backlog(second, HURRY_AFTER), 9 * second);
+        assert_eq!(pause_in_backlog(second, HURRY_AFTER + second), second);
     }
 }
