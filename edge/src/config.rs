@@ -78,6 +78,12 @@ tidemark_server::settings! {
         /// Events per second of a site, with bursts of twice as many; 0 is unlimited
         pub site_rate: u64 = 20_000 => Flag::count().under("Limits"),
 
+        /// Memory for visits and the ids of posts; it is taken only as traffic needs it
+        ///
+        /// The default holds 500 new visits and 7,000 posts a second. Beyond the budget, the largest site loses its oldest visits and ids,
+        /// and the edge warns. On a small machine, give half of the memory that the edge may take.
+        pub memory_budget_bytes: usize = 3 << 30 => Flag::size().parser(budget_size).into_usize().key("memory_budget").under("Limits"),
+
         /// Largest post, up to 4MiB
         ///
         /// Browsers send up to 64KiB. Up to 256 posts are read at a time.
@@ -135,6 +141,11 @@ impl EdgeConfig {
             self.nodes.iter().map(|node| node.split_once("://").map_or(node.as_str(), |(_, rest)| rest));
         plain.map(|node| node.trim_end_matches('/').to_owned()).collect()
     }
+}
+
+fn budget_size(text: &str) -> Result<u64, String> {
+    let bytes = values::size(text)?;
+    if bytes >= 1 << 20 { Ok(bytes) } else { Err(format!("{text} is too small: give at least 1MiB")) }
 }
 
 fn body_size(text: &str) -> Result<u64, String> {

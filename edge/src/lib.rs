@@ -44,8 +44,10 @@ use crate::event::visitor::Visitors;
 use crate::forwarding::Forwarder;
 use crate::intake::{Intake, IntakeParts};
 use crate::post::refused_events::RefusedEvents;
+use crate::post::retries::Retries;
 use crate::story::StoryCache;
 use crate::visits::Visits;
+use crate::visits::budget::{EvictionLog, MemoryBudget};
 use crate::visits::restart::ReaderMemory;
 use crate::visits::texts::VisitTexts;
 use futures::future::{BoxFuture, Either};
@@ -168,14 +170,16 @@ impl Edge {
             folder: folder.join("forwarding"),
             source: std::io::Error::other(error),
         })?;
-        let visits = Arc::new(Visits::new(VisitTexts::new(&config.visitor, Arc::clone(&parts.entropy))));
+        let budget = MemoryBudget::new(config.memory_budget_bytes);
+        let texts = VisitTexts::new(&config.visitor, Arc::clone(&parts.entropy));
+        let visits = Arc::new(Visits::new(texts, budget.visit_bytes));
         let visitors = Arc::new(Visitors::new(config.visitor.clone(), &folder, parts.entropy));
         let memory = ReaderMemory {
             folder,
             clock: Arc::clone(&parts.clock),
             visitors: Arc::clone(&visitors),
             visits: Arc::clone(&visits),
-            retries: Arc::default(),
+            retries: Arc::new(Retries::new(budget.own_ids)),
         };
         let restoring = tidemark_server::work::run(move || {
             memory.restore();
@@ -188,6 +192,8 @@ impl Edge {
         let intake_parts = IntakeParts {
             new_values: Arc::clone(&new_values),
             clock: Arc::clone(&parts.clock),
+            retries: Arc::clone(&memory.retries),
+            evictions: EvictionLog::default(),
             connect: parts.connect,
             producer: parts.producer,
             metrics: parts.metrics.clone(),

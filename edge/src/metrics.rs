@@ -28,6 +28,10 @@ tidemark_server::metrics! {
         events_duplicate: Counter,
         /// Posts of other edges, or of earlier runs, whose ids this edge has learned from the nodes. It recognises their retries.
         posts_of_other_edges: Counter,
+        /// Visits of the last 40 minutes that did not fit into `--memory-budget`. Their next view begins a new visit. Must stay 0.
+        visits_evicted: Counter,
+        /// Ids of posts that did not fit into `--memory-budget` while a retry could come. Such a retry counts twice. Must stay 0.
+        post_ids_evicted: Counter,
         /// Rejected events.
         events_rejected: Family<Counter> [reason],
         /// Events in blocks that nodes refused for good, or that are unreadable. Must stay 0.

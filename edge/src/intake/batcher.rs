@@ -280,7 +280,9 @@ impl EventBatcher {
     async fn tick(&mut self, held_sales: usize) {
         let now = self.work.clock.now();
         self.work.visitors.rotate(now);
-        self.work.visits.forget_ended(now);
+        let visits = self.work.visits.forget_ended(now);
+        let ids = [self.work.retries.forget_old(now), self.others.forget_old(now)];
+        self.others.report_evictions(self.work.evictions.record(&visits, &ids, &self.work.metrics));
         if let Err(error) = self.producer.settle_ready().await {
             tracing::error!(%error, "some events of this edge do not count");
         }

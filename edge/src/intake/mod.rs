@@ -24,8 +24,9 @@ use crate::config::EdgeConfig;
 use crate::event::visitor::Visitors;
 use crate::metrics::EdgeMetrics;
 use crate::post::new_values::NewValues;
-use crate::post::retries::OutcomeSender;
+use crate::post::retries::{OutcomeSender, Retries};
 use crate::visits::Visits;
+use crate::visits::budget::EvictionLog;
 use batcher::EventBatcher;
 use held_sales::{HeldSale, HeldSales, HoldAdmission};
 use other_edges::OtherEdges;
@@ -125,6 +126,8 @@ pub(crate) struct IntakeParts {
     pub(crate) metrics: EdgeMetrics,
     pub(crate) visitors: Arc<Visitors>,
     pub(crate) visits: Arc<Visits>,
+    pub(crate) retries: Arc<Retries>,
+    pub(crate) evictions: EvictionLog,
     pub(crate) new_values: Arc<NewValues>,
 }
 

@@ -11,12 +11,12 @@ use super::IntakeParts;
 use crate::config::EdgeConfig;
 use crate::event::visitor::Visitors;
 use crate::metrics::EdgeMetrics;
-use crate::post::retries::MAX_IDS;
+use crate::visits::budget::{MemoryBudget, RETRY_WINDOW};
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
-use tidemark_model::data::time::Clock;
+use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTable, FairTables};
+use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1::edges_client::EdgesClient;
 use tidemark_proto::{MAX_MESSAGE_BYTES, v1};
 use tidemark_server::backoff::Backoff;
@@ -25,6 +25,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+/// Hashes of one call.
+const MAX_IDS: usize = 100_000;
 /// Pause between two calls of an edge that knows of no other one.
 const PAUSE_IF_ALONE: Duration = Duration::from_secs(1);
 const ALONE_AFTER: Duration = Duration::from_secs(600);
@@ -41,6 +43,7 @@ pub(super) struct OtherEdges {
     visitors: Arc<Visitors>,
     clock: Arc<dyn Clock>,
     metrics: EdgeMetrics,
+    spare_ids: usize,
     state: Mutex<ExchangeState>,
     has_unpublished: Notify,
     has_company: Notify,
@@ -49,6 +52,7 @@ pub(super) struct OtherEdges {
 struct ExchangeState {
     posts: FairTables<PostIds>,
     unpublished: Hashes,
+    unreported_evictions: u32,
     last_heard: Option<Instant>,
 }
 
@@ -56,7 +60,24 @@ struct ExchangeState {
 #[derive(Default)]
 struct PostIds {
     all: HashSet<u64>,
-    by_age: VecDeque<u64>,
+    by_age: VecDeque<(u64, EventTime)>,
+}
+
+impl PostIds {
+    fn forget_before(&mut self, time: EventTime, most: usize) {
+        let old = self.by_age.iter().take(most).take_while(|(_, learned)| *learned < time).count();
+        self.forget_oldest(old);
+    }
+
+    fn forget_oldest(&mut self, count: usize) {
+        for (id, _) in self.by_age.drain(..count) {
+            self.all.remove(&id);
+        }
+        if self.by_age.capacity() > 3 * self.by_age.len() {
+            self.all.shrink_to(2 * self.by_age.len());
+            self.by_age.shrink_to(2 * self.by_age.len());
+        }
+    }
 }
 
 impl FairTable for PostIds {
@@ -65,12 +86,7 @@ impl FairTable for PostIds {
     }
 
     fn make_room(&mut self) {
-        let oldest = self.by_age.len().div_ceil(8);
-        for id in self.by_age.drain(..oldest) {
-            self.all.remove(&id);
-        }
-        self.all.shrink_to(2 * self.by_age.len());
-        self.by_age.shrink_to(2 * self.by_age.len());
+        self.forget_oldest(self.by_age.len().div_ceil(8));
     }
 }
 
@@ -117,7 +133,8 @@ impl OtherEdges {
         for site in config.sites.names() {
             announcement.room(site, 0);
         }
-        let posts = FairTables::new(2 * MAX_IDS, PostIds::default);
+        let ids = MemoryBudget::new(config.memory_budget_bytes).other_ids;
+        let posts = FairTables::new(ids.limit, PostIds::default);
         Self {
             edge: parts.producer.as_u128() as u64,
             sites: config.sites.names().map(str::to_owned).collect(),
@@ -126,7 +143,13 @@ impl OtherEdges {
             visitors: Arc::clone(&parts.visitors),
             clock: Arc::clone(&parts.clock),
             metrics: parts.metrics.clone(),
-            state: Mutex::new(ExchangeState { posts, unpublished: announcement, last_heard: None }),
+            spare_ids: ids.spare,
+            state: Mutex::new(ExchangeState {
+                posts,
+                unpublished: announcement,
+                unreported_evictions: 0,
+                last_heard: None,
+            }),
             has_unpublished: Notify::new(),
             has_company: Notify::new(),
         }
@@ -142,6 +165,22 @@ impl OtherEdges {
 
     pub(super) fn have_stored(&self, site: &str, id: u64) -> bool {
         self.lock().posts.get(site).is_some_and(|ids| ids.all.contains(&id))
+    }
+
+    /// Trims the ids for which no retry is due. Returns the evictions since the last call.
+    pub(super) fn forget_old(&self, now: EventTime) -> Evictions {
+        let posts = &mut self.lock().posts;
+        posts.trim(self.spare_ids, |ids, most| ids.forget_before(now.minus(RETRY_WINDOW), most));
+        posts.take_evictions()
+    }
+
+    /// Queues evictions for a node, because coordinators judge the cluster without knowing its edges.
+    pub(super) fn report_evictions(&self, evictions: u64) {
+        if evictions > 0 {
+            let unreported = &mut self.lock().unreported_evictions;
+            *unreported = u32::try_from(u64::from(*unreported) + evictions).unwrap_or(u32::MAX);
+            self.has_unpublished.notify_one();
+        }
     }
 
     /// Queues the hashes of stored posts.
@@ -172,7 +211,9 @@ impl OtherEdges {
         loop {
             let is_last = stop.is_cancelled();
             let sites: Vec<_> = std::mem::take(&mut self.lock().unpublished).into_sites().collect();
-            let is_sent = sites.is_empty() || self.send(&route, sites.clone()).await.is_some();
+            let evictions = std::mem::take(&mut self.lock().unreported_evictions);
+            let is_sent = (sites.is_empty() && evictions == 0)
+                || self.send(&route, sites.clone(), evictions).await.is_some();
             if is_last {
                 return;
             }
@@ -181,6 +222,7 @@ impl OtherEdges {
                 stop.run_until_cancelled(self.until_due()).await;
             } else {
                 self.publish(sites);
+                self.report_evictions(evictions.into());
                 stop.run_until_cancelled(sleep(route.fail())).await;
             }
         }
@@ -194,8 +236,8 @@ impl OtherEdges {
         self.has_unpublished.notified().await;
     }
 
-    async fn send(&self, route: &Route, sites: Vec<v1::SiteHashes>) -> Option<()> {
-        let request = v1::PublishRequest { edge: self.edge, sites, is_forwarded: false };
+    async fn send(&self, route: &Route, sites: Vec<v1::SiteHashes>, evictions: u32) -> Option<()> {
+        let request = v1::PublishRequest { edge: self.edge, sites, is_forwarded: false, evictions };
         let mut client = self.client(route)?;
         timeout(PUBLISH_TIMEOUT, client.publish(request)).await.ok()?.ok().map(drop)
     }
@@ -233,9 +275,10 @@ impl OtherEdges {
 
     /// Adds the ids of stored posts, or of single events. Returns the number of new ones.
     pub(super) fn remember(&self, hashes: &v1::SiteHashes) -> usize {
+        let now = self.clock.now();
         self.lock().posts.update(&hashes.site, |PostIds { all, by_age }| {
             let before = by_age.len();
-            by_age.extend(hashes.posts.iter().copied().filter(|&id| all.insert(id)));
+            by_age.extend(hashes.posts.iter().copied().filter(|&id| all.insert(id)).map(|id| (id, now)));
             by_age.len() - before
         })
     }
@@ -277,5 +320,15 @@ mod tests {
             hashes.add_post("a.example", id);
         }
         assert_eq!(hashes.into_sites().map(|site| site.posts.len()).sum::<usize>(), MAX_IDS);
+    }
+
+    #[test]
+    fn only_ids_from_before_a_time_are_spared() {
+        let by_age = (0..4).map(|id| (id, EventTime::from_unix_ms(id as i64))).collect();
+        let mut ids = PostIds { all: (0..4).collect(), by_age };
+        ids.forget_before(EventTime::from_unix_ms(3), 1);
+        assert_eq!(ids.all, HashSet::from([1, 2, 3]));
+        ids.forget_before(EventTime::from_unix_ms(3), 9);
+        assert_eq!(ids.all, HashSet::from([3]));
     }
 }

@@ -9,18 +9,18 @@
 //! Ids outlast a clean restart. After a crash and at other edges they are known through the nodes (`intake::other_edges`).
 
 use super::{PostedEvent, UnreadableEvent};
+use crate::visits::budget::{RETRY_WINDOW, Share};
 use crate::visits::restart::{restore_tables, save_tables};
 use bytes::Bytes;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
-use tidemark_model::cluster::quota::fair_tables::FairTables;
+use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTables};
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::post::recent::{PostHash, RecentPosts};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{Packer, Unpacker};
 
-/// Limits of one site. All sites have twice as much, because `FairTables` protects half for quiet ones.
-pub(crate) const MAX_IDS: usize = 100_000;
+/// Limit of one site. All sites have twice as much, because `FairTables` protects half for quiet ones.
 const MAX_UNANSWERED: usize = 10_000;
 /// Time after which an equal post without an id is a new one.
 const UNANSWERED_TTL: Duration = Duration::from_secs(600);
@@ -97,22 +97,37 @@ pub(crate) enum Earlier {
 #[derive(Debug)]
 pub(crate) struct Retries {
     with_id: Mutex<PostsBySite>,
+    spare_ids: usize,
     /// Apart from the others, so that a flood of ids does not evict them.
     unanswered: Mutex<PostsBySite>,
 }
 
+#[cfg(test)]
 impl Default for Retries {
     fn default() -> Self {
+        Self::new(crate::visits::budget::MemoryBudget::default().own_ids)
+    }
+}
+
+impl Retries {
+    pub(crate) fn new(ids: Share) -> Self {
+        let with_id = FairTables::new(ids.limit, || RecentPosts::new(usize::MAX, Duration::MAX));
         Self {
-            with_id: Mutex::new(FairTables::new(2 * MAX_IDS, || RecentPosts::new(MAX_IDS, Duration::MAX))),
+            with_id: Mutex::new(with_id.largest_first()),
+            spare_ids: ids.spare,
             unanswered: Mutex::new(FairTables::new(2 * MAX_UNANSWERED, || {
                 RecentPosts::new(MAX_UNANSWERED, UNANSWERED_TTL)
             })),
         }
     }
-}
 
-impl Retries {
+    /// Trims the ids for which no retry is due. Returns the evictions since the last call.
+    pub(crate) fn forget_old(&self, now: EventTime) -> Evictions {
+        let mut by_site = lock(&self.with_id);
+        by_site.trim(self.spare_ids, |posts, most| posts.forget_before(now.minus(RETRY_WINDOW), most));
+        by_site.take_evictions()
+    }
+
     /// Begins an attempt.
     ///
     /// # Errors
@@ -127,7 +142,11 @@ impl Retries {
         let outcome = Arc::new(AttemptState { arrival, counts: OnceLock::new() });
         match &key {
             PostKey::Id(hash) => lock(&self.with_id).update(site, |posts| {
-                check_earlier(posts, *hash, now).map(|()| posts.insert(*hash, Arc::clone(&outcome), now))
+                let checked = check_earlier(posts, *hash, now);
+                // The reply to a retry may be lost as well, so each attempt renews the id.
+                let earlier = if checked.is_err() { posts.take(*hash, now, |_| true) } else { None };
+                posts.insert(*hash, earlier.unwrap_or_else(|| Arc::clone(&outcome)), now);
+                checked
             })?,
             PostKey::Content { sender, body }
                 if lock(&self.unanswered).update(site, |posts| !posts.is_empty()) =>
@@ -297,29 +316,44 @@ mod tests {
         assert!(retries.begin("a.example", content("a"), NOW).is_ok());
     }
 
-    #[test]
-    fn a_flood_of_ids_evicts_only_those_of_its_site() {
-        let with_id = Mutex::new(FairTables::new(100, || RecentPosts::new(MAX_IDS, Duration::MAX)));
-        let retries = Retries { with_id, ..Retries::default() };
-        retries.begin("a.example", id("0"), NOW).unwrap().1.counts();
-        for number in 0..100 {
-            retries.begin("b.example", id(&number.to_string()), NOW).unwrap().1.counts();
+    /// Sends posts with these ids. Returns the number of those that count.
+    fn post(retries: &Retries, site: &str, ids: std::ops::Range<u32>, now: EventTime) -> usize {
+        let mut counted = 0;
+        for number in ids {
+            if let Ok((_, outcome)) = retries.begin(site, id(&number.to_string()), Arrival { now, ..NOW }) {
+                outcome.counts();
+                counted += 1;
+            }
         }
-        assert_eq!(earlier(&retries, id("0")), Some(Earlier::Counted(NOW)));
-        assert!(retries.begin("b.example", id("0"), NOW).is_ok());
+        counted
     }
 
     #[test]
-    fn old_ids_of_quiet_sites_leave_half_of_the_memory_to_a_busy_one() {
-        let with_id = Mutex::new(FairTables::new(100, || RecentPosts::new(MAX_IDS, Duration::MAX)));
-        let retries = Retries { with_id, ..Retries::default() };
-        for (hours, site) in [(0, "b"), (0, "c"), (0, "d"), (1, "busy")] {
-            let arrival = Arrival { now: EventTime::from_unix_ms(hours * 3_600_000), ..NOW };
-            for number in 0..50 {
-                retries.begin(site, id(&number.to_string()), arrival).unwrap().1.counts();
-            }
+    fn a_flood_of_ids_evicts_only_those_of_its_site_and_is_reported() {
+        let retries = Retries::new(Share { limit: 100, spare: 25 });
+        let later = NOW.now.plus(Duration::from_secs(1));
+        post(&retries, "smaller", 0..40, NOW.now);
+        post(&retries, "busy", 0..60, later);
+        assert_eq!(retries.forget_old(later).entries, 0);
+        post(&retries, "busy", 60..61, later);
+        assert_eq!(retries.forget_old(later), Evictions { entries: 8, owner: "busy".to_owned() });
+        post(&retries, "busy", 61..1_000, later);
+        assert_eq!([post(&retries, "smaller", 0..40, later), post(&retries, "busy", 0..1, later)], [0, 1]);
+    }
+
+    #[test]
+    fn an_id_stays_while_retries_come_and_then_only_in_the_spare_memory() {
+        let retries = Retries::new(Share { limit: 100, spare: 20 });
+        post(&retries, "quiet", 0..5, NOW.now);
+        post(&retries, "busy", 0..90, NOW.now);
+        let mut now = NOW.now;
+        for _ in 0..3 {
+            now = now.plus(RETRY_WINDOW);
+            retries.forget_old(now);
+            assert_eq!(post(&retries, "busy", 0..90, now), 0);
         }
-        assert!(retries.begin("busy", id("0"), NOW).is_err());
-        assert!(retries.begin("b", id("49"), NOW).is_err());
+        now = now.plus(RETRY_WINDOW + Duration::from_millis(1));
+        assert_eq!(retries.forget_old(now).entries, 0);
+        assert_eq!([post(&retries, "quiet", 0..5, now), post(&retries, "busy", 0..90, now)], [0, 75]);
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! A crash and a second edge start a new visit for a visitor who is in the middle of one, unless the device carries it.
 
+pub(crate) mod budget;
 pub(crate) mod doubt;
 pub(crate) mod restart;
 mod seen_pages;
@@ -14,12 +15,13 @@ use crate::event::{BuiltEvent, EventBuilder, RequestContext};
 use crate::post::post_result::PostResult;
 use crate::post::trail::PostedTrail;
 use crate::story::StoryReader;
+use budget::Share;
 use doubt::{Doubt, Evidence};
 use seen_pages::SeenPages;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use texts::VisitTexts;
-use tidemark_model::cluster::quota::fair_tables::FairTables;
+use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTables};
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{
@@ -28,9 +30,9 @@ use tidemark_model::data::visits::{
 };
 use tidemark_proto::v1;
 
-/// Memory for visits. A visit of two stories takes about 1 KB. If those of half an hour need more, the largest site splits its oldest ones.
-const MAX_BYTES: usize = 192 << 20;
-/// Times for which ended visits wait for late sales. The first one holds with which all visits fit into a quarter of the memory.
+/// An eviction frees up to one of this many parts of the memory.
+const GROUPS: usize = 8;
+/// Times for which ended visits wait for late sales. Large sites take the first one with which all visits fit into the spare memory.
 const KEEP_ENDED: [Duration; 4] = [
     Duration::from_secs(24 * 3_600),
     Duration::from_secs(4 * 3_600),
@@ -110,16 +112,17 @@ pub(crate) struct Placed {
 /// Recent visits of all sites.
 pub(crate) struct Visits {
     by_site: Mutex<FairTables<VisitTracker>>,
+    spare_bytes: usize,
     texts: VisitTexts,
     pages: SeenPages,
 }
 
 impl Visits {
-    pub(crate) fn new(texts: VisitTexts) -> Self {
-        let by_site = Mutex::new(FairTables::new(MAX_BYTES, || {
-            VisitTracker::new(MAX_BYTES).keeping_ended(KEEP_ENDED[0])
+    pub(crate) fn new(texts: VisitTexts, bytes: Share) -> Self {
+        let by_site = Mutex::new(FairTables::new(bytes.limit, move || {
+            VisitTracker::in_groups(bytes.limit / GROUPS).keeping_ended(KEEP_ENDED[0])
         }));
-        Self { by_site, texts, pages: SeenPages::new() }
+        Self { by_site, spare_bytes: bytes.spare, texts, pages: SeenPages::new() }
     }
 
     /// Reads the steps of a trail as their own posts are read.
@@ -246,15 +249,15 @@ impl Visits {
         self.lock().update(site, |visits| visits.undo(changes));
     }
 
-    /// Forgets visits that have ended, even if no visitor comes.
-    pub(crate) fn forget_ended(&self, now: EventTime) {
+    /// Forgets visits that have ended, even if no visitor comes. Returns the evictions since the last call.
+    pub(crate) fn forget_ended(&self, now: EventTime) -> Evictions {
         let mut by_site = self.lock();
-        for keep in KEEP_ENDED {
-            by_site.expire(|visits| visits.forget_ended(now.minus(keep).as_unix_ms()));
-            if by_site.size() <= MAX_BYTES / 4 {
-                break;
-            }
+        let [longest, shorter @ ..] = KEEP_ENDED;
+        by_site.expire(|visits| visits.forget_ended(now.minus(longest).as_unix_ms()));
+        for keep in shorter {
+            by_site.trim(self.spare_bytes, |visits, _| visits.forget_ended(now.minus(keep).as_unix_ms()));
         }
+        by_site.take_evictions()
     }
 
     fn lock(&self) -> MutexGuard<'_, FairTables<VisitTracker>> {

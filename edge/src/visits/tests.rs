@@ -1,5 +1,6 @@
 //! Readers on their way to a sale. Pages below `/s` are stories, and `/gone` is an error page.
 
+use super::budget::MemoryBudget;
 use super::restart::ReaderMemory;
 use super::*;
 use crate::event::tests::{builder, context};
@@ -43,7 +44,10 @@ impl TestEdge {
             bytes.fill(seed);
             Ok(())
         });
-        let visits = Arc::new(Visits::new(VisitTexts::new(&mode, Arc::clone(&entropy))));
+        let visits = Arc::new(Visits::new(
+            VisitTexts::new(&mode, Arc::clone(&entropy)),
+            MemoryBudget::default().visit_bytes,
+        ));
         let visitors = Arc::new(Visitors::new(mode, folder, entropy));
         let origins = [
             "a.example=https://a.example",
@@ -426,7 +430,7 @@ fn a_new_tracker_continues_the_visit_of_an_earlier_one() {
 #[test]
 fn a_flood_of_visitors_splits_only_the_visits_of_its_site() {
     let edge = TestEdge::new();
-    *edge.memory.visits.lock() = FairTables::new(20_000, || VisitTracker::new(MAX_BYTES));
+    *edge.memory.visits.lock() = FairTables::new(20_000, || VisitTracker::in_groups(2_500));
     let events = |site: &str, visitor: u32| {
         edge.post(&json!({"site": site, "events": [{"url": "/", "visitor": visitor.to_string()}]}), 0).0.len()
     };
@@ -435,6 +439,33 @@ fn a_flood_of_visitors_splits_only_the_visits_of_its_site() {
         events("b.example", visitor);
     }
     assert_eq!([events("a.example", 1), events("b.example", 1)], [2, 1]);
+    let kept = edge.memory.visits.lock().get("b.example").unwrap().len() as u64;
+    let evictions = edge.memory.visits.forget_ended(Midnight.now());
+    assert_eq!(evictions, Evictions { entries: 200 - kept, owner: "b.example".to_owned() });
+}
+
+#[test]
+fn the_default_budget_holds_500_new_visits_a_second_and_the_ended_visit_of_a_small_site() {
+    // One visit a second, in that part of the memory.
+    let Share { limit, spare } = MemoryBudget::default().visit_bytes;
+    let mut edge = TestEdge::new();
+    let texts = VisitTexts::new(&VisitorMode::Daily { key: None }, Arc::new(|_| Ok(())));
+    edge.memory.visits = Arc::new(Visits::new(texts, Share { limit: limit / 500, spare: spare / 500 }));
+    edge.send(view("/storm", GOOGLE), 0);
+    let about = json!({"title": "The council decides on the future of the old harbour", "author": "Ann Lee", "section": "News",
+        "tag": ["harbour", "council"], "published_at": "2024-01-01T08:00:00Z"});
+    for second in 0..4_000 {
+        for (page, visitor) in [(1, second), (2, second - 120)] {
+            let url = format!("/news/the-council-decides-on-the-old-harbour-{page}");
+            let event =
+                json!({"url": url, "visitor": visitor.to_string(), "referrer": GOOGLE, "dimensions": about});
+            edge.post(&json!({"site": "b.example", "events": [event]}), second * 1_000);
+        }
+        let now = EventTime::from_unix_ms(MIDNIGHT + second * 1_000);
+        assert_eq!(edge.memory.visits.forget_ended(now).entries, 0, "after {second} s");
+    }
+    assert!((1_800..2_600).contains(&edge.memory.visits.lock().get("b.example").unwrap().len()));
+    assert!(edge.memory.visits.has_readers("a.example"));
 }
 
 #[test]

@@ -18,6 +18,8 @@ tidemark_server::metrics! {
         events_duplicate: Counter,
         /// Rejected events. Growth mostly means a wrong clock (`too_late`, `from_future`) or bad URLs.
         events_rejected: Family<Counter> [reason],
+        /// Visits and ids of posts whose eviction edges have reported to this node. Must stay 0.
+        evictions_at_edges: Counter,
         /// Ignored fields of events.
         fields_ignored: Family<Counter> [reason],
         /// Received events without an acknowledgement yet. At the limit senders wait.
@@ -106,6 +108,8 @@ tidemark_server::metrics! {
         flush_due_since_timestamp_seconds: Gauge,
         /// Failed flushes, uploads and commits; they are retried.
         flush_failures: Counter,
+        /// When the oldest commit that waits for a merge became due; 0: none.
+        merge_due_since_timestamp_seconds: Gauge,
         /// End of the newest committed bucket; 0: none.
         newest_committed_timestamp_seconds: Gauge,
         /// Days replaced by compaction or retention.

@@ -69,11 +69,14 @@ impl v1::edges_server::Edges for EdgeService {
         let caller = Caller::of(request.extensions());
         let mut request = request.into_inner();
         request.sites.retain(|hashes| caller.may(Scope::Ingest, &hashes.site).is_ok());
+        let evictions = std::mem::take(&mut request.evictions);
         if let Some(mut keeper) = self.keeper(request.is_forwarded) {
             keeper.publish(v1::PublishRequest { is_forwarded: true, ..request }).await?;
         } else {
             self.log.send_modify(|log| log.append(request));
         }
+        // After a failure, the edge reports them again.
+        self.node.metrics.evictions_at_edges.add(evictions.into());
         Ok(Response::new(v1::PublishReply {}))
     }
 

@@ -9,11 +9,17 @@
 use crate::data::time::EventTime;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// Entries of one owner.
 pub trait FairTable {
     /// Returns the size, in the unit of the limit.
     fn size(&self) -> usize;
+
+    /// Returns the number of entries.
+    fn entries(&self) -> usize {
+        self.size()
+    }
 
     /// Returns the time of the oldest entry. Tables whose entries expire soon need not tell it.
     fn oldest(&self) -> Option<EventTime> {
@@ -24,19 +30,48 @@ pub trait FairTable {
     fn make_room(&mut self);
 }
 
+/// Entries that were removed because the tables were full.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Evictions {
+    /// Number of entries.
+    pub entries: u64,
+    /// Owner of the last one.
+    pub owner: String,
+}
+
 /// Tables by owner.
-#[derive(Debug)]
 pub struct FairTables<T> {
     tables: BTreeMap<String, T>,
-    empty_table: fn() -> T,
+    empty_table: Box<dyn Fn() -> T + Send + Sync>,
     size: usize,
     limit: usize,
+    evicts_by_age: bool,
+    evictions: Evictions,
+}
+
+impl<T: fmt::Debug> fmt::Debug for FairTables<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.tables.fmt(f)
+    }
 }
 
 impl<T: FairTable> FairTables<T> {
     /// Creates tables whose sizes add up to at most `limit`.
-    pub fn new(limit: usize, empty_table: fn() -> T) -> Self {
-        Self { tables: BTreeMap::new(), empty_table, size: 0, limit }
+    pub fn new(limit: usize, empty_table: impl Fn() -> T + Send + Sync + 'static) -> Self {
+        Self {
+            tables: BTreeMap::new(),
+            empty_table: Box::new(empty_table),
+            size: 0,
+            limit,
+            evicts_by_age: true,
+            evictions: Evictions::default(),
+        }
+    }
+
+    /// Lets the largest table evict, whatever the age of its entries. The caller must [trim](Self::trim) unused entries instead.
+    #[must_use]
+    pub fn largest_first(self) -> Self {
+        Self { evicts_by_age: false, ..self }
     }
 
     /// Returns true if no table has an entry.
@@ -63,22 +98,49 @@ impl<T: FairTable> FairTables<T> {
     pub fn update<R>(&mut self, owner: &str, change: impl FnOnce(&mut T) -> R) -> R {
         let table = match self.tables.get_mut(owner) {
             Some(table) => table,
-            None => self.tables.entry(owner.to_owned()).or_insert_with(self.empty_table),
+            None => self.tables.entry(owner.to_owned()).or_insert_with(&self.empty_table),
         };
         let before = table.size();
         let result = change(table);
         self.size = self.size + table.size() - before;
         while self.size > self.limit {
             let protected = self.limit / 2 / self.tables.len();
-            let large = self.tables.values_mut().filter(|table| table.size() > protected);
-            let Some(table) = large.min_by_key(|table| (table.oldest(), Reverse(table.size()))) else {
-                break;
-            };
+            let large = self.tables.iter_mut().filter(|(_, table)| table.size() > protected);
+            let first = large
+                .min_by_key(|(_, table)| (self.evicts_by_age.then(|| table.oldest()), Reverse(table.size())));
+            let Some((owner, table)) = first else { break };
             let before = table.size();
+            let entries = table.entries();
             table.make_room();
             self.size -= before - table.size();
+            self.evictions.entries += (entries - table.entries()) as u64;
+            self.evictions.owner.clone_from(owner);
         }
         result
+    }
+
+    /// Returns the evictions since the last call.
+    pub fn take_evictions(&mut self) -> Evictions {
+        std::mem::take(&mut self.evictions)
+    }
+
+    /// Asks tables to remove entries that they can spare, until all fit into `target`. `forget` gets the size that is wanted from a table.
+    pub fn trim(&mut self, target: usize, forget: impl Fn(&mut T, usize)) {
+        if self.size <= target {
+            return;
+        }
+        let protected = target / 2 / self.tables.len();
+        let mut large: Vec<&mut T> =
+            self.tables.values_mut().filter(|table| table.size() > protected).collect();
+        large.sort_by_cached_key(|table| (table.oldest(), Reverse(table.size())));
+        for table in large {
+            let before = table.size();
+            forget(table, (self.size - target).min(before - protected));
+            self.size -= before - table.size();
+            if self.size <= target {
+                return;
+            }
+        }
     }
 
     /// Removes an owner with all entries.

@@ -95,6 +95,7 @@ pub struct VisitTracker {
     groups: VecDeque<VisitGroup>,
     bytes: usize,
     max_bytes: usize,
+    group_bytes: usize,
     changes: u64,
     keep_ended_ms: i64,
 }
@@ -156,9 +157,15 @@ impl VisitTracker {
             groups: VecDeque::new(),
             bytes: 0,
             max_bytes,
+            group_bytes: max_bytes / GROUPS,
             changes: 0,
             keep_ended_ms: 0,
         }
+    }
+
+    /// Creates a tracker whose owner limits its memory. [`FairTable::make_room`] frees up to about `group_bytes`.
+    pub fn in_groups(group_bytes: usize) -> Self {
+        Self { group_bytes, ..Self::new(usize::MAX) }
     }
 
     /// Keeps visits for this time after their end, for late events. They are the first to make room, and [`forget_ended`](Self::forget_ended) forgets them.
@@ -319,7 +326,7 @@ impl VisitTracker {
 
     /// Returns the number of the group for visits with an event at this time.
     fn latest_group(&mut self, now_ms: i64) -> u64 {
-        let group_bytes = self.max_bytes / GROUPS;
+        let group_bytes = self.group_bytes;
         let has_room = |group: &&VisitGroup| now_ms < group.from_ms + GROUP_MS && group.bytes < group_bytes;
         // Later views of a visit may take more memory than the first one, so the sum is limited as well.
         if let Some(group) = self.groups.back().filter(has_room)
@@ -352,6 +359,10 @@ impl VisitTracker {
 impl FairTable for VisitTracker {
     fn size(&self) -> usize {
         self.bytes
+    }
+
+    fn entries(&self) -> usize {
+        self.len()
     }
 
     fn make_room(&mut self) {

@@ -125,7 +125,7 @@ mod tests {
 
     fn publish(log: &mut HashLog, edge: u64, site: &str, posts: Vec<u64>) {
         let sites = vec![v1::SiteHashes { site: site.to_owned(), posts, ..v1::SiteHashes::default() }];
-        log.append(v1::PublishRequest { edge, sites, is_forwarded: false });
+        log.append(v1::PublishRequest { edge, sites, ..v1::PublishRequest::default() });
     }
 
     fn poll(log: &HashLog, site: &str, name: &str, position: u64) -> Vec<u64> {

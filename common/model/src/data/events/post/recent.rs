@@ -119,6 +119,18 @@ impl<T> RecentPosts<T> {
         self.remove_oldest(hash, matches)
     }
 
+    /// Removes up to `most` of the entries from before a time, oldest first.
+    pub fn forget_before(&mut self, time: EventTime, most: usize) {
+        for _ in 0..most {
+            let Some(&(hash, _)) = self.by_age.values().next().filter(|(_, inserted)| *inserted < time)
+            else {
+                break;
+            };
+            self.remove_oldest(hash, |_| true);
+        }
+        self.by_hash.shrink_to(4 * self.by_hash.len());
+    }
+
     fn evict(&mut self, now: EventTime) {
         while let Some((_, &(hash, inserted))) = self.by_age.first_key_value()
             && (now.since(inserted) > self.ttl || self.by_age.len() > self.capacity)
@@ -150,11 +162,7 @@ impl<T> FairTable for RecentPosts<T> {
 
     fn make_room(&mut self) {
         const MAX_EVICTED: usize = 32;
-        for _ in 0..self.size().div_ceil(8).min(MAX_EVICTED) {
-            let Some((_, &(hash, _))) = self.by_age.first_key_value() else { break };
-            self.remove_oldest(hash, |_| true);
-        }
-        self.by_hash.shrink_to(4 * self.by_hash.len());
+        self.forget_before(EventTime::from_unix_ms(i64::MAX), self.size().div_ceil(8).min(MAX_EVICTED));
     }
 }
 
