@@ -327,9 +327,12 @@ pub const CONDITIONS: &[Condition] = &[
             let severity = if node.last_hour.differing_buckets > 0 { Critical } else { Warning };
             node.when(buckets > 0, severity, format_args!("has found that {buckets} committed buckets differ from their raw events"))
         }),
-    // A starting node verifies two days of commits within this time, at the default pause.
+    Condition::new("merge-overdue", "A commit has been due to be merged for over six hours")
+        .remedy("Queries get slower meanwhile. Look in the nodes' logs for damaged files, and check that they have CPU time and memory left.")
+        .alert(Alert::ticket("TidemarkMergeOverdue", Warning, 30))
+        .of_cluster(|cluster| cluster.merge_overdue(6 * HOUR)),
     Condition::new("not-verified", "A commit has waited over six hours to be verified")
-        .remedy("Reduce --verify-every, or check in the log that its raw events can be read.")
+        .remedy("Check in the log that its raw events can be read, and that the node has CPU time left.")
         .stage("verified")
         .alert(Alert::ticket("TidemarkNotVerified", Warning, 0))
         .of_nodes(|node| {
@@ -395,6 +398,13 @@ pub const CONDITIONS: &[Condition] = &[
         .remedy("Raise --memory-budget, add nodes, or use fewer dimensions. From 15/16 of the budget on, senders have to wait.")
         .alert(Alert::ticket("TidemarkMemoryFull", Warning, 10))
         .of_nodes(|node| node.near_limit("memory budget", node.health.memory_bytes, node.health.memory_budget_bytes)),
+    Condition::new("edge-evicts", "An edge has evicted open visits or the ids of recent posts within the last hour")
+        .remedy("Visits are split, and retries may count twice. Raise --memory-budget of the edge whose log warns, or add an edge.")
+        .alert(Alert::ticket("TidemarkEdgeEvicts", Warning, 0))
+        .of_nodes(|node| {
+            let evictions = node.last_hour.evictions_at_edges;
+            node.when(evictions > 0, Warning, format_args!("serves edges that had no memory for {} visits or ids of posts", thousands(evictions)))
+        }),
     Condition::new("in-flight-near-limit", "A node uses 90 % of `--in-flight-bytes`")
         .remedy("Find out why acknowledgements are slow (tidemark_journal_lag_seconds, other owners), or raise --in-flight-bytes.")
         .of_nodes(|node| node.near_limit("space for unacknowledged events", node.health.in_flight_bytes, node.health.in_flight_limit_bytes)),

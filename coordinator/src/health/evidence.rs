@@ -184,6 +184,14 @@ impl<'a> Cluster<'a> {
             )
         })
     }
+
+    /// Returns one verdict for all nodes, because they share their history.
+    pub(super) fn merge_overdue(&self, limit: Duration) -> Option<Verdict> {
+        let lag = self.nodes.iter().map(|node| node.since(node.flow.oldest_unmerged_s)).max()?;
+        (lag > limit).then(|| {
+            (Severity::Warning, format!("A commit has been due to be merged for {}.", duration(lag)))
+        })
+    }
 }
 
 /// Lists the members by their value, if there are several values.

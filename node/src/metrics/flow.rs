@@ -199,6 +199,8 @@ impl FlowMeter {
             newest_verified_s: self.newest_verified.load(Ordering::Relaxed),
             oldest_unverified_s: u32::try_from(self.series.unverified_since_timestamp_seconds.get())
                 .unwrap_or_default(),
+            oldest_unmerged_s: u32::try_from(self.series.merge_due_since_timestamp_seconds.get())
+                .unwrap_or_default(),
             verifies: self.verifies.load(Ordering::Relaxed),
             destinations: self.lock_destinations().iter().map(|destination| destination.to_wire()).collect(),
             regions: Vec::new(),

@@ -48,6 +48,7 @@ impl LastHour {
             differing_buckets: since_start.differing_buckets.saturating_sub(before.differing_buckets),
             shard_restarts: since_start.shard_restarts.saturating_sub(before.shard_restarts),
             rejoins: since_start.rejoins.saturating_sub(before.rejoins),
+            evictions_at_edges: since_start.evictions_at_edges.saturating_sub(before.evictions_at_edges),
             disk_loss_bytes: earlier
                 .disk_free_bytes
                 .zip(disk_free_bytes)

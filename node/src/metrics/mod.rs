@@ -139,6 +139,7 @@ impl NodeMeter {
             shard_restarts: self.shard_restarts.since_start(),
             rejoins,
             disk_loss_bytes: 0,
+            evictions_at_edges: self.evictions_at_edges.since_start(),
         };
         self.last_hour.lock().unwrap_or_else(PoisonError::into_inner).update(
             now,

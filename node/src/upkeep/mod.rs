@@ -10,6 +10,7 @@ mod job_contexts;
 mod maintenance;
 mod memory;
 mod merge;
+mod overdue;
 mod rollback;
 mod store_usage;
 mod verification;

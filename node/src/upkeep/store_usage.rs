@@ -1,6 +1,7 @@
-//! Measures the size of history and the free space of its folder, for the metrics.
+//! Measures the size of history, the free space of its folder and the lag of merges, for the metrics.
 
 use super::context::TaskContext;
+use super::overdue::merge_due_since;
 use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,7 @@ pub(super) struct StoreMeter {
     history: Arc<NodeHistory>,
     clock: Arc<dyn Clock>,
     retention: Retention,
+    compact_after: Duration,
     /// `None` for a store in a cloud.
     folder: Option<PathBuf>,
     meter: NodeMeter,
@@ -40,6 +42,7 @@ impl StoreMeter {
             history: Arc::clone(&context.history),
             clock: Arc::clone(&context.clock),
             retention: context.config.retention,
+            compact_after: context.config.compact_after,
             folder,
             meter: context.meter.clone(),
         }
@@ -53,6 +56,8 @@ impl StoreMeter {
                 continue;
             };
             let now = self.clock.now();
+            let due = merge_due_since(&history, self.compact_after, now);
+            self.meter.merge_due_since_timestamp_seconds.set(due.map_or(0, |time| time.as_unix_ms() / 1000));
             // During an outage the folder may be an empty mount point on another disk.
             let folder = self.folder.clone().filter(|_| self.history.outage().is_none());
             let measure = move || (StoreUsage::of(&history, now), folder.as_deref().and_then(disk_space));

@@ -119,3 +119,29 @@ async fn a_corrected_order_has_its_new_amount_in_the_goals_of_its_kind_and_of_it
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edge_without_memory_for_its_visits_raises_a_condition() {
+    let rig = TestEdge::start_with(|config| {
+        config.memory_budget_bytes = 32 << 10;
+        config.address_rate = 0;
+    })
+    .await;
+    for number in 0..100 {
+        let post = json!({"site": SITE, "id": format!("p{number}"), "events": [{"url": "/", "visitor": format!("v{number}")}]});
+        assert!(TestEdge::status(rig.beacon(&post)).await.is_success());
+    }
+    let cluster = rig.cluster.as_ref().unwrap();
+    let deadline = tokio::time::Instant::now() + tidemark_tests::WAIT_TIMEOUT;
+    loop {
+        let visits = rig.metric("tidemark_edge_visits_evicted_total").await;
+        let ids = rig.metric("tidemark_edge_post_ids_evicted_total").await;
+        let is_reported =
+            visits > 0 && ids > 0 && cluster.metric("tidemark_evictions_at_edges_total") == visits + ids;
+        if is_reported && cluster.http.get("/v1/flow").await.1.contains("edge-evicts") {
+            break;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{visits} visits, {ids} ids");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}

@@ -57,6 +57,35 @@ async fn each_commit_is_verified_once_by_the_node_that_made_it() {
 }
 
 #[tokio::test]
+async fn commits_that_wait_are_verified_without_the_pause_between_them() {
+    let (mut cluster, clock) = committed(1, None).await;
+    cluster.stop_node(0).await;
+    advance(&clock, MINUTE);
+    cluster.start_node_with(0, |node| node.verify_every = Some(60 * MINUTE)).await;
+    cluster.until("all are verified", |cluster| cluster.metric("tidemark_verified_buckets_total") >= 3).await;
+}
+
+#[tokio::test]
+async fn a_day_that_cannot_be_merged_is_reported() {
+    let (mut cluster, clock) = committed(1, None).await;
+    let metric = "tidemark_merge_due_since_timestamp_seconds";
+    assert_eq!(cluster.metric(metric), 0);
+    cluster.stop_node(0).await;
+    let history = cluster.folder.path().join("history");
+    let raw = files(&history).into_iter().find(|path| path.starts_with("raw/")).expect("a raw segment");
+    let _damaged = DamagedFile::new(history.join(raw), Damage::Flip);
+    advance(&clock, 20 * 60 * MINUTE);
+    cluster.start_node_with(0, |node| node.compact_after = 60 * MINUTE).await;
+    cluster.until("a merge is due", |cluster| cluster.metric(metric) > 0).await;
+    assert_eq!(cluster.metric(metric) % 86_400, 3_600);
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    while !cluster.http.get("/v1/flow").await.1.contains("merge-overdue") {
+        assert!(tokio::time::Instant::now() < deadline, "no finding");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test]
 async fn a_commit_with_damaged_raw_events_is_reported_and_the_others_are_verified() {
     let (mut cluster, clock) = committed(1, None).await;
     assert!(stage(&cluster, "verified").await["explanation"].as_str().unwrap().contains("switched off"));

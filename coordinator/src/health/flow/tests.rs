@@ -325,6 +325,16 @@ fn findings(
 }
 
 #[test]
+fn a_merge_is_overdue_after_six_hours_with_one_finding_for_all_nodes() {
+    let recent = RecentChanges::default();
+    for (due_s, expected) in [(0, 0), (NOW_S - 6 * 3600, 0), (NOW_S - 6 * 3600 - 1, 1)] {
+        let nodes = ["n1", "n2"].map(|id| node(id, |_, flow| flow.oldest_unmerged_s = due_s));
+        let findings = health::judge(&flow(nodes.into()), &recent, &recent);
+        assert_eq!(findings.iter().filter(|finding| finding.condition == "merge-overdue").count(), expected);
+    }
+}
+
+#[test]
 fn faults_of_the_last_hour_are_findings_above_their_thresholds() {
     let none = v1::NodeFaults::default();
     let of_faults = |faults, differing_buckets| {
@@ -346,6 +356,7 @@ fn faults_of_the_last_hour_are_findings_above_their_thresholds() {
         (v1::NodeFaults { differing_buckets: 1, ..none }, 1, "bucket-differs", Severity::Critical),
         (none, 1, "bucket-differs", Severity::Warning),
         (v1::NodeFaults { shard_restarts: 4, ..none }, 0, "shards-restart", Severity::Warning),
+        (v1::NodeFaults { evictions_at_edges: 1, ..none }, 0, "edge-evicts", Severity::Warning),
         (v1::NodeFaults { rejoins: 4, ..none }, 0, "node-flaps", Severity::Warning),
         (v1::NodeFaults { disk_loss_bytes: 226, ..none }, 0, "disk-filling", Severity::Warning),
     ] {
