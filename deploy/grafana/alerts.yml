@@ -199,13 +199,22 @@ groups:
           description: "The log names the bucket, `tidemark verify` shows the difference, and `tidemark rebuild` writes the bucket again."
           runbook: docs/runbook.md#tidemarkbucketdiffers
 
+      - alert: TidemarkMergeOverdue
+        expr: max by (node) (tidemark_condition{condition=~"merge-overdue"}) >= 2
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A commit has been due to be merged for over six hours."
+          description: "Queries get slower meanwhile. Look in the nodes' logs for damaged files, and check that they have CPU time and memory left."
+          runbook: docs/runbook.md#tidemarkmergeoverdue
+
       - alert: TidemarkNotVerified
         expr: max by (node) (tidemark_condition{condition=~"not-verified"}) >= 2
         for: 0m
         labels: { severity: ticket }
         annotations:
           summary: "{{ with $labels.node }}{{ . }}: {{ end }}A commit has waited over six hours to be verified."
-          description: "Reduce --verify-every, or check in the log that its raw events can be read."
+          description: "Check in the log that its raw events can be read, and that the node has CPU time left."
           runbook: docs/runbook.md#tidemarknotverified
 
       - alert: TidemarkRegionBehind
@@ -234,6 +243,15 @@ groups:
           summary: "{{ with $labels.node }}{{ . }}: {{ end }}A node uses 90 % of `--memory-budget`."
           description: "Raise --memory-budget, add nodes, or use fewer dimensions. From 15/16 of the budget on, senders have to wait."
           runbook: docs/runbook.md#tidemarkmemoryfull
+
+      - alert: TidemarkEdgeEvicts
+        expr: max by (node) (tidemark_condition{condition=~"edge-evicts"}) >= 2
+        for: 0m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}An edge has evicted open visits or the ids of recent posts within the last hour."
+          description: "Visits are split, and retries may count twice. Raise --memory-budget of the edge whose log warns, or add an edge."
+          runbook: docs/runbook.md#tidemarkedgeevicts
 
       - alert: TidemarkDiskFilling
         expr: max by (node) (tidemark_condition{condition=~"disk-filling"}) >= 2

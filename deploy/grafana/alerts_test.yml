@@ -364,6 +364,22 @@ tests:
               description: "The log names the bucket, `tidemark verify` shows the difference, and `tidemark rebuild` writes the bucket again."
               runbook: docs/runbook.md#tidemarkbucketdiffers
 
+  - name: TidemarkMergeOverdue
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_condition{condition="merge-overdue",node="n1",instance="a"}', values: "1x19 2x20" }
+      - { series: 'tidemark_condition{condition="merge-overdue",node="n1",instance="b"}', values: "1x19 2x20" }
+    alert_rule_test:
+      - { eval_time: 49m, alertname: TidemarkMergeOverdue }
+      - eval_time: 50m
+        alertname: TidemarkMergeOverdue
+        exp_alerts:
+          - exp_labels: { severity: ticket, node: n1 }
+            exp_annotations:
+              summary: "n1: A commit has been due to be merged for over six hours."
+              description: "Queries get slower meanwhile. Look in the nodes' logs for damaged files, and check that they have CPU time and memory left."
+              runbook: docs/runbook.md#tidemarkmergeoverdue
+
   - name: TidemarkNotVerified
     interval: 1m
     input_series:
@@ -377,7 +393,7 @@ tests:
           - exp_labels: { severity: ticket, node: n1 }
             exp_annotations:
               summary: "n1: A commit has waited over six hours to be verified."
-              description: "Reduce --verify-every, or check in the log that its raw events can be read."
+              description: "Check in the log that its raw events can be read, and that the node has CPU time left."
               runbook: docs/runbook.md#tidemarknotverified
 
   - name: TidemarkRegionBehind
@@ -427,6 +443,22 @@ tests:
               summary: "n1: A node uses 90 % of `--memory-budget`."
               description: "Raise --memory-budget, add nodes, or use fewer dimensions. From 15/16 of the budget on, senders have to wait."
               runbook: docs/runbook.md#tidemarkmemoryfull
+
+  - name: TidemarkEdgeEvicts
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_condition{condition="edge-evicts",node="n1",instance="a"}', values: "1x19 2x20" }
+      - { series: 'tidemark_condition{condition="edge-evicts",node="n1",instance="b"}', values: "1x19 2x20" }
+    alert_rule_test:
+      - { eval_time: 19m, alertname: TidemarkEdgeEvicts }
+      - eval_time: 20m
+        alertname: TidemarkEdgeEvicts
+        exp_alerts:
+          - exp_labels: { severity: ticket, node: n1 }
+            exp_annotations:
+              summary: "n1: An edge has evicted open visits or the ids of recent posts within the last hour."
+              description: "Visits are split, and retries may count twice. Raise --memory-budget of the edge whose log warns, or add an edge."
+              runbook: docs/runbook.md#tidemarkedgeevicts
 
   - name: TidemarkDiskFilling
     interval: 1m
