@@ -85,9 +85,9 @@ tidemark_server::settings! {
         /// The cache takes at most half of the memory budget, and shrinks if events need the room.
         pub cache_memory_bytes: u64 = 256 << 20 => Flag::size().key("cache_memory").under("Storage"),
 
-        /// Time between the end of a day and its compaction
+        /// Time between the end of a day or a busy hour and its compaction
         ///
-        /// A day is compacted again after it received late events.
+        /// Late events wait as long, and are then merged without the rest of their day.
         pub compact_after: Duration = Duration::from_hours(1) => Flag::duration().under("Storage"),
 
         /// Pause of the background verification when no commit waits for it; 0s or off: no verification

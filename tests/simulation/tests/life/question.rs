@@ -255,13 +255,16 @@ impl Filter {
     }
 
     pub(crate) fn passes(&self, value: &str) -> bool {
+        // Case does not matter in a code.
+        let fold =
+            |text: &str| if self.field == "country" { text.to_ascii_lowercase() } else { text.to_owned() };
         let matches = |value: &str| match &self.test {
-            Test::In(texts) => texts.iter().any(|text| escaped(text) == value),
-            Test::Prefix(text) => value.starts_with(&escaped(text)),
-            Test::Suffix(text) => value.ends_with(&escaped(text)),
-            Test::Contains(text) => value.contains(&escaped(text)),
+            Test::In(texts) => texts.iter().any(|text| fold(&escaped(text)) == value),
+            Test::Prefix(text) => value.starts_with(&fold(&escaped(text))),
+            Test::Suffix(text) => value.ends_with(&fold(&escaped(text))),
+            Test::Contains(text) => value.contains(&fold(&escaped(text))),
         };
-        value.split('\u{1f}').any(matches) != self.is_negated
+        fold(value).split('\u{1f}').any(matches) != self.is_negated
     }
 
     fn to_wire(&self) -> v1::Filter {
