@@ -72,6 +72,12 @@ pub(crate) enum MembershipEvent {
         id: NodeId,
         difference: ConfigDifference,
     },
+    OldRelease {
+        from: SocketAddr,
+        id: NodeId,
+        version: String,
+        needed: String,
+    },
     Compatible {
         from: SocketAddr,
         id: NodeId,
@@ -141,6 +147,10 @@ impl MembershipEvent {
             }
             Self::Refused { from, id, difference: ConfigDifference { setting, ours, theirs } } => {
                 tracing::warn!(member = %own, peer = %id, %from, setting, ours, theirs, "refused a member with another configuration");
+            }
+            Self::OldRelease { from, id, version, needed } => {
+                let remedy = format!("stop it, and start it with {needed} or this release");
+                tracing::warn!(member = %own, peer = %id, %from, version, remedy, "refused a member of an old release");
             }
             Self::Compatible { from, id } => {
                 tracing::info!(member = %own, peer = %id, %from, "another member has a different, compatible schema");

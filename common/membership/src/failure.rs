@@ -18,6 +18,21 @@ pub enum MembershipFailure {
         /// Address of the other member.
         address: SocketAddr,
     },
+    /// Another member is more than one release behind.
+    #[error(
+        "{id} ({address}) runs {version}, which is too old for this release: first upgrade all members to {needed}, \
+         or stop them all for the upgrade"
+    )]
+    OldRelease {
+        /// Name of that member.
+        id: NodeId,
+        /// Its address.
+        address: SocketAddr,
+        /// Its version.
+        version: String,
+        /// Earliest release that works with this one.
+        needed: String,
+    },
     /// Give this member the cluster's value, or the seeds of another cluster.
     #[error(
         "{by} ({address}) refuses this member: its {} is {}, and here it is {}",

@@ -16,7 +16,7 @@ use crate::event::MembershipEvent;
 use crate::failure::MembershipFailure;
 use crate::protocol::address_throttle::AddressThrottle;
 use crate::protocol::compatible_configs::CompatibleConfigs;
-use crate::wire::message::{Message, PeerConfig};
+use crate::wire::message::{Envelope, Message, PeerConfig};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tidemark_model::cluster::member::NodeId;
@@ -58,6 +58,8 @@ pub(crate) struct ConfigHandshake {
     compatible: CompatibleConfigs,
     replies: AddressThrottle,
     logs: AddressThrottle,
+    /// Apart from `logs`, because a line about its schema precedes the refusal of an old release.
+    release_logs: AddressThrottle,
     /// A member with the same configuration was met.
     has_met_same: bool,
     /// Failure of a refused member, and when it takes effect.
@@ -72,6 +74,7 @@ impl ConfigHandshake {
             compatible: CompatibleConfigs::default(),
             replies: AddressThrottle::new(REPLY_INTERVAL),
             logs: AddressThrottle::new(LOG_INTERVAL),
+            release_logs: AddressThrottle::new(LOG_INTERVAL),
             has_met_same: false,
             failing: None,
         }
@@ -158,6 +161,18 @@ impl ConfigHandshake {
         } else {
             established.is_none()
         }
+    }
+
+    /// Returns the challenge of a cluster with this name. A receiver that knows no other member stops.
+    pub(crate) fn refusal(&self, name: String) -> Envelope {
+        let mut own = self.own.clone();
+        own.config.name = name;
+        Envelope { fingerprint: own.config.fingerprint(), message: Message::Challenge(own) }
+    }
+
+    /// Returns true if a refusal of this address is due for a line in the log.
+    pub(crate) fn may_log(&mut self, from: SocketAddr, now: Instant) -> bool {
+        self.release_logs.allows(from, now)
     }
 
     /// Notes a compatible member: the refusing ones are of another cluster, unless they refuse a name of the schema.

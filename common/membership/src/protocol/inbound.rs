@@ -111,7 +111,9 @@ impl Protocol {
         if let Some(reply) = reply {
             self.send(from, reply);
         }
-        if is_newly_compatible {
+        // A member that replies to a challenge announces itself next. If its release is too old, it must not feel accepted before that.
+        if is_newly_compatible && (self.is_starting(now.instant) || matches!(message, Message::Challenge(_)))
+        {
             // Earlier announcements of the other member were dropped.
             self.announce_to(from);
         }
@@ -131,6 +133,9 @@ impl Protocol {
         let Some(Packet { header, updates }) = Packet::parse(packet) else {
             return self.count(MetricUpdate::Dropped(DropReason::Undecodable));
         };
+        if !self.admit_release(&header.src, now.instant) {
+            return;
+        }
         let own = self.own().clone();
         if updates.iter().any(|update| *update.id() == own && update.state() == foca::State::Suspect) {
             self.count(MetricUpdate::Suspected);

@@ -12,6 +12,7 @@ pub(crate) mod address_throttle;
 pub(crate) mod compatible_configs;
 pub(crate) mod config_handshake;
 mod inbound;
+mod releases;
 mod state_changes;
 pub(crate) mod timers;
 
@@ -117,6 +118,7 @@ pub(crate) struct Protocol {
     is_connected: bool,
     /// No member has answered the last announcement of the current identity.
     is_unanswered: bool,
+    started: Instant,
     /// Time of the first contact with another member.
     established: Option<Instant>,
     lifecycle: Lifecycle,
@@ -191,6 +193,7 @@ impl Protocol {
             greet_until: now + GREET_FOR,
             is_connected: false,
             is_unanswered: false,
+            started: now,
             established: None,
             lifecycle: Lifecycle::Running,
             forgotten: BTreeSet::new(),

@@ -89,3 +89,40 @@ async fn a_member_that_redefines_a_common_name_is_refused() {
     assert!(ended.ends_with("and here it is one with views=count(visit)"), "{ended}");
     assert_eq!(cluster.member("n0").sees(), ["n0", "n1", "n2"]);
 }
+
+/// Each release has further defaults.
+fn with_release(name: &str, minor: u32) -> Start {
+    let mut start = with_measure(name, &format!("likes{minor}=count(like)"));
+    start.config.version = format!("0.{minor}.0");
+    start
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_two_releases_from_a_running_one_stops_with_the_remedy() {
+    for (running, starting, remedy) in [
+        ([5, 5], 6, None),
+        ([6, 6], 5, None),
+        ([4, 4], 6, Some("first upgrade all members to 0.5.0")),
+        ([5, 4], 6, Some("first upgrade all members to 0.5.0")),
+        ([6, 6], 4, Some("only-for-0.5.0-or-later")),
+    ] {
+        let mut cluster = Cluster::empty(1, FINE);
+        for (name, minor) in names(2).iter().zip(running) {
+            cluster.start(name, with_release(name, minor));
+        }
+        cluster.settle().await;
+        pass(20.0).await;
+        cluster.start("n7", with_release("n7", starting).with_seeds(&["n0"]));
+        let failure = failure_within(&cluster, "n7", 20).await.map(|failure| failure.to_string());
+        match remedy {
+            Some(remedy) => assert!(
+                failure.as_ref().is_some_and(|text| text.contains(remedy)),
+                "{running:?}: {failure:?}"
+            ),
+            None => assert!(failure.is_none() && cluster.agree(), "{running:?}: {failure:?}"),
+        }
+        for name in names(2) {
+            assert_eq!(failure_within(&cluster, &name, 0).await, None);
+        }
+    }
+}
