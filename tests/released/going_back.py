@@ -1,4 +1,4 @@
-"""Releases work with the cold tables of this program, although those up to 0.4.0 do not know its copies of rare events."""
+"""The previous release works with the cold tables that this program writes during the time for going back."""
 
 import shutil
 from pathlib import Path
@@ -66,21 +66,18 @@ def check(session: Session, program: Path, data: str, subscribers: int) -> None:
 
 
 def going_back(session: Session) -> None:
-    releases = {version: old for version, old in session.releases.items() if version != "0.1.0" and old != session.program}
-    if not releases:
+    old = session.releases.get("0.5.0")
+    if old is None or old == session.program:
         return
-    store_day(session, releases[min(releases)])
+    store_day(session, old)
     merge_month(session, session.program, "month")
-    for version, old in releases.items():
-        merge_month(session, old, f"merged-{version}")
-        check(session, session.program, f"merged-{version}", SUBSCRIBERS)
-        for form in ("day", "month"):
-            data = f"{form}-{version}"
-            shutil.copytree(session.folder / form, session.folder / data)
-            check(session, old, data, SUBSCRIBERS)
-            run(session, old, data, f"forget --site {SITE} --visitor v0")
-            # `verify` would find a copy that still has the visitor.
-            check(session, session.program, data, SUBSCRIBERS - 1)
+    merge_month(session, old, "merged")
+    check(session, session.program, "merged", SUBSCRIBERS)
+    for data in ("day", "month"):
+        check(session, old, data, SUBSCRIBERS)
+        run(session, old, data, f"forget --site {SITE} --visitor v0")
+        # `verify` would find a copy that still has the visitor.
+        check(session, session.program, data, SUBSCRIBERS - 1)
 
 
 ALL = [going_back]

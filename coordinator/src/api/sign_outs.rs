@@ -84,12 +84,7 @@ impl SignOutReplica {
 
     /// Runs one round. The next one makes up for a failure, and the health of nodes is reported elsewhere.
     async fn exchange(&self, peers: &Peers, now: EventTime) {
-        let reply = match self.ask(peers, Vec::new(), !self.loaded.is_cancelled()).await {
-            Ok(reply) => reply,
-            // Nodes of earlier releases keep no sign-outs.
-            Err(error) if error.code == "unimplemented" => return self.loaded.cancel(),
-            Err(_) => return,
-        };
+        let Ok(reply) = self.ask(peers, Vec::new(), !self.loaded.is_cancelled()).await else { return };
         let theirs: BTreeSet<SignOut> =
             reply.sign_outs.iter().filter_map(|text| SignOut::parse(text)).collect();
         self.lock().merge(theirs.iter().copied(), now);

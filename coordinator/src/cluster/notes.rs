@@ -72,7 +72,6 @@ pub(crate) async fn call<Q: Clone, R, F: Future<Output = Result<Response<R>, Sta
         }
         match ask(peers, &node.address, request.clone(), &method).await {
             Ok(reply) => return Ok(reply),
-            Err(status) if status.code() == Code::Unimplemented => {}
             Err(status) if status.code() == Code::FailedPrecondition => {
                 return Err(ApiError::of(status.code(), status.message(), None));
             }
@@ -84,12 +83,7 @@ pub(crate) async fn call<Q: Clone, R, F: Future<Output = Result<Response<R>, Sta
             let message = format!("{subject} are not available, retry later: node {failure}");
             ApiError::of(Code::Unavailable, message, Some(NODE_TIMEOUT))
         }
-        None if nodes.is_empty() => ApiError::of(Code::Unavailable, NO_NODES, Some(NODE_TIMEOUT)),
-        None => ApiError::of(
-            Code::Unimplemented,
-            format!("the nodes are too old for {subject}: upgrade one"),
-            None,
-        ),
+        None => ApiError::of(Code::Unavailable, NO_NODES, Some(NODE_TIMEOUT)),
     })
 }
 

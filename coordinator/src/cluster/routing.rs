@@ -77,10 +77,6 @@ impl ReadRouting {
         &self.view
     }
 
-    pub(crate) fn has_node_before_0_5(&self) -> bool {
-        self.view.has_node_before(5)
-    }
-
     /// Returns the readers of a shard, in the order of preference.
     pub(crate) fn readers(&self, shard: u32) -> &[Arc<Peer>] {
         self.readers.get(shard as usize).map_or(&[], Vec::as_slice)
@@ -170,7 +166,7 @@ mod tests {
     fn one_old_node_is_noticed() {
         for (version, is_old) in [("0.1.0", true), ("0.4.0", true), ("0.5.0", false), ("0.10.0", false)] {
             let members = vec![member(0), Member { version: version.into(), ..member(1) }];
-            assert_eq!(routing(members).has_node_before_0_5(), is_old, "{version}");
+            assert_eq!(routing(members).view().has_node_before(5), is_old, "{version}");
         }
     }
 

@@ -22,7 +22,7 @@ use tidemark_proto::v1;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 /// Pause before a broken stream is opened again. Also the interval of notifications for a node that does not report changes.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
@@ -152,7 +152,7 @@ async fn follow_node(peers: Arc<Peers>, address: String, listeners: Arc<ChangeLi
         }
         Err(status) => Some(status),
     };
-    if let Some(error) = error.filter(|error| error.code() != Code::Unimplemented) {
+    if let Some(error) = error {
         tracing::debug!(%address, %error, "stream of changes broke");
     }
     sleep(RECONNECT_PAUSE).await;

@@ -74,9 +74,7 @@ impl PartialCollector<'_> {
             let again = PartialCollector { query: &query, cache: None, follower: 0, ..*self };
             return Step::new("start again: the site has several spellings").run(Box::pin(again.run())).await;
         }
-        if let Some(replacement) = collected.disputed_replacement()
-            && !self.peers.routing().has_node_before_0_5()
-        {
+        if let Some(replacement) = collected.disputed_replacement() {
             Step::new("ask again: a day has just been compacted")
                 .run(Box::pin(self.catch_up(&mut collected, replacement)))
                 .await;

@@ -35,7 +35,7 @@ impl Merging<'_> {
         let mut merged = Partial::new(self.query);
         merged.merge_all(partials.into_iter().take_while(|_| !self.job.is_abandoned()));
         self.check_awaited()?;
-        missing::note_gaps(&mut merged.facts, self.collected, self.query);
+        missing::note_gaps(&mut merged.facts, self.collected);
         Ok((merged.checked()?, memory))
     }
 

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_model::data::event::DEFAULT_ACCEPT_LATE;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::query::Query;
 use tidemark_model::query::partial::PartialFacts;
 use tidemark_proto::v1::{self, Cause};
 
@@ -27,9 +26,9 @@ pub(super) fn add(facts: &mut v1::Facts, missing: Option<v1::Missing>) {
 }
 
 /// Returns true if the shards that have answered may lack events, or their facts may be off.
-pub(super) fn has_gaps(collected: &CollectedPartials, query: &Query) -> bool {
+pub(super) fn has_gaps(collected: &CollectedPartials) -> bool {
     let mut facts = PartialFacts::default();
-    note_gaps(&mut facts, collected, query);
+    note_gaps(&mut facts, collected);
     let mut replies = collected.replies.iter().map(|reply| &reply.content);
     !facts.gaps.is_empty()
         || collected.disputed_replacement().is_some()
@@ -37,7 +36,7 @@ pub(super) fn has_gaps(collected: &CollectedPartials, query: &Query) -> bool {
 }
 
 /// Notes the gaps that no single node can see.
-pub(super) fn note_gaps(facts: &mut PartialFacts, collected: &CollectedPartials, query: &Query) {
+pub(super) fn note_gaps(facts: &mut PartialFacts, collected: &CollectedPartials) {
     if !collected.agree_on_history() && facts.gaps.is_empty() {
         facts.note_gap_with(
             Cause::Unavailable,
@@ -49,14 +48,6 @@ pub(super) fn note_gaps(facts: &mut PartialFacts, collected: &CollectedPartials,
             Cause::Unavailable,
             "the first shard is missing, and with it any totals of whole sites for old days".to_owned(),
         );
-    }
-    if let Some(derived) = &query.derived_order {
-        let node_limit = query.to_node_wire().limit as usize;
-        let mut by_sums = collected.replies.iter().filter(|reply| !reply.content.reply.has_derived_order);
-        if let Some(reply) = by_sums.find(|reply| reply.content.partial.has_step_with(node_limit)) {
-            let gap = format!("{} cannot order all rows by {}: upgrade it", reply.peer, derived.name);
-            facts.note_gap(gap);
-        }
     }
 }
 

@@ -132,8 +132,7 @@ impl PartialCache {
         self.replies = KnownReplies(Arc::new(versioned.cloned().collect()));
         self.is_kept = collected.are_kept();
         self.view = self.is_kept.then(|| Arc::clone(routing.view()));
-        let is_complete =
-            self.is_kept && self.query.as_ref().is_some_and(|query| !missing::has_gaps(collected, query));
+        let is_complete = self.is_kept && self.query.is_some() && !missing::has_gaps(collected);
         self.complete_with = is_complete.then(|| Arc::clone(routing));
         !is_same
     }

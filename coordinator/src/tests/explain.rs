@@ -1,4 +1,4 @@
-//! Rounds and requests in the plan of a query. Fake nodes report no steps, like nodes up to 0.3.0.
+//! Rounds and requests in the plan of a query. Fake nodes report no steps.
 
 use super::support::fake_node::{Behavior, NodeCall};
 use super::support::paused_cluster::PausedCluster;
@@ -19,7 +19,7 @@ async fn explain(behaviors: [Behavior; 2]) -> Vec<String> {
     assert_eq!(reply["answer"]["rows"], json!([[40]]), "{reply}");
     let mut lines = Vec::new();
     for step in reply["plan"].as_array().unwrap() {
-        assert!(step["timeUs"].is_u64() || step["name"] == "no plan", "{step}");
+        assert!(step["timeUs"].is_u64(), "{step}");
         lines.push(format!("{}: {}", step["name"].as_str().unwrap(), step["note"].as_str().unwrap()));
     }
     lines
@@ -30,10 +30,10 @@ fn count(lines: &[String], text: &str) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_round_names_the_nodes_that_gave_no_plan() {
+async fn each_round_is_a_step() {
     let lines = explain([Behavior::SeesOldDaysAs(7, 0), Behavior::SeesOldDaysAs(8, 0)]).await;
-    let texts = ["ask the nodes", "ask again: nodes disagree", "no plan: this node is older", "not used"];
-    assert_eq!(texts.map(|text| count(&lines, text)), [1, 1, 4, 0], "{lines:#?}");
+    let texts = ["ask the nodes", "ask again: nodes disagree", "not used"];
+    assert_eq!(texts.map(|text| count(&lines, text)), [1, 1, 0], "{lines:#?}");
 }
 
 #[tokio::test(start_paused = true)]

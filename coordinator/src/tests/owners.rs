@@ -391,13 +391,11 @@ async fn views_of_screen(cluster: &PausedCluster) -> [u64; 2] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_screen_takes_one_call_per_node_and_single_calls_for_an_old_one() {
+async fn a_screen_takes_one_call_per_node() {
     let cluster = PausedCluster::of(2).await;
     cluster.ingest(traffic());
-    cluster.nodes[1].set_behavior(Behavior::AnswersSingleQueries);
     assert_eq!(views_of_screen(&cluster).await, [1000; 2]);
     assert_eq!(cluster.nodes[0].take_calls(), [NodeCall::Partials(2), NodeCall::Partial, NodeCall::Partial]);
-    assert_eq!(cluster.nodes[1].take_calls(), [NodeCall::Partial; 2]);
 }
 
 #[tokio::test(start_paused = true)]

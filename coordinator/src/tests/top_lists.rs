@@ -1,6 +1,5 @@
 //! Top lists with more rows than a node sends.
 
-use super::support::fake_node::Behavior;
 use super::support::paused_cluster::PausedCluster;
 use super::support::test_cluster::event;
 use serde_json::json;
@@ -31,13 +30,4 @@ async fn the_top_page_by_a_derived_measure_is_chosen_from_all_pages() {
             (&json!(true), &json!(true))
         );
     }
-
-    cluster.nodes[0].set_behavior(Behavior::OrdersBySums);
-    let facts = cluster.query(&top("bounces")).await["facts"].take();
-    assert_eq!(facts["complete"], false);
-    assert!(facts["missing"][0]["reason"].as_str().unwrap().contains("cannot order all rows by bounces"));
-    let mut few = top("bounces");
-    few["filters"] = json!([{"dimension": "url", "in": ["/1", "/leaf"]}]);
-    let answer = cluster.query(&few).await;
-    assert_eq!((&answer["rows"], &answer["facts"]["complete"]), (&json!([["/leaf", 1]]), &json!(true)));
 }

@@ -1,7 +1,6 @@
 //! Limit on the new values of a dimension that one address brings to a site.
 //!
 //! Owns: the values that each site has had in the current window, and their number by address and dimension.
-//! Does not own: the limit of a whole site (`tidemark_model::data::cardinality`), which this one keeps a single sender from reaching.
 //!
 //! A value beyond the limit becomes `(other)`, and its event counts. Known values are free, so readers who share an address with a flood keep theirs.
 
@@ -14,7 +13,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, Hasher, RandomState};
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
-use tidemark_model::data::cardinality::{DEFAULT_LIMIT, OTHER};
+use tidemark_model::data::cardinality::OTHER;
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, Schema};
 use tidemark_model::data::time::{BUCKET_SECONDS, EventTime};
 use tidemark_proto::v1;
@@ -26,9 +25,6 @@ const RATE_SECONDS: u32 = 20;
 const MIN_LIMIT: u32 = 2_000;
 /// Values and counters of all sites.
 const MAX_ENTRIES: usize = 500_000;
-
-// An open bucket gets events from up to three windows.
-const _: () = assert!(3 * MIN_LIMIT < DEFAULT_LIMIT);
 
 pub(crate) struct NewValues {
     /// `None` if addresses have no rate either.

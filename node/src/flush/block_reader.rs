@@ -37,17 +37,9 @@ struct WaitingBlock {
 /// Receiver of the blocks of a bucket.
 pub(super) trait BlockSink {
     /// Returns true if it has taken the whole block, which then needs no decoding.
-    fn take_encoded(&mut self, _: BlockId, _: &v1::Block) -> bool {
-        false
-    }
+    fn take_encoded(&mut self, id: BlockId, block: &v1::Block) -> bool;
 
     fn take_part(&mut self, id: BlockId, block: &DecodedBlock, part: BlockPart) -> Result<(), FlushError>;
-}
-
-impl<F: FnMut(BlockId, &DecodedBlock, BlockPart) -> Result<(), FlushError>> BlockSink for F {
-    fn take_part(&mut self, id: BlockId, block: &DecodedBlock, part: BlockPart) -> Result<(), FlushError> {
-        self(id, block, part)
-    }
 }
 
 impl BlockReader {

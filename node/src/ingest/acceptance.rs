@@ -7,7 +7,7 @@ use crate::config::NodeConfig;
 use crate::replication::peers::Peers;
 use futures::future::join_all;
 use prost::Message as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -16,13 +16,12 @@ use std::time::Duration;
 use tidemark_model::cluster::acceptance::{AcceptanceRules, RuleHistory};
 use tidemark_model::cluster::identity_scope::SiteSet;
 use tidemark_model::cluster::member::{Incarnation, Member, NodeId, View};
-use tidemark_model::cluster::scope_history::{POSTPONE_BY, ScopeHistory};
+use tidemark_model::cluster::scope_history::ScopeHistory;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::work;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tonic::Code;
 
 /// Minor version of the first release whose nodes vote on orders.
 pub(crate) const VOTES_SINCE: u32 = 6;
@@ -43,15 +42,6 @@ pub(crate) struct Acceptance {
     keep_rollback: Duration,
     /// True once this run has tried an exchange with other nodes.
     has_met_peers: watch::Sender<bool>,
-}
-
-/// Outcome of an exchange with another node.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Exchanged {
-    Failed,
-    WithScopes,
-    /// The node runs a release up to 0.4.0.
-    WithoutScopes,
 }
 
 impl Acceptance {
@@ -139,9 +129,8 @@ impl Acceptance {
         if let Ok(peer) = NodeId::new(&*theirs.node) {
             self.change(|history| history.add_peer(peer, &theirs.rules, now));
         }
-        match &theirs.scopes {
-            Some(theirs) => self.change_scopes(now, |scopes| scopes.merge(theirs)),
-            None => self.note_earlier_release(now),
+        if let Some(theirs) = &theirs.scopes {
+            self.change_scopes(now, |scopes| scopes.merge(theirs));
         }
         self.has_met_peers.send_replace(true);
     }
@@ -212,7 +201,6 @@ impl Acceptance {
             // Calls may have changed them before this task began.
             scope_changes.mark_changed();
         }
-        let mut without_scopes: BTreeSet<NodeId> = BTreeSet::new();
         let mut had_unvoting_node = false;
         loop {
             let view = Arc::clone(&views.borrow_and_update());
@@ -229,17 +217,8 @@ impl Acceptance {
                 view.nodes().filter(|node| node.id != self.id && !exchanged.contains_key(&node.id)).collect();
             let outcomes =
                 join_all(due.iter().map(|node| self.exchange_with(node, &peers, clock.as_ref()))).await;
-            for (node, outcome) in due.iter().zip(&outcomes) {
-                match outcome {
-                    Exchanged::Failed => continue,
-                    Exchanged::WithScopes => without_scopes.remove(&node.id),
-                    Exchanged::WithoutScopes => without_scopes.insert(node.id.clone()),
-                };
+            for (node, _) in due.iter().zip(&outcomes).filter(|(_, has_answered)| **has_answered) {
                 exchanged.insert(node.id.clone(), node.incarnation);
-            }
-            without_scopes.retain(|id| view.member(id).is_some());
-            if !without_scopes.is_empty() {
-                self.note_earlier_release(clock.now());
             }
             if !due.is_empty() {
                 self.has_met_peers.send_replace(true);
@@ -256,27 +235,19 @@ impl Acceptance {
                     work::run(move || acceptance.save()).await;
                 }
                 Ok(()) = views.changed() => {}
-                () = sleep(EXCHANGE_WITHIN), if outcomes.contains(&Exchanged::Failed) => {}
-                () = sleep(POSTPONE_BY / 4), if !without_scopes.is_empty() => {}
+                () = sleep(EXCHANGE_WITHIN), if outcomes.contains(&false) => {}
             }
         }
     }
 
-    async fn exchange_with(&self, node: &Member, peers: &Peers, clock: &dyn Clock) -> Exchanged {
-        let Ok(mut client) = peers.acceptance_client(node) else { return Exchanged::Failed };
-        match timeout(EXCHANGE_WITHIN, client.exchange_rules(self.to_wire())).await {
-            Ok(Ok(theirs)) => {
-                self.add_peer(theirs.get_ref(), clock.now());
-                if theirs.get_ref().scopes.is_some() {
-                    Exchanged::WithScopes
-                } else {
-                    Exchanged::WithoutScopes
-                }
-            }
-            // Releases up to 0.3.0 do not have the call.
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Exchanged::WithoutScopes,
-            Ok(Err(_)) | Err(_) => Exchanged::Failed,
-        }
+    /// Returns true if the node has answered.
+    async fn exchange_with(&self, node: &Member, peers: &Peers, clock: &dyn Clock) -> bool {
+        let Ok(mut client) = peers.acceptance_client(node) else { return false };
+        let Ok(Ok(theirs)) = timeout(EXCHANGE_WITHIN, client.exchange_rules(self.to_wire())).await else {
+            return false;
+        };
+        self.add_peer(theirs.get_ref(), clock.now());
+        true
     }
 }
 

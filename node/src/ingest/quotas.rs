@@ -38,8 +38,7 @@ tidemark_server::settings! {
 
         /// URLs of a site per bucket, over the shards of this node; 0 is unlimited
         ///
-        /// Measured every second. A site that has reached the limit must wait until the bucket ends. --dimension-values limits the values
-        /// of dimensions.
+        /// Measured every second. A site that has reached the limit must wait until the bucket ends.
         pub urls: u64 => Flag::count().key("site_urls").under("Limits of each site"),
 
         /// Rows of a site per bucket, over the shards of this node; 0 is unlimited

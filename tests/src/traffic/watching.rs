@@ -57,8 +57,6 @@ pub struct Subscriber {
     has: BTreeMap<u32, v1::Answer>,
     /// Number of changes received.
     pub changes: u64,
-    /// Set it while a member of 0.4.0 takes part in the answers. Its fact `late` is inexact after shards have moved.
-    pub ignores_late: bool,
 }
 
 impl Subscriber {
@@ -73,7 +71,7 @@ impl Subscriber {
         let subscriptions = questions.iter().map(subscription).collect();
         let stream =
             client.subscribe(v1::SubscribeRequest { subscriptions, screen }).await.unwrap().into_inner();
-        Self { stream, has: BTreeMap::new(), changes: 0, ignores_late: false }
+        Self { stream, has: BTreeMap::new(), changes: 0 }
     }
 
     async fn next(&mut self) {
@@ -92,8 +90,8 @@ impl Subscriber {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         for (at, question) in questions.iter().enumerate() {
             loop {
-                let fresh = told(client.query(question.clone()).await.unwrap(), self.ignores_late);
-                let has = self.has.get(&(at as u32)).cloned().map(|answer| told(answer, self.ignores_late));
+                let fresh = told(client.query(question.clone()).await.unwrap());
+                let has = self.has.get(&(at as u32)).cloned().map(told);
                 if has.as_ref() == Some(&fresh) && has_all_events(&fresh) {
                     break;
                 }
@@ -113,10 +111,7 @@ fn has_all_events(answer: &v1::Answer) -> bool {
 }
 
 /// Returns an answer without its freshness and data sources.
-fn told(mut answer: v1::Answer, ignores_late: bool) -> v1::Answer {
-    if ignores_late {
-        answer.facts.as_mut().unwrap().late = 0;
-    }
+fn told(answer: v1::Answer) -> v1::Answer {
     let still = |facts| v1::Facts { freshness_ms: None, from_memory: 0, from_history: 0, ..facts };
     v1::Answer { facts: answer.facts.map(still), ..answer }
 }

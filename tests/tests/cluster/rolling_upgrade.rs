@@ -90,6 +90,19 @@ impl Cluster {
         print_notice(&format!("{after}, after {:.0} s", self.begun.elapsed().as_secs_f32()));
     }
 
+    /// Starts a coordinator of a release, and one of this version.
+    async fn start_coordinators(&self, old: &Path) -> [Member; 2] {
+        let seeds = self.addresses().join(",");
+        let mut coordinators =
+            ["c-old", "c-new"].map(|id| Member::coordinator(id, &address(), &seeds).with(&SHARDS));
+        coordinators[0].run(old);
+        for coordinator in &mut coordinators {
+            coordinator.start().await;
+            until_ready(std::slice::from_ref(&coordinator.address)).await;
+        }
+        coordinators
+    }
+
     /// Restarts a node with another program.
     pub(super) async fn change(&mut self, node: usize, stop: Stop, program: &Path, version: &str) {
         match stop {
@@ -200,43 +213,14 @@ async fn assert_versions_differ(node: &str, coordinator: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes a minute: `tests/long` runs it"]
-async fn an_upgrade_from_0_1_0_loses_and_doubles_nothing() {
-    upgrade_under_load("0.1.0").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes a minute: `tests/long` runs it"]
-async fn an_upgrade_from_0_3_0_loses_and_doubles_nothing() {
-    upgrade_under_load("0.3.0").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes a minute: `tests/long` runs it"]
-async fn an_upgrade_from_0_4_0_loses_and_doubles_nothing() {
-    upgrade_under_load("0.4.0").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes a minute: `tests/long` runs it"]
 async fn an_upgrade_from_0_5_0_loses_and_doubles_nothing() {
-    upgrade_under_load("0.5.0").await;
-}
-
-async fn upgrade_under_load(version: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release(version, "a rolling upgrade", folder.path()) else { return };
+    let Some(old) = unpack_release("0.5.0", "a rolling upgrade", folder.path()) else { return };
     let new = program();
     let mut cluster = Cluster::start(&old, folder.path()).await;
     let nodes = cluster.addresses();
-    let seeds = nodes.join(",");
-    let mut coordinators: Vec<Member> =
-        ["c-old", "c-new"].map(|id| Member::coordinator(id, &address(), &seeds).with(&SHARDS)).into();
-    coordinators[0].run(&old);
-    for coordinator in &mut coordinators {
-        coordinator.start().await;
-    }
+    let mut coordinators = cluster.start_coordinators(&old).await;
     let [old_coordinator, new_coordinator] = [0, 1].map(|at| coordinators[at].address.clone());
-    until_ready(&[old_coordinator.clone(), new_coordinator.clone()]).await;
 
     let mut load = Load::new();
     load.add(RATE, &nodes, &here);
@@ -284,67 +268,90 @@ async fn upgrade_under_load(version: &str) {
     }
 }
 
-/// Nodes of 0.4.0 send a row for each page and author, where others keep the authors of a page together.
+/// Nodes of 0.5.0 have a limit on values, about which their coordinators ask all nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pages_are_counted_beside_nodes_of_0_4_0() {
+async fn answers_with_many_values_are_complete_during_an_upgrade_from_0_5_0() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.4.0", "counts of pages", folder.path()) else { return };
+    let Some(old) = unpack_release("0.5.0", "many values across versions", folder.path()) else { return };
     let mut cluster = Cluster::start(&old, folder.path()).await;
-    let mut coordinator = Member::coordinator("c", &address(), &cluster.addresses().join(",")).with(&SHARDS);
-    coordinator.start().await;
-    until_ready(std::slice::from_ref(&coordinator.address)).await;
-    let http = Http::new(&coordinator.address);
+    let coordinators = cluster.start_coordinators(&old).await;
+    let titles = 18_000;
     let time = SystemClock.now().minus(Duration::from_secs(1_200)).to_string();
-    let mut events = Vec::new();
-    for page in 0..40 {
-        let published_at = if page < 10 { time.as_str() } else { "2020-01-01T00:00:00Z" };
-        let last = if page % 2 == 0 { "Bo" } else { "Typo" };
-        for (visitor, author) in [("a", "Bo"), ("b", "Bo"), ("c", last)] {
-            let facts = json!({"author": [author, "Ann"], "published_at": published_at});
-            let url = format!("/{page}");
-            events.push(json!({"site": "example.com", "url": url, "visitor": visitor, "time": time, "dimensions": facts}));
-        }
+    let view = |at| json!({"site": "example.com", "url": format!("/{at}"), "time": time, "dimensions": {"title": format!("T{at}")}});
+    for events in (0..titles).map(view).collect::<Vec<_>>().chunks(3_000) {
+        let (_, reply) =
+            Http::new(&coordinators[0].address).post("/v1/events", json!(events).to_string()).await;
+        assert_eq!(reply["accepted"], events.len());
     }
-    assert_eq!(http.post("/v1/events", json!(events).to_string()).await.1["accepted"], events.len());
-
-    let measures = ["views", "url.count", "url.stories", "url.new_stories"];
-    let question = json!({"site": "example.com", "from": "-1h", "groupBy": ["author"], "measures": measures});
-    let expected = json!([["Ann", 120, 40, 40, 10], ["Bo", 100, 40, 40, 10], ["Typo", 20, 0, 0, 0]]);
-    for is_mixed in [false, true] {
-        if is_mixed {
-            cluster.change(0, Stop::Terminate, &program(), "new").await;
+    let question =
+        json!({"site": "example.com", "from": "-1h", "filters": [{"dimension": "title", "prefix": "T"}]});
+    for node in 0..3 {
+        cluster.change(node, Stop::Terminate, &program(), "new").await;
+        for coordinator in &coordinators {
+            until("a complete answer", WAIT_TIMEOUT, || async {
+                let answer = Http::new(&coordinator.address).query(question.clone()).await;
+                if answer["facts"]["complete"] != true {
+                    return Some(answer.to_string());
+                }
+                let named = answer["rows"][0][0].as_u64().unwrap();
+                let is_capped = node < 2 && answer["facts"]["capped"] == json!(["title"]);
+                assert!(named == titles || is_capped && (10_000..titles).contains(&named), "{answer}");
+                None
+            })
+            .await;
         }
-        until("a complete answer", WAIT_TIMEOUT, || async {
-            let answer = http.query(question.clone()).await;
-            if answer["facts"]["complete"] != true {
-                return Some(answer.to_string());
-            }
-            assert_eq!(answer["rows"], expected);
-            None
+        let has_old_node = node < 2;
+        until("commands know of old nodes", WAIT_TIMEOUT, || async {
+            let times = upgrade_times(folder.path()).await;
+            (times.rollback_end.is_none() != has_old_node).then(|| format!("{times:?}"))
         })
         .await;
-        let (_, names) = http.get("/v1/dimensions?site=example.com").await;
-        assert!(names.contains(r#""complete":false"#), "old nodes tell no names: {names}");
     }
-    for member in cluster.nodes.iter_mut().chain([&mut coordinator]) {
-        member.kill().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_of_an_older_release_must_stop_for_its_upgrade_and_counts_each_event_once() {
+    for version in ["0.1.0", "0.3.0", "0.4.0"] {
+        let folder = tempfile::tempdir().unwrap();
+        let Some(old) = unpack_release(version, "an upgrade with a stop", folder.path()) else { continue };
+        let mut cluster = Cluster::start(&old, folder.path()).await;
+        let seeds = cluster.addresses().join(",");
+        let mut load = Load::new();
+        load.add(RATE, &cluster.addresses(), &here);
+        until("something is acknowledged", WAIT_TIMEOUT, || async {
+            (load.tally().acknowledged() < RATE).then(String::new)
+        })
+        .await;
+        let refused =
+            run(&["coordinator", "--http", &address(), "--seeds", &seeds, SHARDS[0], SHARDS[1]]).await;
+        let error = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success() && error.contains("first upgrade all members to 0.5.0"), "{error}");
+
+        for node in &mut cluster.nodes {
+            node.kill().await;
+        }
+        for node in &mut cluster.nodes {
+            node.run(&program());
+            node.start().await;
+        }
+        cluster.until_settled("all nodes have the new version").await;
+        let mut coordinator = Member::coordinator("c", &address(), &seeds).with(&SHARDS);
+        coordinator.start().await;
+        until_ready(std::slice::from_ref(&coordinator.address)).await;
+        let finished = load.finish().await;
+        assert_same(&views(&coordinator.address).await, &finished.views, version);
     }
 }
 
 /// Coordinators of both versions keep their subscriptions while the nodes change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn live_answers_equal_single_ones_during_an_upgrade_from_0_4_0() {
+async fn live_answers_equal_single_ones_during_an_upgrade_from_0_5_0() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.4.0", "live answers across versions", folder.path()) else { return };
+    let Some(old) = unpack_release("0.5.0", "live answers across versions", folder.path()) else { return };
     let mut cluster = Cluster::start(&old, folder.path()).await;
     let questions = questions();
     let mut watchers = Vec::new();
-    for (id, program) in [("c-old", &old), ("c-new", &program())] {
-        let mut coordinator =
-            Member::coordinator(id, &address(), &cluster.addresses().join(",")).with(&SHARDS);
-        coordinator.run(program);
-        coordinator.start().await;
-        until_ready(std::slice::from_ref(&coordinator.address)).await;
+    for coordinator in cluster.start_coordinators(&old).await {
         let client = QueryClient::connect(&format!("http://{}", coordinator.address)).await.unwrap();
         watchers.push((Subscriber::open(&coordinator.address, &questions, false).await, client, coordinator));
     }
@@ -359,7 +366,6 @@ async fn live_answers_equal_single_ones_during_an_upgrade_from_0_4_0() {
             assert_eq!(status, 200, "{reply}");
             for (subscriber, client, coordinator) in &mut watchers {
                 let when = format!("{} with {upgraded} new nodes", coordinator.id);
-                subscriber.ignores_late = upgraded < 3 || coordinator.id == "c-old";
                 subscriber.until_fresh(client, &questions, &when).await;
             }
         }
@@ -428,7 +434,7 @@ fn count_files(folder: &Path) -> usize {
         .sum()
 }
 
-/// Returns the times that a command finds in the store of a single node.
+/// Returns the times that a command finds in the store in a folder.
 async fn upgrade_times(data: &Path) -> UpgradeTimes {
     let store = Store::open(&StoreLocation::Folder(data.join("history"))).unwrap();
     UpgradeTimes::read(&store, &History::default()).await.unwrap()
@@ -479,26 +485,25 @@ async fn the_time_to_go_back_begins_with_an_upgrade_and_with_no_other_start() {
 }
 
 #[tokio::test]
-async fn a_node_can_go_back_to_a_release_that_reads_tables() {
-    for version in ["0.3.0", "0.4.0", "0.5.0"] {
-        let folder = tempfile::tempdir().unwrap();
-        let Some(old) = unpack_release(version, "going back", folder.path()) else { continue };
-        let data = folder.path().join("data");
-        for (views, program) in (1..).zip([&old, &program(), &old]) {
-            assert_eq!(commit_a_view(program, &data, &[]).await, views, "{version}");
-        }
+async fn a_node_can_go_back_to_0_5_0() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(old) = unpack_release("0.5.0", "going back", folder.path()) else { return };
+    let data = folder.path().join("data");
+    for (views, program) in (1..).zip([&old, &program(), &old]) {
+        assert_eq!(commit_a_view(program, &data, &[]).await, views);
     }
 }
 
 /// Each program gets all earlier posts again, and finds them only in the journal of the other one.
 #[tokio::test]
-async fn numbered_posts_count_once_across_an_upgrade_from_0_4_0_and_back() {
+async fn numbered_posts_count_once_across_an_upgrade_from_0_4_0_and_back_to_0_5_0() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.4.0", "retries across versions", folder.path()) else { return };
+    let Some(older) = unpack_release("0.4.0", "retries across versions", folder.path()) else { return };
+    let Some(old) = unpack_release("0.5.0", "retries across versions", folder.path()) else { return };
     let new = program();
     let data = folder.path().join("data");
     let event = json!({ "site": "example.com", "url": "/", "time": SystemClock.now().to_string() });
-    for (posts, program) in (1_u64..).zip([&old, &new, &old, &new]) {
+    for (posts, program) in (1_u64..).zip([&older, &new, &old, &new]) {
         let (node, http) = start_single(program, &data, &[]).await;
         http.until_complete().await;
         for seq in 1..=posts {

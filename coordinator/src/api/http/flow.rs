@@ -53,8 +53,6 @@ pub(super) async fn dimensions(
         group_by: vec![format!("{MORE_PREFIX}{MORE_NAMES}")],
         ..v1::Query::default()
     };
-    // Older nodes take the request for a dimension that no event has.
-    let has_old_node = app.peers.routing().has_node_before_0_5();
     let answer = app.screens.answer(&query, &caller, None).await?;
     let sees_events = caller.sees_events(Some(&query.site));
     let mut fields = Vec::new();
@@ -71,7 +69,7 @@ pub(super) async fn dimensions(
         }
     }
     let has_all_rows = answer.value.facts.as_ref().is_some_and(|facts| facts.complete && !facts.truncated);
-    let is_complete = has_all_rows && !has_old_node && fields.len() <= MAX_DIMENSIONS;
+    let is_complete = has_all_rows && fields.len() <= MAX_DIMENSIONS;
     fields.truncate(MAX_DIMENSIONS);
     Ok(Json(json!({ "dimensions": fields, "complete": is_complete })))
 }

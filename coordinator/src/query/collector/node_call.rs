@@ -15,7 +15,7 @@ use crate::query::partial_cache::KnownReplies;
 use crate::query::round::{NodeReply, ReplyData, RoundResult};
 use crate::query::scheduler::ShardRequest;
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::BoxFuture;
 use prost::Message as _;
 use std::sync::Arc;
 use tidemark_model::query::Query;
@@ -25,11 +25,6 @@ use tidemark_proto::v1;
 use tidemark_proto::v1::cluster_client::ClusterClient;
 use tidemark_server::explain::Step;
 use tidemark_server::net::link::Link;
-use tokio::sync::Semaphore;
-use tonic::Code;
-
-/// Calls at a time for the live queries of a round, if a node takes one query in each. All sites together must stay within its `max_queries`.
-const SINGLE_LIVE_CALLS: usize = 4;
 
 /// A query as a round asks it.
 pub(super) struct Question {
@@ -67,7 +62,7 @@ impl PartialCollector<'_> {
             follower: self.follower,
             measures: self.measures.to_vec(),
             shares_totals,
-            divides_flushes: !self.peers.routing().has_node_before_0_5(),
+            divides_flushes: true,
             stored_urls: self.query.stored_urls.to_wire(),
             derived_order: self.query.derived_order_to_wire(),
             has_spread_urls: self.query.has_spread_urls,
@@ -127,42 +122,15 @@ async fn send(
     deadline: Deadline,
 ) -> Result<Vec<v1::PartialOutcome>, NodeFailure> {
     if let [question] = questions {
-        return Ok(vec![send_one(client, question.message(request, routing), deadline).await?]);
+        let reply =
+            client.query_partial(deadline.request(question.message(request, routing))).await?.into_inner();
+        return Ok(vec![v1::PartialOutcome { reply: Some(reply), over_limit: String::new() }]);
     }
     let requests = questions.iter().map(|question| question.message(request, routing)).collect();
     // One query that takes too long must not cost the others their answers.
     let patience_ms = deadline.remaining().as_millis() as u64 * 9 / 10;
     let message = deadline.request(v1::PartialsRequest { requests, patience_ms });
-    match client.query_partials(message).await {
-        Err(status) if status.code() == Code::Unimplemented => {}
-        reply => return Ok(reply?.into_inner().outcomes),
-    }
-    // The node is of 0.4.0 or earlier.
-    let permits =
-        &Semaphore::new(if questions[0].request.live { SINGLE_LIVE_CALLS } else { questions.len() });
-    let mut calls = Vec::new();
-    for question in questions {
-        let sending = send_one(client.clone(), question.message(request, routing), deadline);
-        calls.push(async move {
-            let _permit = permits.acquire().await;
-            match sending.await {
-                Err(failure) if failure.refusal.is_some() || failure.lacks_schema => {
-                    Ok(v1::PartialOutcome::default())
-                }
-                result => result,
-            }
-        });
-    }
-    try_join_all(calls).await
-}
-
-async fn send_one(
-    mut client: ClusterClient<Link>,
-    request: v1::PartialRequest,
-    deadline: Deadline,
-) -> Result<v1::PartialOutcome, NodeFailure> {
-    let reply = client.query_partial(deadline.request(request)).await?.into_inner();
-    Ok(v1::PartialOutcome { reply: Some(reply), over_limit: String::new() })
+    Ok(client.query_partials(message).await?.into_inner().outcomes)
 }
 
 /// Moves the steps of a node into the current step.
@@ -170,9 +138,6 @@ fn record_plan(reply: &mut v1::PartialReply) {
     let step = Step::current();
     if !step.is_recorded() {
         return;
-    }
-    if reply.plan.is_empty() {
-        Step::new("no plan").note("this node is older than 0.4.0; the sums lack its rows and bytes");
     }
     step.attach(std::mem::take(&mut reply.plan));
     step.count("bytes of reply", reply.encoded_len() as u64);

@@ -7,14 +7,13 @@ use crate::admission::Lease;
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::ReadRouting;
 use prost::Message as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_model::data::active::ACTIVE_INTERVAL;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::{MAX_FOLLOWED_SITES, MAX_QUERIES_PER_CALL, v1};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
-use tonic::Code;
 
 /// Time without a further request after which the calls begin. Each call makes a node count the backlogs of all its shards.
 const QUIET_FOR: Duration = Duration::from_millis(2);
@@ -60,17 +59,11 @@ pub(in crate::query) struct FollowCalls {
     /// Longest time without any reply of a node.
     patience: Duration,
     waiting: Mutex<Vec<Pending>>,
-    /// Routing with a node of 0.4.0 or earlier.
-    unsupported: Mutex<Weak<ReadRouting>>,
 }
 
 impl FollowCalls {
     pub(in crate::query) fn new(peers: Arc<Peers>, patience: Duration) -> Arc<Self> {
-        Arc::new(Self { peers, patience, waiting: Mutex::default(), unsupported: Mutex::default() })
-    }
-
-    pub(super) fn are_supported(&self, routing: &Arc<ReadRouting>) -> bool {
-        !std::ptr::eq(lock(&self.unsupported).as_ptr(), Arc::as_ptr(routing))
+        Arc::new(Self { peers, patience, waiting: Mutex::default() })
     }
 
     pub(super) fn ask(self: &Arc<Self>, wanted: Wanted) -> oneshot::Receiver<Replies> {
@@ -124,14 +117,10 @@ impl FollowCalls {
         mut sites: Vec<SiteRequests>,
     ) {
         let mut view_changes = self.peers.view_changes();
-        let routing = Arc::downgrade(&sites[0][0].wanted.routing);
         let calling = async {
             let mut client = self.peers.cluster(&address).ok()?;
             // The head of a response needs no query, so it tells a frozen node early.
             let response = timeout(self.patience / 2, client.follow(request)).await.ok()?;
-            if response.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
-                *lock(&self.unsupported) = routing;
-            }
             let mut replies = response.ok()?.into_inner();
             while let Some(reply) = timeout(self.patience, replies.message()).await.ok()?.ok()? {
                 deliver(std::mem::take(sites.get_mut(reply.site as usize)?), node, reply.queries);

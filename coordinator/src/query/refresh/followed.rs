@@ -107,8 +107,7 @@ impl QueryService {
             cache.replies.find(peer, shards).filter(|known| known.reply.answered == *shards).cloned()
         });
         let partials: Vec<NodePartial> = known.collect::<Option<_>>()?;
-        let can_follow = self.follow_calls.are_supported(routing);
-        can_follow.then(|| Start { follower: cache.follower(self), query: Arc::clone(query), partials })
+        Some(Start { follower: cache.follower(self), query: Arc::clone(query), partials })
     }
 
     /// Adds the new events to up to [`MAX_FOLLOWED`] queries of one site, which all have the same time and routing.

@@ -84,7 +84,6 @@ async fn answers_equal_single_ones_while_nodes_hang_die_and_have_an_old_release(
         if [1, 11].contains(&round) {
             assert!(!calls.contains(&NodeCall::Partial), "increments are enough in round {round}");
         }
-        assert!(round < 13 || !calls.contains(&NodeCall::Follow(1)), "one old node ends the attempts");
         for (subscriber, query) in subscribers.iter_mut().zip(&queries) {
             assert_current(&cluster, subscriber, query).await;
         }

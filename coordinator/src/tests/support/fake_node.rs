@@ -65,10 +65,6 @@ pub(crate) enum Behavior {
     /// Reports these digests of old days: the first one if it may share totals, otherwise the second one.
     SeesOldDaysAs(u64, u64),
     ReportsMissing(Vec<String>),
-    /// Ignores a derived order, like nodes up to 0.3.0.
-    OrdersBySums,
-    /// Knows neither calls for several partials nor stamps, like nodes up to 0.4.0.
-    AnswersSingleQueries,
     /// Gives its partials a version, and does not send a known one again.
     KeepsQueries,
     /// Also knows `Follow`, which takes this long.
@@ -184,13 +180,6 @@ impl FakeNodeState {
         }
     }
 
-    fn check_version(&self) -> Result<(), Status> {
-        match *self.behavior.lock().unwrap() {
-            Behavior::AnswersSingleQueries => Err(Status::unimplemented("")),
-            _ => Ok(()),
-        }
-    }
-
     fn buckets(&self, shard: u32) -> Vec<Arc<Frame>> {
         self.shards.lock().unwrap()[shard as usize].buckets().cloned().collect()
     }
@@ -295,9 +284,6 @@ impl Cluster for FakeNodeState {
             Behavior::ReportsMissing(missing_nodes) => {
                 v1::PartialReply { missing_nodes, ..self.partial(&request, &[]) }
             }
-            Behavior::OrdersBySums => {
-                self.partial(&v1::PartialRequest { derived_order: None, ..request }, &[])
-            }
             Behavior::KeepsQueries => {
                 let reply = self.partial(&request, &[]);
                 let version = xxh3_64(&reply.encode_to_vec());
@@ -338,7 +324,6 @@ impl Cluster for FakeNodeState {
         &self,
         request: Request<v1::PartialsRequest>,
     ) -> Result<Response<v1::PartialsReply>, Status> {
-        self.check_version()?;
         let requests = request.into_inner().requests;
         self.calls.lock().unwrap().push(NodeCall::Partials(requests.len()));
         let calls: Vec<_> =
@@ -369,7 +354,6 @@ impl Cluster for FakeNodeState {
         &self,
         request: Request<v1::StampsRequest>,
     ) -> Result<Response<v1::StampsReply>, Status> {
-        self.check_version()?;
         let buckets: Vec<Arc<Frame>> =
             (0..self.rules.shards.get()).flat_map(|shard| self.buckets(shard)).collect();
         let mut stamps: Vec<u64> = Vec::new();

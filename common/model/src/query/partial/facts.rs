@@ -32,7 +32,7 @@ pub struct PartialFacts {
     pub late: u64,
     /// Rejected events. They are not counted.
     pub rejected: u64,
-    /// Dimensions that exceed the limit on values.
+    /// Dimensions in which a release up to 0.5.0 has stored values as `(other)`.
     pub capped: BTreeSet<String>,
     /// Some names of dimensions and values that events have and the schema lacks.
     pub missed_names: BTreeSet<String>,

@@ -28,7 +28,7 @@ use tidemark_model::data::split::{
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_proto::v1::{Reason, RefusalReason};
-use tonic::{Code, Status};
+use tonic::Status;
 
 impl Inner {
     /// Returns the split of the first attempt of a batch if the cluster has some of its blocks in one of `scopes`, and otherwise `current`.
@@ -202,28 +202,17 @@ impl Inner {
         wanted: &CoverageByShard,
     ) -> Result<KnownBlockSizes, Status> {
         let shards = self.rules.shards;
-        let (known, journaled) = if owner.id == self.id {
-            (self.known_blocks(wanted).await?, None)
+        let known = if owner.id == self.id {
+            self.known_blocks(wanted).await?
         } else {
             let mut client = self.peers.acceptance_client(owner).map_err(unavailable)?;
-            match client.find_known_blocks(write_blocks(wanted, shards)).await {
-                Ok(reply) => (read_blocks(reply.get_ref(), shards)?, None),
-                Err(status) if status.code() == Code::Unimplemented => {
-                    // An earlier release tells only its journal. That comes first: a block leaves it when a commit covers it.
-                    let journaled = self.journaled_at(owner, wanted).await?;
-                    self.history.refresh_buckets(&[BucketStart::containing(self.clock.now())]).await;
-                    (self.known_blocks(wanted).await?, Some(journaled))
-                }
-                Err(status) => return Err(status),
-            }
+            read_blocks(client.find_known_blocks(write_blocks(wanted, shards)).await?.get_ref(), shards)?
         };
         let is_known =
             |id: &&BlockId| known.get(&id.shard).is_some_and(|blocks| blocks.contains(id.producer, id.seq));
         let mut sizes: KnownBlockSizes = ids.iter().filter(is_known).map(|id| (*id, None)).collect();
-        match journaled {
-            Some(journaled) => sizes.extend(journaled),
-            None if known.is_empty() => {}
-            None => sizes.extend(self.journaled_at(owner, &known).await?),
+        if !known.is_empty() {
+            sizes.extend(self.journaled_at(owner, &known).await?);
         }
         Ok(sizes)
     }

@@ -111,7 +111,6 @@ impl Inner {
         let lookup = if part.earlier_scope.is_some() || history.may_have_switched(sealed_since, now) {
             Lookup::AllOwners
         } else if history.may_be_mixed(sealed_since) {
-            // Releases up to 0.3.0 cannot answer.
             Lookup::AvailableOwners
         } else {
             Lookup::Commits
