@@ -259,6 +259,10 @@ impl OrderCopy {
         claim.origin == Origin::Row && self.contest == Contest::Order
     }
 
+    fn is_row_with_reader(&self) -> bool {
+        self.claim.origin == Origin::Row && matches!(self.claim.detail, Detail::NamedReader(_))
+    }
+
     /// Handles a winner that no vote calls stored.
     fn finish(&mut self, winner: Claim, known: &Coverage, is_found: bool, is_overdue: bool) -> Step {
         if self.has_stood_in || matches!(self.contest, Contest::Twin { .. }) {
@@ -267,9 +271,14 @@ impl OrderCopy {
         if self.claim.is_like(winner) {
             return self.store(winner);
         }
+        // The row of another reader may have the identity of the winner, which its record would take.
+        let may_hide_winner =
+            self.is_row_with_reader() && self.keeps_identity(winner) && winner.shard == self.claim.shard;
         match self.fate(winner) {
             // Such a copy counts, whatever happens to the winner.
-            Fate::PlainRow | Fate::Enters(Contest::Reader(_) | Contest::Token) => self.follow(winner),
+            Fate::PlainRow | Fate::Enters(Contest::Reader(_) | Contest::Token) if !may_hide_winner => {
+                self.follow(winner)
+            }
             _ if !is_overdue => Step::Wait,
             _ if is_found => Step::Write(self.stored_vote(winner)),
             _ => {
@@ -308,7 +317,7 @@ impl OrderCopy {
     fn fate(&self, winner: Claim) -> Fate {
         let completes_row =
             self.claim.has_amount() && (winner.shard, winner.detail) == (self.claim.shard, self.row_detail());
-        let names_reader = matches!(self.claim.detail, Detail::NamedReader(_));
+        let names_reader = self.is_row_with_reader();
         let are_two_readers = names_reader
             && matches!(winner.detail, Detail::NamedReader(_))
             && winner.detail != self.claim.detail;
@@ -316,6 +325,13 @@ impl OrderCopy {
             && self.keeps_identity(winner)
             && !completes_row
             && !are_two_readers
+        {
+            return Fate::PlainRow;
+        }
+        let are_rows = (self.claim.origin, winner.origin) == (Origin::Row, Origin::Row);
+        if are_rows
+            && matches!(self.contest, Contest::Reader(_))
+            && (winner.shard, winner.bucket) != (self.claim.shard, self.claim.bucket)
         {
             return Fate::PlainRow;
         }
@@ -340,7 +356,11 @@ impl OrderCopy {
         let blocks = if self.keeps_identity(self.claim) {
             vec![self.sent.clone(), self.record(record_id(id), winner)]
         } else {
-            vec![self.stand_in(winner)]
+            // The rows of two readers may have one identity. Its record still stops a retry that finds no votes.
+            let own_id = BlockId::of(&self.sent, self.shards).ok().filter(|_| self.is_row_with_reader());
+            std::iter::once(self.stand_in(winner))
+                .chain(own_id.map(|id| self.record(id, self.claim)))
+                .collect()
         };
         Step::Store { blocks, then: Some(self.stored_vote(winner)) }
     }

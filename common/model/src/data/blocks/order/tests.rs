@@ -305,3 +305,16 @@ fn pages_without_a_visitor_are_other_readers_and_a_server_copies_the_first() {
     let server = at_edge(Server, event("signup", "/hook", 0));
     assert_eq!([counted(&[&first, &server]).len(), counted(&[&server, &first, &second]).len()], [1, 2]);
 }
+
+#[test]
+fn the_rows_of_further_readers_keep_the_rule_of_rows() {
+    let rows = [("ann", "/a"), ("bo", "/b"), ("ann", "/c"), ("bo", "/d"), ("cy", "/a")]
+        .map(|(reader, url)| row_with_token(v1::Event { visitor: reader.into(), ..event("signup", url, 0) }));
+    let mut cluster = Cluster::default();
+    for row in &rows {
+        cluster.accept(row, false);
+        // 0.5.0 stores a retry like this.
+        cluster.write(row.sent());
+    }
+    assert_eq!(cluster.counted.len(), rows.len(), "{:?}", cluster.counted);
+}
