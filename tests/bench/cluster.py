@@ -39,12 +39,15 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def start(programs: Sequence[pathlib.Path], shards: int = 64, coordinator_flags: Sequence[object] = ()) -> Iterator[Cluster]:
+def start(
+    programs: Sequence[pathlib.Path], shards: int = 64, coordinator_flags: Sequence[object] = (), store: pathlib.Path | None = None
+) -> Iterator[Cluster]:
     """Runs a node of each program, and a coordinator of the last one."""
     # A terminated benchmark stops its processes and removes its files, too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with tempfile.TemporaryDirectory(prefix="tidemark-bench-") as temporary, contextlib.ExitStack() as stack:
         folder = pathlib.Path(temporary)
+        store = store or folder / "store"
         ports = [free_port() for _ in programs]
         shared = ["--seeds", ",".join(f"127.0.0.1:{port}" for port in ports), "--shards", shards]
 
@@ -53,10 +56,10 @@ def start(programs: Sequence[pathlib.Path], shards: int = 64, coordinator_flags:
 
         # Fixed names give each run the same placement.
         nodes = [
-            member(port, program, "node", "--id", f"n{at}", "--data", folder / f"n{at}", "--store", folder / "store", "--listen")
+            member(port, program, "node", "--id", f"n{at}", "--data", folder / f"n{at}", "--store", store, "--listen")
             for at, (port, program) in enumerate(zip(ports, programs, strict=True))
         ]
-        cluster = Cluster(nodes, member(free_port(), programs[-1], "coordinator", *coordinator_flags, "--http"), folder / "store")
+        cluster = Cluster(nodes, member(free_port(), programs[-1], "coordinator", *coordinator_flags, "--http"), store)
         for server in [*nodes, cluster.coordinator]:
             server.until_ready()
         cluster.verify(0)
