@@ -81,7 +81,7 @@ fn is_read_whole(query: &Query, day: &DayHistory) -> bool {
         DayForm::Compacted { .. } if reads_parts(query, day) => true,
         // Memory may still have the tables of a day at the edge of the range, and they let a read skip the other buckets.
         DayForm::Compacted { .. } => {
-            // Nodes of 0.3.0 divide a day by its tables, and would apply the limit on values differently.
+            // Nodes of 0.5.0 choose like this, and all nodes must read the same files.
             let is_plain =
                 query.all_dimensions().is_empty() && !query.has_ad_hoc_names() && !query.has_minute_steps();
             let has_day = |(from, to)| from <= day.start().time() && day.start().end() <= to;
@@ -411,6 +411,7 @@ mod tests {
             bucket_start_s: bucket.as_unix_seconds(),
             through: 1,
             raw: vec![],
+            committed_at_ms: 0,
         };
         v1::ReplacedDay {
             day_start_s: start.as_unix_seconds(),

@@ -142,7 +142,7 @@ impl DayMaintainer {
 
     /// Gives one day the dimensions that had no columns during the time for going back. The oldest comes first: its raw events expire next.
     async fn widen_next_day(&mut self, view: &View, stop: &CancellationToken) {
-        if !self.job_contexts.rules().schema.is_wide() || self.job_contexts.rollback.may_go_back() {
+        if !self.job_contexts.rules().schema.is_wide() {
             return;
         }
         let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return };

@@ -12,6 +12,7 @@ use crate::ingest::acceptance::{Acceptance, VOTES_SINCE};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tidemark_history::catalog::part::is_part;
 use tidemark_history::rules::UpgradeTimes;
 use tidemark_model::cluster::member::{MemberState, View};
 use tidemark_model::data::time::{Clock, EventTime};
@@ -105,9 +106,15 @@ impl Rollback {
         })
     }
 
+    /// Parts show that all regions have answered before. So the loss of one does not stop the merge of hours.
+    fn has_parts(&self) -> bool {
+        let history = self.history.catalog().map(|catalog| catalog.current()).unwrap_or_default();
+        history.all_days().rev().any(|day| day.form().cold_tables().iter().any(is_part))
+    }
+
     /// Returns true if a program of 0.5.0 may still read the store, or if that is not known yet.
     pub(crate) fn may_go_back(&self) -> bool {
-        let are_known = self.old_nodes.lock().are_known();
+        let are_known = self.old_nodes.lock().are_known() || self.has_parts();
         !are_known || self.times().is_none_or(|times| times.may_go_back(self.clock.now()))
     }
 }

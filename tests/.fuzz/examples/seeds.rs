@@ -229,7 +229,8 @@ fn commits() -> io::Result<()> {
         site_ranges: Vec::new(),
     };
     let start = seconds - seconds % 86_400;
-    let replaced = v1::ReplacedBucket { bucket_start_s: seconds, through: 2, raw: vec![] };
+    let replaced =
+        v1::ReplacedBucket { bucket_start_s: seconds, through: 2, raw: vec![], committed_at_ms: 0 };
     let day = v1::ReplacedDay {
         day_start_s: start,
         buckets: vec![replaced],

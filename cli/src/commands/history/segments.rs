@@ -13,7 +13,7 @@ use clap::{Args, ValueEnum};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_history::catalog::{DayForm, History};
+use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::format::table::is_table;
 use tidemark_history::jobs::{self, JobContext, JobSettings};
@@ -118,7 +118,8 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
             stream::iter(rows).buffered(CONVERSIONS).try_collect().await?
         }
         SegmentKind::Days => {
-            let rows = days.into_iter().map(|day| jobs::rows_of_day(context, day));
+            let rows =
+                days.into_iter().filter(|day| has_daily_rows(day)).map(|day| jobs::rows_of_day(context, day));
             stream::iter(rows).buffered(CONVERSIONS).try_collect().await?
         }
         SegmentKind::Raw => vec![stored.into_iter().map(|(_, segment)| segment.clone()).collect()],
@@ -129,6 +130,17 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
         paths.push_str(&format!("{root}{path}\n"));
     }
     Ok(output::print(&paths)?)
+}
+
+/// Returns false while only the first hours of a day are merged. Warns of any events that its rows lack.
+fn has_daily_rows(day: &DayHistory) -> bool {
+    let Some(record) = day.record().filter(|_| day.commits().next().is_some()) else { return true };
+    let is_late = |time_ms| time_ms >= day.start().end().as_unix_ms();
+    let mut later = day.commits().filter(|commit| Some(commit.bucket()) > record.buckets().next_back());
+    let has_rows = later.all(|commit| is_late(commit.message().committed_at_ms));
+    let effect = if has_rows { "its rows lack some late events" } else { "it has no daily rows" };
+    output::note(&format!("warning: {} is not fully compacted yet, so {effect}", day.start()));
+    has_rows
 }
 
 /// Returns the stored segments of a kind.

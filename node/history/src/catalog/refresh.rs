@@ -157,17 +157,19 @@ impl<'a> RefreshPass<'a> {
 
     async fn read_replacements(&self, changes: &mut Changes) -> Result<(), CatalogError> {
         let unknown = changes.listed.iter().copied().filter(|&number| !self.before.has_replacement(number));
-        let unknown: Vec<u64> = unknown.collect();
+        // A large day leaves hundreds of large records. The newest comes first, so that the others need not stay in memory.
+        let unknown: Vec<u64> = unknown.rev().collect();
+        let mut replaced_days = BTreeSet::new();
         let mut reads = stream::iter(unknown)
             .map(async |number| {
                 let path = ObjectPath::Replacement { number }.to_string();
                 Ok::<_, CatalogError>((number, self.read(&path).await?))
             })
-            .buffer_unordered(self.settings.parallel);
+            .buffered(self.settings.parallel);
         while let Some((number, bytes)) = reads.try_next().await? {
             let fault = match bytes.map(|bytes| ReplacementRecord::decode(number, &bytes)) {
                 Some(Ok(record)) => {
-                    changes.replacements.push(record);
+                    changes.replacements.push(record.without_segments(|day| !replaced_days.insert(day)));
                     continue;
                 }
                 Some(Err(fault)) => HistoryFault::Unreadable(fault),

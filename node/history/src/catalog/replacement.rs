@@ -67,6 +67,19 @@ impl ReplacementRecord {
         self.message.days.iter().filter_map(|day| DayStart::from_unix_seconds(day.day_start_s))
     }
 
+    /// Keeps only the replaced commits of the days that have a later record, given by their first second.
+    pub(super) fn without_segments(mut self, mut is_superseded: impl FnMut(u32) -> bool) -> Self {
+        for day in self.message.days.iter_mut().filter(|day| is_superseded(day.day_start_s)) {
+            let buckets = day
+                .buckets
+                .drain(..)
+                .map(|bucket| v1::ReplacedBucket { raw: Vec::new(), ..bucket })
+                .collect();
+            *day = v1::ReplacedDay { day_start_s: day.day_start_s, buckets, ..v1::ReplacedDay::default() };
+        }
+        self
+    }
+
     /// Returns whether both are the same attempt of the same writer.
     pub fn is_same_attempt(&self, other: &Self) -> bool {
         (self.message.attempt, &self.message.writer) == (other.message.attempt, &other.message.writer)

@@ -189,7 +189,7 @@ fn unreferenced<'a>(
         let replaced_at = match &path {
             ObjectPath::Cluster | ObjectPath::Identity => return false,
             ObjectPath::Replacement { number } if !superseded.contains(number) => return false,
-            _ => path.day().and_then(|day| replaced_at.get(&day)),
+            _ => days_in(object).and_then(|days| replaced_at.range(days).map(|(_, at)| at).max()),
         };
         // A marker of a destination stays as long as its segment. Without it, the segment would be exported again.
         let is_referenced = match path {

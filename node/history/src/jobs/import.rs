@@ -49,7 +49,7 @@ pub fn import(
         for &bucket in coverage.keys() {
             let name = BucketSegment { bucket, writer: context.settings.writer.clone(), attempt };
             let flush = v1::Segment { flushed_as: ObjectPath::Raw(name).to_string(), ..table.clone() };
-            record.replace_commits(bucket, 1, Some(vec![flush]));
+            record.replace_commits(bucket, 1, Some(vec![flush]), None);
         }
         record.coverage = Some(put_coverage(context, day, &coverage).await?);
         let record = with_tables(context, record, vec![table]).await?;

@@ -300,3 +300,24 @@ async fn a_site_finds_all_its_rows_and_receipts_in_its_range_of_a_large_commit()
     assert_eq!([counted, ranges.iter().map(|(range, _)| range.rows).sum()], [65_536; 2]);
     assert_eq!(commit.queried_for(Some("a.example")), None);
 }
+
+#[tokio::test]
+async fn a_day_is_sound_after_its_last_visitor_is_forgotten_and_other_commits_stay() {
+    let mut world = World::of_tables(4).await;
+    let visit = |visitor, at, ms| TestEvent {
+        visitor: Some(visitor),
+        time_ms: bucket(day(), at).time().as_unix_ms() + ms,
+        ..traffic(1, 1, 0).remove(0)
+    };
+    world.commit(&[visit(1, 0, 0), visit(1, 5, 1_234), visit(99, 5, 77_777)]).await;
+    let request = ForgetRequest {
+        site: LARGE.to_owned(),
+        visitor: hash_text("v99"),
+        schema: Arc::clone(&world.schema),
+        dry_run: false,
+    };
+    assert_eq!(jobs::forget(&world.context(0), &request).await.unwrap().events, 1);
+    assert_eq!(world.catalog.current().day(day()).unwrap().commits().count(), 1);
+    let report = world.verify(day()).await;
+    assert!(report.is_equal(), "{:?}", report.differences);
+}

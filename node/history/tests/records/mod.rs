@@ -70,7 +70,12 @@ pub fn replacement(attempt: u64, replaced: &[(BucketStart, u64)]) -> v1::Replace
     let mut days: Vec<v1::ReplacedDay> = Vec::new();
     for &(bucket, through) in replaced {
         let start = DayStart::of(bucket);
-        let bucket = v1::ReplacedBucket { bucket_start_s: bucket.as_unix_seconds(), through, raw: vec![] };
+        let bucket = v1::ReplacedBucket {
+            bucket_start_s: bucket.as_unix_seconds(),
+            through,
+            raw: vec![],
+            committed_at_ms: 0,
+        };
         match days.iter_mut().find(|day| day.day_start_s == start.as_unix_seconds()) {
             Some(day) => day.buckets.push(bucket),
             None => days.push(v1::ReplacedDay {

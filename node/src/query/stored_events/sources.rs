@@ -144,7 +144,10 @@ fn segments_of(day: &DayHistory, search: &EventSearch, committed_since_ms: i64) 
             }
             _ => true,
         };
-        let written_at_ms = commit.map_or(replaced_at_ms(day), |commit| commit.committed_at_ms);
+        let committed_at_ms = commit
+            .map(|commit| commit.committed_at_ms)
+            .or_else(|| day.record()?.committed_at_ms(name.bucket));
+        let written_at_ms = committed_at_ms.unwrap_or(replaced_at_ms(day));
         if has_site && written_at_ms >= committed_since_ms && is_in_range(search, name.bucket) {
             let source = by_path.entry(segment.path.clone()).or_insert_with(|| CommittedSegment {
                 segment,

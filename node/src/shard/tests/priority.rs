@@ -163,7 +163,7 @@ fn commits_with(seqs: &[u64]) -> Arc<CommitSnapshot> {
     let (bytes, segment) = DayCoverage::encode(&ObjectPath::Coverage { day, attempt: 1 }, &message);
     let replaced = v1::ReplacedDay {
         day_start_s: day.as_unix_seconds(),
-        buckets: vec![v1::ReplacedBucket { bucket_start_s, through: 1, raw: Vec::new() }],
+        buckets: vec![v1::ReplacedBucket { bucket_start_s, through: 1, raw: Vec::new(), committed_at_ms: 0 }],
         coverage: Some(segment.clone()),
         ..v1::ReplacedDay::default()
     };

@@ -235,7 +235,9 @@ impl DayHistory {
                 self.bucket(bucket).commits.iter().filter(|commit| commit.segments().next().is_some());
             let later: Option<Vec<v1::Segment>> = commits.map(|commit| commit.raw().cloned()).collect();
             let raw = record.raw_events(bucket).zip(later).map(|(earlier, later)| [earlier, &later].concat());
-            record.replace_commits(bucket, self.next_number(bucket).saturating_sub(1), raw);
+            let newest =
+                self.bucket(bucket).commits.iter().map(|commit| commit.message().committed_at_ms).max();
+            record.replace_commits(bucket, self.next_number(bucket).saturating_sub(1), raw, newest);
         }
         record
     }

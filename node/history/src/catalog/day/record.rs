@@ -22,6 +22,8 @@ struct ReplacedBucket {
     through: u64,
     /// Table or raw segment of each, by number. Empty after their retention.
     raw: Vec<v1::Segment>,
+    /// Time of the newest one; 0 if it is unknown.
+    committed_at_ms: i64,
 }
 
 /// Segments that have replaced the commits of a day. Jobs change a copy, and write it as the next replacement.
@@ -66,13 +68,13 @@ impl DayRecord {
         let lacks_marks = value_limit.is_none() && matches!(form, DayForm::Compacted { .. });
         let mut buckets = BTreeMap::new();
         let mut expired = Vec::new();
-        for v1::ReplacedBucket { bucket_start_s, through, raw } in message.buckets {
+        for v1::ReplacedBucket { bucket_start_s, through, raw, committed_at_ms } in message.buckets {
             let bucket = BucketStart::from_unix_seconds(bucket_start_s)?;
             let is_marked = message.expired_bucket_start_s.contains(&bucket_start_s);
             if form == DayForm::Expired || is_marked || lacks_marks && raw.is_empty() {
                 expired.push(bucket);
             }
-            buckets.insert(bucket, ReplacedBucket { through, raw });
+            buckets.insert(bucket, ReplacedBucket { through, raw, committed_at_ms });
         }
         expired.sort_unstable();
         Some(Self {
@@ -94,6 +96,7 @@ impl DayRecord {
             bucket_start_s: start.as_unix_seconds(),
             through: bucket.through,
             raw: bucket.raw.clone(),
+            committed_at_ms: bucket.committed_at_ms,
         });
         // An expired day needs no marks.
         let marked = self.expired.iter().filter(|_| self.form != DayForm::Expired);
@@ -167,14 +170,22 @@ impl DayRecord {
         self.buckets.get(&bucket).map_or(0, |bucket| bucket.through)
     }
 
+    /// Returns the time of the bucket's newest replaced commit, if it is known.
+    pub fn committed_at_ms(&self, bucket: BucketStart) -> Option<i64> {
+        self.buckets.get(&bucket).map(|bucket| bucket.committed_at_ms).filter(|&time| time != 0)
+    }
+
     /// Replaces the commits of a bucket up to `through`. `raw` has the events of all of them, if these are kept.
     pub(crate) fn replace_commits(
         &mut self,
         bucket: BucketStart,
         through: u64,
         raw: Option<Vec<v1::Segment>>,
+        committed_at_ms: Option<i64>,
     ) {
-        self.buckets.insert(bucket, ReplacedBucket { through, raw: raw.unwrap_or_default() });
+        let committed_at_ms = committed_at_ms.max(self.committed_at_ms(bucket)).unwrap_or(0);
+        self.buckets
+            .insert(bucket, ReplacedBucket { through, raw: raw.unwrap_or_default(), committed_at_ms });
     }
 
     pub(super) fn expired_buckets(&self) -> &[BucketStart] {

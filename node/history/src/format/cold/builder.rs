@@ -208,7 +208,11 @@ impl SliceBuilder {
     /// Removes a visitor from all events. Returns their number.
     pub(crate) fn forget(&mut self, visitor: u64) -> u64 {
         let mut events = 0;
-        for hash in self.visitors.iter_mut().filter(|hash| **hash == visitor) {
+        for (hash, bucket) in
+            self.visitors.iter_mut().zip(&self.buckets).filter(|(hash, _)| **hash == visitor)
+        {
+            // The exact time may be that of this visitor.
+            self.newest_event_ms.take_if(|time| *time < bucket.end().as_unix_ms());
             *hash = 0;
             events += 1;
         }

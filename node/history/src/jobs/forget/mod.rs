@@ -88,16 +88,18 @@ pub fn forget<'a>(
         context.catalog.refresh(RefreshScope::All).await?;
         let days: Vec<DayStart> = context.catalog.current().all_days().map(|day| day.start()).collect();
         let mut report = ForgetReport::default();
-        let mut damaged = None;
+        let mut failed = None;
         for day in days {
             match forget_on(context, day, request).await {
                 Ok(of_day) => report.add(of_day),
-                Err(error) if error.is_damage() => _ = damaged.get_or_insert(error),
+                Err(error) if error.is_damage() || matches!(error, JobError::Busy) => {
+                    _ = failed.get_or_insert(error)
+                }
                 Err(error) => return Err(error),
             }
         }
         report.add(forget_in_cold(context, request).await?);
-        damaged.map_or(Ok(report), Err)
+        failed.map_or(Ok(report), Err)
     })
 }
 
@@ -152,6 +154,10 @@ async fn without_visitor(
         let rewritten = rewrite_all(context, day, &day.event_files(), request, &times).await?;
         return Ok((rewritten.report(&day.next_record(), has_excerpts), None));
     }
+    // Nodes replace a large day every few minutes, so a merge of all its commits would lose each race.
+    let buckets = containing_buckets(&times);
+    let has_rows = day.has_rows();
+    let day = &day.with_commits(|commit| has_rows || buckets.contains(&commit.bucket()));
     let mut record = match day.record().filter(|_| day.open_buckets().next().is_none()) {
         Some(record) => record.clone(),
         None => compacted(context, day).await?,
@@ -202,8 +208,7 @@ async fn rewrite_all(
     request: &ForgetRequest,
     times: &Arc<BTreeSet<i64>>,
 ) -> Result<RewrittenDay, JobError> {
-    let buckets: BTreeSet<BucketStart> =
-        times.iter().map(|&time| BucketStart::containing(EventTime::from_unix_ms(time))).collect();
+    let buckets = containing_buckets(times);
     let mut rewritten = RewrittenDay::default();
     for segment in segments.iter().filter(|segment| has_any(segment, &buckets)) {
         if is_table(segment) {
@@ -220,6 +225,10 @@ async fn rewrite_all(
         }
     }
     Ok(rewritten)
+}
+
+fn containing_buckets(times: &BTreeSet<i64>) -> BTreeSet<BucketStart> {
+    times.iter().map(|&time| BucketStart::containing(EventTime::from_unix_ms(time))).collect()
 }
 
 fn has_any(segment: &v1::Segment, buckets: &BTreeSet<BucketStart>) -> bool {

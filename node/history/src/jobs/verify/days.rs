@@ -16,6 +16,7 @@ use crate::jobs::files::sums;
 use crate::legacy::rows::recount::from_raw;
 use std::sync::Arc;
 use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_server::work;
 
 /// Compares a day's rows with those that `five_minutes` make.
@@ -106,6 +107,11 @@ async fn compare_groups(
 
 fn add_facts(rows: &SegmentRows, by_site: &mut FactsBySite) {
     for facts in &rows.facts {
-        by_site.entry(rows.sites[facts.site as usize].clone()).or_default().merge(&facts.facts);
+        let all = by_site.entry(rows.sites[facts.site as usize].clone()).or_default();
+        all.merge(&facts.facts);
+        // After `forget`, a cold table may know only the bucket of its newest event.
+        all.newest_event_ms = all
+            .newest_event_ms
+            .map(|time| BucketStart::containing(EventTime::from_unix_ms(time)).time().as_unix_ms());
     }
 }
