@@ -63,7 +63,7 @@ def peak_mib(node: Server) -> float:
 
 def store_day(program: pathlib.Path, generator: pathlib.Path, folder: pathlib.Path, events: int) -> Figures:
     with single_node(program, folder, "2years") as node:
-        load = ["--stories", "--sites", 3_000, "--day", DAY, "--rate", events // 10, "--for", "10s", "--retry-for", "4h", "--late", 0]
+        load = ["--stories", "--sites", 3_000, "--day", DAY, "--rate", events // 10, "--for", "10s", "--retry-for", "1h", "--late", 0]
         command = [generator, "loadgen", "--node", f"http://{node.grpc}", *load, "--run", "bench"]
         subprocess.run([str(word) for word in command], check=True, stdout=subprocess.DEVNULL)
         node.until("all events are committed", lambda: node.metric("unflushed_buckets") == 0, HOURS)

@@ -132,9 +132,13 @@ impl Adder<'_> {
     /// Adds up an amount of each event.
     fn sums(&self, amounts: &[u64]) -> MeasureTotals {
         let all = amounts.iter().fold(0_u64, |sum, amount| sum.saturating_add(*amount));
+        // Most measures count one kind, which is a small share of all events.
+        let counted: Vec<(usize, u64)> =
+            amounts.iter().copied().enumerate().filter(|&(_, amount)| amount > 0).collect();
         let by_key = self.by_key(all, |field, sums| {
-            for (&key, &amount) in self.events.keys[field].iter().zip(amounts) {
-                let sum = &mut sums[key as usize];
+            let keys = &self.events.keys[field];
+            for &(event, amount) in &counted {
+                let sum = &mut sums[keys[event] as usize];
                 *sum = sum.saturating_add(amount);
             }
         });

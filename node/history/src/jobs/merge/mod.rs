@@ -37,8 +37,8 @@ use futures::future::BoxFuture;
 use plan::Work;
 use std::sync::Arc;
 
-/// Memory of a step for each of its [merged events](super::JobSettings::merged_events), if they have all dimensions of an edge.
-pub const BYTES_PER_EVENT: u64 = 256;
+/// Memory of a step for each of its [merged events](super::JobSettings::merged_events), if they are of thousands of sites and have all dimensions of an edge.
+pub const BYTES_PER_EVENT: u64 = 512;
 
 /// Takes a step that was planned for `history`. Returns `None` if another writer has replaced its inputs.
 ///

@@ -174,9 +174,13 @@ impl<'a> Merger<'a> {
     /// Divides the slices of a local day into those that become one.
     fn batches(&self, mut places: Vec<SlicePlace>, form: Option<OldEvents>) -> Vec<Vec<SlicePlace>> {
         let settings = &self.context.settings;
-        // Without events, only a single slice can tell the visitors of a page. That must not depend on the memory of a node.
-        let most_events =
-            if form == Some(OldEvents::Totals) { settings.rows_at_once } else { settings.merged_events };
+        let most_events = match form {
+            // Without events, only a single slice can tell the visitors of a page. That must not depend on the memory of a node.
+            Some(OldEvents::Totals) => settings.rows_at_once,
+            // One site takes less memory than a run, and a single slice needs no pseudonyms.
+            Some(_) => settings.rows_at_once.min(2 * settings.merged_events),
+            None => settings.merged_events,
+        };
         let schema = |place: &SlicePlace| self.days[place.file].footer.schema();
         places.sort_by_key(|place| (place.head.last, place.head.first));
         let mut batches: Vec<(u64, Vec<SlicePlace>)> = Vec::new();

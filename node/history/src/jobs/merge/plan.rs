@@ -25,7 +25,7 @@ const HOUR_SECONDS: u32 = 3_600;
 /// Runs after which a step is committed. Each replacement repeats the record of its day, and makes live queries read that day again.
 const RUNS_PER_STEP: u64 = 32;
 /// Runs that are joined at once. Each has some bytes in memory.
-const MAX_JOINED_RUNS: usize = 160;
+const MAX_JOINED_RUNS: usize = 256;
 /// Most merged events that are written again for each new one. This keeps the work for late events and for long imports linear.
 const REWRITTEN_PER_NEW: u64 = 4;
 /// Events from which work is worth a step before the end of its day, and a node of its own.
