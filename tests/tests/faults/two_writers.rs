@@ -213,7 +213,12 @@ async fn a_day_that_two_compact_at_once_is_replaced_as_a_whole_and_answers_stay(
     one.until_committed().await;
 
     let catalogs = [catalog(&store).await, catalog(&store).await];
-    let days: Vec<_> = catalogs[0].current().all_days().map(|day| day.start()).collect();
+    let days: Vec<_> = catalogs[0]
+        .current()
+        .all_days()
+        .map(|day| day.start())
+        .filter(|day| day.end() <= clock.now())
+        .collect();
     assert_eq!(days.len(), 2);
     let job_contexts = [0, 1].map(|who| {
         let settings = JobSettings { seed: who as u64, ..job_settings(SHARDS) };

@@ -1,4 +1,4 @@
-//! What the store tells of the earlier releases that have used it.
+//! Traces of the earlier releases that have used a store.
 //!
 //! After an upgrade, new files must stay readable for 0.5.0 for a while. A command, or a node with a new data folder, cannot know of the
 //! upgrade by itself. So each node records with its rules when it has last seen such a release. 0.5.0 does not write that field, and neither

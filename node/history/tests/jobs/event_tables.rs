@@ -219,6 +219,7 @@ async fn a_forgotten_visitor_is_in_no_table_and_no_sketch() {
     assert_eq!(jobs::forget(&world.context(1), &request).await.unwrap().events, forgotten);
     assert_eq!(jobs::forget(&world.context(1), &request).await.unwrap(), ForgetReport::default());
     // All numbers are those of events without a visitor.
+    jobs::compact(&world.context(2), day()).await.unwrap();
     assert_compacted(&world).await;
     let flushes = archive(&world).await;
     assert_eq!(flushes.values().map(|flush| flush.forgotten.len() as u64).sum::<u64>(), forgotten);

@@ -321,3 +321,13 @@ async fn a_day_is_sound_after_its_last_visitor_is_forgotten_and_other_commits_st
     let report = world.verify(day()).await;
     assert!(report.is_equal(), "{:?}", report.differences);
 }
+
+#[tokio::test]
+async fn a_day_just_past_the_size_of_a_run_gives_a_small_site_one_part() {
+    let mut world = World::of_tables(4).await;
+    for at in 0..=MERGED_EVENTS as usize / 20 {
+        world.commit(&traffic(20, 10, at)).await;
+    }
+    jobs::compact(&world.context_with(settings(&world)), day()).await.unwrap();
+    assert_eq!(parts(&world, Some(SMALL)).len(), 1);
+}

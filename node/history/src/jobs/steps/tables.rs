@@ -48,12 +48,7 @@ impl Runs {
         let mut runs = Self::default();
         let mut rest = tables.as_slice();
         while !rest.is_empty() {
-            let mut events = 0;
-            let fitting = rest.iter().take_while(|table| {
-                events += table.rows;
-                events <= context.settings.merged_events
-            });
-            let (run, later) = rest.split_at(fitting.count().max(1));
+            let (run, later) = rest.split_at(run_length(rest, context.settings.merged_events));
             rest = later;
             let division = if run.len() == tables.len() { Division::ForQueries } else { Division::ForMerge };
             let groups = by_schema(runs.merge_small_tables(context, record, run).await?);
@@ -110,6 +105,19 @@ impl Runs {
         self.tables.extend(remaining.iter().map(|table| table.segment.clone()));
         Ok(remaining)
     }
+}
+
+/// Returns the number of tables in the next run. Runs have similar sizes: a short last one would stay apart, like one of late events.
+fn run_length(tables: &[v1::Segment], most_events: u64) -> usize {
+    let all: u64 = tables.iter().map(|table| table.rows).sum();
+    let share = all / all.div_ceil(most_events).max(1);
+    let mut events = 0;
+    let fitting = tables.iter().take_while(|table| {
+        let is_short = events < share || table.rows == 0;
+        events += table.rows;
+        is_short && events <= most_events
+    });
+    fitting.count().max(1)
 }
 
 /// Returns the compacted form of a record with only these tables, and new parts for all of them.
