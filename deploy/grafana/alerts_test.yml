@@ -367,8 +367,8 @@ tests:
   - name: TidemarkMergeOverdue
     interval: 1m
     input_series:
-      - { series: 'tidemark_condition{condition="merge-overdue",node="n1",instance="a"}', values: "1x19 2x20" }
-      - { series: 'tidemark_condition{condition="merge-overdue",node="n1",instance="b"}', values: "1x19 2x20" }
+      - { series: 'tidemark_condition{condition="merge-overdue",node="n1",instance="a"}', values: "1x19 2x30" }
+      - { series: 'tidemark_condition{condition="merge-overdue",node="n1",instance="b"}', values: "1x19 2x30" }
     alert_rule_test:
       - { eval_time: 49m, alertname: TidemarkMergeOverdue }
       - eval_time: 50m

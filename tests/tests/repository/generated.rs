@@ -175,7 +175,12 @@ fn each_rule_has_a_test_at_its_severity_and_time() {
             let series = format!(
                 "tidemark_condition{{condition=\"{condition}\",node=\"n1\",instance=\"{instance}\"}}"
             );
-            _ = writeln!(tests, "      - {{ series: '{series}', values: \"{}x19 {from}x20\" }}", from - 1);
+            _ = writeln!(
+                tests,
+                "      - {{ series: '{series}', values: \"{}x19 {from}x{}\" }}",
+                from - 1,
+                alert.minutes.max(20)
+            );
         }
         let fires_at = 20 + alert.minutes;
         _ = write!(
