@@ -8,7 +8,6 @@ import pathlib
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator, Sequence
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
@@ -20,7 +19,7 @@ from nodes import Server, SingleNode, fetch
 DAY = datetime.datetime.now(datetime.UTC).date() - datetime.timedelta(days=2)
 FLAGS = ["--id", "n0", "--shards", 64, "--memory-budget", "1GiB", "--verify-every", "off", "--settle", "1s", "--query-timeout", "5min"]
 SITES = {"the largest site": 0, "a small site": 2_000}
-HOURS = 4 * 3_600
+TIMEOUT_SECONDS = 4 * 3_600
 Figures = dict[str, float]
 
 
@@ -31,14 +30,10 @@ def single_node(program: pathlib.Path, folder: pathlib.Path, compact_after: str)
         yield node
 
 
-def until_merged(node: Server, replaced_before: float = 0) -> float:
-    """Returns the CPU time of the node when it last replaced the day, after which it was idle."""
-    node.until("a merge has begun", lambda: node.metric("replaced_days_total") > replaced_before, HOURS)
-    while True:
-        replaced, used = node.metric("replaced_days_total"), cpu_seconds(node.pid)
-        time.sleep(3)
-        if node.metric("replaced_days_total") == replaced and cpu_seconds(node.pid) - used < 0.15:
-            return used
+def until_merged(node: Server, times: int) -> float:
+    """Returns the CPU time of the node once it has finished the day so many times."""
+    node.until("the day is merged", lambda: node.log.count("compacted a day") >= times, TIMEOUT_SECONDS)
+    return cpu_seconds(node.pid)
 
 
 def site(rank: int) -> str:
@@ -66,16 +61,14 @@ def store_day(program: pathlib.Path, generator: pathlib.Path, folder: pathlib.Pa
         load = ["--stories", "--sites", 3_000, "--day", DAY, "--rate", events // 10, "--for", "10s", "--retry-for", "1h", "--late", 0]
         command = [generator, "loadgen", "--node", f"http://{node.grpc}", *load, "--run", "bench"]
         subprocess.run([str(word) for word in command], check=True, stdout=subprocess.DEVNULL)
-        node.until("all events are committed", lambda: node.metric("unflushed_buckets") == 0, HOURS)
+        node.until("all events are committed", lambda: node.metric("unflushed_buckets") == 0, TIMEOUT_SECONDS)
         figures = {"until committed, CPU µs an event": cpu_seconds(node.pid) * 1e6 / events, "until committed, peak MiB": peak_mib(node)}
     with single_node(program, folder, "1s") as node:
-        merge = until_merged(node)
+        merge = until_merged(node, 1)
         figures |= {"merge, CPU µs an event": merge * 1e6 / events, "merge, peak MiB": peak_mib(node)}
-        replaced, used = node.metric("replaced_days_total"), cpu_seconds(node.pid)
         fetch(node.port, "/v1/events", json.dumps({"site": site(2_000), "url": "/late", "time": f"{DAY}T12:00:00Z"}))
-        figures["a late event, % of the merge's CPU"] = 100 * (until_merged(node, replaced) - used) / merge
-        receipts = sum(row[1] for row in ask(node, site="*", groupBy=["kind"], measures=["count()"]))
-        figures["counted events"] = receipts
+        figures["a late event, % of the merge's CPU"] = 100 * (until_merged(node, 2) - merge) / merge
+        figures["counted events, without marks of visits"] = ask(node, site="*", measures=["count()"])[0][0]
     return figures
 
 
