@@ -1,7 +1,7 @@
 //! Divides new slices into parts.
 //!
 //! A query of one site reads the footer of each of its parts, which grows with the other sites there. So sites share a part only with a few
-//! others of their own size: 64 blogs, 16 shops, or nobody beside a newspaper. A few small sites stay in one file.
+//! others of their own size: a part has up to 64 small sites, up to 16 medium ones, or one large site. A few small sites stay in one file.
 
 use super::cold_files::{ColdKind, WrittenCold};
 use super::segment_store::ObjectError;

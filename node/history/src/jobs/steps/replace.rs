@@ -46,7 +46,7 @@ pub(crate) async fn replace(
     replace_checked(context, then, reason, records).await
 }
 
-/// Replaces cold tables in the records as they are by now. Only a writer that has replaced one of these tables wins the race.
+/// Replaces cold tables in the current records. Retries after a conflict, unless another writer has replaced one of these tables.
 pub(crate) async fn replace_cold(
     context: &JobContext,
     then: &History,

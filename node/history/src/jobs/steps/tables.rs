@@ -1,6 +1,6 @@
 //! Gives tables their compacted form: the parts of their events, and one table in place of many small ones.
 //!
-//! Larger tables stay as they were flushed. Only searches, SQL and rebuilds read them, and writing them again would double the work.
+//! Larger tables stay as they were flushed. Most queries read their parts instead.
 //!
 //! Invariants:
 //! * No two flushes of a table have the same identity. That lacks the writer, so a reader would take one of them for both.
