@@ -223,7 +223,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.node }}{{ . }}: {{ end }}A node may lack events of another region."
-          description: "Restore that region or the link to it, or wait for the copy. If the lag grows, raise --region-bandwidth there."
+          description: "Restore that region or the link to it, or wait for the copy. If the lag grows, raise --region-bandwidth there. Orders wait while it is unreachable, unless you give it up with `tidemark members --forget`."
           runbook: docs/runbook.md#tidemarkregionbehind
 
       - alert: TidemarkRegionsDiffer

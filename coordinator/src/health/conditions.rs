@@ -368,7 +368,7 @@ pub const CONDITIONS: &[Condition] = &[
             })
         }),
     Condition::new("region-behind", "A node may lack events of another region. A warning after a minute, critical after an hour")
-        .remedy("Restore that region or the link to it, or wait for the copy. If the lag grows, raise --region-bandwidth there.")
+        .remedy("Restore that region or the link to it, or wait for the copy. If the lag grows, raise --region-bandwidth there. Orders wait while it is unreachable, unless you give it up with `tidemark members --forget`.")
         .stage("exchanged")
         .alert(Alert::page("TidemarkRegionBehind", Warning, 2))
         .of_nodes(|node| {

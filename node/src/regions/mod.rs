@@ -25,6 +25,7 @@ mod old_days;
 mod pacer;
 mod progress;
 mod serve;
+mod votes;
 mod wire;
 
 pub(crate) use serve::RegionService;
@@ -137,7 +138,7 @@ struct OtherRegion {
     compared: Notify,
     /// Limits the bytes that this node sends there.
     pacer: Pacer,
-    /// Position of the node that is asked about history. It advances when a call fails.
+    /// Position of the node that is asked about history and votes. It advances when a call fails.
     turn: AtomicUsize,
     last_error: Mutex<Option<(Instant, String)>>,
     error_log: LogThrottle,
@@ -341,10 +342,14 @@ impl OtherRegion {
 
     /// Returns a client of the node that is asked about history. All nodes of a region read the same store.
     fn history_client(&self) -> Result<RegionsClient<Link>, Status> {
+        self.client(&self.node_in_turn()?)
+    }
+
+    fn node_in_turn(&self) -> Result<Member, Status> {
         let view = Arc::clone(&self.watcher.view().borrow());
         let nodes: Vec<&Member> = view.nodes().filter(|node| node.state != MemberState::Joining).collect();
         let position = self.turn.load(Ordering::Relaxed).checked_rem(nodes.len());
-        self.client(nodes[position.ok_or_else(|| Status::unavailable("no node is known"))?])
+        Ok(nodes[position.ok_or_else(|| Status::unavailable("no node is known"))?].clone())
     }
 
     /// Records the outcome of a step that called [`history_client`](Self::history_client). Pauses after an error.

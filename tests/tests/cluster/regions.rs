@@ -383,6 +383,52 @@ async fn an_event_that_is_repeated_in_the_other_region_hours_later_counts_once()
     }
 }
 
+fn orders(site: &str, ids: std::ops::Range<u32>, page: &str) -> Value {
+    let order = |id: u32| json!({ "site": site, "kind": "purchase", "id": format!("o{id}"), "order": true, "url": format!("{page}/{id}"), "values": { "revenue_cents": 990 } });
+    ids.map(order).collect()
+}
+
+async fn until_sold(cluster: &Cluster, site: &str, count: u64) {
+    let query = json!({ "site": site, "from": "-1h", "measures": ["count(purchase)", "sum(revenue_cents)"] });
+    until("each order counts once", WAIT_TIMEOUT, || async {
+        let answer = cluster.http.query(query.clone()).await;
+        (answer["rows"] != json!([[count, 990 * count]])).then(|| answer.to_string())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn orders_that_reach_two_regions_at_once_count_once() {
+    let regions = Regions::new();
+    let both = [regions.start("eu", 2).await, regions.start("us", 1).await];
+    for region in &both {
+        until_own(region, SITE, 0).await;
+    }
+    tokio::join!(
+        post(&both[0], orders(SITE, 0..50, "/thanks")),
+        post(&both[1], orders(SITE, 0..50, "/checkout"))
+    );
+    // Once these views of all shards are exchanged, the orders are, too.
+    for region in &both {
+        post(region, json!(regions.views(SITE, 40, Duration::ZERO))).await;
+    }
+    for region in &both {
+        until_own(region, SITE, 80).await;
+        until_sold(region, SITE, 50).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn orders_wait_for_an_unreachable_region_unless_it_is_given_up_or_their_site_is_bound() {
+    let eu = Regions::with_binding().start("eu", 1).await;
+    post(&eu, orders(BOUND, 0..1, "/thanks")).await;
+    let (status, reply) = eu.http.post("/v1/events", orders(SITE, 0..1, "/thanks").to_string()).await;
+    assert!(status == 503 && reply.to_string().contains("members --forget us"), "{status} {reply}");
+    assert!(run(&["members", "--node", &eu.url(0), "--forget", "us"]).await.status.success());
+    post(&eu, orders(SITE, 0..1, "/thanks")).await;
+    until_sold(&eu, SITE, 1).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_that_came_with_a_commit_of_the_other_region_is_known() {
     let regions = Regions::new();

@@ -49,8 +49,8 @@ pub struct RegionWatcher {
     shards: ShardCount,
     bindings: SiteBindings,
     links: LinkPool,
-    /// Polls have their own connections. On a slow link they would time out behind a transfer.
-    poll_links: LinkPool,
+    /// Polls and votes have their own connections. On a slow link they would time out behind a transfer.
+    quick_links: LinkPool,
     view: watch::Sender<Arc<View>>,
     state: Mutex<PollState>,
 }
@@ -69,7 +69,7 @@ impl RegionWatcher {
             shards,
             bindings,
             links: LinkPool::new(Arc::clone(&connect)),
-            poll_links: LinkPool::new(connect),
+            quick_links: LinkPool::new(connect),
             view: watch::Sender::default(),
             state: Mutex::default(),
         }
@@ -108,6 +108,14 @@ impl RegionWatcher {
         self.links.to(address)
     }
 
+    /// Like [`link`](Self::link), for small calls that must not wait behind a transfer.
+    ///
+    /// # Errors
+    /// If the address is invalid.
+    pub fn quick_link(&self, address: &str) -> Result<Link, AddressError> {
+        self.quick_links.to(address)
+    }
+
     fn lock(&self) -> MutexGuard<'_, PollState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -121,7 +129,7 @@ impl RegionWatcher {
             let polled = self.poll(&address).await.map_err(|error| format!("{address}: {error}"));
             self.lock().error = polled.clone().err();
             let addresses = self.addresses();
-            for links in [&self.links, &self.poll_links] {
+            for links in [&self.links, &self.quick_links] {
                 links.keep(&addresses.iter().map(String::as_str).collect());
             }
             if let Err(error) = polled {
@@ -147,7 +155,7 @@ impl RegionWatcher {
 
     async fn poll(&self, address: &str) -> Result<(), String> {
         let began = Instant::now();
-        let mut client = AdminClient::new(self.poll_links.to(address).map_err(|error| error.to_string())?);
+        let mut client = AdminClient::new(self.quick_links.to(address).map_err(|error| error.to_string())?);
         let reply = timeout(POLL_TIMEOUT, client.placement(v1::PlacementRequest {})).await;
         let reply = reply.map_err(|_| format!("no answer within {POLL_TIMEOUT:?}"))?;
         let reply = reply.map_err(|status| cause_of(&status))?.into_inner();

@@ -88,4 +88,9 @@ impl v1::acceptance_server::Acceptance for Services {
             self.0.reply_as_owner(&read_blocks(request.get_ref(), shards)?).await?;
         Ok(Response::new(v1::BlockSet { incomplete, ..write_blocks(&known, shards) }))
     }
+
+    async fn find_votes(&self, request: Request<v1::BlockSet>) -> Result<Response<v1::BlockSet>, Status> {
+        let asked = read_blocks(request.get_ref(), self.0.rules.shards)?;
+        Ok(Response::new(self.0.reply_with_votes(&asked).await))
+    }
 }

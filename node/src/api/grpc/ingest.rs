@@ -14,6 +14,7 @@ mod permitted_events;
 mod repetitions;
 mod rows;
 mod site_parts;
+mod votes;
 
 use super::{Inner, Services};
 use crate::ingest::admission::{Permit, main_site};

@@ -2,38 +2,26 @@
 //!
 //! `tidemark_model::data::order` explains the votes, and decides each step. The copies that arrived together take their steps together, so a
 //! thousand orders need as many calls and syncs as one.
-//!
-//! Invariant: a read finds each vote that was acknowledged before. So all present owners of its shard must answer, and one must be complete.
 
 use super::identities::{Lookup, unchecked};
+use super::votes::{Contests, Votes};
 use super::{BLOCKS_AT_A_TIME, Inner};
 use crate::ingest::acceptance::VOTES_SINCE;
 use crate::ingest::admission::Permit;
 use crate::ingest::refusal::{empty_ack, refuse};
 use crate::replication::router::AdmittedBlock;
-use crate::replication::routing::ShardRouting;
-use futures::future::join_all;
-use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::regions::parts::CoverageByShard;
-use tidemark_history::ties::break_tie;
-use tidemark_model::cluster::member::Member;
 use tidemark_model::data::block::BlockId;
-use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::order::{BallotBox, OrderCopy, Step};
-use tidemark_model::data::sharding::ShardId;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::log_throttle::LogThrottle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// Identities in one search for the orders of 0.5.0. Each order has two for each shard.
 const IDS_AT_ONCE: usize = 32_768;
-/// Concurrent requests to the store.
-const TIES_AT_ONCE: usize = 32;
 /// Pause of copies whose winners another node is storing.
 const PAUSE: Duration = Duration::from_millis(25);
 /// Steps after which a copy is refused, so that its sender waits in place of the node. Most take three or four.
@@ -113,9 +101,6 @@ enum Purpose {
     Event { then: Option<v1::Block> },
 }
 
-/// Votes by shard, or the reason why some may be missing.
-type Votes = BTreeMap<ShardId, Result<Coverage, v1::Refusal>>;
-
 impl Inner {
     /// Replicates the blocks of a batch of rows. The other events count even if its orders must wait.
     ///
@@ -162,19 +147,18 @@ impl Inner {
 
     /// Gives each copy its outcome.
     async fn vote(&self, voters: &mut [Voter]) {
-        let mut won_ties = BTreeSet::new();
+        let mut won_ties = Contests::new();
         for step in 0..MAX_STEPS {
             // A node of 0.5.0 may store a copy at any moment.
-            if step == 0 || self.view.borrow().has_node_before(VOTES_SINCE) {
+            if step == 0 || self.has_node_without_votes() {
                 self.find_unvoted(voters).await;
             }
             self.find_overdue(voters).await;
             let contests = open(voters).map(|voter| voter.order.copy.ballot_box()).collect();
-            let routing = Arc::clone(&self.router.routing.borrow());
-            let votes = self.read_votes(&routing, contests).await;
-            if routing.is_tied() {
-                self.break_ties(voters, &votes, &mut won_ties).await;
-            }
+            let shared = open(voters).filter(|voter| self.regions.shares_site(&voter.order.copy.site()));
+            let shared = shared.map(|voter| voter.order.copy.ballot_box()).collect();
+            let mut votes = self.read_votes(&contests, &mut won_ties).await;
+            self.add_foreign_votes(&mut votes, &shared).await;
             let (mut writes, has_waiting) = self.decide(voters, &votes);
             if writes.is_empty() && has_waiting {
                 sleep(PAUSE).await;
@@ -206,11 +190,13 @@ impl Inner {
         let mut busy = BTreeSet::new();
         for voter in open(voters) {
             let contest = voter.order.copy.ballot_box();
-            let step = match &votes[&contest.shard] {
+            let step = match votes.get(contest) {
                 Ok(_) if busy.contains(&contest) => continue,
+                // If that region is lost now, this copy is the only one.
+                Ok(_) if votes.closed_elsewhere.contains(&contest) && !voter.is_overdue => Step::Wait,
                 Ok(known) => voter.order.copy.next(known, &voter.stored, voter.is_overdue, self.clock.now()),
-                Err(refusal) => {
-                    voter.refuse(refusal);
+                Err(reason) => {
+                    voter.refuse(&unchecked(reason));
                     continue;
                 }
             };
@@ -277,63 +263,14 @@ impl Inner {
         next
     }
 
-    /// Refuses the copies whose contests the missing peer may decide.
-    async fn break_ties(&self, voters: &mut [Voter], votes: &Votes, won: &mut BTreeSet<BallotBox>) {
-        let mut contests: BTreeSet<BallotBox> =
-            open(voters).map(|voter| voter.order.copy.ballot_box()).collect();
-        contests
-            .retain(|contest| votes[&contest.shard].as_ref().is_ok_and(|known| !contest.is_closed(known)));
-        let store = self.history.store();
-        let mut outcomes = stream::iter(&contests - won)
-            .map(|contest| async move { (contest, break_tie(store, contest, &self.id).await) })
-            .buffered(TIES_AT_ONCE);
-        while let Ok(Some((contest, Ok(is_won)))) = timeout(self.router.timeout, outcomes.next()).await {
-            won.extend(is_won.then_some(contest));
-        }
-        let lost = &contests - won;
-        for voter in open(voters).filter(|voter| lost.contains(&voter.order.copy.ballot_box())) {
-            voter.refuse(&unchecked("the other node is away, and may have another copy of the order"));
-        }
-    }
-
-    async fn read_votes(&self, routing: &ShardRouting, contests: Vec<BallotBox>) -> Votes {
-        let mut votes = Votes::new();
-        let mut by_owner: BTreeMap<&Member, CoverageByShard> = BTreeMap::new();
-        for BallotBox { shard, producer } in contests {
-            votes.insert(shard, Ok(Coverage::default()));
-            for owner in routing.placement.writers(shard) {
-                by_owner.entry(owner).or_default().entry(shard).or_default().insert_all(producer);
-            }
-        }
-        let calls: Vec<_> =
-            by_owner.iter().map(|(owner, asked)| self.ask_owner(owner, asked, self.router.timeout)).collect();
-        let replies = join_all(calls).await;
-        let mut complete = BTreeSet::new();
-        for (asked, reply) in by_owner.values().zip(replies) {
-            for &shard in asked.keys() {
-                match (&reply, votes.get_mut(&shard)) {
-                    (Err(status), _) => _ = votes.insert(shard, Err(unchecked(status.message()))),
-                    (Ok(reply), Some(Ok(known))) => {
-                        known.merge(reply.known.get(&shard).unwrap_or(&Coverage::default()));
-                        complete.extend((!reply.incomplete.contains(&shard.get())).then_some(shard));
-                    }
-                    (Ok(_), _) => {}
-                }
-            }
-        }
-        for (_, known) in
-            votes.iter_mut().filter(|(shard, known)| known.is_ok() && !complete.contains(*shard))
-        {
-            *known = Err(unchecked("a node that is away may have another copy of the order"));
-        }
-        votes
+    fn has_node_without_votes(&self) -> bool {
+        self.view.borrow().has_node_before(VOTES_SINCE) || self.regions.has_node_without_votes()
     }
 
     /// Searches all shards for the orders that 0.5.0 has stored without a vote. Once its journals are committed, that takes no call.
     async fn find_unvoted(&self, voters: &mut [Voter]) {
         let since = self.clock.now().minus(self.rules.times.accept_late);
-        let is_recent = self.view.borrow().has_node_before(VOTES_SINCE)
-            || self.acceptance.scopes().has_unvoted_since(since);
+        let is_recent = self.has_node_without_votes() || self.acceptance.scopes().has_unvoted_since(since);
         let lookup = if is_recent { Lookup::AllOwners } else { Lookup::Commits };
         for voters in voters.chunks_mut(IDS_AT_ONCE / 2 / self.rules.shards.get() as usize) {
             let mut searches = Vec::new();

@@ -191,6 +191,11 @@ impl OrderCopy {
         &self.sent
     }
 
+    /// Returns the site of its event.
+    pub fn site(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.event.site)
+    }
+
     /// Returns the time of its event.
     pub fn time(&self) -> EventTime {
         EventTime::from_unix_ms(self.event.time_ms)
@@ -421,7 +426,7 @@ impl OrderCopy {
 
     /// Returns the URL with a parameter that puts it into another shard, such as `/checkout?copy=41`.
     fn url_in(&self, shard: ShardId) -> String {
-        let site = String::from_utf8_lossy(&self.event.site);
+        let site = self.site();
         let url = String::from_utf8_lossy(&self.event.url);
         let url = &url[..url.floor_char_boundary(MAX_URL_BYTES - "?copy=4294967295".len())];
         let separator = if url.contains('?') { '&' } else { '?' };
@@ -446,7 +451,7 @@ impl OrderCopy {
 
     /// Returns a block without events. It lies in the bucket of the claim, whichever copy writes it.
     fn record(&self, id: BlockId, claim: Claim) -> v1::Block {
-        let site = String::from_utf8_lossy(&self.event.site).into_owned();
+        let site = self.site().into_owned();
         record_block(id, site, claim.time_near(self.time(), self.read_at), self.sent.sealed_at_ms)
     }
 }

@@ -1,0 +1,166 @@
+//! Reads the votes on orders, from their owners and from other regions.
+//!
+//! A copy wins by finding no rival, so a read must find each vote that was acknowledged before it began. All present owners of its shard must
+//! answer, one of them must be complete, and each other region must do the same. In any doubt the copy waits at its sender.
+
+use super::Inner;
+use crate::api::grpc::acceptance::{read_blocks, write_blocks};
+use crate::replication::routing::ShardRouting;
+use futures::future::join_all;
+use futures::{StreamExt as _, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidemark_history::regions::parts::CoverageByShard;
+use tidemark_history::ties::break_tie;
+use tidemark_model::cluster::member::Member;
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::order::BallotBox;
+use tidemark_proto::v1;
+use tokio::time::timeout;
+
+/// Concurrent requests to the store.
+const TIES_AT_ONCE: usize = 32;
+
+pub(super) type Contests = BTreeSet<BallotBox>;
+
+/// Result of one read.
+#[derive(Default)]
+pub(super) struct Votes {
+    /// Has each asked shard.
+    by_shard: CoverageByShard,
+    /// Contests that may have further votes, with the reason.
+    doubts: BTreeMap<BallotBox, String>,
+    /// Contests whose winner is stored in another region, and has not arrived here yet.
+    pub(super) closed_elsewhere: Contests,
+}
+
+impl Votes {
+    /// Returns blocks among which are all votes of a contest.
+    pub(super) fn get(&self, contest: BallotBox) -> Result<&Coverage, &str> {
+        self.doubts.get(&contest).map_or(Ok(&self.by_shard[&contest.shard]), |reason| Err(reason))
+    }
+
+    /// Returns those of these contests that are neither closed nor in doubt.
+    fn undecided(&self, contests: &Contests) -> Contests {
+        let is_undecided =
+            |contest: &BallotBox| self.get(*contest).is_ok_and(|known| !contest.is_closed(known));
+        contests.iter().copied().filter(is_undecided).collect()
+    }
+
+    fn add(&mut self, more: &CoverageByShard) {
+        for (&shard, blocks) in more {
+            self.by_shard.entry(shard).or_default().merge(blocks);
+        }
+    }
+
+    fn doubt<'a>(&mut self, contests: impl IntoIterator<Item = &'a BallotBox>, reason: &str) {
+        for &contest in contests {
+            self.doubts.entry(contest).or_insert_with(|| reason.to_owned());
+        }
+    }
+}
+
+impl Inner {
+    /// Reads the votes of this region. `won_ties` keeps the store's verdicts for the next read.
+    pub(super) async fn read_votes(&self, contests: &Contests, won_ties: &mut Contests) -> Votes {
+        let routing = Arc::clone(&self.router.routing.borrow());
+        let mut votes = self.ask_owners(&routing, contests).await;
+        if routing.is_tied() {
+            let undecided = votes.undecided(contests);
+            won_ties.extend(self.break_ties(&undecided - won_ties).await);
+            votes.doubt(
+                undecided.difference(won_ties),
+                "the other node is away, and may have another copy of the order",
+            );
+        }
+        votes
+    }
+
+    /// Adds the votes of all other regions.
+    pub(super) async fn add_foreign_votes(&self, votes: &mut Votes, contests: &Contests) {
+        let asked = votes.undecided(contests);
+        if asked.is_empty() {
+            return;
+        }
+        let shards = self.rules.shards;
+        let replies = match self.regions.find_votes(&write_blocks(&all_blocks(&asked), shards)).await {
+            Ok(replies) => replies,
+            Err(reason) => return votes.doubt(&asked, &reason),
+        };
+        for reply in replies {
+            match read_blocks(&reply, shards) {
+                Ok(known) => votes.add(&known),
+                Err(status) => votes.doubt(&asked, status.message()),
+            }
+            let incomplete = asked.iter().filter(|contest| reply.incomplete.contains(&contest.shard.get()));
+            votes.doubt(
+                incomplete,
+                "a node of another region is away, and may have another copy of the order",
+            );
+        }
+        votes.closed_elsewhere =
+            asked.into_iter().filter(|contest| contest.is_closed(&votes.by_shard[&contest.shard])).collect();
+    }
+
+    /// Reads the votes of this region for another one.
+    pub(in crate::api::grpc) async fn reply_with_votes(&self, asked: &CoverageByShard) -> v1::BlockSet {
+        let mut contests = Contests::new();
+        for (&shard, blocks) in asked {
+            contests.extend(blocks.producers().map(|producer| BallotBox { shard, producer }));
+        }
+        let votes = self.read_votes(&contests, &mut Contests::new()).await;
+        let incomplete = votes.doubts.keys().map(|contest| contest.shard.get()).collect();
+        v1::BlockSet { incomplete, ..write_blocks(&votes.by_shard, self.rules.shards) }
+    }
+
+    async fn ask_owners(&self, routing: &ShardRouting, contests: &Contests) -> Votes {
+        let mut votes = Votes::default();
+        let mut by_owner: BTreeMap<&Member, Contests> = BTreeMap::new();
+        for &contest in contests {
+            votes.by_shard.entry(contest.shard).or_default();
+            for owner in routing.placement.writers(contest.shard) {
+                by_owner.entry(owner).or_default().insert(contest);
+            }
+        }
+        let mut calls = Vec::new();
+        for (owner, asked) in &by_owner {
+            calls.push(async move { self.ask_owner(owner, &all_blocks(asked), self.router.timeout).await });
+        }
+        let mut complete = Contests::new();
+        for (reply, asked) in join_all(calls).await.into_iter().zip(by_owner.values()) {
+            match reply {
+                Ok(reply) => {
+                    votes.add(&reply.known);
+                    complete.extend(
+                        asked.iter().filter(|contest| !reply.incomplete.contains(&contest.shard.get())),
+                    );
+                }
+                Err(status) => votes.doubt(asked, status.message()),
+            }
+        }
+        votes.doubt(contests.difference(&complete), "a node that is away may have another copy of the order");
+        votes
+    }
+
+    /// Returns those of these contests that the missing peer cannot decide.
+    async fn break_ties(&self, contests: Contests) -> Contests {
+        let store = self.history.store();
+        let mut outcomes = stream::iter(contests)
+            .map(|contest| async move { (contest, break_tie(store, contest, &self.id).await) })
+            .buffered(TIES_AT_ONCE);
+        let mut won = Contests::new();
+        while let Ok(Some((contest, Ok(is_won)))) = timeout(self.router.timeout, outcomes.next()).await {
+            won.extend(is_won.then_some(contest));
+        }
+        won
+    }
+}
+
+/// Returns all blocks that can be votes of these contests.
+fn all_blocks(contests: &Contests) -> CoverageByShard {
+    let mut blocks = CoverageByShard::new();
+    for contest in contests {
+        blocks.entry(contest.shard).or_default().insert_all(contest.producer);
+    }
+    blocks
+}

@@ -1,0 +1,74 @@
+//! Asks the other regions for their votes on orders.
+//!
+//! The copies of an order may reach two regions within the half second that an exchange takes. So a vote is written only in its own region,
+//! like any block, but read from all of them.
+
+use super::{Exchange, OtherRegion};
+use crate::ingest::acceptance::VOTES_SINCE;
+use futures::future::try_join_all;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tidemark_proto::v1;
+use tidemark_proto::v1::acceptance_client::AcceptanceClient;
+use tidemark_server::net::link::cause_of;
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+impl Exchange {
+    /// Returns true if another region may accept events of this site.
+    pub(crate) fn shares_site(&self, site: &str) -> bool {
+        !self.others.is_empty() && !self.bindings.is_bound(site)
+    }
+
+    /// Returns true if another region has a node that stores orders without a vote.
+    pub(crate) fn has_node_without_votes(&self) -> bool {
+        self.others.iter().any(|region| region.watcher.view().borrow().has_node_before(VOTES_SINCE))
+    }
+
+    /// Returns the reply of each region that votes.
+    ///
+    /// # Errors
+    /// The reason for which orders must wait.
+    pub(crate) async fn find_votes(&self, contests: &v1::BlockSet) -> Result<Vec<v1::BlockSet>, String> {
+        let calls: Vec<_> =
+            self.others.iter().map(|region| region.find_votes(contests, self.node.router.timeout)).collect();
+        Ok(try_join_all(calls).await?.into_iter().flatten().collect())
+    }
+}
+
+impl OtherRegion {
+    async fn find_votes(
+        &self,
+        contests: &v1::BlockSet,
+        within: Duration,
+    ) -> Result<Option<v1::BlockSet>, String> {
+        let name = self.watcher.name();
+        if self.watcher.contact().is_none() {
+            if self.progress().is_given_up() {
+                return Ok(None);
+            }
+            return Err(format!(
+                "region {name} is unreachable, and may have another copy of the order: restore it, or give it up with `tidemark members --forget {name}`"
+            ));
+        }
+        let turn = self.turn.load(Ordering::Relaxed);
+        let asking = async {
+            let link = self.watcher.quick_link(&self.node_in_turn()?.address);
+            let link = link.map_err(|error| Status::unavailable(error.to_string()))?;
+            AcceptanceClient::new(link).find_votes(contests.clone()).await
+        };
+        let outcome = timeout(within, asking)
+            .await
+            .unwrap_or_else(|_| Err(Status::deadline_exceeded("no reply in time")));
+        if !outcome.as_ref().is_ok_and(|reply| reply.get_ref().incomplete.is_empty()) {
+            // Many calls fail together, and must not turn the whole way round.
+            self.turn.fetch_max(turn + 1, Ordering::Relaxed);
+        }
+        match outcome {
+            Ok(reply) => Ok(Some(reply.into_inner())),
+            // 0.5.0 stores orders without a vote.
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            Err(status) => Err(format!("region {name}: {}", cause_of(&status))),
+        }
+    }
+}
