@@ -6,7 +6,7 @@
 //!
 //! One node per shard is asked for a partial. Nearly always this round is the only one. The queries of a screen or tick share it (`gathering`).
 //!
-//! In the first round, the node with the first shard adds totals of old days for all shards. If nodes see different states of these days, the round
+//! In the first round, one node reads a part, or the totals of an old day, for all shards. If nodes see different states of these days, the round
 //! is repeated, and each node reads the events of its own shards. Before that, a node that has missed a compaction gets a moment to read it.
 //!
 //! If the first round shows that a site may be stored in several spellings, the rounds of a list of URLs start again, and nodes drop no rows.
@@ -79,21 +79,19 @@ impl PartialCollector<'_> {
                 .run(Box::pin(self.catch_up(&mut collected, replacement)))
                 .await;
         }
-        if self.shares_totals() && !collected.agree_on_history() {
+        if !collected.agree_on_history() {
+            if let Some(cache) = self.cache {
+                cache.is_disputed.store(true, Ordering::Relaxed);
+            }
             let participants = readers_of(&std::mem::take(&mut collected.replies));
             let CollectedPartials { replies, missing } =
                 Step::new("ask again: nodes disagree about old days")
-                    .run(self.ask_again(self.question(false), &participants))
+                    .run(self.ask_again(self.question().by_shard(), &participants))
                     .await?;
             collected.replies = replies;
             collected.missing.extend(missing);
         }
         Ok(collected)
-    }
-
-    /// Nodes keep the partials of a repeated query, so these must not depend on what other nodes have read.
-    fn shares_totals(&self) -> bool {
-        self.cache.is_none()
     }
 
     fn is_kept(&self) -> bool {
@@ -107,7 +105,7 @@ impl PartialCollector<'_> {
 
     /// Asks for partials of all shards, together with the job's other queries of this moment.
     async fn first_round(&self) -> Result<CollectedPartials, AnswerError> {
-        let question = Arc::new(self.question(self.shares_totals()));
+        let question = Arc::new(self.question());
         let is_overdue = self.cache.is_some_and(|cache| cache.is_overdue.load(Ordering::Relaxed));
         let half = self.deadline.half();
         if !is_overdue && let Some(result) = self.ask_with_others(Arc::clone(&question)).await {
@@ -187,7 +185,7 @@ impl PartialCollector<'_> {
 
     /// Lets all nodes read a replacement. A cold table gives all late and rejected events to the first shard, and commits do not.
     async fn catch_up(&self, collected: &mut CollectedPartials, replacement: u64) {
-        let mut question = self.question(self.shares_totals());
+        let mut question = self.question();
         question.request.replacement = replacement;
         let participants = readers_of(&collected.replies);
         // The rows are right already, so this round must not cost the answer a shard, or all its time.

@@ -45,6 +45,8 @@ pub(super) struct PartialCache {
     pub(super) is_kept: bool,
     /// Set while the query takes too long. It then asks alone, so that it does not delay each update of its screen.
     pub(super) is_overdue: AtomicBool,
+    /// Set if the partials that nodes keep do not add up. They would stay so, unless the query gets a new name.
+    pub(super) is_disputed: AtomicBool,
 }
 
 /// Replies with a version and a whole partial. Cheap to clone.
@@ -134,6 +136,9 @@ impl PartialCache {
         self.view = self.is_kept.then(|| Arc::clone(routing.view()));
         let is_complete = self.is_kept && self.query.is_some() && !missing::has_gaps(collected);
         self.complete_with = is_complete.then(|| Arc::clone(routing));
+        if std::mem::take(self.is_disputed.get_mut()) && self.follower.get() != Some(&0) {
+            self.follower = OnceLock::new();
+        }
         !is_same
     }
 }

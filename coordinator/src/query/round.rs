@@ -34,6 +34,8 @@ pub(super) struct NodeReply<T> {
 pub(super) enum ReplyData {
     /// No other owner has more.
     Complete,
+    /// The same, but some nodes read files for all. So the time of this reply does not show that another node is slow.
+    Uneven,
     /// The node could not read some data that another owner may have. Of several such replies, the one with the most rows per shard is the
     /// best.
     Incomplete { rows: u64 },
@@ -133,7 +135,7 @@ where
     pub(super) fn finish(mut self, deadline: Deadline) -> RoundResult<T> {
         self.count_fallbacks();
         for (&id, reply) in &self.counted {
-            self.step(id).note(if reply.data == ReplyData::Complete { "" } else { "lacks data" });
+            self.step(id).note(if reply.is_complete() { "" } else { "lacks data" });
         }
         let timeout_reason: Arc<str> = deadline.timeout_failure().reason.into();
         let missing = self.scheduler.missing_shards(Instant::now(), &timeout_reason);
@@ -191,8 +193,14 @@ where
                     "unanswered shards",
                     reply.requested.len().saturating_sub(reply.answered.len()) as u64,
                 );
-                self.latencies.push(self.scheduler.record_latency(id, Instant::now()));
-                if reply.data == ReplyData::Complete {
+                // A node that is not ready replies at once.
+                if !reply.answered.is_empty() {
+                    self.latencies.push(self.scheduler.record_latency(id, Instant::now()));
+                }
+                if reply.data == ReplyData::Uneven {
+                    self.scheduler.expect_uneven_work();
+                }
+                if reply.is_complete() {
                     let verdict = self.scheduler.on_reply(id, &reply.answered);
                     self.apply(verdict, id, reply);
                 } else {
@@ -233,9 +241,13 @@ where
 }
 
 impl<T> NodeReply<T> {
+    fn is_complete(&self) -> bool {
+        !matches!(self.data, ReplyData::Incomplete { .. })
+    }
+
     fn rows_per_shard(&self) -> u64 {
         match self.data {
-            ReplyData::Complete => u64::MAX,
+            ReplyData::Complete | ReplyData::Uneven => u64::MAX,
             ReplyData::Incomplete { rows } => rows / (self.answered.len() as u64).max(1),
         }
     }

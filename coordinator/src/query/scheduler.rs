@@ -457,6 +457,14 @@ impl FanoutScheduler {
         }
     }
 
+    /// Gives the requests in flight a quarter of their time before a hedge, because they may have far more work than those that are done.
+    pub(super) fn expect_uneven_work(&mut self) {
+        for request in &mut self.requests {
+            let available = self.timing.until.saturating_duration_since(request.sent_at);
+            request.slow_at = request.slow_at.max(request.sent_at + available / 4);
+        }
+    }
+
     /// Records that the reply to a request has arrived. Returns its latency.
     pub(super) fn record_latency(&mut self, id: RequestId, now: Instant) -> Duration {
         let request = &self.requests[id.0];

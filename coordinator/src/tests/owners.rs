@@ -68,6 +68,19 @@ async fn a_slow_owner_is_hedged_and_its_late_reply_does_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_node_that_reads_a_part_for_all_is_not_hedged_beside_those_that_do_not() {
+    let cluster = PausedCluster::of(3).await;
+    cluster.ingest(traffic());
+    for node in &cluster.nodes {
+        node.set_behavior(Behavior::SeesOldDaysAs(7, 0));
+    }
+    cluster.nodes[0].set_behavior(Behavior::SlowWithDigest(2 * HEDGE, 7));
+    let (answer, took) = query_totals(&cluster).await;
+    assert_complete(&answer);
+    assert_eq!((took, cluster.metric("tidemark_query_hedges_total").await), (2 * HEDGE, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn fast_replies_are_not_hedged() {
     let cluster = PausedCluster::of(3).await;
     cluster.ingest(traffic());

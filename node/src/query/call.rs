@@ -7,6 +7,7 @@ use super::job::Job;
 use super::live::Tick;
 use super::live::cache::{CacheKey, LockedEntry, Repetition};
 use super::live::spans::ALL_TIME;
+use super::part_readers::PartReaders;
 use super::query_context::QueryContext;
 use super::shared_reads::SharedReads;
 use super::watermark::{SnapshotName, Watermark};
@@ -29,6 +30,7 @@ pub(crate) struct NodeQuery {
     pub(crate) shards: Arc<[ShardReader]>,
     pub(crate) query: Query,
     pub(crate) scan_context: ScanContext,
+    pub(crate) part_readers: PartReaders,
     /// Set if the partial is kept for the next time.
     pub(crate) repetition: Option<Repetition>,
     pub(crate) steps: Step,
@@ -74,10 +76,11 @@ impl QueryExecutor {
         let (watermark, tick) = self.visit_shards(call, snapshot, &queries, &entries).await;
         let reads = SharedReads::new(call, queries.len());
         let mut seated = Vec::new();
-        for NodeQuery { job, shards, query, scan_context, steps, .. } in queries {
+        for NodeQuery { job, shards, query, scan_context, part_readers, steps, .. } in queries {
             let ctx = QueryContext {
                 query,
                 scan_context,
+                part_readers,
                 span: ALL_TIME,
                 now,
                 committed: Arc::default(),
@@ -201,8 +204,28 @@ impl QueryExecutor {
         {
             return Ok(answer);
         }
-        let part = Box::pin(self.plan_and_run(shards, &Arc::new(self.renewed(ctx)))).await?;
-        Ok(NodeAnswer::once(part))
+        let ctx = self.renewed(ctx);
+        if let Some(part_readers) = self.only_reader(&ctx, shards) {
+            let alone = Arc::new(QueryContext { part_readers, ..ctx.clone() });
+            match Box::pin(self.plan_and_run(shards, &alone)).await {
+                // The URLs of the own shards may fit.
+                Err(refused) if refused.is_over_limit() => {}
+                result => return result.map(NodeAnswer::once),
+            }
+        }
+        Box::pin(self.plan_and_run(shards, &Arc::new(ctx))).await.map(NodeAnswer::once)
+    }
+
+    /// A live query, which shares no totals, may gain rows on any node.
+    fn only_reader(&self, ctx: &QueryContext, asked: &[ShardReader]) -> Option<PartReaders> {
+        let all = self.resources.rules.shards;
+        let can_share = ctx.scan_context.shares_totals && asked.len() < all.get() as usize;
+        PartReaders::for_merged_urls(
+            &ctx.query,
+            ctx.committed.history().filter(|_| can_share)?,
+            &ctx.days,
+            all,
+        )
     }
 }
 

@@ -14,6 +14,7 @@ mod day_merger;
 pub(crate) mod job;
 pub(crate) mod live;
 mod memory;
+pub(crate) mod part_readers;
 mod pass;
 pub(crate) mod plan;
 pub(crate) mod query_context;
@@ -34,6 +35,7 @@ use futures::future::{BoxFuture, join_all};
 use job::{Job, QueryBudgets, SiteTurns};
 use live::batches::Batches;
 use live::cache::LiveCache;
+use part_readers::PartReaders;
 use pass::ReadPass;
 use plan::{Attempt, LARGE_SEGMENT_ROWS, MANY_ROWS, Ranking, ShardScope, Snapshot, Strategy, can_rank, plan};
 use query_context::QueryContext;
@@ -348,6 +350,8 @@ impl QueryExecutor {
         ReadScope { shards, ctx, .. }: ReadScope<'a>,
     ) -> BoxFuture<'a, Result<NodePartial, QueryRefused>> {
         Box::pin(async move {
+            let ctx =
+                &Arc::new(QueryContext { part_readers: PartReaders::Owners, ..QueryContext::clone(ctx) });
             let (first, second) = shards.split_at(shards.len() / 2);
             let mut all = Step::new("first half").run(self.plan_and_run(first, ctx)).await?;
             let second = Step::new("second half").run(self.plan_and_run(second, ctx)).await?;

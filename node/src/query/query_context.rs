@@ -5,6 +5,7 @@
 
 use super::job::Job;
 use super::live::spans::Span;
+use super::part_readers::PartReaders;
 use super::shared_reads::Seat;
 use super::watermark::Watermark;
 use crate::committed::closed_tables::BucketTables;
@@ -27,6 +28,8 @@ pub(crate) struct QueryContext {
     pub query: Query,
     /// Settings of its scans.
     pub scan_context: ScanContext,
+    /// Nodes that read its parts.
+    pub part_readers: PartReaders,
     /// Only the buckets of this time are read. Of `days`, it divides only compacted ones.
     pub span: Span,
     /// Separates open buckets from closed ones.

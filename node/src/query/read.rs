@@ -144,6 +144,7 @@ impl QueryExecutor {
                 ctx: Arc::clone(&ctx),
                 pass: pass.clone(),
                 shards: lacks_shards.then(|| filter.shards.clone()),
+                shard_count: self.resources.rules.shards,
                 first_pages: scope.first_pages,
             });
             let reading = Reading {
@@ -196,7 +197,7 @@ impl Reading<'_> {
 
         partial.facts.note_gaps(&files.gaps);
         partial.facts.history_digest =
-            partial.facts.history_digest.wrapping_add(self.cold_requests.digest(&files.cold));
+            partial.facts.history_digest.wrapping_add(self.cold_requests.digest(&files.cold, &partial));
         for (timezone, end_s) in &files.other_days {
             partial.facts.note_other_day(timezone, *end_s);
         }
@@ -237,8 +238,7 @@ impl Reading<'_> {
         for file in &files.segments {
             sources.push(Source::Segment(file, seat.map(|seat| seat.announce_segment(file, &self.filter))));
         }
-        let shards = self.executor.resources.rules.shards;
-        for file in files.cold.iter().filter(|file| self.cold_requests.includes(&file.segment, shards)) {
+        for file in files.cold.iter().filter(|file| self.cold_requests.includes(&file.segment)) {
             sources.push(Source::Cold(file, seat.map(|seat| seat.announce_cold(file, &self.cold_requests))));
         }
         self.ctx.seat.end_announcements(&self.pass);

@@ -1,15 +1,20 @@
 //! A cluster merges the hours of a large day while it is still running, and gives the same answers from their parts.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use super::support::{ask_all, assert_same_answers, clock, days_before, relax_timeouts};
+use super::support::{ask_all, assert_same_answers, clock, days_before, relax_timeouts, restart};
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::Duration;
+use tidemark_client::Subscription;
+use tidemark_coordinator::answer_to_json;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_proto::v1;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
-use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::traffic::history_support::advance;
+use tokio::time::timeout;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const SMALL: &str = "7.example";
@@ -49,27 +54,103 @@ async fn opened_parts(cluster: &Cluster, question: &Value) -> u64 {
     steps.map(|step| step["counts"]["files"].as_u64().unwrap()).sum()
 }
 
+/// Three nodes that have committed three hours.
+struct Day {
+    cluster: Cluster,
+    clock: Arc<TestClock>,
+    midnight: EventTime,
+}
+
+impl Day {
+    async fn start() -> Self {
+        let clock = clock();
+        let midnight = days_before(clock.now(), 0);
+        advance(&clock, 175 * MINUTE);
+        let cluster = Cluster::start(3, 8, clock.clone(), |node, coordinator| {
+            relax_timeouts(node, coordinator);
+            node.compact_after = 60 * MINUTE;
+            node.merged_events = 300;
+        });
+        let cluster = cluster.await;
+        cluster.http.post("/v1/events", json!(events(midnight)).to_string()).await;
+        cluster.until_committed().await;
+        Self { cluster, clock, midnight }
+    }
+
+    /// The first two hours become due, and the third stays in memory.
+    async fn merge(&self) {
+        advance(&self.clock, 61 * MINUTE);
+        let small = json!({"site": SMALL, "from": "today"});
+        let is_merged = || async {
+            Some(opened_parts(&self.cluster, &small).await)
+                .filter(|&parts| parts != 2)
+                .map(|parts| parts.to_string())
+        };
+        until("each hour is one part", WAIT_TIMEOUT, is_merged).await;
+    }
+
+    async fn post_late_view(&self, site: &str, url: &str) {
+        let event = json!([{"site": site, "url": url, "time": self.midnight.plus(70 * MINUTE).to_string()}]);
+        assert_eq!(self.cluster.http.post("/v1/events", event.to_string()).await.0, 200);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_reads_the_one_part_that_a_small_site_has_of_each_merged_hour() {
-    let clock = clock();
-    let midnight = days_before(clock.now(), 0);
-    advance(&clock, 175 * MINUTE);
-    let cluster = Cluster::start(3, 8, clock.clone(), |node, coordinator| {
-        relax_timeouts(node, coordinator);
-        node.compact_after = 60 * MINUTE;
-        node.merged_events = 300;
-    });
-    let cluster = cluster.await;
-    cluster.http.post("/v1/events", json!(events(midnight)).to_string()).await;
-    cluster.until_committed().await;
-    let questions = questions(midnight);
-    let (expected, _) = ask_all(&cluster.http, &questions).await;
-    // The first two hours become due, and the third stays in memory.
-    advance(&clock, 61 * MINUTE);
-    let small = questions.iter().find(|question| question["site"] == SMALL).unwrap();
-    let is_merged = || async {
-        Some(opened_parts(&cluster, small).await).filter(|&parts| parts != 2).map(|parts| parts.to_string())
+    let day = Day::start().await;
+    let questions = questions(day.midnight);
+    let (expected, _) = ask_all(&day.cluster.http, &questions).await;
+    day.merge().await;
+    assert!(assert_same_answers(&day.cluster.http, &questions, &expected).await.contains("events"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_node_ranks_the_urls_of_merged_hours_unless_another_has_late_events() {
+    let mut day = Day::start().await;
+    day.merge().await;
+    restart(&mut day.cluster, 3, |node| node.settle = 60 * MINUTE).await;
+    let to = day.midnight.plus(120 * MINUTE).to_string();
+    let top = |site: &str, limit: u32| json!({"site": site, "from": "today", "to": to, "groupBy": ["url"], "limit": limit});
+    let is_shared = || async {
+        Some(opened_parts(&day.cluster, &top(SMALL, 3)).await)
+            .filter(|&parts| parts != 2)
+            .map(|parts| parts.to_string())
     };
-    until("each hour is one part", WAIT_TIMEOUT, is_merged).await;
-    assert!(assert_same_answers(&cluster.http, &questions, &expected).await.contains("events"));
+    until("one node reads both parts", WAIT_TIMEOUT, is_shared).await;
+    // Each of the smallest pages in turn overtakes the largest. Some of them belong to other nodes than the reader.
+    let rows = day.cluster.http.rows(top("0.example", 20)).await;
+    let views = |row: &[Value]| row[1].as_u64().unwrap();
+    for (most, row) in (views(&rows[0]) + 1..).zip(&rows[14..]) {
+        for _ in views(row)..most {
+            day.post_late_view("0.example", row[0].as_str().unwrap()).await;
+        }
+        assert_eq!(day.cluster.http.rows(top("0.example", 1)).await, [[row[0].clone(), json!(most)]]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_live_answer_follows_a_merge_and_a_range_that_moves_over_parts() {
+    let day = Day::start().await;
+    let question =
+        json!({"site": "0.example", "from": "-4h", "groupBy": ["device"], "measures": ["views", "visitors"]});
+    let query = v1::Query {
+        site: "0.example".to_owned(),
+        from: "-4h".to_owned(),
+        group_by: vec!["device".to_owned()],
+        measures: vec!["views".to_owned(), "visitors".to_owned()],
+        ..v1::Query::default()
+    };
+    let address = format!("http://{}", day.cluster.http_address);
+    let mut live = Subscription::new(vec![address], vec![query], Duration::from_millis(100), 1).unwrap();
+    live.next().await.unwrap();
+    day.merge().await;
+    for _ in 0..4 {
+        day.post_late_view("0.example", "/late").await;
+        let once = day.cluster.http.query(question.clone()).await;
+        let is_equal = |live: Value| live["rows"] == once["rows"] && live["facts"]["complete"] == true;
+        while !live.answer(0).map(answer_to_json).is_some_and(is_equal) {
+            timeout(WAIT_TIMEOUT, live.next()).await.unwrap().unwrap();
+        }
+        advance(&day.clock, 15 * MINUTE);
+    }
 }

@@ -53,7 +53,7 @@ impl Outcome {
 }
 
 impl PartialCollector<'_> {
-    pub(super) fn question(&self, shares_totals: bool) -> Question {
+    pub(super) fn question(&self) -> Question {
         let request = v1::PartialRequest {
             query: Some(self.query.to_node_wire()),
             shard_count: self.shard_count,
@@ -61,7 +61,9 @@ impl PartialCollector<'_> {
             live: self.cache.is_some(),
             follower: self.follower,
             measures: self.measures.to_vec(),
-            shares_totals,
+            // Nodes read a repeated query in different spans, so they would choose different totals.
+            shares_totals: self.cache.is_none(),
+            shares_parts: true,
             divides_flushes: true,
             stored_urls: self.query.stored_urls.to_wire(),
             derived_order: self.query.derived_order_to_wire(),
@@ -155,6 +157,18 @@ fn check_shards(reply: &mut v1::PartialReply, requested: &[u32]) -> Result<(), N
 }
 
 impl Question {
+    /// Lets each node read the events of its own shards. Nodes do not keep that partial, because the next round shares again.
+    pub(super) fn by_shard(self) -> Self {
+        let request = v1::PartialRequest {
+            shares_totals: false,
+            shares_parts: false,
+            live: false,
+            follower: 0,
+            ..self.request
+        };
+        Self { request, known: None, ..self }
+    }
+
     /// Returns the node's last reply to the query.
     fn known(&self, request: &ShardRequest) -> Option<&NodePartial> {
         self.known.as_ref()?.find(&request.peer, &request.shards)
@@ -199,6 +213,8 @@ fn node_reply(
     let data = if partials.iter().any(|content| content.partial.facts.ask_another_owner) {
         let rows = partials.iter().map(|content| content.partial.facts.rows_scanned);
         ReplyData::Incomplete { rows: rows.fold(0, u64::saturating_add) }
+    } else if partials.iter().any(|content| content.partial.facts.history_digest != 0) {
+        ReplyData::Uneven
     } else {
         ReplyData::Complete
     };

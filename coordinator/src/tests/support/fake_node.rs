@@ -52,6 +52,8 @@ pub(crate) enum Behavior {
     /// Never replies to calls of this kind.
     HangsOn(NodeCall),
     Slow(Duration),
+    /// Takes this long for the parts with this digest.
+    SlowWithDigest(Duration, u64),
     /// Never replies to queries that are not limited to a part of the values.
     HangsOnWholeSites,
     /// Never replies to queries with steps of a day.
@@ -299,6 +301,12 @@ impl Cluster for FakeNodeState {
                 self.followers.lock().unwrap().whole(&request, &self.rules)
             }
             Behavior::LacksHistory => self.partial_without_history(&request),
+            Behavior::SlowWithDigest(time, digest) => {
+                tokio::time::sleep(time).await;
+                let mut reply = self.partial(&request, &[]);
+                reply.partial.get_or_insert_default().facts.get_or_insert_default().history_digest = digest;
+                reply
+            }
             Behavior::SeesOldDaysAs(shared, own) => {
                 let mut reply = self.partial(&request, &[]);
                 let facts = reply.partial.get_or_insert_default().facts.get_or_insert_default();

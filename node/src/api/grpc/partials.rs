@@ -8,6 +8,7 @@ use super::{Inner, schema_mismatch};
 use crate::query::call::{NodeAnswer, NodeQuery};
 use crate::query::job::{Job, JobGuard, JobOwner};
 use crate::query::live::cache::Repetition;
+use crate::query::part_readers::PartReaders;
 use crate::query::watermark::SnapshotName;
 use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardHandle, ShardReader};
@@ -224,6 +225,7 @@ impl Inner {
         let query = NodeQuery {
             job: Job::clone(&job),
             shards: Arc::clone(shards),
+            part_readers: PartReaders::new(&query, request.shares_parts),
             query,
             scan_context,
             repetition: repetition.filter(|_| is_kept),

@@ -4,19 +4,19 @@
 //! Does not own: reading it for several queries (`shared_reads`).
 
 use super::{Reading, count_rows, order_measure};
+use crate::query::part_readers::{PartReaders, digest};
 use crate::query::pass::ReadPass;
 use crate::query::plan::first_pages_for_days;
 use crate::query::query_context::QueryContext;
 use crate::query::segment_selection::SelectedCold;
 use crate::query::shared_reads::{ColdTicket, FileRows};
 use std::sync::Arc;
-use tidemark_history::catalog::part::is_part;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::{ColdRequest, ColdRows, Purpose};
 use tidemark_history::reader::{ReadError, ShardSet};
 use tidemark_model::data::allowance::Stopped;
-use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::query::Field;
+use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::ScanResult;
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
@@ -27,29 +27,31 @@ pub(in crate::query) struct ColdRequests {
     pub(super) pass: ReadPass,
     /// Not set if the pass reads all shards.
     pub(super) shards: Option<ShardSet>,
+    pub(super) shard_count: ShardCount,
     pub(super) first_pages: Option<usize>,
 }
 
 impl ColdRequests {
-    /// Returns true if one node reads a part for all. Rows of URLs must come from the node of their shard, which drops the small ones.
     fn is_read_once(&self, table: &v1::Segment) -> bool {
-        self.shards.is_some()
-            && self.ctx.scan_context.shares_totals
-            && is_part(table)
-            && !self.ctx.query.group_by.contains(&Field::Url)
+        self.shards.is_some() && self.ctx.part_readers.shard(table, self.shard_count).is_some()
+    }
+
+    fn has_shard(&self, shard: ShardId) -> bool {
+        self.shards.as_ref().is_none_or(|own| own.contains(shard))
     }
 
     /// Returns false if the node of another shard reads this part.
-    pub(super) fn includes(&self, table: &v1::Segment, shards: ShardCount) -> bool {
-        !self.is_read_once(table)
-            || self.shards.as_ref().is_some_and(|own| own.contains(shards.shard_of(table.checksum)))
+    pub(super) fn includes(&self, table: &v1::Segment) -> bool {
+        self.ctx.part_readers.shard(table, self.shard_count).is_none_or(|shard| self.has_shard(shard))
     }
 
-    /// Returns a digest of the parts that only one node reads. If that of another node differs, the coordinator asks again, shard by shard.
-    pub(super) fn digest(&self, files: &[SelectedCold]) -> u64 {
+    /// Returns a number that all nodes have in common if their rows add up to the answer.
+    pub(super) fn digest(&self, files: &[SelectedCold], rows: &Partial) -> u64 {
+        // The one reader may have dropped a URL that is among the first with these rows.
+        let has_stray_rows = matches!(self.ctx.part_readers, PartReaders::One(shard) if !self.has_shard(shard))
+            && (rows.facts.rows_scanned > 0 || !rows.is_empty());
         let once = files.iter().filter(|file| self.is_read_once(&file.segment));
-        once.map(|file| file.segment.checksum.wrapping_mul(2 * file.days.len() as u64 + 1))
-            .fold(0, u64::wrapping_add)
+        once.map(|file| digest(file, &self.ctx.query)).fold(has_stray_rows.into(), u64::wrapping_add)
     }
 
     pub(in crate::query) fn for_file(

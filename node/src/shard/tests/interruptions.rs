@@ -3,6 +3,7 @@
 use super::test_cluster::{FixedClock, NOW_MS, PATIENCE, TestCluster, batch, event, pages};
 use crate::query::QueryExecutor;
 use crate::query::call::{NodeAnswer, NodeQuery};
+use crate::query::part_readers::PartReaders;
 use crate::query::watermark::SnapshotName;
 use crate::shard::{ShardError, ShardHandle};
 use crate::upkeep::TaskContext;
@@ -30,6 +31,7 @@ async fn ask(node: &TaskContext, shards: &[ShardHandle], query: &Query) -> (usiz
         job: job.clone(),
         shards: shards.iter().map(ShardHandle::reader).collect(),
         query: query.clone(),
+        part_readers: PartReaders::Owners,
         scan_context: ScanContext::default(),
         repetition: None,
         steps: Step::default(),

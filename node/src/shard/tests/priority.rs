@@ -4,6 +4,7 @@ use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
 use crate::committed::closed_tables::ClosedTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::job::QueryBudgets;
+use crate::query::part_readers::PartReaders;
 use crate::query::query_context::QueryContext;
 use crate::query::shared_reads::SharedReads;
 use crate::shard::{AckCollector, CommitChange, IncomingBlock, ShardHandle};
@@ -49,6 +50,7 @@ fn context(version: u64) -> QueryContext {
     let wire = v1::Query { site: "example.com".into(), from: "-2h".into(), ..v1::Query::default() };
     QueryContext {
         query: Query::parse(&wire, &Schema::default(), now()).unwrap(),
+        part_readers: PartReaders::Owners,
         scan_context: ScanContext::default(),
         span: crate::query::live::spans::ALL_TIME,
         now: now(),
