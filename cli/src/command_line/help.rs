@@ -33,7 +33,7 @@ const COMMON_FLAGS: [(&str, &str); 14] = [
     ("import", "site log-format host timezone keep-query skip-old json node token-file"),
     ("replay", "site speed keep-time format log-format json node token-file"),
     ("loadgen", "rate for ramp find-max queries subscribers verify html json node at token-file"),
-    ("verify", "since from to repair json data store config"),
+    ("verify", "site since from to repair json data store config"),
     ("rebuild", "site since from to data store config"),
     ("retain", "delete keep-raw keep-days data store config"),
     ("forget", "site visitor visitor-hash dry-run data store config"),

@@ -4,8 +4,9 @@ use super::Rollback;
 use crate::committed::history::NodeHistory;
 use crate::config::NodeConfig;
 use std::sync::Arc;
+use std::time::Duration;
 use tidemark_history::jobs::JobContext;
-use tidemark_history::jobs::merge::BYTES_PER_EVENT;
+use tidemark_history::jobs::merge::{BYTES_PER_EVENT, Schedule};
 use tidemark_history::rules::StoreRules;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardCount;
@@ -23,6 +24,7 @@ pub(crate) struct JobContexts {
     id: NodeId,
     shards: ShardCount,
     merged_events: u64,
+    compact_after: Duration,
     /// Memory of the current step of the merge.
     pub(super) merge_memory: Budget,
     rules: Arc<StoreRules>,
@@ -50,6 +52,7 @@ impl JobContexts {
             id: config.id.clone(),
             shards: config.shards,
             merged_events: config.merged_events.min(merge_bytes / BYTES_PER_EVENT),
+            compact_after: config.compact_after,
             merge_memory: Budget::new(merge_bytes),
             rules: Arc::new(rules),
             rollback: Arc::new(rollback),
@@ -63,6 +66,15 @@ impl JobContexts {
 
     pub(crate) fn get(&self) -> Option<JobContext> {
         self.with_rules(&self.rules)
+    }
+
+    /// Returns the schedule of the merge for the whole cluster.
+    pub(super) fn schedule(&self, context: &JobContext) -> Schedule {
+        Schedule {
+            compact_after: Some(self.compact_after),
+            keep_raw: self.rules.retention.raw,
+            ..Schedule::new(context)
+        }
     }
 
     pub(super) fn with_rules(&self, rules: &StoreRules) -> Option<JobContext> {

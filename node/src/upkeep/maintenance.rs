@@ -4,6 +4,7 @@ mod rules;
 
 use super::context::TaskContext;
 use super::job_contexts::JobContexts;
+use super::pause_after;
 use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::replication::routing::ShardRouting;
@@ -40,7 +41,6 @@ pub(super) struct DayMaintainer {
     history: Arc<NodeHistory>,
     job_contexts: JobContexts,
     rules: RulesKeeper,
-    compact_after: Duration,
     routing: watch::Receiver<Arc<ShardRouting>>,
     meter: NodeMeter,
     /// Days that are due and have a damaged segment, with the time of their next attempt.
@@ -52,6 +52,8 @@ pub(super) struct DayMaintainer {
     /// Time and rules of the last retention.
     retained: Option<(Instant, StoreRules)>,
     read_rules_at: Instant,
+    /// Time between two plans without a step.
+    pause: Duration,
 }
 
 impl DayMaintainer {
@@ -60,7 +62,6 @@ impl DayMaintainer {
             history: Arc::clone(&context.history),
             job_contexts: context.job_contexts.clone(),
             rules: RulesKeeper::new(context),
-            compact_after: context.config.compact_after,
             routing: context.resources.routing.clone(),
             meter: context.meter.clone(),
             damaged_days: BTreeMap::new(),
@@ -68,6 +69,7 @@ impl DayMaintainer {
             widen_again_at: BTreeMap::new(),
             retained: None,
             read_rules_at: Instant::now(),
+            pause: LOOK_EVERY,
         }
     }
 
@@ -87,7 +89,7 @@ impl DayMaintainer {
                 self.retain_if_due(&stop).await;
             }
             if !has_merged {
-                stop.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await;
+                stop.run_until_cancelled(tokio::time::sleep(self.pause)).await;
             }
         }
     }
@@ -101,13 +103,13 @@ impl DayMaintainer {
         };
         self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
         let mut schedule = Schedule {
-            compact_after: Some(self.compact_after),
-            keep_raw: self.job_contexts.rules().retention.raw,
             own: routing.placement.shards().filter(|&shard| routing.rank(shard) == Some(0)).collect(),
             skipped: self.damaged_days.keys().copied().collect(),
-            ..Schedule::new(&context)
+            ..self.job_contexts.schedule(&context)
         };
+        let began = Instant::now();
         if merge::plan(&history, &schedule).is_empty() {
+            self.pause = pause_after(began.elapsed(), LOOK_EVERY);
             return false;
         }
         let agreed = self.rules.agreed(&routing.view).await.ok();

@@ -202,7 +202,9 @@ impl MemoryMonitor {
         }
         frame_bytes += closed_bytes;
         rows += closed_rows;
-        let used_bytes = self.update_used(frame_bytes + self.resources.committed_blocks.heap_bytes());
+        let id_bytes = self.resources.committed_blocks.heap_bytes();
+        self.admission.set_id_bytes(id_bytes);
+        let used_bytes = self.update_used(frame_bytes + id_bytes);
         let up = self.shards.iter().filter(|shard| shard.is_up()).count();
         let meter = &self.meter;
         meter.memory_bytes.set(used_bytes);

@@ -10,7 +10,6 @@ mod job_contexts;
 mod maintenance;
 mod memory;
 mod merge;
-mod overdue;
 mod rollback;
 mod store_usage;
 mod verification;
@@ -129,4 +128,9 @@ async fn recover(node: NodeId, shards: Vec<ShardHandle>, recovered: Arc<AtomicBo
     let rows: u64 = counted.iter().flatten().map(|usage| usage.rows).sum();
     recovered.store(true, Ordering::Relaxed);
     tracing::info!(%node, rows, took = ?started.elapsed(), "counted the blocks of the journal");
+}
+
+/// Returns the pause after a pass over the whole catalog. That of two busy years has a million entries, and gets a hundredth of the time.
+fn pause_after(took: Duration, usual: Duration) -> Duration {
+    (took * 100).clamp(usual, usual * 10)
 }

@@ -1,17 +1,19 @@
 //! Measures the size of history, the free space of its folder and the lag of merges, for the metrics.
 
 use super::context::TaskContext;
-use super::overdue::merge_due_since;
+use super::{JobContexts, pause_after};
 use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::usage::StoreUsage;
+use tidemark_history::jobs::merge;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::StoreLocation;
 use tidemark_model::data::time::Clock;
 use tidemark_server::work;
+use tokio::time::Instant;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(10);
 /// Interval until history is loaded.
@@ -21,7 +23,7 @@ pub(super) struct StoreMeter {
     history: Arc<NodeHistory>,
     clock: Arc<dyn Clock>,
     retention: Retention,
-    compact_after: Duration,
+    job_contexts: JobContexts,
     /// `None` for a store in a cloud.
     folder: Option<PathBuf>,
     meter: NodeMeter,
@@ -42,7 +44,7 @@ impl StoreMeter {
             history: Arc::clone(&context.history),
             clock: Arc::clone(&context.clock),
             retention: context.config.retention,
-            compact_after: context.config.compact_after,
+            job_contexts: context.job_contexts.clone(),
             folder,
             meter: context.meter.clone(),
         }
@@ -56,7 +58,10 @@ impl StoreMeter {
                 continue;
             };
             let now = self.clock.now();
-            let due = merge_due_since(&history, self.compact_after, now);
+            let began = Instant::now();
+            // The catalog tells, so a merge that hangs or never starts shows as well.
+            let schedule = self.job_contexts.get().map(|context| self.job_contexts.schedule(&context));
+            let due = schedule.and_then(|schedule| merge::due_since(&history, &schedule));
             self.meter.merge_due_since_timestamp_seconds.set(due.map_or(0, |time| time.as_unix_ms() / 1000));
             // During an outage the folder may be an empty mount point on another disk.
             let folder = self.folder.clone().filter(|_| self.history.outage().is_none());
@@ -74,7 +79,7 @@ impl StoreMeter {
             meter.store_disk_bytes.set(disk.as_ref().map_or(0, |disk| disk.total_bytes));
             meter.store_disk_free_bytes.set(disk.as_ref().map_or(0, |disk| disk.free_bytes));
             meter.store_full_timestamp_seconds.set(full.map_or(0, |time| time.as_unix_ms() / 1000));
-            tokio::time::sleep(MEASURE_EVERY).await;
+            tokio::time::sleep(pause_after(began.elapsed(), MEASURE_EVERY)).await;
         }
     }
 }

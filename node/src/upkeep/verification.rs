@@ -65,8 +65,9 @@ impl CommitVerifier {
         let verifying = async {
             // Only current commits: the set does not grow beyond their number.
             let mut done: BTreeSet<Key> = BTreeSet::new();
+            let mut backlog = Backlog::default();
             loop {
-                let pause = self.step(&mut done).await;
+                let pause = self.step(&mut done, &mut backlog).await;
                 tokio::time::sleep(pause).await;
             }
         };
@@ -74,10 +75,10 @@ impl CommitVerifier {
     }
 
     /// Verifies one commit, if one is due. Returns the pause before the next one.
-    async fn step(&self, done: &mut BTreeSet<Key>) -> Duration {
+    async fn step(&self, done: &mut BTreeSet<Key>, backlog: &mut Backlog) -> Duration {
         let unverified = self.unverified(done);
         let since = |commit: &Arc<CommitRecord>| made_at(commit).max(self.started);
-        self.meter.flow().unverified_since(unverified.iter().map(since).min());
+        self.meter.flow().unverified_since(backlog.update(unverified.iter().map(since).min()));
         let (Some(commit), Some(verifier)) = (unverified.last(), self.verifier()) else {
             return self.every;
         };
@@ -86,7 +87,7 @@ impl CommitVerifier {
         let took = began.elapsed();
         let has_failed = verified.is_err();
         self.record(commit, verified, took, done);
-        let oldest = self.unverified(done).iter().map(since).min();
+        let oldest = backlog.update(self.unverified(done).iter().map(since).min());
         self.meter.flow().unverified_since(oldest);
         match oldest {
             Some(oldest) if !has_failed => pause_in_backlog(took, self.clock.now().since(oldest)),
@@ -151,6 +152,17 @@ impl CommitVerifier {
     }
 }
 
+/// Time since which commits wait. The merge takes the oldest ones away, and that must not hide a node that never catches up.
+#[derive(Default)]
+struct Backlog(Option<EventTime>);
+
+impl Backlog {
+    fn update(&mut self, oldest: Option<EventTime>) -> Option<EventTime> {
+        self.0 = oldest.and(self.0.or(oldest));
+        self.0
+    }
+}
+
 /// Returns the pause while commits wait. It depends on the work alone: any fixed pause is too long from some rate of commits on.
 fn pause_in_backlog(took: Duration, longest_wait: Duration) -> Duration {
     SHORTEST_PAUSE.max(if longest_wait > HURRY_AFTER { took } else { took * PAUSE_FACTOR })
@@ -178,6 +190,16 @@ fn log(commit: &CommitRecord, report: &VerifyReport) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backlog_lasts_until_no_commit_waits() {
+        let [first, second] = [1, 2].map(|ms| Some(EventTime::from_unix_ms(ms)));
+        let mut backlog = Backlog::default();
+        assert_eq!(
+            [first, second, None, second].map(|oldest| backlog.update(oldest)),
+            [first, first, None, second]
+        );
+    }
 
     #[test]
     fn verification_takes_a_tenth_of_the_time_and_half_if_it_is_behind() {

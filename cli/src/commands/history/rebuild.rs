@@ -29,7 +29,7 @@ pub(crate) async fn run(options: &RebuildOptions) -> anyhow::Result<()> {
     let site = Some(options.site.as_str()).filter(|site| *site != "*");
     let text = match jobs::rebuild(&context, site, from, to, &maintenance.rules.schema).await? {
         Some(rebuilt) => format!(
-            "rebuilt {} buckets; {} is valid now, and nodes read it within five minutes\n",
+            "rebuilt {} buckets; {} is valid now, and nodes read it within ten seconds\n",
             rebuilt.buckets,
             rebuilt.record.path()
         ),

@@ -2,6 +2,7 @@
 
 use super::{BucketRange, MaintenanceOptions};
 use crate::output;
+use crate::settings::values;
 use crate::show::grid::{Align, Grid};
 use clap::Args;
 use serde_json::json;
@@ -14,6 +15,12 @@ use tidemark_history::jobs::{self, JobContext};
 /// Options of `tidemark verify`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct VerifyOptions {
+    /// Site, or * for all sites
+    ///
+    /// One site reads little of the others. It leaves out the checksums of blocks, which cover all sites.
+    #[arg(long, value_name = "SITE", value_parser = values::site_or_all, default_value = "*")]
+    site: String,
+
     #[command(flatten)]
     pub(crate) range: BucketRange,
 
@@ -37,6 +44,7 @@ pub(crate) async fn run(options: &VerifyOptions) -> anyhow::Result<()> {
     let maintenance = options.tool.open().await?;
     let settings = maintenance.job_settings("verify")?;
     let verifier = Verifier::new(maintenance.store.clone(), Arc::clone(&maintenance.catalog), &settings);
+    let verifier = verifier.for_site(Some(options.site.clone()).filter(|site| site != "*"));
     let mut report = verifier.verify(from, to).await?;
     if options.repair && !report.is_equal() {
         repair(&maintenance.job_context("repair")?, &report.different_days).await?;

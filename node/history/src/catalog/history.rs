@@ -44,6 +44,24 @@ struct Replacements {
     faults: BTreeMap<u64, HistoryFault>,
 }
 
+/// A replacement in the form in which snapshots share it.
+#[derive(Debug)]
+pub(super) struct ReplacedDays {
+    number: u64,
+    committed_at: EventTime,
+    days: BTreeMap<DayStart, Arc<DayReplacement>>,
+}
+
+impl ReplacedDays {
+    pub(super) fn new(record: &ReplacementRecord) -> Self {
+        Self {
+            number: record.number(),
+            committed_at: EventTime::from_unix_ms(record.message().committed_at_ms),
+            days: DayReplacement::all_of(record).map(|(day, part)| (day, Arc::new(part))).collect(),
+        }
+    }
+}
+
 /// Sites that have rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownSites {
@@ -65,14 +83,21 @@ impl History {
 
     /// Returns this history with one more replacement.
     #[must_use]
-    pub fn with_replacement(mut self, record: &ReplacementRecord) -> Self {
-        for (day, part) in DayReplacement::all_of(record) {
-            self.change(day, |day| day.add_replacement(Arc::new(part)));
+    pub fn with_replacement(self, record: &ReplacementRecord) -> Self {
+        self.with_replaced_days(&ReplacedDays::new(record))
+    }
+
+    #[must_use]
+    pub(super) fn with_replaced_days(
+        mut self,
+        ReplacedDays { number, committed_at, days }: &ReplacedDays,
+    ) -> Self {
+        for (&day, part) in days {
+            self.change(day, |day| day.add_replacement(Arc::clone(part)));
         }
         let replacements = Arc::make_mut(&mut self.replacements);
-        let committed_at = EventTime::from_unix_ms(record.message().committed_at_ms);
-        replacements.known.insert(record.number(), (committed_at, record.days().collect()));
-        replacements.faults.remove(&record.number());
+        replacements.known.insert(*number, (*committed_at, days.keys().copied().collect()));
+        replacements.faults.remove(number);
         self
     }
 

@@ -6,11 +6,15 @@
 //! The hash also puts each site into one of sixteen *lanes*. Parts of different lanes share no site, so different nodes can merge them.
 
 use crate::reader::archive::flush_name;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
+
+/// Sites up to which one file does for all, if their events fit.
+pub(crate) const FEW_SITES: usize = 8;
 
 /// Site, whatever its spelling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,6 +68,18 @@ impl Lanes {
 /// Returns true if the entry of a cold table names its sites.
 pub const fn is_part(table: &v1::Segment) -> bool {
     !table.site_hashes.is_empty()
+}
+
+/// Returns true if these parts have so many sites that work for one of them should leave the others alone.
+pub(crate) fn have_many_sites(parts: &[v1::Segment]) -> bool {
+    let mut sites = BTreeSet::new();
+    parts.iter().flat_map(|part| &part.site_hashes).any(|hash| sites.insert(hash) && sites.len() > FEW_SITES)
+}
+
+/// Returns false if a segment has none of these buckets.
+pub(crate) fn has_buckets(segment: &v1::Segment, buckets: &Range<BucketStart>) -> bool {
+    let times = time_range(segment);
+    times.start < buckets.end.time() && buckets.start.time() < times.end
 }
 
 /// Returns a time that has all buckets of a segment.

@@ -8,7 +8,7 @@
 
 use super::damage::HistoryFault;
 use super::error::CatalogError;
-use super::history::History;
+use super::history::{History, ReplacedDays};
 use super::settings::{CatalogSettings, RefreshScope};
 use crate::catalog::commit::CommitRecord;
 use crate::catalog::replacement::ReplacementRecord;
@@ -33,7 +33,7 @@ type CommitKey = (BucketStart, u64);
 /// Records and damage that a refresh found.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    replacements: Vec<ReplacementRecord>,
+    replacements: Vec<ReplacedDays>,
     faulty_replacements: Vec<(u64, HistoryFault)>,
     commits: Vec<Arc<CommitRecord>>,
     faulty_commits: Vec<(CommitKey, HistoryFault)>,
@@ -57,7 +57,7 @@ impl Changes {
 
     fn apply_replacements(&self, mut history: History) -> History {
         for record in &self.replacements {
-            history = history.with_replacement(record);
+            history = history.with_replaced_days(record);
         }
         for (number, fault) in &self.faulty_replacements {
             history = history.with_faulty_replacement(*number, fault.clone());
@@ -169,7 +169,8 @@ impl<'a> RefreshPass<'a> {
         while let Some((number, bytes)) = reads.try_next().await? {
             let fault = match bytes.map(|bytes| ReplacementRecord::decode(number, &bytes)) {
                 Some(Ok(record)) => {
-                    changes.replacements.push(record.without_segments(|day| !replaced_days.insert(day)));
+                    let record = record.without_segments(|day| !replaced_days.insert(day));
+                    changes.replacements.push(ReplacedDays::new(&record));
                     continue;
                 }
                 Some(Err(fault)) => HistoryFault::Unreadable(fault),

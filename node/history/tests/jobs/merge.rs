@@ -20,11 +20,11 @@ use tidemark_proto::v1;
 use tokio::sync::Notify;
 
 const MERGED_EVENTS: u64 = 400;
-const LARGE: &str = "site0.com";
-const SMALL: &str = "site7.com";
+pub(super) const LARGE: &str = "site0.com";
+pub(super) const SMALL: &str = "site7.com";
 
 /// Returns events of which a third are of the large site, and the others of small ones.
-fn traffic(count: usize, sites: usize, bucket: usize) -> Vec<TestEvent> {
+pub(super) fn traffic(count: usize, sites: usize, bucket: usize) -> Vec<TestEvent> {
     let mut all = events(bucket as u64, count, day(), &[bucket]);
     for (at, event) in all.iter_mut().enumerate() {
         event.site = format!("site{}.com", if at % 3 == 0 { 0 } else { at % sites });
@@ -33,7 +33,7 @@ fn traffic(count: usize, sites: usize, bucket: usize) -> Vec<TestEvent> {
 }
 
 /// Commits 900 events in each of the first hours.
-async fn world_with_hours(count: usize) -> World {
+pub(super) async fn world_with_hours(count: usize) -> World {
     let mut world = World::of_tables(4).await;
     for at in (0..count * 12).step_by(4) {
         world.clock.set(bucket(day(), at).end());
@@ -42,7 +42,7 @@ async fn world_with_hours(count: usize) -> World {
     world
 }
 
-fn settings(world: &World) -> JobSettings {
+pub(super) fn settings(world: &World) -> JobSettings {
     JobSettings {
         merged_events: MERGED_EVENTS,
         old_events: [("*".to_owned(), OldEvents::Returning)].into(),
@@ -66,7 +66,7 @@ async fn merge_all(world: &World, settings: JobSettings) -> Vec<Step> {
     taken
 }
 
-fn parts(world: &World, site: Option<&str>) -> Vec<v1::Segment> {
+pub(super) fn parts(world: &World, site: Option<&str>) -> Vec<v1::Segment> {
     let mut parts = world.catalog.current().day(day()).unwrap().form().cold_tables().to_vec();
     parts.retain(|part| site.is_none_or(|site| SiteHash::new(site).may_be_in(part)));
     parts
@@ -243,29 +243,6 @@ async fn files_stay_as_0_5_0_has_them_until_going_back_has_ended() {
 }
 
 #[tokio::test]
-async fn forget_needs_only_the_parts_of_its_site_and_the_tables_of_its_visitor() {
-    let mut world = world_with_hours(2).await;
-    world
-        .commit(&[TestEvent { site: SMALL.to_owned(), visitor: Some(99), ..traffic(1, 1, 50).remove(0) }])
-        .await;
-    jobs::compact(&world.context_with(settings(&world)), day()).await.unwrap();
-    let history = world.catalog.current();
-    let tables = history.day(day()).unwrap().form().five_minutes().iter().filter(|table| table.rows > 1);
-    let own = parts(&world, Some(SMALL));
-    for other in parts(&world, None).iter().filter(|part| !own.contains(part)).chain(tables) {
-        world.store.delete(&other.path).await.unwrap();
-    }
-    let request = ForgetRequest {
-        site: SMALL.to_owned(),
-        visitor: hash_text("v99"),
-        schema: Arc::clone(&world.schema),
-        dry_run: false,
-    };
-    assert_eq!(jobs::forget(&world.context(0), &request).await.unwrap().events, 1);
-    assert_ne!(parts(&world, Some(SMALL)), own);
-}
-
-#[tokio::test]
 async fn hourly_replacements_become_garbage_although_further_ones_follow() {
     let world = world_with_hours(3).await;
     for hour in 2..=4 {
@@ -330,4 +307,33 @@ async fn a_day_just_past_the_size_of_a_run_gives_a_small_site_one_part() {
     }
     jobs::compact(&world.context_with(settings(&world)), day()).await.unwrap();
     assert_eq!(parts(&world, Some(SMALL)).len(), 1);
+}
+
+#[tokio::test]
+async fn a_busy_hour_is_due_from_its_own_end_and_a_quiet_one_from_that_of_its_day() {
+    for (merged_events, due) in [(900, hours(2)), (901, hours(25))] {
+        let world = world_with_hours(1).await;
+        let context = world.context_with(JobSettings { merged_events, ..settings(&world) });
+        let due_since = |age| {
+            merge::due_since(
+                &world.catalog.current(),
+                &Schedule { now: day().time().plus(age), ..schedule(&context) },
+            )
+        };
+        assert_eq!([due_since(hours(1)), due_since(days(3))], [None, Some(day().time().plus(due))]);
+    }
+}
+
+#[tokio::test]
+async fn one_run_past_those_that_are_joined_at_once_loses_no_event() {
+    let mut world = World::of_tables(1).await;
+    for at in 0..257 {
+        world.commit(&traffic(2, 2, at)).await;
+    }
+    world.clock.set(day().end().plus(hours(1)));
+    merge_all(&world, JobSettings { merged_events: 2, ..settings(&world) }).await;
+    assert_eq!(parts(&world, Some(LARGE)).len(), 257);
+    merge_all(&world, JobSettings { merged_events: 100_000, ..settings(&world) }).await;
+    assert!(parts(&world, Some(LARGE)).len() <= 2);
+    assert_whole(&world).await;
 }

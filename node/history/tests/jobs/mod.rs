@@ -5,6 +5,7 @@ mod event_tables;
 mod forget;
 mod local_days;
 mod merge;
+mod one_site;
 mod rebuild;
 mod rebuilt_tables;
 mod repair;

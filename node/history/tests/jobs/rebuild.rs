@@ -17,7 +17,7 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 
 /// Returns the expected rows under the new schema if only some events were counted with it. The others lack new dimensions
 /// and measures.
-fn expected(world: &World, is_new: impl Fn(&TestEvent) -> bool, of_days: bool) -> Vec<String> {
+pub(crate) fn expected(world: &World, is_new: impl Fn(&TestEvent) -> bool, of_days: bool) -> Vec<String> {
     let events: Vec<TestEvent> = world
         .events
         .iter()

@@ -15,6 +15,8 @@ use tidemark_proto::v1;
 
 /// Time for which a request reads footers. The list is incomplete if some are left.
 const READ_WITHIN: Duration = Duration::from_millis(300);
+/// Unreadable footers after which a search ends. During an outage it would try those of two years.
+const MAX_FAILURES: usize = 64;
 
 /// Sites of segments whose records do not list them.
 #[derive(Debug, Default)]
@@ -23,6 +25,8 @@ pub(super) struct UnlistedSites {
     hashes: BTreeSet<SiteHash>,
     /// Paths of the segments that were read.
     paths: BTreeSet<String>,
+    /// Newest replacement of the last search that has read everything.
+    searched_replacement: u64,
 }
 
 impl UnlistedSites {
@@ -38,10 +42,11 @@ struct UnlistedSegment<'a> {
     is_cold: bool,
 }
 
-fn unlisted_segments(history: &History) -> Vec<UnlistedSegment<'_>> {
+fn unlisted_segments(history: &History, searched_replacement: u64) -> Vec<UnlistedSegment<'_>> {
     let mut segments = Vec::new();
     for day in history.all_days() {
-        if day.record().is_some_and(|record| record.sites().is_none()) {
+        let is_new = day.replacement().is_some_and(|replacement| replacement.number > searched_replacement);
+        if is_new && day.record().is_some_and(|record| record.sites().is_none()) {
             segments.extend(day.form().day_rows().iter().map(|segment| (segment, false)));
             segments.extend(day.form().cold_tables().iter().map(|segment| (segment, true)));
         }
@@ -81,11 +86,11 @@ impl NodeHistory {
 
     /// Reads the footers that were not read yet. Returns false if some cannot be read; the next call tries them again.
     async fn read_unlisted_sites(&self, history: &History) -> bool {
-        let mut segments = unlisted_segments(history);
+        let mut segments = unlisted_segments(history, self.lock_unlisted_sites().searched_replacement);
         segments.retain(|unlisted| !self.lock_unlisted_sites().has_all(unlisted.segment));
         let named: BTreeSet<&String> = segments.iter().map(|unlisted| &unlisted.segment.path).collect();
         self.lock_unlisted_sites().paths.retain(|path| named.contains(path));
-        let mut has_all = true;
+        let mut failures = 0;
         for unlisted in &segments {
             let is_read = |sites: &UnlistedSites| {
                 sites.paths.contains(&unlisted.segment.path) || sites.has_all(unlisted.segment)
@@ -102,11 +107,17 @@ impl NodeHistory {
                 }
                 Err(error) => {
                     tracing::debug!(%error, "cannot read the sites of a segment");
-                    has_all = false;
+                    failures += 1;
+                    if failures == MAX_FAILURES {
+                        break;
+                    }
                 }
             }
         }
-        has_all
+        if failures == 0 && history.damaged().is_empty() {
+            self.lock_unlisted_sites().searched_replacement = history.next_replacement() - 1;
+        }
+        failures == 0
     }
 
     async fn sites_in(&self, unlisted: &UnlistedSegment<'_>) -> Result<Vec<String>, ReadError> {

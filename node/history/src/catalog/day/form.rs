@@ -11,6 +11,7 @@
 //! Owns: the forms, and their encoding as the lists of a record.
 //! Does not own: the steps between them (`jobs`), choosing the segments for a query (`tidemark-node`).
 
+use crate::catalog::part::SiteHash;
 use crate::format::table::is_table;
 use std::collections::BTreeSet;
 use tidemark_proto::v1;
@@ -74,6 +75,12 @@ impl DayForm {
             Self::Compacted { cold, .. } | Self::Cold { cold } => cold,
             Self::Commits | Self::Rows { .. } | Self::DayRows { .. } | Self::Expired => &[],
         }
+    }
+
+    /// Returns those of the cold tables that may have a site, or all.
+    pub(crate) fn parts_for(&self, site: Option<&str>) -> Vec<&v1::Segment> {
+        let site = site.map(SiteHash::new);
+        self.cold_tables().iter().filter(|table| site.is_none_or(|site| site.may_be_in(table))).collect()
     }
 
     /// Returns the tables, or the five-minute rows in their place.

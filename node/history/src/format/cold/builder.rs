@@ -6,6 +6,7 @@
 use super::slice::{DIMENSIONS, Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
 use foldhash::fast::RandomState;
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::dictionary::Dictionary;
@@ -217,6 +218,21 @@ impl SliceBuilder {
             events += 1;
         }
         events
+    }
+
+    /// Removes the events and facts of some buckets.
+    pub(crate) fn remove(&mut self, buckets: &Range<BucketStart>) {
+        let events = (0..).zip(&self.buckets);
+        let kept: Vec<u32> =
+            events.filter_map(|(event, bucket)| (!buckets.contains(bucket)).then_some(event)).collect();
+        for field in &mut self.fields {
+            field.ids = reordered(&field.ids, &kept);
+        }
+        for column in self.values.iter_mut().chain([&mut self.visitors]) {
+            *column = reordered(column, &kept);
+        }
+        self.buckets.retain(|bucket| !buckets.contains(bucket));
+        self.facts.retain(|bucket, _| !buckets.contains(bucket));
     }
 
     /// Returns the slice; `None` if it has neither events nor facts.

@@ -544,6 +544,11 @@ impl ColdFooter {
         self.0.sites.iter().map(|(site, _)| site.name.as_str())
     }
 
+    /// Returns the names under which the table has a site, or all sites, ascending.
+    pub(crate) fn spellings(&self, site: Option<&str>) -> Vec<String> {
+        self.positions(site).map(|position| self.site(position).name.clone()).collect()
+    }
+
     /// Returns each spelling of a site with the number of its events.
     pub(crate) fn events_by_site(&self) -> impl Iterator<Item = (&str, u64)> {
         self.0.sites.iter().map(|(site, _)| (site.name.as_str(), site.events))

@@ -22,6 +22,7 @@ mod builder;
 mod chunks;
 mod codec;
 mod column;
+mod fingerprint;
 mod footer;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -40,6 +41,7 @@ mod write;
 
 pub use batch::{BatchRows, ColdBatch};
 pub(crate) use builder::{LocalDay, SliceBuilder, TextIds};
+pub(crate) use fingerprint::Fingerprint;
 pub use footer::ColdFooter;
 pub use plan::ColdPlan;
 pub use request::{ColdRequest, Purpose, Span};

@@ -122,7 +122,7 @@ pub(crate) struct Slice {
     pub(crate) head: SliceHead,
     /// By field: the texts that events have, ascending.
     pub(super) keys: Vec<Vec<String>>,
-    pub(super) facts: BTreeMap<BucketStart, SiteFacts>,
+    pub(crate) facts: BTreeMap<BucketStart, SiteFacts>,
     /// Not set if the site keeps totals only.
     pub(super) events: Option<Events>,
     pub(super) totals: Option<Totals>,

@@ -11,9 +11,11 @@ pub(crate) mod index;
 pub(crate) mod plan;
 pub(crate) mod read;
 mod rows;
+mod site_events;
 mod table;
 mod table_facts;
 pub(crate) mod verified_columns;
 
 pub use footer::Footer;
 pub use plan::{ReadPlan, Selection};
+pub(crate) use site_events::ColumnNames;

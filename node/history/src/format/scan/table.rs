@@ -173,7 +173,12 @@ impl TableReader<'_> {
     }
 
     /// Reads a dimension. Values that are too long are not set, as in memory.
-    fn dimension(&self, group: usize, name: &str, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
+    pub(super) fn dimension(
+        &self,
+        group: usize,
+        name: &str,
+        spans: &[RowSpan],
+    ) -> Result<TextRows, SegmentError> {
         let mut values = match self.columns.plan.segment.head.schema.dimension_source(name) {
             DimensionSource::Column(at) => self.texts(group, TableColumn::Dimension(at), spans)?,
             DimensionSource::Kind => self.texts(group, TableColumn::Kind, spans)?,
@@ -216,14 +221,24 @@ impl TableReader<'_> {
             events.set_visitors(self.integers(group, TableColumn::Visitor, spans)?);
         }
         for (at, name) in plan.projection.schema.values().iter().enumerate() {
-            let plus_one = match plan.segment.head.schema.value_index(name) {
-                Some(stored) => self.integers(group, TableColumn::Value(stored), spans)?,
-                None => self
-                    .more(group, spans, |more| more.value(name).map_or(0, |value| value.saturating_add(1)))?,
-            };
-            events.set_value(at, plus_one);
+            events.set_value(at, self.value(group, name, spans)?);
         }
         Ok(GroupMeasures::Events(Box::new(events)))
+    }
+
+    /// Reads a value: the number of each row plus one, or 0.
+    pub(super) fn value(
+        &self,
+        group: usize,
+        name: &str,
+        spans: &[RowSpan],
+    ) -> Result<Vec<u64>, SegmentError> {
+        match self.columns.plan.segment.head.schema.value_index(name) {
+            Some(stored) => self.integers(group, TableColumn::Value(stored), spans),
+            None => {
+                self.more(group, spans, |more| more.value(name).map_or(0, |value| value.saturating_add(1)))
+            }
+        }
     }
 
     /// Returns the result of `read` for each row's entry in the column `more`. Each distinct entry is decoded once.
@@ -248,7 +263,12 @@ impl TableReader<'_> {
         Ok(results)
     }
 
-    fn texts(&self, group: usize, column: TableColumn, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
+    pub(super) fn texts(
+        &self,
+        group: usize,
+        column: TableColumn,
+        spans: &[RowSpan],
+    ) -> Result<TextRows, SegmentError> {
         decode_once(self.shared.map(|shared| &shared.texts), column, spans, || {
             let mut texts = TextRows::unset(0);
             let rows = read_texts(

@@ -114,11 +114,6 @@ impl StoredTable {
         Ok(self.events.to_blocks(&self.schema)?)
     }
 
-    /// Returns the times of a visitor's events.
-    pub fn times_of(&self, site: &str, visitor: u64) -> BTreeSet<i64> {
-        self.events.events_of(site, visitor, &BTreeSet::new()).map(|at| self.events.time_ms[at]).collect()
-    }
-
     /// Makes the events of a visitor anonymous, and the marks of visits at these times. Returns their number.
     ///
     /// # Errors

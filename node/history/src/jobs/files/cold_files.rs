@@ -107,12 +107,15 @@ impl ColdKind {
 /// Stored cold table, with the UTC days that it has events or facts of.
 pub(crate) type WrittenCold = (v1::Segment, BTreeSet<DayStart>);
 
-/// Writes a cold table again. `change` returns the new slice for a site, its section, and the position of the old slice.
+/// Writes a cold table again. `change` returns the new slice, if any, for a site, its section, and the position of the old slice.
 pub(crate) async fn rewrite_cold(
     context: &JobContext,
     segment: &v1::Segment,
     mut file: ColdFile<'_>,
-    change: impl Fn(&str, &mut SectionReader, usize) -> Result<Slice, SegmentError> + Clone + Send + 'static,
+    change: impl Fn(&str, &mut SectionReader, usize) -> Result<Option<Slice>, SegmentError>
+    + Clone
+    + Send
+    + 'static,
 ) -> Result<Vec<WrittenCold>, JobError> {
     let Some(kind) = ColdKind::of(segment) else {
         let what = "it is not the path of a cold table".to_owned();
@@ -124,7 +127,8 @@ pub(crate) async fn rewrite_cold(
         let Some(mut section) = file.section(site).await? else { continue };
         let name = site.to_owned();
         let change = change.clone();
-        let slices = (0..section.heads().len()).map(move |position| change(&name, &mut section, position));
+        let slices = (0..section.heads().len())
+            .filter_map(move |position| change(&name, &mut section, position).transpose());
         output.write(footer.schema(), site, slices).await?;
     }
     output.finish().await

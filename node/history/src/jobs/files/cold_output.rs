@@ -5,7 +5,7 @@
 
 use super::cold_files::{ColdKind, WrittenCold};
 use super::segment_store::ObjectError;
-use crate::catalog::part::SiteHash;
+use crate::catalog::part::{FEW_SITES, SiteHash};
 use crate::day::DayStart;
 use crate::format::SegmentError;
 use crate::format::cold::{ColdWriter, Layout, Slice};
@@ -17,8 +17,6 @@ use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
-/// Sites up to which one file does for all, if their events fit.
-const FEW_SITES: usize = 8;
 /// Events below which a site is small. It adds 40 bytes to a footer, and a larger one may add kilobytes.
 const SMALL_SITE_EVENTS: u64 = 4_096;
 const SMALL_SITES_PER_PART: usize = 64;

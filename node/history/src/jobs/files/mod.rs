@@ -6,6 +6,7 @@ pub(crate) mod cold_output;
 pub(crate) mod inputs;
 pub(crate) mod row_files;
 pub(crate) mod segment_store;
+pub(crate) mod site_events;
 pub(crate) mod sums;
 
 pub use segment_store::ObjectError;

@@ -88,11 +88,11 @@ impl SegmentStore {
     }
 
     pub(crate) async fn range(&self, path: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
-        let range = std::slice::from_ref(&range);
-        Ok(retry(&self.retry(path), pending(), || self.store.get_ranges(path, range))
-            .await?
-            .pop()
-            .unwrap_or_default())
+        Ok(self.ranges(path, &[range]).await?.pop().unwrap_or_default())
+    }
+
+    pub(crate) async fn ranges(&self, path: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, ObjectError> {
+        Ok(retry(&self.retry(path), pending(), || self.store.get_ranges(path, ranges)).await?)
     }
 
     async fn tail(&self, segment: &v1::Segment) -> Result<Bytes, ObjectError> {
@@ -127,7 +127,7 @@ impl SegmentStore {
         let (ranges, plan) = work::run(move || (plan.ranges(), plan)).await;
         let ranges = ranges?;
         let path = footer.path();
-        let fetched = retry(&self.retry(path), pending(), || self.store.get_ranges(path, &ranges)).await?;
+        let fetched = self.ranges(path, &ranges).await?;
         Ok((plan, ranges.into_iter().map(|range| range.start).zip(fetched).collect()))
     }
 
@@ -155,7 +155,7 @@ impl SegmentStore {
 
     pub(crate) async fn planned_rows(&self, path: &str, plan: ReadPlan) -> Result<SegmentRows, ObjectError> {
         let ranges = plan.ranges();
-        let fetched = retry(&self.retry(path), pending(), || self.store.get_ranges(path, &ranges)).await?;
+        let fetched = self.ranges(path, &ranges).await?;
         Ok(work::run_on_own_thread(move || plan.read(fetched)).await?)
     }
 

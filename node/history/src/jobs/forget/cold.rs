@@ -13,7 +13,7 @@ use crate::jobs::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, replace_cold};
 use crate::jobs::{JobContext, JobError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_model::data::canonical::{is_same_site, spellings_in};
+use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
@@ -27,10 +27,7 @@ pub(super) async fn find_in_day(
 ) -> Result<(Vec<v1::Segment>, BTreeSet<BucketStart>), JobError> {
     let mut tables = Vec::new();
     let mut buckets = BTreeSet::new();
-    for table in form.cold_tables() {
-        if !SiteHash::new(&request.site).may_be_in(table) {
-            continue;
-        }
+    for table in form.parts_for(Some(&request.site)) {
         let sections =
             open_site(&mut ColdFile::open(context.segments(), table).await?, &request.site).await?;
         let visitor = request.visitor;
@@ -134,9 +131,9 @@ async fn cold_without_visitor(
         if is_same_site(site, &request.site)
             && let Some((slice, _)) = without_visitor(section, position, &schema, request.visitor)?
         {
-            return Ok(slice);
+            return Ok(Some(slice));
         }
-        section.slice(position)
+        section.slice(position).map(Some)
     });
     Ok(ColdChange { old: vec![segment.clone()], new: written.await? })
 }
@@ -158,7 +155,7 @@ fn next_table<'a>(
 async fn open_site(file: &mut ColdFile<'_>, site: &str) -> Result<Vec<SectionReader>, ObjectError> {
     let mut sections = Vec::new();
     if file.footer.has_hashes(site) {
-        for spelling in spellings_in(site, || file.footer.sites()) {
+        for spelling in file.footer.spellings(Some(site)) {
             sections.extend(file.section(&spelling).await?);
         }
     }

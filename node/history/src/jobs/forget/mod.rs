@@ -14,6 +14,7 @@
 mod cold;
 
 use super::files::ObjectError;
+use super::files::site_events::SiteEvents;
 use super::merge::compacted;
 use super::steps::day::check_damage;
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
@@ -22,6 +23,7 @@ use super::{JobContext, JobError};
 use crate::catalog::part::time_range;
 use crate::catalog::{DayForm, DayHistory, DayRecord, History, RefreshScope};
 use crate::day::DayStart;
+use crate::format::scan::ColumnNames;
 use crate::format::table::{TableWriter, is_table};
 use crate::legacy::forget::{RewrittenSegments, keep_markers, rewrite_raw, times_in_raw};
 use crate::legacy::rows::upkeep::forget_in_rows;
@@ -185,9 +187,7 @@ async fn times_in_all(
         segments.iter().filter(|segment| !cached.contains_key(&segment.path)).cloned().collect();
     let reads = stream::iter(unread).map(|segment| async move {
         let times = if is_table(&segment) {
-            let table = context.segments().table(&segment).await?;
-            let request = request.clone();
-            work::run_on_own_thread(move || table.times_of(&request.site, request.visitor)).await
+            times_in_table(context, segment.clone(), request).await?
         } else {
             times_in_raw(context, &segment, request).await?
         };
@@ -198,6 +198,18 @@ async fn times_in_all(
         cached.insert(path, times);
     }
     Ok(segments.iter().filter_map(|segment| cached.get(&segment.path)).flatten().copied().collect())
+}
+
+async fn times_in_table(
+    context: &JobContext,
+    table: v1::Segment,
+    request: &ForgetRequest,
+) -> Result<BTreeSet<i64>, ObjectError> {
+    let buckets = BucketStart::containing(EventTime::EPOCH)..BucketStart::containing(EventTime::MAX);
+    let chosen = SiteEvents { site: Some(&request.site), buckets, names: ColumnNames::default() };
+    let groups = chosen.read_table(context.segments(), table).await?.groups;
+    let events = groups.iter().flat_map(|group| group.visitor.iter().zip(&group.time_ms));
+    Ok(events.filter_map(|(&visitor, &time)| (visitor == request.visitor).then_some(time)).collect())
 }
 
 /// Rewrites the segments that have events at these times. A view and its mark can be in different segments. A dry run writes nothing.

@@ -9,6 +9,7 @@ use crate::catalog::{DayForm, DayHistory, DayRecord, History, HistoryFault, Refr
 use crate::day::DayStart;
 use crate::jobs::files::cold_output::Division;
 use crate::jobs::files::inputs::by_schema;
+use crate::jobs::rebuild::with_earlier_rebuilds;
 use crate::jobs::steps::cold_day::{ColdSource, make_cold_day};
 use crate::jobs::steps::day::{
     check_damage_except, collect_sites, covered_blocks, open_queried, put_coverage,
@@ -131,8 +132,9 @@ async fn remade(context: &JobContext, day: &DayHistory) -> Result<DayRecord, Job
             compacted_rows(context, day, &by_schema(open_queried(context, day, false).await?)).await?
         }
         form => {
-            with_tables(context, day.next_record(), [form.five_minutes(), &committed_tables(day)].concat())
-                .await?
+            let tables = [form.five_minutes(), &committed_tables(day)].concat();
+            let record = with_tables(context, day.next_record(), tables).await?;
+            with_earlier_rebuilds(context, record, form.cold_tables()).await?
         }
     };
     with_coverage(context, day, record).await

@@ -24,7 +24,7 @@ mod returning;
 
 pub(crate) use commits::compacted;
 pub use commits::repair;
-pub use plan::{Schedule, Step, plan};
+pub use plan::{Schedule, Step, due_since, plan};
 
 use super::retention::Retention;
 use super::steps::day::check_damage;

@@ -149,6 +149,24 @@ pub fn plan(history: &History, schedule: &Schedule) -> Vec<Step> {
     steps
 }
 
+/// Returns the time since which commits wait for their merge on any node; `None` if none is due.
+pub fn due_since(history: &History, schedule: &Schedule) -> Option<EventTime> {
+    let is_due = |day: &DayHistory, now| !due_commits(day, &Schedule { now, ..schedule.clone() }).is_empty();
+    let days: Vec<_> = history.all_days().filter(|day| is_due(day, schedule.now)).collect();
+    let mut before = days.first()?.start().time();
+    let mut since = schedule.now;
+    // Commits stay due until they are merged, so a bisection finds the moment.
+    while since.since(before) > Duration::from_millis(1) {
+        let middle = before.plus(since.since(before) / 2);
+        if days.iter().any(|day| is_due(day, middle)) {
+            since = middle;
+        } else {
+            before = middle;
+        }
+    }
+    Some(since)
+}
+
 pub(super) fn day_step(day: &DayHistory, schedule: &Schedule) -> Option<Step> {
     let due = due_commits(day, schedule);
     if due.is_empty() { runs_step(day, schedule) } else { commits_step(day.start(), &due, schedule) }

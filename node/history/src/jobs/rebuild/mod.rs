@@ -5,23 +5,26 @@
 //!
 //! A rebuilt day is a compacted day whose tables have the new schema. But a table has one schema, and a flush must stay in one table, where destinations
 //! and searches find it. So if only one of its sites is rebuilt, the table stays as the raw events, and queries read two *excerpts* in its place: that
-//! site under the new schema, and the rest under the old one. Excerpts expire with the raw events.
+//! site under the new schema, and the rest under the old one. Excerpts expire with the raw events. A day of many sites gets none (`parts`).
 //!
 //! Invariants:
 //! * A rebuild replaces all of its days at once, or none. Days that only lose repeated commits come first, one by one.
 //! * Other sites and other buckets keep their schema.
 //! * It recounts only what raw events determine completely.
 
+mod parts;
 mod tables;
 mod widen;
 
+pub(crate) use parts::with_earlier_rebuilds;
 pub use widen::widen;
 
 use super::files::row_files::first_bucket;
 use super::merge::repair;
-use super::steps::day::{check_damage, covered_blocks, open_queried, put_coverage};
+use super::steps::day::{check_damage, covered_blocks, put_coverage};
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
 use super::{JobContext, JobError};
+use crate::catalog::part::have_many_sites;
 use crate::catalog::replacement::ReplacementRecord;
 use crate::catalog::{DamageScope, DayForm, DayHistory, DayRecord, History, HistoryFault, RefreshScope};
 use crate::day::DayStart;
@@ -29,6 +32,7 @@ use crate::format::table::is_table;
 use crate::legacy::repeated_blocks::without_repeated_blocks;
 use crate::legacy::rows::rebuild::rebuilt_rows;
 use futures::future::BoxFuture;
+use parts::with_rebuilt_parts;
 use std::sync::Arc;
 use tables::{rebuilt_from_raw, rebuilt_in_part};
 use tidemark_model::data::canonical::is_same_site;
@@ -227,6 +231,9 @@ async fn rebuilt_day(
     buckets: &[BucketStart],
     request: &RebuildRequest,
 ) -> Result<DayRecord, JobError> {
+    if !request.repairs(day.start()) && !day.has_rows() && have_many_sites(day.form().cold_tables()) {
+        return with_rebuilt_parts(context, day, request).await;
+    }
     let day = &without_repeated_blocks(context, day).await?;
     let coverage = covered_blocks(context, day).await?;
     let next = day.next_record();
@@ -235,7 +242,7 @@ async fn rebuilt_day(
     } else if day.has_rows() {
         rebuilt_rows(context, day, buckets, &coverage, request).await?
     } else {
-        rebuilt_in_part(context, next, open_queried(context, day, false).await?, request).await?
+        rebuilt_in_part(context, day, request).await?
     };
     record.coverage = Some(put_coverage(context, day.start(), &coverage).await?);
     Ok(record)

@@ -4,12 +4,13 @@
 //! Does not own: copying events (`format::table`), merging the results and making their cold tables (`steps`).
 
 use super::RebuildRequest;
-use crate::catalog::DayRecord;
+use crate::catalog::part::has_buckets;
+use crate::catalog::{DayHistory, DayRecord};
 use crate::format::SegmentError;
 use crate::format::scan::Footer;
 use crate::format::table::{FlushId, TableWriter, VerifiedFlushes};
 use crate::jobs::files::ObjectError;
-use crate::jobs::files::inputs::SegmentInput;
+use crate::jobs::steps::day::queried_segments;
 use crate::jobs::steps::tables::{moved_flush, put_table, with_tables};
 use crate::jobs::{JobContext, JobError};
 use crate::reader::archive::flush_id;
@@ -44,12 +45,28 @@ pub(super) async fn rebuilt_from_raw(
 /// Rebuilds one site or some buckets, from the tables that queries read.
 pub(super) async fn rebuilt_in_part(
     context: &JobContext,
-    mut record: DayRecord,
-    inputs: Vec<SegmentInput>,
+    day: &DayHistory,
     request: &RebuildRequest,
 ) -> Result<DayRecord, JobError> {
+    let mut record = day.next_record();
+    let tables = divide_tables(context, &mut record, queried_segments(day), request).await?;
+    with_tables(context, record, tables).await
+}
+
+/// Returns tables with the same events, in which the requested ones have the new schema.
+pub(super) async fn divide_tables(
+    context: &JobContext,
+    record: &mut DayRecord,
+    inputs: Vec<v1::Segment>,
+    request: &RebuildRequest,
+) -> Result<Vec<v1::Segment>, JobError> {
     let mut tables = Vec::new();
-    for SegmentInput { footer, segment, .. } in inputs {
+    for segment in inputs {
+        if !has_buckets(&segment, &(request.from..request.to)) {
+            tables.push(segment);
+            continue;
+        }
+        let footer = context.segments().footer(&segment).await?;
         let request = request.clone();
         let unique = [context.attempt(), context.attempt()];
         let copies =
@@ -59,10 +76,10 @@ pub(super) async fn rebuilt_in_part(
         } else {
             let events: usize = copies.iter().map(TableWriter::event_count).sum();
             assert_eq!(events as u64, segment.rows, "each event is in one copy");
-            tables.extend(put_copies(context, &mut record, &segment, copies).await?);
+            tables.extend(put_copies(context, record, &segment, copies).await?);
         }
     }
-    with_tables(context, record, tables).await
+    Ok(tables)
 }
 
 /// Reads and verifies a table, and makes its copies on another thread.

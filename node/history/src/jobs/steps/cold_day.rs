@@ -14,6 +14,7 @@ use crate::jobs::files::ObjectError;
 use crate::jobs::files::cold_files::ColdKind;
 use crate::jobs::files::cold_output::{ColdOutput, Division};
 use crate::jobs::files::inputs::InputGroup;
+use crate::jobs::files::site_events::{Receipts, SiteEvents, TableEvents, add_receipts};
 use crate::jobs::{JobContext, JobError};
 use crate::reader::archive::flush_name;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -22,7 +23,6 @@ use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::event_table::{EventTable, EventTableBuilder};
-use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::rows::order_by;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::slice::BlockPart;
@@ -54,9 +54,6 @@ impl ColdSource {
     }
 }
 
-/// Facts by site and bucket.
-type Receipts = BTreeMap<String, BTreeMap<BucketStart, SiteFacts>>;
-
 /// Makes and stores the cold tables of a day.
 pub(crate) async fn make_cold_day(
     context: &JobContext,
@@ -67,7 +64,8 @@ pub(crate) async fn make_cold_day(
     let mut output = ColdOutput::new(context, ColdKind::Day { day, expires_with: day });
     for source in sources {
         let receipts = receipts_of(context, &source.queried).await?;
-        let mut slices = DaySlices::new(&source.queried.schema, &context.settings.calendars, &receipts);
+        let mut slices = DaySlices::new(&source.queried.schema, &context.settings.calendars);
+        slices.expect(&receipts);
         for segment in &source.raw {
             if slices.events + segment.rows > context.settings.merged_events {
                 slices.write(&mut output, division).await?;
@@ -79,13 +77,42 @@ pub(crate) async fn make_cold_day(
             };
             slices = work::run_on_own_thread(add).await;
         }
-        if let Some((site, _)) = slices.expected.iter().find(|(_, missing)| **missing != 0) {
-            return Err(JobError::Miscounted { day, site: site.clone() });
-        }
+        slices.check_counts(day)?;
         slices.add_facts(&receipts);
         slices.write(&mut output, division).await?;
     }
     Ok(output.finish().await?.into_iter().map(|(segment, _)| segment).collect())
+}
+
+/// Makes and stores parts for some events of a day's tables. `chosen` has the names of `schema`.
+pub(crate) async fn make_parts(
+    context: &JobContext,
+    day: DayStart,
+    tables: &[v1::Segment],
+    chosen: &SiteEvents<'_>,
+    schema: &Arc<Schema>,
+) -> Result<Vec<v1::Segment>, JobError> {
+    let mut slices = DaySlices::new(schema, &context.settings.calendars);
+    let mut parts = Vec::new();
+    let mut reads = chosen.read(context.segments(), tables.to_vec());
+    while let Some(TableEvents { groups, receipts }) = reads.try_next().await? {
+        let events: usize = groups.iter().map(|group| group.site.len()).sum();
+        if slices.events + events as u64 > context.settings.merged_events {
+            parts.extend(slices.write_run(context, day).await?);
+        }
+        let add = move || {
+            slices.expect(&receipts);
+            slices.add_facts(&receipts);
+            for group in &groups {
+                slices.add_events(group);
+            }
+            slices
+        };
+        slices = work::run_on_own_thread(add).await;
+    }
+    slices.check_counts(day)?;
+    parts.extend(slices.write_run(context, day).await?);
+    Ok(parts)
 }
 
 async fn receipts_of(context: &JobContext, group: &InputGroup) -> Result<Receipts, JobError> {
@@ -97,10 +124,7 @@ async fn receipts_of(context: &JobContext, group: &InputGroup) -> Result<Receipt
     let mut reads = reads.buffered(context.loader.parallel);
     let mut receipts = Receipts::new();
     while let Some(rows) = reads.try_next().await? {
-        for row in &rows.facts {
-            let of_site = receipts.entry(rows.sites[row.site as usize].clone()).or_default();
-            of_site.entry(row.bucket).or_default().merge(&row.facts);
-        }
+        add_receipts(&mut receipts, &rows);
     }
     Ok(receipts)
 }
@@ -156,18 +180,27 @@ struct DaySlices {
 }
 
 impl DaySlices {
-    fn new(schema: &Arc<Schema>, calendars: &SiteCalendars, receipts: &Receipts) -> Self {
-        let counted = |by_bucket: &BTreeMap<_, SiteFacts>| {
-            by_bucket.values().map(|facts| i128::from(facts.counted)).sum()
-        };
+    fn new(schema: &Arc<Schema>, calendars: &SiteCalendars) -> Self {
         Self {
             schema: Arc::clone(schema),
             calendars: calendars.clone(),
             builders: BTreeMap::new(),
             events: 0,
-            expected: receipts.iter().map(|(site, by_bucket)| (site.clone(), counted(by_bucket))).collect(),
+            expected: BTreeMap::new(),
             ids: TextIds::default(),
         }
+    }
+
+    fn expect(&mut self, receipts: &Receipts) {
+        for (site, by_bucket) in receipts {
+            let counted: i128 = by_bucket.values().map(|facts| i128::from(facts.counted)).sum();
+            *self.expected.entry(site.clone()).or_default() += counted;
+        }
+    }
+
+    fn check_counts(&self, day: DayStart) -> Result<(), JobError> {
+        let wrong = self.expected.iter().find(|(_, missing)| **missing != 0);
+        wrong.map_or(Ok(()), |(site, _)| Err(JobError::Miscounted { day, site: site.clone() }))
     }
 
     fn add_events(&mut self, table: &EventTable) {
@@ -205,6 +238,12 @@ impl DaySlices {
                     .add_facts(bucket, facts);
             }
         }
+    }
+
+    async fn write_run(&mut self, context: &JobContext, day: DayStart) -> Result<Vec<v1::Segment>, JobError> {
+        let mut output = ColdOutput::new(context, ColdKind::Day { day, expires_with: day });
+        self.write(&mut output, Division::ForQueries).await?;
+        Ok(output.finish().await?.into_iter().map(|(part, _)| part).collect())
     }
 
     async fn write(&mut self, output: &mut ColdOutput<'_>, division: Division) -> Result<(), JobError> {

@@ -74,17 +74,20 @@ pub(crate) async fn put_coverage(
     Ok(segment)
 }
 
-/// Opens the tables and rows that a day's answers come from, the oldest first. If `optional` is set, leaves out damaged
-/// ones.
+/// Returns the tables and rows that a day's answers come from, the oldest first.
+pub(crate) fn queried_segments(day: &DayHistory) -> Vec<v1::Segment> {
+    let mut commits: Vec<_> = day.commits().collect();
+    commits.sort_by_key(|commit| (commit.message().committed_at_ms, commit.bucket(), commit.number()));
+    let committed = commits.into_iter().filter_map(|commit| commit.queried());
+    day.form().finest_segments().iter().chain(committed).cloned().collect()
+}
+
+/// Opens the [queried segments](queried_segments). If `optional` is set, leaves out damaged ones.
 pub(crate) async fn open_queried(
     context: &JobContext,
     day: &DayHistory,
     optional: bool,
 ) -> Result<Vec<SegmentInput>, JobError> {
-    let mut commits: Vec<_> = day.commits().collect();
-    commits.sort_by_key(|commit| (commit.message().committed_at_ms, commit.bucket(), commit.number()));
-    let committed = commits.into_iter().filter_map(|commit| commit.queried());
-    let segments: Vec<v1::Segment> = day.form().finest_segments().iter().chain(committed).cloned().collect();
     let objects = context.segments();
     let open = |segment: v1::Segment| async move {
         match objects.footer(&segment).await {
@@ -97,7 +100,7 @@ pub(crate) async fn open_queried(
         }
     };
     let opened: Vec<Option<SegmentInput>> =
-        stream::iter(segments).map(open).buffered(context.loader.parallel).try_collect().await?;
+        stream::iter(queried_segments(day)).map(open).buffered(context.loader.parallel).try_collect().await?;
     Ok(opened.into_iter().flatten().collect())
 }
 

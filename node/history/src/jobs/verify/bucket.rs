@@ -1,7 +1,7 @@
 //! Compares one bucket with its raw events.
 //!
 //! Owns: comparing blocks, rows, facts and visitors of a bucket.
-//! Does not own: reading both sides (`mod`), comparing rows (`compare`).
+//! Does not own: reading both sides (`blocks`), comparing rows (`compare`).
 //!
 //! The rows of a site may be in segments with several schemas. The comparison covers the dimensions and measures that all
 //! of them have. Other ones were counted for an unknown part of the events.
@@ -36,6 +36,8 @@ pub(super) struct StoredRows {
 pub(super) struct BucketCheck {
     pub(super) bucket: BucketStart,
     pub(super) stored: Vec<StoredRows>,
+    /// Tables keep all values, unlike the rows of an old store.
+    pub(super) reads_tables: bool,
     pub(super) blocks: Vec<v1::Block>,
     /// Blocks that the commits cover.
     pub(super) coverage: BTreeMap<ShardId, Coverage>,
@@ -155,7 +157,9 @@ impl BucketCheck {
         };
         let stored_frames = || self.stored.iter().flat_map(|stored| &stored.frames);
         let mut stored = lay_out(schema, &mut stored_frames());
-        if let Some(uncapped) = uncapped_schema(&stored) {
+        if !self.reads_tables
+            && let Some(uncapped) = uncapped_schema(&stored)
+        {
             stored = lay_out(&uncapped, &mut stored_frames());
         }
         let recomputed = lay_out(&stored.schema, &mut made.iter());

@@ -11,18 +11,18 @@ use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
-/// Verifies the slices of a table that have buckets in a range.
+/// Verifies the slices of a site, or of all sites, that have buckets in a range.
 pub(super) async fn verify_table(
     store: &SegmentStore,
     segment: &v1::Segment,
+    site: Option<&str>,
     range: &Range<BucketStart>,
 ) -> Result<VerifyReport, ObjectError> {
     let mut report = VerifyReport::default();
     let mut file = ColdFile::open(store, segment).await?;
     let footer = file.footer.clone();
-    for site in footer.sites() {
-        let Some(mut section) = file.section(site).await? else { continue };
-        let site = site.to_owned();
+    for site in footer.spellings(site) {
+        let Some(mut section) = file.section(&site).await? else { continue };
         let range = range.clone();
         let schema = Arc::clone(footer.schema());
         let verify = move || {

@@ -14,6 +14,7 @@ use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::Unique;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::data::schema::Schema;
+use tidemark_model::data::time::{BucketStart, EventTime};
 
 /// Returns the schema of stored rows without the dimensions that have `(other)`; `None` if there are none.
 ///
@@ -167,6 +168,22 @@ impl Cell {
 }
 
 pub(super) type FactsBySite = BTreeMap<String, SiteFacts>;
+
+/// Adds facts to those of a site's day.
+pub(super) fn add_day_facts<'a>(
+    by_site: &mut FactsBySite,
+    site: &str,
+    facts: impl IntoIterator<Item = &'a SiteFacts>,
+) {
+    let all = by_site.entry(site.to_owned()).or_default();
+    for more in facts {
+        all.merge(more);
+    }
+    // After `forget`, a cold table may know only the bucket of its newest event.
+    all.newest_event_ms = all
+        .newest_event_ms
+        .map(|time| BucketStart::containing(EventTime::from_unix_ms(time)).time().as_unix_ms());
+}
 
 /// Compares facts. Ignores the number of duplicate events unless `duplicates` is set, because raw events do not contain it.
 pub(super) fn compare_facts(

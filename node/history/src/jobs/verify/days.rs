@@ -1,14 +1,14 @@
-//! Compares the cold tables or day rows of a day with their inputs.
+//! Compares the day rows of an old store with their inputs.
 //!
 //! Owns: comparing them with the tables or five-minute rows, or with recounted raw events if only day rows are left.
 //! Does not own: making them (`compact`).
 //!
 //! The inputs themselves are compared with raw events, bucket by bucket. So a day that matches them is right, too.
 
-use super::compare::{FactsBySite, RowComparison, compare_facts, uncapped_schema};
+use super::compare::{FactsBySite, RowComparison, add_day_facts, compare_facts, uncapped_schema};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use crate::catalog::replacement::DayCoverage;
-use crate::catalog::{DayForm, DayHistory, DayRecord};
+use crate::catalog::{DayForm, DayHistory};
 use crate::jobs::JobError;
 use crate::jobs::files::batches::ShardBatches;
 use crate::jobs::files::inputs::{InputGroup, InputLoader, by_schema, is_same};
@@ -16,7 +16,6 @@ use crate::jobs::files::sums;
 use crate::legacy::rows::recount::from_raw;
 use std::sync::Arc;
 use tidemark_model::data::rows::SegmentRows;
-use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_server::work;
 
 /// Compares a day's rows with those that `five_minutes` make.
@@ -28,11 +27,8 @@ pub(super) async fn compare_days(
     coverage: &DayCoverage,
     report: &mut VerifyReport,
 ) -> Result<(), JobError> {
-    let mut days = match day.form() {
-        DayForm::Commits | DayForm::Cold { .. } | DayForm::Expired => return Ok(()),
-        DayForm::Compacted { .. } => loader.cold_groups(day).await?,
-        DayForm::Rows { days, .. } | DayForm::DayRows { days } => by_schema(loader.open(days).await?),
-    };
+    let (DayForm::Rows { days, .. } | DayForm::DayRows { days }) = day.form() else { return Ok(()) };
+    let mut days = by_schema(loader.open(days).await?);
     let recounts = matches!(day.form(), DayForm::DayRows { .. });
     let inputs = if recounts { from_raw(day, &days, coverage) } else { five_minutes };
     if inputs.is_empty() {
@@ -48,7 +44,7 @@ pub(super) async fn compare_days(
         pairs.push((input, day_group));
     }
     for extra in days {
-        let what = format!("rows of {} segments", extra.inputs.len() + extra.cold.len());
+        let what = format!("rows of {} segments", extra.inputs.len());
         report.add(Difference::of(
             ComparedPart::Day(day.start()),
             DifferenceKind::Object,
@@ -71,10 +67,6 @@ async fn compare_groups(
 ) -> Result<VerifyReport, JobError> {
     let mut report = VerifyReport::default();
     let batches = ShardBatches::new(loader, inputs, rows_at_once);
-    // Rows keep their `(other)` when late events are added, whatever the new record says.
-    let may_be_capped =
-        day.has_rows() || day.record().is_none_or(|record| record.value_limit != DayRecord::ALL_VALUES);
-    // The facts of a cold table are in its first batch.
     let mut facts = (FactsBySite::new(), FactsBySite::new());
     for at in 0..batches.len() {
         let (loaded, schema, shards) = batches.get(at).await?;
@@ -85,7 +77,7 @@ async fn compare_groups(
         let at = ComparedPart::Day(day.start());
         let (batch_report, all_facts) = work::run_on_own_thread(move || {
             let mut stored = sums::days(&schema, &stored_day, &day_rows, shard);
-            if may_be_capped && let Some(uncapped) = uncapped_schema(&stored) {
+            if let Some(uncapped) = uncapped_schema(&stored) {
                 stored = sums::days(&uncapped, &stored_day, &day_rows, shard);
             }
             let recomputed = sums::days(&stored.schema, &loaded, &day_rows, shard);
@@ -107,11 +99,6 @@ async fn compare_groups(
 
 fn add_facts(rows: &SegmentRows, by_site: &mut FactsBySite) {
     for facts in &rows.facts {
-        let all = by_site.entry(rows.sites[facts.site as usize].clone()).or_default();
-        all.merge(&facts.facts);
-        // After `forget`, a cold table may know only the bucket of its newest event.
-        all.newest_event_ms = all
-            .newest_event_ms
-            .map(|time| BucketStart::containing(EventTime::from_unix_ms(time)).time().as_unix_ms());
+        add_day_facts(by_site, &rows.sites[facts.site as usize], [&facts.facts]);
     }
 }

@@ -8,11 +8,12 @@
 //!   older than the history. Objects stay for longer than any flush or compaction takes. After their replacement they stay
 //!   for the same time again, so that queries in progress can still read them.
 //! * Objects with other paths than those of history stay, except for expired erasures and ties, and the rules of nodes that are long gone.
-//! * The objects of a day go only after the segments that stay were read and have their checksums.
+//! * The objects of a day go only after the segments that have replaced them were read and have their checksums.
 //! * If any record of history cannot be read, all objects stay, because its references are unknown.
 
+mod successors;
+
 use super::JobContext;
-use super::files::ObjectError;
 use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, RefreshScope};
 use crate::day::DayStart;
 use crate::export::stored_flushes;
@@ -27,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::ops::RangeInclusive;
 use std::time::Duration;
+use successors::check_successors;
 use tidemark_model::data::time::EventTime;
 
 /// Folders of history.
@@ -145,7 +147,7 @@ pub fn find_garbage(context: &JobContext, grace: Duration) -> BoxFuture<'_, Resu
         damaged(&context.catalog.current())?;
         check_all_there(context, &listed, &history).await?;
         let mut objects = unreferenced(&listed, &history, context.clock.now(), grace);
-        let damage = check_successors(context, &objects, &history).await?;
+        let damage = check_successors(context.segments(), &objects, &history).await?;
         if !damage.is_empty() {
             // Earlier replacements name the objects that stay.
             objects.retain(|object| match days_in(object) {
@@ -224,40 +226,6 @@ fn refuse(wrong: Vec<String>) -> Result<(), GarbageError> {
         let first = wrong.into_iter().take(MAX_TEXTS).collect();
         Err(GarbageError::Damaged(DamageSummary { total, first }))
     }
-}
-
-/// Reads the segments that have replaced these objects. Returns the first damage of each day that has some.
-async fn check_successors(
-    context: &JobContext,
-    objects: &[&ObjectInfo],
-    history: &History,
-) -> Result<BTreeMap<DayStart, String>, GarbageError> {
-    let mut days: BTreeSet<DayStart> = BTreeSet::new();
-    for range in objects.iter().filter_map(|object| days_in(object)) {
-        let all = std::iter::successors(Some(*range.start()), |day| day.next());
-        days.extend(all.take_while(|day| range.contains(day)));
-    }
-    // The days of a month share their files.
-    let mut faults: BTreeMap<String, Option<String>> = BTreeMap::new();
-    let mut damage = BTreeMap::new();
-    for day in days {
-        let Some(record) = history.day(day).and_then(|day| day.record()) else { continue };
-        for segment in record.segments().cloned().collect::<Vec<_>>() {
-            let path = segment.path.clone();
-            if !faults.contains_key(&path) {
-                let fault = match context.segments().check_all(vec![segment]).await {
-                    Ok(()) => None,
-                    Err(ObjectError::Store(error)) => return Err(error.into()),
-                    Err(error) => Some(error.to_string()),
-                };
-                faults.insert(path.clone(), fault);
-            }
-            if let Some(fault) = &faults[&path] {
-                damage.entry(day).or_insert_with(|| fault.clone());
-            }
-        }
-    }
-    Ok(damage)
 }
 
 async fn list_objects(context: &JobContext) -> Result<Vec<ObjectInfo>, RetryError<StoreError>> {

@@ -1,0 +1,132 @@
+//! Fingerprints tell if parts and tables have the same events, without holding either in memory.
+//!
+//! The two sort a day in different ways, so comparing them row by row would read one of them again and again. A fingerprint is a sum of hashes
+//! of events, which depends neither on their order nor on their files. Each dimension and value has a sum of its own, because some parts may lack
+//! its column.
+
+use super::slice::{DIMENSIONS, KIND, Slice, URL, made_up_hash as mix};
+use crate::format::scan::ColumnNames;
+use std::collections::BTreeMap;
+use tidemark_model::data::cardinality::OTHER;
+use tidemark_model::data::dictionary::hash_text;
+use tidemark_model::data::event_table::EventTable;
+use tidemark_model::data::hot_keys::salted_page;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::time::{BucketStart, EventTime};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct HashSum {
+    events: u64,
+    sum: u64,
+}
+
+/// Fingerprint of some events of a site.
+#[derive(Debug, Default)]
+pub(crate) struct Fingerprint {
+    /// Covers bucket, page, kind and visitor.
+    identities: HashSum,
+    /// Each covers the identities together with one column.
+    dimensions: BTreeMap<String, HashSum>,
+    values: BTreeMap<String, HashSum>,
+}
+
+impl HashSum {
+    /// Adds a column. Its cells are hashes or numbers, and 0 if they are not set.
+    fn add(&mut self, identities: &[u64], cells: impl Iterator<Item = u64>) {
+        self.events += identities.len() as u64;
+        let set = identities.iter().zip(cells).filter(|&(_, cell)| cell != 0);
+        self.sum = set.map(|(&identity, cell)| mix(identity, cell)).fold(self.sum, u64::wrapping_add);
+    }
+}
+
+impl Fingerprint {
+    /// Adds a slice whose visitors have hashes. If it `may_be_capped`, a release up to 0.5.0 may have stored some values as `(other)`.
+    pub(crate) fn add_slice(&mut self, slice: &Slice, schema: &Schema, may_be_capped: bool) {
+        let Some(events) = &slice.events else { return };
+        let hashes: Vec<Vec<u64>> = slice.keys.iter().map(|keys| hash_all(keys)).collect();
+        let text =
+            |field: usize, event: usize| hashes[field].get(events.key(field, event)).copied().unwrap_or(0);
+        let all = 0..slice.head.events;
+        let identities = self.add_identities(all.clone().map(|event| {
+            (
+                slice.head.bucket_at(events.bucket[event]),
+                [text(URL, event), text(KIND, event), events.listed_visitor(event)],
+            )
+        }));
+        let is_capped =
+            |at: usize| may_be_capped && slice.keys[DIMENSIONS + at].iter().any(|key| key == OTHER);
+        for (at, name) in schema.dimensions().iter().enumerate().filter(|&(at, _)| !is_capped(at)) {
+            self.dimensions
+                .entry(name.clone())
+                .or_default()
+                .add(&identities, all.clone().map(|event| text(DIMENSIONS + at, event)));
+        }
+        for (name, column) in schema.values().iter().zip(&events.values) {
+            self.values.entry(name.clone()).or_default().add(&identities, column.iter().copied());
+        }
+    }
+
+    /// Adds each event of a table to the fingerprint of its site.
+    pub(crate) fn add_table(by_site: &mut BTreeMap<String, Self>, table: &EventTable, names: &ColumnNames) {
+        let hashes = hash_all(&table.texts);
+        let page = |event: usize| match table.salt[event].checked_sub(1) {
+            Some(salt) => hash_text(&salted_page(&table.texts[table.url[event] as usize], salt as u32)),
+            None => hashes[table.url[event] as usize],
+        };
+        let mut first = 0;
+        for site in table.site.chunk_by(|a, b| a == b) {
+            let own = by_site.entry(table.texts[site[0] as usize].clone()).or_default();
+            let identities = own.add_identities((first..first + site.len()).map(|event| {
+                let bucket = BucketStart::containing(EventTime::from_unix_ms(table.time_ms[event]));
+                (bucket, [page(event), hashes[table.kind[event] as usize], table.visitor[event]])
+            }));
+            for (name, column) in names.dimensions.iter().zip(&table.dimensions) {
+                let cells = column.iter().skip(first).map(|&id| hashes[id as usize]);
+                own.dimensions.entry(name.clone()).or_default().add(&identities, cells);
+            }
+            for (name, column) in names.values.iter().zip(&table.values) {
+                own.values
+                    .entry(name.clone())
+                    .or_default()
+                    .add(&identities, column.iter().skip(first).copied());
+            }
+            first += site.len();
+        }
+    }
+
+    pub(crate) const fn events(&self) -> u64 {
+        self.identities.events
+    }
+
+    /// Returns the columns that differ, among those that all events of both sides have.
+    pub(crate) fn differences<'a>(&'a self, other: &Self) -> Vec<&'a str> {
+        if self.identities != other.identities {
+            return vec!["time, URL, kind or visitor"];
+        }
+        let mut names = Vec::new();
+        for (ours, theirs) in [(&self.dimensions, &other.dimensions), (&self.values, &other.values)] {
+            for (name, ours) in ours.iter().filter(|(_, ours)| ours.events == self.events()) {
+                if theirs
+                    .get(name)
+                    .is_some_and(|theirs| theirs.events == ours.events && theirs.sum != ours.sum)
+                {
+                    names.push(name.as_str());
+                }
+            }
+        }
+        names
+    }
+
+    /// Returns the hash of each event.
+    fn add_identities(&mut self, events: impl Iterator<Item = (BucketStart, [u64; 3])>) -> Vec<u64> {
+        let identities: Vec<u64> = events
+            .map(|(bucket, fields)| fields.into_iter().fold(bucket.as_unix_seconds().into(), mix))
+            .collect();
+        self.identities.add(&identities, std::iter::repeat(1));
+        identities
+    }
+}
+
+fn hash_all(texts: &[String]) -> Vec<u64> {
+    texts.iter().map(|text| if text.is_empty() { 0 } else { hash_text(text) }).collect()
+}

@@ -1,0 +1,271 @@
+//! Loads the acknowledged blocks of a day beside what queries read of them, in pieces that fit into memory. `bucket` compares the two.
+
+use super::bucket::{BucketCheck, StoredRows};
+use super::compare::FactsBySite;
+use super::days::compare_days;
+use super::{ComparedPart, Verifier, VerifyError, VerifyReport, damaged, damaged_read, report_damage};
+use crate::catalog::commit::CommitRecord;
+use crate::catalog::part::{has_buckets, time_range};
+use crate::catalog::replacement::DayCoverage;
+use crate::catalog::{DayForm, DayHistory};
+use crate::format::scan::Selection;
+use crate::format::table::is_table;
+use crate::jobs::JobError;
+use crate::jobs::files::inputs::{InputGroup, RowPick, SegmentInput, by_schema};
+use crate::jobs::files::row_files::by_bucket;
+use crate::reader::archive::ArchiveReader;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use tidemark_model::data::block::BlockId;
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// Number of buckets that are compared at once.
+const PARALLEL: usize = 3;
+/// A bucket is large if so many of its size would exceed the rows in memory. Its blocks and their recount take far more than rows.
+const SMALL_BUCKETS_AT_ONCE: u64 = 16;
+
+impl Verifier {
+    /// Recounts the blocks of a day's commits, replaced or not.
+    pub(super) async fn verify_blocks(
+        &self,
+        day: &DayHistory,
+        coverage: Option<Arc<DayCoverage>>,
+        range: &Range<BucketStart>,
+    ) -> Result<VerifyReport, VerifyError> {
+        let mut report = VerifyReport::default();
+        let commits = day.commits().filter(|commit| range.contains(&commit.bucket())).cloned();
+        let commits: Vec<Arc<CommitRecord>> = commits.collect();
+        let mut checks = stream::iter(commits).map(|commit| self.commit(commit)).buffer_unordered(PARALLEL);
+        while let Some(chunk_report) = checks.try_next().await? {
+            report.merge(chunk_report);
+        }
+        if let Some(coverage) = coverage {
+            self.verify_replaced(day, &coverage, range, &mut report).await?;
+        }
+        Ok(report)
+    }
+
+    /// Verifies an unreplaced commit.
+    pub(super) async fn commit(&self, commit: Arc<CommitRecord>) -> Result<VerifyReport, VerifyError> {
+        let bucket = commit.bucket();
+        let Some(raw) = commit.raw() else {
+            return Ok(VerifyReport { without_raw: 1, ..VerifyReport::default() });
+        };
+        let stored = match self.load_bucket(bucket, commit.queried()).await {
+            Ok(stored) => stored,
+            Err(error) => return damaged_read(ComparedPart::Bucket(bucket), error),
+        };
+        let coverage = commit.shards().map(|shard| (shard, commit.coverage(shard))).collect();
+        let bucket = RawBucket { bucket, raw: vec![raw.clone()], coverage };
+        self.compare_bucket(&ArchiveReader::default(), bucket, stored, commit.queried().is_some_and(is_table))
+            .await
+    }
+
+    /// Loads the stored rows of one commit.
+    async fn load_bucket(
+        &self,
+        bucket: BucketStart,
+        queried: Option<&v1::Segment>,
+    ) -> Result<Vec<StoredRows>, JobError> {
+        let mut stored = Vec::new();
+        for group in by_schema(self.loader.open(queried.cloned().as_slice()).await?) {
+            let (frames, facts) = self.load_stored(&group).await?.remove(&bucket).unwrap_or_default();
+            stored.push(StoredRows { schema: group.schema, frames, facts });
+        }
+        Ok(stored)
+    }
+
+    /// Verifies a table that has only one of a bucket's flushes, and takes its blocks out of the bucket's coverage.
+    async fn verify_flush(
+        &self,
+        bucket: &mut RawBucket,
+        table: &v1::Segment,
+    ) -> Result<VerifyReport, JobError> {
+        let stored = self.load_bucket(bucket.bucket, Some(table)).await?;
+        let blocks = self.loader.segment_store.flushed(&ArchiveReader::default(), table).await?;
+        let rules = self.loader.rules(&Arc::new(Schema::default()));
+        let mut coverage: BTreeMap<ShardId, Coverage> = BTreeMap::new();
+        for id in blocks.iter().filter_map(|block| BlockId::of(block, rules.shards).ok()) {
+            coverage.entry(id.shard).or_default().insert(id.producer, id.seq);
+        }
+        for (&shard, own) in &mut coverage {
+            let others = bucket.coverage.entry(shard).or_default();
+            *own = own.intersection(others);
+            others.subtract(own);
+        }
+        let check =
+            BucketCheck { bucket: bucket.bucket, stored, reads_tables: true, blocks, coverage, rules };
+        Ok(VerifyReport { buckets: 0, ..work::run_on_own_thread(move || check.verify()).await })
+    }
+
+    /// Verifies the tables of large buckets one by one, because five minutes of a busy cluster do not fit into memory. Each bucket keeps at
+    /// least one flush. Returns the segments that remain to be verified.
+    async fn verify_large_buckets(
+        &self,
+        form: &DayForm,
+        buckets: &mut [RawBucket],
+        report: &mut VerifyReport,
+    ) -> Result<Vec<v1::Segment>, VerifyError> {
+        let mut tables = form.five_minutes().to_vec();
+        let DayForm::Compacted { .. } = form else { return Ok(tables) };
+        let range = buckets.first().zip(buckets.last()).map(|(first, last)| first.bucket..last.bucket.next());
+        tables.retain(|table| range.as_ref().is_some_and(|range| has_buckets(table, range)));
+        for bucket in buckets {
+            if bucket.raw.iter().map(|raw| raw.rows).sum::<u64>() <= self.rows_at_once / SMALL_BUCKETS_AT_ONCE
+            {
+                continue;
+            }
+            let times = bucket.bucket.time()..bucket.bucket.end();
+            for raw in bucket.raw.clone().into_iter().skip(1) {
+                let own =
+                    tables.iter().position(|table| table.path == raw.path && time_range(table) == times);
+                let is_alone = bucket.raw.iter().filter(|other| other.path == raw.path).count() == 1;
+                let Some(position) = own.filter(|_| is_alone) else { continue };
+                // A damaged table stays, and the check of its bucket reports it.
+                match self.verify_flush(bucket, &raw).await {
+                    Ok(verified) => report.merge(verified),
+                    Err(error) if error.is_damage() => continue,
+                    Err(error) => return Err(error.into()),
+                }
+                tables.remove(position);
+                bucket.raw.retain(|other| other.path != raw.path);
+            }
+        }
+        Ok(tables)
+    }
+
+    /// Loads the stored rows of a group, by bucket.
+    async fn load_stored(&self, group: &InputGroup) -> Result<BTreeMap<BucketStart, BucketFrames>, JobError> {
+        let loaded = self.loader.load(group, &(0..self.loader.segment_store.shards.get())).await?;
+        let mut by: BTreeMap<BucketStart, BucketFrames> = by_bucket(&loaded.buckets)
+            .into_iter()
+            .map(|(start, frames)| (start, (frames, FactsBySite::new())))
+            .collect();
+        for ((site, bucket, _), facts) in &loaded.facts {
+            by.entry(*bucket).or_default().1.entry(site.clone()).or_default().merge(facts);
+        }
+        Ok(by)
+    }
+
+    /// Compares the events of a bucket with what queries read: tables, or else rows.
+    async fn compare_bucket(
+        &self,
+        archive: &ArchiveReader,
+        RawBucket { bucket, raw, coverage }: RawBucket,
+        stored: Vec<StoredRows>,
+        reads_tables: bool,
+    ) -> Result<VerifyReport, VerifyError> {
+        let mut blocks = Vec::new();
+        for segment in &raw {
+            match self.loader.segment_store.flushed(archive, segment).await {
+                Ok(more) => blocks.extend(more),
+                Err(error) => return damaged(ComparedPart::Bucket(bucket), error),
+            }
+        }
+        let rules = self.loader.rules(&Arc::new(Schema::default()));
+        let check = BucketCheck { bucket, stored, reads_tables, blocks, coverage, rules };
+        // Rows that were made before `forget` still have the visitor.
+        let is_whole = reads_tables || raw.iter().all(|segment| segment.removed_events == 0);
+        let verify = move || if is_whole { check.verify() } else { check.verify_blocks() };
+        Ok(work::run_on_own_thread(verify).await)
+    }
+
+    /// Verifies the replaced commits of a day.
+    async fn verify_replaced(
+        &self,
+        day: &DayHistory,
+        coverage: &DayCoverage,
+        range: &Range<BucketStart>,
+        report: &mut VerifyReport,
+    ) -> Result<(), VerifyError> {
+        let Some(record) = day.record() else { return Ok(()) };
+        let at = ComparedPart::Day(day.start());
+        let mut buckets = Vec::new();
+        for bucket in record.buckets().filter(|bucket| range.contains(bucket)) {
+            match (record.raw_events(bucket), &record.form) {
+                (None, _) => report.without_raw += 1,
+                (Some(_), DayForm::Cold { .. } | DayForm::DayRows { .. }) => report.without_rows += 1,
+                (Some(raw), _) => buckets.push(RawBucket {
+                    bucket,
+                    raw: raw.to_vec(),
+                    coverage: coverage.shards_of(bucket),
+                }),
+            }
+        }
+        let segments = self.verify_large_buckets(&record.form, &mut buckets, report).await?;
+        let groups = match self.loader.open(&segments).await {
+            Ok(inputs) => by_schema(inputs),
+            Err(error) => return report_damage(at, error, report),
+        };
+        let rows: u64 = segments.iter().map(|segment| segment.rows).sum();
+        let chunks = rows.div_ceil(self.rows_at_once.max(1)).max(1);
+        let len = buckets.len().div_ceil(usize::try_from(chunks).unwrap_or(usize::MAX)).max(1);
+        while !buckets.is_empty() {
+            let rest = buckets.split_off(len.min(buckets.len()));
+            self.compare_buckets(&groups, buckets, at, report).await?;
+            buckets = rest;
+        }
+        let compared = compare_days(&self.loader, self.rows_at_once, day, groups, coverage, report).await;
+        compared.or_else(|error| report_damage(at, error, report))
+    }
+
+    /// Verifies some buckets of a compacted day. Their rows are in memory at once.
+    async fn compare_buckets(
+        &self,
+        groups: &[InputGroup],
+        buckets: Vec<RawBucket>,
+        at: ComparedPart,
+        report: &mut VerifyReport,
+    ) -> Result<(), VerifyError> {
+        let (Some(first), Some(last)) = (buckets.first(), buckets.last()) else { return Ok(()) };
+        let from = first.bucket;
+        let to = BucketStart::containing(last.bucket.end());
+        let mut stored = Vec::new();
+        for group in groups {
+            let mut narrowed = InputGroup::new(Arc::clone(&group.schema));
+            narrowed.inputs = group.inputs.iter().map(|input| within(input, from, to)).collect();
+            match self.load_stored(&narrowed).await {
+                Ok(by_bucket) => stored.push((Arc::clone(&group.schema), by_bucket)),
+                Err(error) => return report_damage(at, error, report),
+            }
+        }
+        let archive = &ArchiveReader::default();
+        let reads_tables =
+            groups.iter().flat_map(|group| &group.inputs).all(|input| is_table(&input.segment));
+        let checks = stream::iter(buckets).map(|bucket| {
+            let parts = stored.iter().filter_map(|(schema, by_bucket)| {
+                let (frames, facts) = by_bucket.get(&bucket.bucket)?.clone();
+                Some(StoredRows { schema: Arc::clone(schema), frames, facts })
+            });
+            let parts = parts.collect();
+            async move { self.compare_bucket(archive, bucket, parts, reads_tables).await }
+        });
+        let mut checks = checks.buffer_unordered(PARALLEL);
+        while let Some(bucket_report) = checks.try_next().await? {
+            report.merge(bucket_report);
+        }
+        Ok(())
+    }
+}
+
+/// Frames and facts of a bucket.
+type BucketFrames = (Vec<Arc<tidemark_model::data::frame::Frame>>, FactsBySite);
+
+/// Raw events of a bucket, and the blocks that they must contain.
+struct RawBucket {
+    bucket: BucketStart,
+    raw: Vec<v1::Segment>,
+    coverage: BTreeMap<ShardId, Coverage>,
+}
+
+fn within(input: &SegmentInput, from: BucketStart, to: BucketStart) -> SegmentInput {
+    let selection = Selection { from, to, ..Selection::everything(input.footer.schema()) };
+    SegmentInput { picks: vec![RowPick { selection, duplicates_only: false }], ..input.clone() }
+}
