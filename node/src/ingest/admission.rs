@@ -50,6 +50,16 @@ pub enum AdmissionError {
         /// Used memory.
         used_bytes: u64,
     },
+    /// The same, and over a third of it has ids. Each node has all of them, so neither eviction nor further nodes help.
+    #[error(
+        "the ids of recent events and orders take {used_bytes} of the {budget_bytes} bytes of the memory budget; raise memory_budget, lower accept_late, or give ids only to events that need them"
+    )]
+    Ids {
+        /// Memory budget.
+        budget_bytes: u64,
+        /// Memory of the ids.
+        used_bytes: u64,
+    },
 }
 
 /// Budgets of a node.
@@ -60,6 +70,7 @@ pub struct Admission {
     in_flight_bytes: usize,
     memory_budget_bytes: u64,
     memory_used_bytes: AtomicU64,
+    id_bytes: AtomicU64,
     admitted_near_limit: Notify,
 }
 
@@ -74,6 +85,7 @@ impl Admission {
             in_flight_bytes,
             memory_budget_bytes,
             memory_used_bytes: AtomicU64::new(0),
+            id_bytes: AtomicU64::new(0),
             admitted_near_limit: Notify::new(),
         }
     }
@@ -89,8 +101,13 @@ impl Admission {
         let soon_bytes = used_bytes.saturating_add(self.in_flight_bytes() as u64);
         let limit_bytes = self.memory_budget_bytes / 16 * 15;
         if used_bytes > 0 && soon_bytes > limit_bytes {
-            let used_bytes = soon_bytes;
-            return Err(AdmissionError::Memory { budget_bytes: self.memory_budget_bytes, used_bytes });
+            let budget_bytes = self.memory_budget_bytes;
+            let id_bytes = self.id_bytes.load(Ordering::Relaxed);
+            return Err(if id_bytes > budget_bytes / 3 {
+                AdmissionError::Ids { budget_bytes, used_bytes: id_bytes }
+            } else {
+                AdmissionError::Memory { budget_bytes, used_bytes: soon_bytes }
+            });
         }
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         let permit = Arc::clone(&self.in_flight).try_acquire_many_owned(permits).map_err(|_| {
@@ -149,6 +166,11 @@ impl Admission {
         self.memory_used_bytes.store(bytes, Ordering::Relaxed);
     }
 
+    /// Updates the part of it that has the identities of committed blocks.
+    pub(crate) fn set_id_bytes(&self, bytes: u64) {
+        self.id_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// Returns the used memory as of the last measurement.
     pub(crate) fn memory_used_bytes(&self) -> u64 {
         self.memory_used_bytes.load(Ordering::Relaxed)
@@ -177,6 +199,16 @@ pub(crate) fn main_site(blocks: &[v1::Block]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_names_the_ids_if_they_have_over_a_third_of_the_budget() {
+        let admission = Admission::new(0, 3_000);
+        admission.set_memory_used(3_000);
+        for (id_bytes, remedy) in [(1_000, "add nodes"), (1_001, "lower accept_late")] {
+            admission.set_id_bytes(id_bytes);
+            assert!(admission.admit(1).unwrap_err().to_string().contains(remedy));
+        }
+    }
 
     #[test]
     fn the_last_clone_of_a_permit_frees_its_bytes() {

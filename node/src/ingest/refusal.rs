@@ -57,9 +57,8 @@ impl From<AdmissionError> for v1::Refusal {
             AdmissionError::InFlight { in_flight_bytes, used_bytes } => {
                 ("in_flight_bytes", in_flight_bytes as u64, used_bytes as u64)
             }
-            AdmissionError::Memory { budget_bytes, used_bytes } => {
-                ("memory_budget", budget_bytes, used_bytes)
-            }
+            AdmissionError::Memory { budget_bytes, used_bytes }
+            | AdmissionError::Ids { budget_bytes, used_bytes } => ("memory_budget", budget_bytes, used_bytes),
         };
         let limit = v1::Limit { setting: setting.to_owned(), limit, used };
         Self { limit: Some(limit), ..refusal(RefusalReason::Overloaded, error.to_string()) }
