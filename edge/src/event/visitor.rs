@@ -17,7 +17,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
+use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTable, FairTables};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visitor::{self, SALT_BYTES, salt_of_day, salt_of_key, visitor_hash};
 use tidemark_model::data::visits::{LONGEST_STAY_MS, Packer, Unpacker};
@@ -26,8 +26,8 @@ use tidemark_proto::v1;
 const MS_PER_DAY: i64 = 86_400_000;
 /// Time without events after which a visitor has left.
 const STAY_MS: i64 = 30 * 60_000;
-/// Limit for visitors around midnight whose hash is kept. Beyond it, some of the largest site count twice.
-const MAX_READERS: usize = 1 << 20;
+/// Limit for visitors around midnight whose hash is kept. That is 2,300 new ones a second. Beyond it, some of the largest site count twice.
+const MAX_READERS: usize = 1 << 22;
 /// File of the daily salt, in the edge's folder.
 const FILE: &str = "salt";
 
@@ -232,6 +232,13 @@ impl Visitors {
         for (&hash, &time_ms) in hashes.readers.iter().zip(&hashes.reader_times_ms) {
             days.note(&hashes.site, hash, time_ms);
         }
+    }
+
+    /// Returns the readers around midnight that did not fit since the last call.
+    pub(crate) fn take_evictions(&self) -> Evictions {
+        let DailySalts { late_readers, yesterday, .. } =
+            &mut *self.days.lock().unwrap_or_else(PoisonError::into_inner);
+        yesterday.as_mut().map_or(late_readers, |yesterday| &mut yesterday.readers).take_evictions()
     }
 
     /// Deletes the salt of a past day, even if no visitor comes.
@@ -467,5 +474,7 @@ mod tests {
         let reader = at(&visitors, "a.example", ADDRESS, "agent", later(-1));
         assert_eq!(at(&visitors, "a.example", ADDRESS, "agent", later(1)), reader);
         assert_ne!(at(&visitors, "b.example", ADDRESS, "0", later(1)), flood[0]);
+        let evictions = visitors.take_evictions();
+        assert_eq!((evictions.owner.as_str(), evictions.entries), ("b.example", 2));
     }
 }

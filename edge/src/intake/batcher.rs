@@ -280,7 +280,8 @@ impl EventBatcher {
     async fn tick(&mut self, held_sales: usize) {
         let now = self.work.clock.now();
         self.work.visitors.rotate(now);
-        let visits = self.work.visits.forget_ended(now);
+        // A reader whose hash changes at midnight begins a new visit.
+        let visits = [self.work.visits.forget_ended(now), self.work.visitors.take_evictions()];
         let ids = [self.work.retries.forget_old(now), self.others.forget_old(now)];
         self.others.report_evictions(self.work.evictions.record(&visits, &ids, &self.work.metrics));
         if let Err(error) = self.producer.settle_ready().await {

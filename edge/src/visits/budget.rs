@@ -64,21 +64,22 @@ pub(crate) struct EvictionLog {
 
 impl EvictionLog {
     /// Counts and logs evictions. Returns their number.
-    pub(crate) fn record(&self, visits: &Evictions, ids: &[Evictions], metrics: &EdgeMetrics) -> u64 {
+    pub(crate) fn record(&self, visits: &[Evictions], ids: &[Evictions], metrics: &EdgeMetrics) -> u64 {
         let remedy = "raise --memory-budget, or add an edge";
-        metrics.visits_evicted.add(visits.entries);
-        if visits.entries > 0
-            && let Some(left_out) = self.visits.due()
-        {
-            tracing::warn!(
-                site = visits.owner,
-                visits = visits.entries,
-                left_out,
-                remedy,
-                "memory is full: open visits are split"
-            );
+        let mut total = 0;
+        for visits in visits.iter().filter(|visits| visits.entries > 0) {
+            total += visits.entries;
+            metrics.visits_evicted.add(visits.entries);
+            if let Some(left_out) = self.visits.due() {
+                tracing::warn!(
+                    site = visits.owner,
+                    visits = visits.entries,
+                    left_out,
+                    remedy,
+                    "memory is full: open visits are split"
+                );
+            }
         }
-        let mut total = visits.entries;
         for ids in ids.iter().filter(|ids| ids.entries > 0) {
             total += ids.entries;
             metrics.post_ids_evicted.add(ids.entries);
