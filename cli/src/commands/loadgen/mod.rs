@@ -56,7 +56,7 @@ pub(crate) struct LoadgenOptions {
     rate: f64,
 
     /// Duration of the load; with --find-max, of each trial
-    #[arg(long = "for", value_name = "DURATION", value_parser = values::timeout, default_value = "30s")]
+    #[arg(long = "for", value_name = "DURATION", value_parser = run_time, default_value = "30s")]
     duration: Duration,
 
     /// Ramp from one rate to another, like 1000..50000
@@ -160,6 +160,14 @@ fn ramp(text: &str) -> Result<(f64, f64), String> {
         .split_once("..")
         .ok_or_else(|| format!("{text:?} is not a ramp: give FROM..TO, like 1000..50000"))?;
     Ok((rate(from)?, rate(to)?))
+}
+
+fn run_time(text: &str) -> Result<Duration, String> {
+    let time = values::duration(text)?;
+    if time.is_zero() || time > Duration::from_hours(48) {
+        return Err(format!("{text:?} is not the duration of a run: give more than 0s and at most 48h"));
+    }
+    Ok(time)
 }
 
 fn run_name(text: &str) -> Result<String, String> {
@@ -316,6 +324,12 @@ mod tests {
         assert!(ramp("100").unwrap_err().contains("FROM..TO"));
         assert_eq!(run_name("r-1"), Ok("r-1".to_owned()));
         assert!(run_name("R.1").is_err());
+    }
+
+    #[test]
+    fn a_run_takes_up_to_two_days() {
+        let is_accepted = |time| CommandLine::try_parse_from(["tidemark", "loadgen", "--for", time]).is_ok();
+        assert_eq!(["0s", "90min", "48h", "49h"].map(is_accepted), [false, true, true, false]);
     }
 
     #[test]
