@@ -77,6 +77,7 @@ fn add_up(schedule_of: fn(u64) -> Schedule, seeds: Range<u64>) {
     let count = seeds.end - seeds.start;
     let began = Instant::now();
     let mut done = 0;
+    let mut merges = 0;
     let mut failed = Vec::new();
     let mut simulated = Duration::ZERO;
     let run = |seed| {
@@ -86,6 +87,7 @@ fn add_up(schedule_of: fn(u64) -> Schedule, seeds: Range<u64>) {
     };
     run_seeds(seeds, jobs(), run, |seed, (schedule, outcome)| {
         done += 1;
+        merges += outcome.merges;
         simulated += outcome.simulated;
         if !outcome.violations.is_empty() {
             say(&report(&schedule, &outcome, false));
@@ -93,7 +95,7 @@ fn add_up(schedule_of: fn(u64) -> Schedule, seeds: Range<u64>) {
         }
         if done % 25 == 0 || done == count {
             say(&format!(
-                "simulated {done} of {count} seeds from {first} on, {:.0} s of clusters in {:.0} s",
+                "simulated {done} of {count} seeds from {first} on, {:.0} s of clusters with {merges} merges in {:.0} s",
                 simulated.as_secs_f64(),
                 began.elapsed().as_secs_f64()
             ));
@@ -102,6 +104,7 @@ fn add_up(schedule_of: fn(u64) -> Schedule, seeds: Range<u64>) {
     });
     failed.sort_unstable();
     assert_eq!(failed, Vec::<u64>::new(), "these seeds found something; see above how to replay them");
+    assert!(merges > 0 || count == 1, "no seed has covered the merge");
 }
 
 /// Environment variable with the seed whose trace this process must print, for the test below.

@@ -226,6 +226,11 @@ impl Cluster {
         slots.filter(|slot| slot.has_begun && !slot.has_left(&self.world)).map(|slot| slot.host).collect()
     }
 
+    /// Returns the numbers of the nodes that have left for good.
+    pub(crate) fn departed(&self) -> Vec<usize> {
+        (0..self.slots.len()).filter(|&node| self.slots[node].has_left(&self.world)).collect()
+    }
+
     pub(crate) fn is_any_leaving(&self) -> bool {
         self.slots.iter().any(|slot| slot.is_leaving && self.world.is_running(slot.host))
     }

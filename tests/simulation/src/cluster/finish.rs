@@ -94,7 +94,24 @@ impl Cluster {
                     format!("failed {STEP_TIMEOUT:?} after all faults ended: {what}: {last}")
                 });
             }
+            if self.world.elapsed() + STEP_TIMEOUT / 2 >= end {
+                self.forget_departed();
+            }
             self.world.run_for(CHECK_INTERVAL);
+        }
+    }
+
+    /// Does what an operator does about a node that has left while it was cut off: the others take it for a failed one.
+    fn forget_departed(&mut self) {
+        for node in self.departed() {
+            let request = v1::ForgetRequest { node: self.world.name(self.slots[node].host).to_owned() };
+            for host in self.expected(self.settings.region_of(node)) {
+                let (address, request) = (self.address(host), request.clone());
+                // A node that does not miss it refuses.
+                _ = self.call(move |context| async move {
+                    admin(&context, &address, NODE_PORT).forget(request).await
+                });
+            }
         }
     }
 
@@ -319,7 +336,7 @@ impl Cluster {
     fn check_history(&mut self, region: usize) -> Check {
         let shards = self.settings.shards;
         let store = Store::of(Arc::new(self.world.store(self.slots[region].host).clone()));
-        let (events, covered_again) = self
+        let (events, merges, covered_again) = self
             .world
             .call(self.prober, STEP_TIMEOUT, move |_| async move {
                 let catalog = Catalog::load(store.clone(), CatalogSettings::new(1)).await;
@@ -350,13 +367,14 @@ impl Cluster {
                         }
                     }
                 }
-                Ok((report.events, covered_again))
+                Ok((report.events, catalog.current().next_replacement() - 1, covered_again))
             })
             .ok_or("verify takes too long")??;
         if let Some(what) = covered_again {
             return Err(what);
         }
-        let tracker = self.tracker.lock();
+        let mut tracker = self.tracker.lock();
+        tracker.merges += merges;
         let least = tracker.acknowledged.values().sum::<u64>() + tracker.shop_events;
         let most = tracker.sent.values().sum::<u64>() + tracker.shop_events;
         if (least..=most).contains(&events) {

@@ -134,7 +134,9 @@ impl ClusterSettings {
         config.regions = self.region_config(region);
         config.check_every = Duration::from_secs(3);
         config.drain_timeout = DRAIN_TIMEOUT;
-        config.compact_after = Duration::from_secs(365 * 86_400);
+        // Late events belong to the hour before, which is merged in many small steps while faults are active.
+        config.compact_after = Duration::from_secs(2);
+        config.merged_events = 8;
         // The final checks verify all of history at once.
         config.verify_every = None;
         config

@@ -46,6 +46,8 @@ pub struct Outcome {
     pub took: Duration,
     /// Acknowledged events.
     pub events: u64,
+    /// Steps of the merge that have taken effect.
+    pub merges: u64,
     /// Number of answers that were checked while faults were active, and of those that had to contain all acknowledged events.
     pub answers: (u64, u64),
 }
@@ -87,6 +89,7 @@ fn run(schedule: &Schedule, options: Options, tracker: &SharedTracker) -> Outcom
         hash: world.hash(),
         simulated: world.elapsed(),
         events: tracker.acknowledged.values().sum(),
+        merges: tracker.merges,
         answers: (tracker.answers, tracker.held),
         ..Outcome::default()
     }

@@ -1,6 +1,6 @@
 //! A shop that reports each order twice: as the block of a page, and as the row of its server.
 //!
-//! Most copies have other URLs and buckets, and race each other through different nodes. Some pages send no amount, and some senders give up
+//! Most copies have other URLs and buckets, and race each other through different nodes or regions. Some pages send no amount, and some senders give up
 //! after one attempt, which may leave a vote without its event.
 
 use super::load::{self, PAUSE, TIMEOUT};
@@ -84,8 +84,8 @@ impl Shop {
         sleep(Duration::from_millis(delays_ms[number % 5])).await;
         let cents = if is_page && number.is_multiple_of(3) { 0 } else { CENTS };
         let batch = self.batch(number, sender, cents);
-        // Each region votes for itself.
-        let nodes: Vec<&String> = self.settings.nodes_of(number % self.settings.receiving_regions).collect();
+        let region = (number >> (sender as usize)) % self.settings.receiving_regions;
+        let nodes: Vec<&String> = self.settings.nodes_of(region).collect();
         let attempts = if number % 7 == sender as usize { 1 } else { usize::MAX };
         for node in nodes.iter().cycle().skip(number + sender as usize).take(attempts) {
             match timeout(TIMEOUT, self.send(node, sender, batch.clone())).await {

@@ -37,6 +37,8 @@ pub(crate) struct DeliveryTracker {
     pub(crate) acknowledged_sales: Sales,
     /// Events of the shop in the last complete answer.
     pub(crate) shop_events: u64,
+    /// Steps of the merge that have taken effect.
+    pub(crate) merges: u64,
     /// Until this time, a complete answer may lack events: a node that was cut off or paused may not know yet that it is outdated.
     stale_until: Duration,
     /// Time in which answers must be complete, because each shard has an owner with all events.
