@@ -76,4 +76,8 @@ def ratios(values: Sequence[float], bases: Sequence[float]) -> list[float]:
 def print_table(title: str, heads: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     print(f"\n{title}\n")
     for cells in [heads, ["---"] * len(heads), *rows]:
-        print("|", " | ".join(cells), "|", flush=True)
+        print_row(cells)
+
+
+def print_row(cells: Sequence[str]) -> None:
+    print("|", " | ".join(cells), "|", flush=True)

@@ -34,7 +34,7 @@ def install() -> None:
 class SeaweedFs:
     """Server on loopback, which the programs of a session use as their S3."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: Session, volume_mb: int = 16) -> None:
         self.session = session
         folder = session.folder / "weed"
         folder.mkdir()
@@ -42,7 +42,7 @@ class SeaweedFs:
         (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
         ports = free_ports([f"{part}.{port}" for part in PARTS for port in ("port", "port.grpc")])
         command = [str(WEED), "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]
-        command += ["-master.peers=none", "-master.volumeSizeLimitMB=16", "-volume.max=50", "-volume.minFreeSpace=0"]
+        command += ["-master.peers=none", f"-master.volumeSizeLimitMB={volume_mb}", "-volume.max=50", "-volume.minFreeSpace=0"]
         command += ["-master.raftHashicorp", "-master.electionTimeout=1s"]
         command += ["-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"]
         command += [f"-{name}={port}" for name, port in ports.items()]

@@ -1,6 +1,6 @@
-//! Benchmarks of durable data: the cost of the journal, the duration of a start, and the latency of answers from history.
+//! Benchmarks of durable data: the cost of the journal, and the duration of a start.
 //!
-//! `cargo bench -p tidemark-tests --bench history [-- journal|recovery|week|days]`. The first one needs `cargo build --release`. The
+//! `cargo bench -p tidemark-tests --bench history [-- journal|recovery]`. The first one needs `cargo build --release`. The
 //! benchmark only prints its results; it asserts nothing.
 #![allow(
     clippy::unwrap_used,
@@ -42,12 +42,6 @@ async fn main() {
     }
     if is_wanted("recovery") {
         recovery().await;
-    }
-    if is_wanted("week") {
-        week().await;
-    }
-    if is_wanted("days") {
-        days().await;
     }
 }
 
@@ -198,114 +192,4 @@ async fn recovery() {
         bytes >> 20,
         started.elapsed()
     );
-}
-
-async fn ask(cluster: &Cluster, question: &serde_json::Value) -> (Duration, serde_json::Value) {
-    let started = Instant::now();
-    let (status, answer) = cluster.http.post("/v1/query", question.to_string()).await;
-    assert_eq!((status, &answer["facts"]["complete"]), (200, &json!(true)), "{answer}");
-    (started.elapsed(), answer)
-}
-
-/// Measures a query to a node that has just started, and then again.
-async fn cold_and_warm(cluster: &mut Cluster, what: &str, question: serde_json::Value) {
-    let mut cold = Vec::new();
-    for _ in 0..3 {
-        cluster.stop_node(0).await;
-        cluster.start_node(0).await;
-        ask(cluster, &json!({"site": "nobody.example"})).await;
-        cold.push(ask(cluster, &question).await.0);
-    }
-    let mut warm = Vec::new();
-    for _ in 0..20 {
-        warm.push(ask(cluster, &question).await.0);
-    }
-    let answer = ask(cluster, &question).await.1;
-    warm.sort();
-    println!(
-        "{what}: cold {:?} (of 3: {cold:.0?}), warm median {:.1?}, worst of 20 {:.1?}; {} rows, {} rollups from history",
-        cold.iter().min().unwrap(),
-        warm[10],
-        warm[19],
-        answer["rows"].as_array().unwrap().len(),
-        answer["facts"]["fromHistory"],
-    );
-}
-
-fn history_bytes(folder: &Path, of: &str) -> u64 {
-    let Ok(entries) = std::fs::read_dir(folder.join(of)) else { return 0 };
-    let sizes = entries.flatten().map(|entry| {
-        if entry.path().is_dir() {
-            history_bytes(&entry.path(), "")
-        } else {
-            entry.metadata().map_or(0, |metadata| metadata.len())
-        }
-    });
-    sizes.sum()
-}
-
-/// Measures ten million events of 50 sites in the 2,016 buckets of a week, as flushed and as compacted.
-async fn week() {
-    let (_, mut cluster) = cluster().await;
-    let mut random = SplitMix64::new(3);
-    let started = Instant::now();
-    let batches = (0..2_016_i64).map(|bucket| {
-        let start = TODAY_MS - 7 * DAY_MS + bucket * 300_000;
-        (0..5_000).map(|at| event(&mut random, start + at * 59, 300)).collect()
-    });
-    let events = send(cluster.url(0), batches).await;
-    cluster.until_committed().await;
-    let bytes = history_bytes(&cluster.folder.path().join("history"), "raw");
-    println!(
-        "week: {events} events in {:.0?}; {:.1} bytes per event as flushed",
-        started.elapsed(),
-        bytes as f64 / events as f64
-    );
-    let at = |ms: i64| EventTime::from_unix_ms(ms).to_string();
-    let from = at(TODAY_MS - 7 * DAY_MS);
-    let to = at(TODAY_MS);
-    let site = json!({"site": "site7.example", "from": from, "to": to, "granularity": "5m", "measures": ["views", "visitors"], "limit": 10_000});
-    let url = json!({"site": "site7.example", "from": from, "to": to, "granularity": "5m", "measures": ["views", "visitors"],
-        "filters": [{"dimension": "url", "in": ["/articles/30/a-title-of-some-words"]}], "limit": 10_000});
-    let top = json!({"site": "site7.example", "from": from, "to": to, "groupBy": ["url"], "measures": ["views", "visitors", "load_ms.p95"], "limit": 10});
-    cold_and_warm(&mut cluster, "a site's week, as flushed", site.clone()).await;
-    cold_and_warm(&mut cluster, "a URL's week, as flushed", url.clone()).await;
-
-    cluster.stop_node(0).await;
-    let started = Instant::now();
-    cluster.start_node_with(0, |node| node.compact_after = Duration::ZERO).await;
-    cluster
-        .until_within(Duration::from_secs(900), "days are compacted", |cluster| {
-            cluster.metric("tidemark_replaced_days_total") >= 7
-        })
-        .await;
-    println!("week: compacted 7 days in {:.1?}", started.elapsed());
-    cold_and_warm(&mut cluster, "a site's week, compacted", site).await;
-    cold_and_warm(&mut cluster, "a URL's week, compacted", url).await;
-    cold_and_warm(&mut cluster, "a site's top URLs of the week, compacted", top).await;
-}
-
-/// Measures two years of days.
-async fn days() {
-    let (_, mut cluster) = cluster().await;
-    let mut random = SplitMix64::new(4);
-    let batches = (0..730_i64).map(|day| {
-        let start = TODAY_MS - (730 - day) * DAY_MS;
-        (0..10_000).map(|at| event(&mut random, start + at % 12 * 300_000, 100)).collect()
-    });
-    let events = send(cluster.url(0), batches).await;
-    cluster.until_committed_within(Duration::from_secs(900)).await;
-    cluster.stop_node(0).await;
-    cluster.start_node_with(0, |node| node.compact_after = Duration::ZERO).await;
-    cluster
-        .until_within(Duration::from_secs(900), "days are compacted", |cluster| {
-            cluster.metric("tidemark_replaced_days_total") >= 730
-        })
-        .await;
-    println!("days: {events} events in 730 days");
-    let at = |ms: i64| EventTime::from_unix_ms(ms).to_string();
-    let from = at(TODAY_MS - 730 * DAY_MS);
-    let to = at(TODAY_MS);
-    let question = json!({"site": "site7.example", "from": from, "to": to, "granularity": "1d", "measures": ["views", "visitors"], "limit": 10_000});
-    cold_and_warm(&mut cluster, "a site's two years of days", question).await;
 }

@@ -54,12 +54,12 @@ def separate_queries(site: int) -> list[dict]:
     return [{"site": site_name(site), "from": "-24h", "to": "now", "granularity": "all", "measures": ["views"], **part} for part in parts]
 
 
-def screen_queries(view: str, site: int) -> list[dict]:
+def screen_queries(view: str, site: str) -> list[dict]:
     """Returns the queries of a view of today's dashboard. A test keeps the manual's page equal to its requests."""
     text = (ROOT / "docs" / "views.md").read_text().split(f"\n## {view}\n")[1].split("```json")[1].split("```")[0]
     today = datetime.datetime.now(datetime.UTC).date()
     text = re.sub(r'"from":"[\d-]{10}","to":"[\d-]{10}"', f'"from":"{today}","to":"{today + datetime.timedelta(1)}"', text)
-    return [query | {"site": site_name(site)} for query in json.loads(text)["queries"] if "goal.conversions" not in query["measures"]]
+    return [query | {"site": site} for query in json.loads(text)["queries"] if "goal.conversions" not in query["measures"]]
 
 
 def is_total(query: dict) -> bool:
@@ -78,11 +78,10 @@ def reader_loop() -> asyncio.AbstractEventLoop:
 class Dashboard:
     """Subscriber that records when its total of views grows."""
 
-    def __init__(self, port: int, site: int, view: str) -> None:
+    def __init__(self, port: int, site: int, queries: list[dict], is_screen: bool = True) -> None:
         self.site = site
-        queries = separate_queries(site) if view == "separate" else screen_queries(view, site)
         self.total_at = list(map(is_total, queries)).index(True)
-        request = {"subscriptions": [{"query": query} for query in queries], "screen": view != "separate"}
+        request = {"subscriptions": [{"query": query} for query in queries], "screen": is_screen}
         self.body = json_format.ParseDict(request, live_pb2.SubscribeRequest()).SerializeToString()
         self.updates = self.partial_updates = self.delayed_updates = 0
         # Each total that was higher than all before it, and its arrival on the monotonic clock.
