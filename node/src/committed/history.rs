@@ -397,10 +397,13 @@ impl NodeHistory {
 
     /// Looks for commits that other nodes made of these buckets.
     pub(crate) async fn refresh_buckets(&self, buckets: &[BucketStart]) {
-        let Some(catalog) = self.catalog.get() else { return };
         let days: BTreeSet<DayStart> = buckets.iter().copied().map(DayStart::of).collect();
-        let days: Vec<DayStart> = days.into_iter().collect();
-        _ = self.refresh(catalog, RefreshScope::Days(&days)).await;
+        self.refresh_days(&Vec::from_iter(days)).await;
+    }
+
+    pub(crate) async fn refresh_days(&self, days: &[DayStart]) {
+        let Some(catalog) = self.catalog.get() else { return };
+        _ = self.refresh(catalog, RefreshScope::Days(days)).await;
     }
 
     /// Looks for all commits up to now. Returns whether all of them are known, or none could be loaded since the start: answers report the

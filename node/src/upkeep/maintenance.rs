@@ -96,9 +96,7 @@ impl DayMaintainer {
 
     /// Takes the steps that are due. Returns true if one of them has succeeded, so that further ones may be.
     async fn merge(&mut self, routing: &ShardRouting, stop: &CancellationToken) -> bool {
-        let Some((history, context)) =
-            self.history.catalog().map(|catalog| catalog.current()).zip(self.job_contexts.get())
-        else {
+        let Some((catalog, context)) = self.history.catalog().cloned().zip(self.job_contexts.get()) else {
             return false;
         };
         self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
@@ -108,10 +106,15 @@ impl DayMaintainer {
             ..self.job_contexts.schedule(&context)
         };
         let began = Instant::now();
-        if merge::plan(&history, &schedule).is_empty() {
+        let days: Vec<DayStart> =
+            merge::plan(&catalog.current(), &schedule).iter().map(|step| step.day).collect();
+        if days.is_empty() {
             self.pause = pause_after(began.elapsed(), LOOK_EVERY);
             return false;
         }
+        // Commits of other nodes that this one has not heard of would count as late, and get parts of their own.
+        stop.run_until_cancelled(self.history.refresh_days(&days)).await;
+        let history = catalog.current();
         let agreed = self.rules.agreed(&routing.view).await.ok();
         // Only months delete something, so only they wait for rules that cannot be read.
         schedule.keep_raw = agreed.as_ref().map_or(Duration::MAX, |agreed| agreed.retention.raw);
