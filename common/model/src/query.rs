@@ -104,8 +104,6 @@ pub struct Query {
     pub as_of: EventTime,
     /// True if a site may be stored in several spellings, so that a URL has rows in several shards.
     pub has_spread_urls: bool,
-    /// True if the late and rejected events of a stored flush count for their own shards, instead of its first one.
-    pub divides_flushes: bool,
     /// True if the URL and the time of publication are groups only to count pages, which may then come as a [list](partial::PageList).
     pub packs_pages: bool,
     /// Ascending [hashes](partial::counted_hash) of pages whose URLs are wanted. If there are any, a source leaves other pages out in place of packing them.

@@ -80,8 +80,7 @@ impl QueryContext {
         &self,
         shards: impl Iterator<Item = (ShardId, &'a [BucketStart])>,
     ) -> ShardFilter {
-        let mut filter =
-            ShardFilter { divides_flushes: self.query.divides_flushes, ..ShardFilter::default() };
+        let mut filter = ShardFilter { divides_flushes: true, ..ShardFilter::default() };
         for (shard, complete) in shards {
             filter.shards.insert(shard);
             for &start in complete {

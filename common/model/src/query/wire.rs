@@ -81,7 +81,6 @@ impl Query {
             versus: parse_versus(&wire.versus, granularity)?,
             as_of: now,
             has_spread_urls: false,
-            divides_flushes: false,
             packs_pages: false,
             sought_pages: Vec::new(),
         })

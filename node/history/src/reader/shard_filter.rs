@@ -16,7 +16,7 @@ pub struct ShardFilter {
     /// Excluded shards by bucket.
     pub in_memory: BTreeMap<BucketStart, ShardSet>,
     /// The late and rejected events of a table belong to their own shards, as in memory. Otherwise all facts of a flush belong to its first
-    /// shard. All readers of one answer must agree on this.
+    /// shard, as receipts need it.
     pub divides_flushes: bool,
 }
 

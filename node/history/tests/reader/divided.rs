@@ -55,7 +55,7 @@ async fn assert_as_in_memory(world: &World, tables: &[v1::Segment], memory: &[(S
             divides_flushes: true,
         };
         assert_eq!(read(others).await, [total[0] - own[0], total[1] - own[1]]);
-        // Nodes of 0.4.0 rely on this.
+        // Receipts rely on this.
         assert_eq!(read(alone).await, if shard.get() == 0 { total } else { [0, 0] });
     }
 }

@@ -184,7 +184,6 @@ impl Inner {
         let mut query = Query::parse(&wire, &self.rules.schema, as_of)
             .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
         query.has_spread_urls = request.has_spread_urls;
-        query.divides_flushes = request.divides_flushes;
         query.packs_pages = request.packs_pages && query.can_pack_pages();
         query.sought_pages = request.sought_pages;
         let ranges: Vec<_> = ranges_of(&query).collect();
