@@ -30,3 +30,19 @@ pub(crate) fn has_expired(object: &ObjectInfo, now: EventTime) -> bool {
     let is_tie = |(folder, name)| folder == FOLDER && u128::from_str_radix(name, 16).is_ok();
     object.path.split_once('/').is_some_and(is_tie) && now.since(object.modified) >= KEEP
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ties_expire_and_not_before_their_time() {
+        let has_expired = |path: &str, age| {
+            let object = ObjectInfo { path: path.to_owned(), size_bytes: 2, modified: EventTime::EPOCH };
+            has_expired(&object, EventTime::EPOCH.plus(age))
+        };
+        assert!(has_expired("ties/0a", KEEP));
+        assert!(!has_expired("ties/0a", KEEP.saturating_sub(Duration::from_millis(1))));
+        assert!(!has_expired("ties/notes.txt", KEEP));
+    }
+}

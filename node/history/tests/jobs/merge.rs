@@ -115,6 +115,23 @@ async fn sites_share_one_part_up_to_its_limit() {
 }
 
 #[tokio::test]
+async fn the_seventeenth_medium_site_starts_another_part() {
+    let mut world = World::of_tables(1).await;
+    world.group_rows = 16_384;
+    let mut of_site = events(1, 4_096, day(), &[0]);
+    for site in 0..17 {
+        for event in &mut of_site {
+            event.site = format!("site{site}.com");
+        }
+        world.commit(&of_site).await;
+    }
+    let settings = JobSettings { merged_events: 100_000, ..settings(&world) };
+    jobs::compact(&world.context_with(settings), day()).await.unwrap();
+    let sites: Vec<usize> = parts(&world, None).iter().map(|part| part.site_hashes.len()).collect();
+    assert_eq!(sites, [16, 1]);
+}
+
+#[tokio::test]
 async fn late_events_leave_the_parts_of_their_day_alone() {
     let mut world = world_with_hours(3).await;
     world.clock.set(day().end().plus(hours(1)));

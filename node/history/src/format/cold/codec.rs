@@ -24,6 +24,9 @@ const MAX_BYTES_PER_TEXT: u64 = 2 * MAX_URL_BYTES as u64;
 /// Size from which a plane is worth a code of its own.
 const LARGE_PLANE_BYTES: usize = 4 << 10;
 
+/// Size below which a chunk stays plain. Thousands of small sites have a hundred of these each, and Zstandard builds its tables for every one.
+const SMALL_CHUNK_BYTES: usize = 128;
+
 /// First byte of a chunk whose parts can be read one by one. Other chunks start with their size, which is never 0.
 pub(super) const IN_PARTS: u8 = 0;
 
@@ -86,10 +89,11 @@ impl Encoder {
     }
 
     fn chunk(&mut self, bytes: &[u8], content: Content) -> io::Result<Vec<u8>> {
-        if bytes.is_empty() {
-            return Ok(Vec::new());
-        }
-        Ok(shorter_form(bytes, &self.0.compress(bytes, content)?))
+        Ok(match bytes.len() {
+            0 => Vec::new(),
+            1..SMALL_CHUNK_BYTES => shorter_form(bytes, bytes),
+            _ => shorter_form(bytes, &self.0.compress(bytes, content)?),
+        })
     }
 }
 

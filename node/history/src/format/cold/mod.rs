@@ -22,7 +22,6 @@ mod builder;
 mod chunks;
 mod codec;
 mod column;
-mod fingerprint;
 mod footer;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -41,14 +40,13 @@ mod write;
 
 pub use batch::{BatchRows, ColdBatch};
 pub(crate) use builder::{LocalDay, SliceBuilder, TextIds};
-pub(crate) use fingerprint::Fingerprint;
 pub use footer::ColdFooter;
 pub use plan::ColdPlan;
 pub use request::{ColdRequest, Purpose, Span};
 pub use scan::ColdRows;
 pub(crate) use section::SectionReader;
 pub use single_events::ColdEvents;
-pub(crate) use slice::{Slice, SliceHead};
+pub(crate) use slice::{Fingerprint, Slice, SliceHead};
 pub(crate) use write::{ColdWriter, Layout};
 
 use std::collections::BTreeMap;

@@ -3,6 +3,10 @@
 //! Owns: their content, and making their visitors anonymous.
 //! Does not own: sorting events into a slice (`builder`), adding them up (`totals`), the file (`write`, `section`).
 
+mod fingerprint;
+
+pub(crate) use fingerprint::Fingerprint;
+
 use super::builder::LocalDay;
 use super::totals::Totals;
 use std::collections::BTreeMap;

@@ -11,7 +11,7 @@ use crate::format::SegmentError;
 use crate::format::cold::{ColdWriter, Layout, Slice};
 use crate::jobs::{JobContext, JobError};
 use crate::store::paths::{DaySegment, ObjectPath};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
@@ -77,6 +77,7 @@ pub(crate) struct ColdOutput<'a> {
     limit: PartLimit,
     attempt: u64,
     groups: BTreeMap<String, Group>,
+    small_sites: BTreeSet<String>,
     writers: Vec<(Group, ColdWriter)>,
     written: Vec<WrittenCold>,
 }
@@ -89,6 +90,7 @@ impl<'a> ColdOutput<'a> {
             limit: PartLimit::new(kind, context.settings.merged_events),
             attempt: context.attempt(),
             groups: BTreeMap::new(),
+            small_sites: BTreeSet::new(),
             writers: Vec::new(),
             written: Vec::new(),
         }
@@ -101,6 +103,8 @@ impl<'a> ColdOutput<'a> {
 
     /// Divides sites, given their numbers of events. Returns them in the order in which they must be written.
     pub(crate) fn divide(&mut self, sites: BTreeMap<String, u64>, division: Division) -> Vec<String> {
+        let small = sites.iter().filter(|(_, events)| **events < SMALL_SITE_EVENTS);
+        self.small_sites = small.map(|(site, _)| site.clone()).collect();
         // 0.5.0 opens all files of a day.
         if self.context.settings.may_go_back {
             return sites.into_keys().collect();
@@ -134,6 +138,7 @@ impl<'a> ColdOutput<'a> {
     ) -> Result<(), JobError> {
         let group = self.groups.get(site).copied().unwrap_or_default();
         let limit = self.limit;
+        let is_small = self.small_sites.contains(site);
         loop {
             let mut writer = self.take_writer(schema, site, group).await?;
             let site = site.to_owned();
@@ -144,7 +149,9 @@ impl<'a> ColdOutput<'a> {
                 }
                 Ok::<_, JobError>((writer, slices))
             };
-            (writer, slices) = work::run_on_own_thread(fill).await?;
+            // A new thread would cost a small site as much as its events do.
+            (writer, slices) =
+                if is_small { work::run(fill).await } else { work::run_on_own_thread(fill).await }?;
             if !limit.is_reached(&writer, group) {
                 self.writers.push((group, writer));
                 return Ok(());

@@ -4,7 +4,7 @@
 //! of events, which depends neither on their order nor on their files. Each dimension and value has a sum of its own, because some parts may lack
 //! its column.
 
-use super::slice::{DIMENSIONS, KIND, Slice, URL, made_up_hash as mix};
+use super::{DIMENSIONS, KIND, Slice, URL, made_up_hash as mix};
 use crate::format::scan::ColumnNames;
 use std::collections::BTreeMap;
 use tidemark_model::data::cardinality::OTHER;
