@@ -9,7 +9,7 @@ use super::FlushError;
 use crate::shard::ShardResources;
 use std::collections::HashMap;
 use std::fmt::Display;
-use tidemark_journal::Entry;
+use tidemark_journal::{Entry, ReadError};
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
@@ -67,7 +67,10 @@ impl BlockReader {
                 capacity = waiting.capacity;
                 unread_buckets = Some(waiting.unread_buckets);
             } else {
-                let encoded = read(entry).map_err(|error| report_loss(resources, entry.id, &error))?;
+                let encoded = read(entry).map_err(|error| match error {
+                    ReadError::Trimmed { .. } => FlushError::Overtaken,
+                    error => report_loss(resources, entry.id, &error),
+                })?;
                 if sink.take_encoded(entry.id, &encoded) {
                     events += encoded.event_count as usize;
                     continue;

@@ -281,7 +281,10 @@ impl Flusher {
                 return Ok(());
             }
             let is_full = uncommitted::fills_commit(&uncommitted);
-            let (draft, duplicates) = self.write(bucket, uncommitted, &checksums).await?;
+            let (draft, duplicates) = match self.write(bucket, uncommitted, &checksums).await {
+                Err(FlushError::Overtaken) => continue,
+                written => written?,
+            };
             match self.commit(bucket, committed, draft).await {
                 Ok(CommitOutcome::Committed(record)) => {
                     self.metrics.flushed(&record);
@@ -325,6 +328,9 @@ pub(crate) enum FlushError {
     /// Report this error.
     #[error("cannot write the segment: {0}")]
     Write(#[from] tidemark_history::format::WriteError),
+    /// Choose the blocks again.
+    #[error("another owner has committed a block meanwhile")]
+    Overtaken,
     /// The node's log has the cause. Report it.
     #[error("a block of the journal cannot be archived")]
     Failed,

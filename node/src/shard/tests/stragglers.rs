@@ -1,4 +1,4 @@
-//! Blocks that arrive while their bucket is flushed.
+//! Blocks that arrive or leave while their bucket is flushed.
 
 use super::priority::block;
 use super::test_cluster::{NOW_MS, PATIENCE, TestCluster};
@@ -56,4 +56,28 @@ async fn commits_of_flush(after_end: Duration) -> Option<u64> {
 async fn a_flush_leaves_stragglers_to_the_next_one_until_its_bucket_closes() {
     assert_eq!(commits_of_flush(GRACE.saturating_sub(Duration::from_millis(1))).await, Some(1));
     assert_eq!(commits_of_flush(GRACE).await, Some(2));
+}
+
+#[tokio::test]
+async fn a_block_that_another_flush_commits_first_is_not_lost() {
+    let cluster = TestCluster::of(&["a"], |_| {}).await;
+    let node = &cluster.nodes[0].context;
+    until(|| node.history.committed().is_loaded()).await;
+    let bucket = BucketStart::containing(EventTime::from_unix_ms(NOW_MS));
+    let shards: Vec<_> = node.resources.rules.shards.shards().collect();
+    let [slow, fast] = [node; 2].map(Flusher::new);
+    cluster.blocks(0, vec![block(1)]).await;
+
+    let reader = slow.reader.lock().await;
+    let overtake = async {
+        until(|| Arc::strong_count(&slow.reader) > 1).await;
+        fast.flush(bucket, &shards).await.unwrap();
+        until(|| node.resources.journal.usage().files == 0).await;
+        cluster.blocks(0, vec![block(2)]).await;
+        drop(reader);
+    };
+    let (flushed, ()) = tokio::join!(Box::pin(slow.flush(bucket, &shards)), Box::pin(overtake));
+    flushed.unwrap();
+    assert_eq!(node.resources.metrics.journal_blocks_lost.since_start(), 0);
+    assert_eq!((cluster.metric("tidemark_committed_blocks_total"), cluster.views().await), (Some(2), 2));
 }
