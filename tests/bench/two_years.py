@@ -1,4 +1,4 @@
-"""Measures a node beside the catalog of two years at 20,000 events a second. The files would take terabytes, so only their records exist."""
+"""Measures a node beside the catalog of two years at 20,000 events a second. Only the records exist: the files would take terabytes."""
 
 import argparse
 import datetime
