@@ -5,6 +5,8 @@
 //! A bucket that closes on time is flushed at once. A closed bucket that receives more events (late ones, a backfill) is flushed once it
 //! settles: when no event has arrived for the settle time (`--settle`). Otherwise a trickle of late events would cause one commit each.
 //!
+//! The other owners of a shard wait while commits appear. A large flush can take minutes, and a second one would only slow it down.
+//!
 //! A bucket that begins far ahead of the clock has no events. It has receipts of events from wrong clocks, which journals of the first
 //! release can contain. It is flushed like a late bucket. Its blocks would otherwise stay in the journal for years.
 
@@ -41,6 +43,8 @@ struct BucketProgress {
     on_time: bool,
     first: Instant,
     changed: Instant,
+    /// Last time at which a commit has taken some of its blocks.
+    shrunk: Option<Instant>,
 }
 
 impl FlushSchedule {
@@ -67,9 +71,17 @@ impl FlushSchedule {
         let mut due = Vec::new();
         for (&bucket, &count) in &blocks {
             let is_closed = is_closed(bucket, now);
-            let fresh =
-                BucketProgress { blocks: count, on_time: !is_closed, first: instant, changed: instant };
+            let fresh = BucketProgress {
+                blocks: count,
+                on_time: !is_closed,
+                first: instant,
+                changed: instant,
+                shrunk: None,
+            };
             let seen = self.seen.entry(bucket).or_insert(fresh);
+            if count < seen.blocks {
+                seen.shrunk = Some(instant);
+            }
             if seen.blocks != count {
                 (seen.blocks, seen.changed) = (count, instant);
             }
@@ -78,7 +90,10 @@ impl FlushSchedule {
             let begins_early = self.is_first_owner
                 && count >= LARGE_BUCKET_BLOCKS
                 && bucket.end().plus(LARGE_BUCKET_GRACE) <= now;
-            if (is_closed || begins_early) && (seen.on_time || settled) {
+            let is_being_flushed = !self.is_first_owner
+                && seen.shrunk.is_some_and(|shrunk| instant < shrunk + self.settle)
+                && now < bucket.end().plus(SETTLE_AT_MOST);
+            if (is_closed || begins_early) && (seen.on_time || settled) && !is_being_flushed {
                 due.push(bucket);
             }
         }
@@ -142,6 +157,19 @@ mod tests {
         due.flushed(blocks(1)[0].0);
         assert!(due.update(&blocks(1), at(629), start).is_empty());
         assert_eq!(due.update(&blocks(1), at(630), start).len(), 1);
+    }
+
+    #[tokio::test]
+    async fn another_owner_waits_while_commits_appear_but_not_for_ever() {
+        let start = Instant::now();
+        for (commits_until, due_from) in [(0, 630), (700, 740), (1_000, 900)] {
+            let mut due = FlushSchedule::new(Duration::from_secs(40));
+            let first_due = (590..1_000).find(|&second| {
+                let left = 2_000 - second.min(commits_until) as usize;
+                !due.update(&blocks(left), at(second), start + Duration::from_secs(second)).is_empty()
+            });
+            assert_eq!(first_due, Some(due_from));
+        }
     }
 
     #[tokio::test]
