@@ -36,7 +36,7 @@ pub(crate) struct QueryContext {
     pub now: EventTime,
     /// Commits that history answers for.
     pub committed: Arc<CommitSnapshot>,
-    /// Days that are read from daily rows. Of these days, memory contributes uncommitted blocks only.
+    /// Days that are read from daily rows or cold tables, as far as they are merged.
     pub days: BTreeSet<DayStart>,
     /// Days whose coverage cannot be read, with the error. Answers leave out what memory has of them.
     pub unreadable_days: BTreeMap<DayStart, String>,
@@ -63,8 +63,13 @@ impl QueryContext {
         self.span.contains(&start.time()) && needs_bucket(&self.query, start)
     }
 
-    /// Returns the tables of a bucket, unless daily rows or parts answer for it.
+    /// Returns the tables of a bucket, if they may answer.
     pub(crate) fn tables_of(&self, start: BucketStart) -> Option<&BucketTables> {
+        self.committed.tables().of(start).filter(|_| self.may_skip_files(start))
+    }
+
+    /// Returns true if memory may answer for the committed events of a bucket. Daily rows and parts cannot leave one out.
+    pub(crate) fn may_skip_files(&self, start: BucketStart) -> bool {
         let day = DayStart::of(start);
         let is_unmerged = || {
             let day = self.committed.history().and_then(|history| history.day(day));
@@ -72,7 +77,7 @@ impl QueryContext {
                 matches!(day.form(), DayForm::Compacted { .. }) && day.bucket(start).through == 0
             })
         };
-        self.committed.tables().of(start).filter(|_| !self.days.contains(&day) || is_unmerged())
+        !self.days.contains(&day) || is_unmerged()
     }
 
     /// Returns a filter for these shards that skips what memory has. Each comes with the partly committed buckets that it answers for.

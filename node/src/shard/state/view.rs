@@ -110,7 +110,7 @@ impl ShardState {
 
     /// Returns the buckets in memory that count for the query. Notes in the view what is read elsewhere.
     fn select_buckets(&self, ctx: &QueryContext, view: &mut ShardView) -> Result<Vec<Arc<Frame>>, ViewError> {
-        let QueryContext { query, committed, days, unreadable_days, .. } = ctx;
+        let QueryContext { query, committed, unreadable_days, .. } = ctx;
         let unloaded_day =
             |start: BucketStart| committed.coverage(start, self.shard.id()).err().map(|day| day.0);
         // The answer reports an unreadable day as a gap.
@@ -129,8 +129,7 @@ impl ShardState {
             };
             match self.partly_committed_buckets.get(&start) {
                 None => buckets.push(bucket),
-                // Daily rows cannot leave out a bucket.
-                Some(PartlyCommitted::HasAllCommits) if !days.contains(&DayStart::of(start)) => {
+                Some(PartlyCommitted::HasAllCommits) if ctx.may_skip_files(start) => {
                     view.complete.push(start);
                     buckets.push(bucket);
                 }

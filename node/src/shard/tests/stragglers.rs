@@ -1,7 +1,7 @@
 //! Blocks that arrive or leave while their bucket is flushed.
 
 use super::priority::block;
-use super::test_cluster::{NOW_MS, PATIENCE, TestCluster};
+use super::test_cluster::{NOW_MS, TestCluster, manual_merges, until};
 use crate::flush::Flusher;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,17 +16,8 @@ impl Clock for StoppedClock {
     }
 }
 
-async fn until(is_done: impl Fn() -> bool) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
-    while !is_done() {
-        assert!(tokio::time::Instant::now() < deadline, "the condition never held");
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-}
-
 /// Returns the commits of a flush that meets one straggler, this long after the bucket's end. The node's own clock stays within the bucket.
-async fn commits_of_flush(after_end: Duration) -> Option<u64> {
-    let cluster = TestCluster::of(&["a"], |_| {}).await;
+async fn commits_of_flush(cluster: &TestCluster, after_end: Duration) -> usize {
     let node = &cluster.nodes[0].context;
     until(|| node.history.committed().is_loaded()).await;
     let bucket = BucketStart::containing(EventTime::from_unix_ms(NOW_MS));
@@ -44,18 +35,27 @@ async fn commits_of_flush(after_end: Duration) -> Option<u64> {
     };
     let (flushed, ()) = tokio::join!(Box::pin(flusher.flush(bucket, &shards)), Box::pin(straggle));
     flushed.unwrap();
-    let commits = cluster.metric("tidemark_commits_total");
+    let commits = node.history.committed().history().unwrap().bucket(bucket).commits.len();
     assert_eq!(cluster.views().await, 2);
 
     Box::pin(flusher.flush(bucket, &shards)).await.unwrap();
-    assert_eq!((cluster.metric("tidemark_committed_blocks_total"), cluster.views().await), (Some(2), 2));
+    let committed = node.history.committed();
+    assert_eq!((committed.tables().of(bucket).unwrap().events(), cluster.views().await), (2, 2));
     commits
 }
 
 #[tokio::test]
 async fn a_flush_leaves_stragglers_to_the_next_one_until_its_bucket_closes() {
-    assert_eq!(commits_of_flush(GRACE.saturating_sub(Duration::from_millis(1))).await, Some(1));
-    assert_eq!(commits_of_flush(GRACE).await, Some(2));
+    for (after_end, commits) in [(GRACE.saturating_sub(Duration::from_millis(1)), 1), (GRACE, 2)] {
+        assert_eq!(commits_of_flush(&TestCluster::of(&["a"], |_| {}).await, after_end).await, commits);
+    }
+}
+
+#[tokio::test]
+async fn a_query_leaves_a_partly_committed_bucket_in_memory_after_an_earlier_hour_is_merged() {
+    let cluster = TestCluster::of(&["a"], manual_merges).await;
+    cluster.merge_hour(5).await;
+    assert_eq!(commits_of_flush(&cluster, Duration::ZERO).await, 1);
 }
 
 #[tokio::test]

@@ -1,17 +1,20 @@
 //! Complete nodes in one process, with a fixed view and a fixed time.
 
+use crate::flush::Flusher;
 use crate::metrics::NodeMetrics;
 use crate::{Node, NodeConfig, NodeParts};
 use bytes::Bytes;
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tidemark_history::day::DayStart;
+use tidemark_history::jobs::compact;
 use tidemark_history::store::StoreLocation;
 use tidemark_membership::Membership;
 use tidemark_model::cluster::member::{Member, NodeId, View};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::data::time::{BucketStart, Clock, EventTime};
 use tidemark_proto::codec::FastCodec;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
@@ -159,12 +162,47 @@ impl TestCluster {
         }
     }
 
+    /// Adds 40 views of two sites to an earlier hour, and merges them. See [`manual_merges`].
+    pub(super) async fn merge_hour(&self, hours_ago: u32) {
+        let time_ms = NOW_MS - i64::from(hours_ago) * 3_600_000;
+        let sites = ["example.com", "other.example"].into_iter().cycle();
+        let events = sites.take(40).map(|site| v1::Event { site: site.into(), time_ms, ..event("/") });
+        self.rows(0, vec![batch(1_000 + u64::from(hours_ago), events.collect())]).await;
+        let bucket = BucketStart::containing(EventTime::from_unix_ms(time_ms));
+        let node = &self.nodes[0].context;
+        until(|| !node.job_contexts.rollback.may_go_back()).await;
+        self.commit(bucket).await;
+        compact(&node.job_contexts.get().unwrap(), DayStart::of(bucket)).await.unwrap().unwrap();
+        node.history.publish().await;
+    }
+
+    pub(super) async fn commit(&self, bucket: BucketStart) {
+        let node = &self.nodes[0].context;
+        let shards: Vec<_> = node.resources.rules.shards.shards().collect();
+        Box::pin(Flusher::new(node).flush(bucket, &shards)).await.unwrap();
+    }
+
     pub(super) fn metric(&self, line_start: &str) -> Option<u64> {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &self.registry.lock().unwrap()).unwrap();
         let lines = text.lines().filter(|line| line.starts_with(line_start));
         lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).reduce(|a, b| a + b)
     }
+}
+
+pub(super) async fn until(is_done: impl Fn() -> bool) {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    while !is_done() {
+        assert!(tokio::time::Instant::now() < deadline, "the condition never held");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+/// Settings with which only the test commits and merges past hours, into parts of a few events.
+pub(super) fn manual_merges(config: &mut NodeConfig) {
+    config.settle = Duration::from_hours(1);
+    config.compact_after = Duration::from_hours(100);
+    config.merged_events = 16;
 }
 
 pub(super) fn event(url: &str) -> v1::Event {
