@@ -22,7 +22,7 @@ use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardHandle, ShardResources};
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_membership::Membership;
@@ -32,6 +32,7 @@ use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::Clock;
 use tidemark_proto::v1;
+use tidemark_server::work::budget::Budget;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -76,8 +77,8 @@ pub(crate) struct AntiEntropy {
     started: Instant,
     is_leaving: AtomicBool,
     left: Notify,
-    /// Blocks that other owners have and this node lacks.
-    blocks_behind: AtomicU64,
+    /// Blocks that other owners have and this node lacks. Each pull reserves its own, so they also go if it is cancelled.
+    blocks_behind: Budget,
     released: Mutex<BTreeSet<ShardId>>,
     meter: NodeMeter,
 }
@@ -129,7 +130,7 @@ impl AntiEntropy {
             started: Instant::now(),
             is_leaving: AtomicBool::new(false),
             left: Notify::new(),
-            blocks_behind: AtomicU64::new(0),
+            blocks_behind: Budget::new(u64::MAX),
             released: Mutex::default(),
             meter: parts.meter,
         }
@@ -472,7 +473,7 @@ impl AntiEntropy {
         v1::StatusReply {
             shards_owned: owned as u32,
             shards_ready: ready as u32,
-            blocks_behind: self.blocks_behind.load(Ordering::Relaxed),
+            blocks_behind: self.blocks_behind.used(),
             journal_blocks: self.resources.journal.usage().blocks as u64,
             oldest_uncommitted_s: buckets.first().map_or(0, |(bucket, ..)| bucket.as_unix_seconds()),
             flow: Some(self.meter.flow().to_wire(&self.resources.journal, &self.history.committed())),

@@ -9,12 +9,12 @@ use futures::StreamExt as _;
 use futures::future::{BoxFuture, FutureExt as _};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidemark_model::cluster::member::Member;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_proto::v1;
+use tidemark_server::work::budget::Owner;
 use tonic::Status;
 
 /// Shards per stream, and concurrent streams.
@@ -54,13 +54,12 @@ impl AntiEntropy {
             return BTreeSet::new();
         }
         let blocks: u64 = wanted.values().map(Coverage::len).fold(0, u64::saturating_add);
-        self.blocks_behind.fetch_add(blocks, Ordering::Relaxed);
+        let _behind = self.blocks_behind.reserve(&Owner::default(), blocks);
         let all: Vec<(ShardId, Coverage)> = wanted.into_iter().collect();
         let parts: Vec<BoxFuture<'_, BTreeSet<ShardId>>> =
             all.chunks(SHARDS).map(|part| self.pull_shards(from, part).boxed()).collect();
         let done: Vec<BTreeSet<ShardId>> =
             futures::stream::iter(parts).buffer_unordered(STREAMS).collect().await;
-        self.blocks_behind.fetch_sub(blocks, Ordering::Relaxed);
         done.into_iter().flatten().collect()
     }
 

@@ -73,7 +73,7 @@ impl AntiEntropy {
         let (owned, ready) = ownership.owned_and_ready();
         self.meter.shards_owned.set(owned);
         self.meter.shards_ready.set(ready);
-        self.meter.repair_blocks_behind.set(self.blocks_behind.load(Ordering::Relaxed));
+        self.meter.repair_blocks_behind.set(self.blocks_behind.used());
     }
 
     /// Moves to the next member state when its conditions are met.

@@ -1,11 +1,14 @@
 //! Writes to owners that have failed, hang, or are unknown to the sender.
 
-use super::test_cluster::{FixedClock, PATIENCE, TestCluster, batch, event, pages};
+use super::priority::block;
+use super::test_cluster::{FixedClock, PATIENCE, TestCluster, batch, event, pages, until};
 use futures::StreamExt as _;
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, NodeId};
 use tidemark_model::cluster::placement::{Placement, Replication};
+use tidemark_model::data::block::BlockId;
 use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::split::{SplitRules, split};
@@ -75,6 +78,25 @@ async fn a_hanging_node_delays_only_its_own_blocks() {
     let again = tokio::time::Instant::now();
     let _ = cluster.rows(0, vec![batch(99, pages(64))]).await;
     assert!(again.elapsed() < Duration::from_secs(2), "{:?}", again.elapsed());
+}
+
+#[tokio::test]
+async fn a_pull_that_is_given_up_no_longer_counts_as_behind() {
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let hangs = Member::node(NodeId::new("hangs").unwrap(), silent.local_addr().unwrap().to_string());
+    let cluster = TestCluster::with_absent_members(&["a"], vec![hangs], |config| {
+        config.replication = Replication::DEFAULT
+    })
+    .await;
+    let anti_entropy = &cluster.nodes[0].context.anti_entropy;
+    let id = BlockId::of(&block(1), ShardCount::new(8).unwrap()).unwrap();
+    let holds = vec![Coverage::from_iter([id]).to_shard_wire(id.shard)];
+    let invitation = v1::InviteRequest { shard_count: 8, holder: "hangs".into(), holds };
+    tokio::select! {
+        reply = anti_entropy.accept_invitation(invitation) => panic!("{reply:?}"),
+        () = until(|| anti_entropy.status().blocks_behind == 1) => {}
+    }
+    assert_eq!(anti_entropy.status().blocks_behind, 0);
 }
 
 #[tokio::test]
