@@ -92,7 +92,7 @@ fn committed_pieces(history: &History, site: Option<&str>, from: EventTime) -> V
     let mut pieces = vec![Piece::new(EventTime::EPOCH..EventTime::MAX, &[history.damaged().len() as u64])];
     for day in history.all_days().filter(|day| day.start().end() > from) {
         if let Some(replacement) = day.replacement() {
-            pieces.push(Piece::new(day.start().time()..day.start().end(), &[replacement.number]));
+            pieces.push(Piece::new(day.start().time()..day.replaced_until(), &[replacement.number]));
         }
         for bucket in day.open_buckets() {
             let commits =

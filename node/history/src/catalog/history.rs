@@ -264,10 +264,12 @@ impl History {
         superseded
     }
 
-    /// Returns the highest number of a replacement of the days that overlap these ranges; 0 if none is replaced.
+    /// Returns the highest number of a replacement that concerns these ranges, or 0.
     pub fn newest_replacement(&self, ranges: &[(EventTime, EventTime)]) -> u64 {
-        let is_read = |day: DayStart| ranges.iter().any(|&(from, to)| day.time() < to && from < day.end());
-        let days = self.all_days().filter(|day| is_read(day.start()));
+        let is_read = |day: &DayHistory| {
+            ranges.iter().any(|&(from, to)| day.start().time() < to && from < day.replaced_until())
+        };
+        let days = self.all_days().filter(|day| is_read(day));
         days.filter_map(|day| Some(day.replacement()?.number)).max().unwrap_or(0)
     }
 

@@ -9,7 +9,7 @@
 //! these events are not added twice.
 
 use super::spans::{
-    ALL_TIME, Span, buckets, needed_spans, overlap, span_of_bucket, span_of_day, with_days_beside,
+    ALL_TIME, Span, buckets, needed_spans, overlap, replaced_spans, span_of_bucket, span_of_day,
 };
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::segment_selection::may_have_site;
@@ -20,6 +20,7 @@ use std::sync::Arc;
 use tidemark_history::catalog::{DayHistory, History};
 use tidemark_history::reader::ShardSet;
 use tidemark_model::data::allowance::Allowance;
+use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::MAX_AHEAD;
 use tidemark_model::data::frame::{Frame, FramePosition, NewEvents};
 use tidemark_model::data::sharding::ShardId;
@@ -34,6 +35,8 @@ pub(super) struct Moment {
     pub(super) uncommitted: BTreeSet<BucketStart>,
     /// Events in the tables beside each frame that has commits, if memory has all of them.
     in_tables: BTreeMap<(ShardId, BucketStart), u64>,
+    /// Blocks of each other frame that has commits, if the position includes all of its events.
+    late_blocks: BTreeMap<(ShardId, BucketStart), Coverage>,
     /// See [`ShardFrames::unreadable`].
     unreadable: BTreeMap<(ShardId, BucketStart), Option<usize>>,
 }
@@ -95,7 +98,7 @@ impl Visit {
         let last = changes.first().map(|changes| &*changes.since);
         let mark = sources.mark(id, frames, marks.shards.get(&id).map(Arc::as_ref), last, now);
         for changes in changes {
-            sources.compare_shard(id, frames, &mark, changes);
+            sources.compare_shard(id, frames, &mark, &now.history, changes);
         }
         reached.shards.insert(id, Arc::new(mark));
     }
@@ -182,6 +185,7 @@ impl Sources {
             watermark: Arc::default(),
             uncommitted: BTreeSet::new(),
             in_tables: BTreeMap::new(),
+            late_blocks: BTreeMap::new(),
             unreadable: BTreeMap::new(),
         };
         Some(Visit { sources: self, marks, changes, now, reached: Watermark::default() })
@@ -213,16 +217,26 @@ impl Sources {
                 now.uncommitted.insert(start);
             }
             if has_commits(&now.history, id, start) {
-                now.in_tables
-                    .extend(self.in_tables(id, start, is_complete).map(|events| ((id, start), events)));
+                if let Some(events) = self.in_tables(id, start, is_complete) {
+                    now.in_tables.insert((id, start), events);
+                } else if frame.position_after(Some(&position), self.site()).events() == position.events() {
+                    now.late_blocks.insert((id, start), frame.coverage().clone());
+                }
             }
             mark.insert(start, Some(position));
         }
         mark
     }
 
-    /// Copies the new events of a shard, and checks that those of the frames which have left are in the tables.
-    fn compare_shard(&self, id: ShardId, shard: &ShardFrames, mark: &ShardMark, changes: &mut Changes) {
+    /// Copies the new events of a shard, and checks that those of the frames which have left are committed.
+    fn compare_shard(
+        &self,
+        id: ShardId,
+        shard: &ShardFrames,
+        mark: &ShardMark,
+        history: &History,
+        changes: &mut Changes,
+    ) {
         let Changes { since, wanted, events, unknown, .. } = changes;
         for frame in &shard.frames {
             let start = frame.start();
@@ -236,9 +250,11 @@ impl Sources {
         }
         for &start in since.watermark.shards.get(&id).into_iter().flat_map(|then| then.keys()) {
             let position = mark.get(&start).and_then(Option::as_ref);
-            if since.events_that_left(id, start, position) > 0 {
+            if since.may_have_read_successor(id, start, position) {
+                unknown.push(span_of_bucket(start));
+            } else if since.events_that_left(id, start, position) > 0 {
                 let in_tables = self.in_tables(id, start, shard.complete.contains(&start));
-                if !since.explains(id, start, position, in_tables) {
+                if !since.explains(id, start, position, in_tables, history) {
                     unknown.push(span_of_bucket(start));
                 }
             }
@@ -256,12 +272,10 @@ impl Sources {
             unknown.push(ALL_TIME);
             return;
         }
-        let replacement = |day: &Arc<DayHistory>| day.replacement().map(|replacement| replacement.number);
         for day in now.history.all_days() {
             let earlier = then.day(day.start());
-            if earlier.and_then(replacement) != replacement(day) {
-                unknown.push(with_days_beside(&span_of_day(day.start())));
-            } else if !earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, day)) {
+            if !earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, day)) {
+                unknown.extend(replaced_spans(earlier.map(Arc::as_ref), day, self.site()));
                 let changed = day.open_buckets().filter(|&start| self.has_unseen_commit(since, now, start));
                 unknown.extend(changed.map(span_of_bucket));
             }
@@ -281,7 +295,7 @@ impl Sources {
         new.flat_map(|commit| commit.shards()).filter(|id| now.watermark.shards.contains_key(id)).any(|id| {
             let in_tables =
                 now.in_tables.get(&(id, start)).copied().or_else(|| self.in_tables(id, start, false));
-            !then.explains(id, start, now.position(id, start), in_tables)
+            !then.explains(id, start, now.position(id, start), in_tables, &now.history)
         })
     }
 
@@ -333,7 +347,7 @@ impl Moment {
         let has_records = |day: &Arc<DayHistory>| {
             let mut commits =
                 day.open_buckets().filter(is_within).flat_map(|start| day.bucket(start).commits);
-            day.replacement().is_some()
+            overlap(&(day.start().time()..day.replaced_until()), span)
                 || !self.history.damage_of(day.start()).is_empty()
                 || commits.any(|commit| may_have_site(site, commit.message()))
         };
@@ -351,14 +365,30 @@ impl Moment {
         self.position(id, start).filter(has_left).map_or(0, FramePosition::events)
     }
 
-    /// Returns true if later tables have just the events of this moment. They lose none, so equal numbers mean equal events.
+    /// Returns true if another frame with events has taken the place of one. The position hides none of them from a read.
+    fn may_have_read_successor(
+        &self,
+        id: ShardId,
+        start: BucketStart,
+        later: Option<&FramePosition>,
+    ) -> bool {
+        self.position(id, start)
+            .zip(later)
+            .is_some_and(|(then, later)| !later.shares_frame(then) && later.events() > 0)
+    }
+
+    /// Returns true if later commits have just the events of this moment. Tables lose none, so equal numbers in them mean equal events.
     fn explains(
         &self,
         id: ShardId,
         start: BucketStart,
         later: Option<&FramePosition>,
         in_tables: Option<u64>,
+        history: &History,
     ) -> bool {
+        if let Some(blocks) = self.late_blocks.get(&(id, start)) {
+            return *blocks == history.coverage_of(start, id).without(&self.history.coverage_of(start, id));
+        }
         let before = if has_commits(&self.history, id, start) {
             self.in_tables.get(&(id, start)).copied()
         } else {

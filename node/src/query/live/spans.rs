@@ -1,13 +1,14 @@
 //! Spans of time in which a live query is read. Pure.
 //!
-//! Owns: the spans that a move of the range affects, and dividing all time into pieces that can be read alone.
+//! Owns: the spans that a move of the range or a replacement affects, and dividing all time into pieces that can be read alone.
 //! Does not own: the results of these reads (`kept`).
 
 use crate::query::query_context::QueryContext;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
-use tidemark_history::catalog::{DayForm, History};
+use tidemark_history::catalog::part::{SiteHash, time_range};
+use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
 use tidemark_model::query::Query;
@@ -93,6 +94,37 @@ fn keeps_other_rows(old: &Query, new: &Query) -> bool {
         })
 }
 
+/// Returns the times that replacements may have changed for a site. The merge of an hour leaves the rest of its day alone.
+pub(super) fn replaced_spans(then: Option<&DayHistory>, now: &DayHistory, site: Option<&str>) -> Vec<Span> {
+    let number = |day: &DayHistory| day.replacement().map(|replacement| replacement.number);
+    if then.and_then(number) == number(now) {
+        return Vec::new();
+    }
+    let all = with_days_beside(&span_of_day(now.start()));
+    let is_compacted = |day: &DayHistory| {
+        matches!(day.form(), DayForm::Compacted { .. }) && day.expired_buckets().next().is_none()
+    };
+    let Some(then) = then.filter(|then| is_compacted(then) && is_compacted(now)) else { return vec![all] };
+    let site = site.map(SiteHash::new);
+    let mut spans = Vec::new();
+    for (old, new) in
+        [DayForm::five_minutes, DayForm::cold_tables].map(|files| (files(then.form()), files(now.form())))
+    {
+        // A large day has thousands of files, and the merge changes those at the end.
+        let same = old.iter().zip(new).take_while(|(old, new)| old.path == new.path).count();
+        let others = old[same..]
+            .iter()
+            .chain(&new[same..])
+            .filter(|file| site.is_none_or(|site| site.may_be_in(file)));
+        spans.extend(others.map(time_range).map(|times| times.start.max(all.start)..times.end.min(all.end)));
+    }
+    let merged =
+        now.start().buckets().filter(|&start| then.bucket(start).through != now.bucket(start).through);
+    spans.extend(merged.map(span_of_bucket));
+    spans.dedup();
+    spans
+}
+
 pub(super) fn buckets(span: Span) -> impl Iterator<Item = BucketStart> {
     let times = (span.start.as_unix_ms()..span.end.as_unix_ms()).step_by(BUCKET_SECONDS as usize * 1000);
     times.map(|ms| BucketStart::containing(EventTime::from_unix_ms(ms)))
@@ -115,8 +147,11 @@ pub(super) fn pieces(ctx: &QueryContext, history: &History, seed: u32) -> Vec<Sp
                 !matches!(form, DayForm::Compacted { .. }) || Some(*start) <= record.buckets().next_back()
             },
         );
+        // Minutes come from raw events, and their range moves too often to read a whole hour again.
+        let has_tables =
+            ctx.tables_of(*start).is_some() || ctx.query.has_minute_steps() && !ctx.days.contains(&day);
         cold.is_none_or(|(first, last)| start.time() <= first.time() || start.time() >= last.end())
-            && (start.time() == day.time() || !is_replaced || ctx.tables_of(*start).is_some())
+            && (start.time() == day.time() || !is_replaced || has_tables)
     };
     let mut cuts = BTreeSet::from([ALL_TIME.start, ALL_TIME.end]);
     for (from, to) in ranges_of(&ctx.query) {

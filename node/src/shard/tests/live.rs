@@ -1,10 +1,11 @@
 //! Live partials equal those that are asked once, and are not read again without need.
 
-use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
+use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event, manual_merges};
+use crate::NodeConfig;
 use std::time::Duration;
 use tidemark_model::data::dictionary::mix;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::time::EventTime;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::{FollowedRows, Partial};
@@ -26,6 +27,10 @@ fn query(from: &str, granularity: &str, group_by: &str, measures: &str) -> v1::Q
         limit: 3,
         ..v1::Query::default()
     }
+}
+
+fn bucket_before(minutes: i64) -> BucketStart {
+    BucketStart::containing(EventTime::from_unix_ms(NOW_MS - minutes * MINUTE_MS))
 }
 
 #[derive(Clone, Default)]
@@ -63,11 +68,15 @@ struct Follower {
 
 impl Follower {
     async fn new(queries: Vec<v1::Query>, settle_ms: u64) -> Self {
-        let cluster = TestCluster::of(&["a"], |config| {
+        let change = |config: &mut NodeConfig| {
             config.settle = Duration::from_millis(settle_ms);
             config.compact_after = Duration::from_hours(100);
-        })
-        .await;
+        };
+        Self::with_config(queries, change).await
+    }
+
+    async fn with_config(queries: Vec<v1::Query>, change: impl Fn(&mut NodeConfig)) -> Self {
+        let cluster = TestCluster::of(&["a"], change).await;
         let client = ClusterClient::connect(cluster.url(0)).await.unwrap();
         let follower = Self {
             cluster,
@@ -108,6 +117,14 @@ impl Follower {
                 && snapshot.tables().iter().map(|(_, tables)| tables.events()).sum::<usize>() >= events
         });
         tokio::time::timeout(PATIENCE, committed).await.unwrap().unwrap();
+    }
+
+    /// Commits the bucket of this long ago, and drops it from memory.
+    async fn commit_and_evict(&self, minutes_ago: i64) {
+        let node = &self.cluster.nodes[0].context;
+        let bucket = bucket_before(minutes_ago);
+        self.cluster.commit(bucket).await;
+        node.history.hand_over.drop_tables(bucket.next()).await;
     }
 
     fn site(&self) -> v1::FollowedSite {
@@ -166,7 +183,10 @@ impl Follower {
                 self.client.query_partial(once(query)).await.unwrap().into_inner().partial.map(decode);
             let [live, fresh] = [known.sum.clone(), fresh].map(|partial| {
                 let v1::Answer { rows, facts, .. } = answer(partial.unwrap(), query, now);
-                (rows, v1::Facts { from_memory: 0, from_history: 0, ..facts.unwrap() })
+                let mut facts = facts.unwrap();
+                // Only memory knows the ignored names.
+                facts.ignored.retain(|_| facts.from_history == 0);
+                (rows, v1::Facts { from_memory: 0, from_history: 0, ..facts })
             });
             assert_eq!(live, fresh, "{:?} at {now}", query.to_wire());
         }
@@ -225,6 +245,58 @@ async fn commits_and_moves_of_the_range_do_not_read_everything_again() {
     follower.until_committed(80).await;
     follower.check(NOW_MS + 10 * MINUTE_MS).await;
     assert_eq!(follower.full_reads(), 2);
+}
+
+#[tokio::test]
+async fn a_commit_of_late_events_that_a_query_has_needs_no_whole_although_memory_lacks_their_bucket() {
+    let mut follower = Follower::new(vec![query("-1h", "all", "country", "views visitors")], 3_600_000).await;
+    for _ in 0..5 {
+        follower.send(30, 5).await;
+    }
+    follower.commit_and_evict(30).await;
+    for (has_unseen_events, wholes) in [(false, 1), (false, 1), (true, 2)] {
+        follower.send(30, 5).await;
+        follower.check(NOW_MS).await;
+        if has_unseen_events {
+            follower.send(30, 5).await;
+        }
+        follower.commit_and_evict(30).await;
+        follower.check(NOW_MS).await;
+        assert_eq!(follower.wholes, wholes);
+    }
+}
+
+#[tokio::test]
+async fn a_bucket_is_read_again_if_the_last_read_may_have_met_the_events_after_its_commit() {
+    let mut follower = Follower::new(vec![query("-1h", "all", "country", "views")], 3_600_000).await;
+    follower.send(30, 5).await;
+    follower.check(NOW_MS).await;
+    follower.cluster.commit(bucket_before(30)).await;
+    follower.send(30, 5).await;
+    follower.check(NOW_MS).await;
+    assert_eq!(follower.wholes, 2);
+}
+
+#[tokio::test]
+async fn the_merge_of_an_hour_concerns_only_the_queries_that_read_it() {
+    let queries = [("-30m", "all"), ("-4h", "all"), ("-183m", "1m")]
+        .map(|(from, steps)| query(from, steps, "url", "views"));
+    let mut follower = Follower::with_config(queries.to_vec(), manual_merges).await;
+    follower.cluster.merge_hour(6).await;
+    follower.send(0, 5).await;
+    follower.check(NOW_MS).await;
+    let [recent, long] = [0, 1].map(|at| follower.known[at].version);
+    follower.cluster.merge_hour(3).await;
+    follower.check(NOW_MS).await;
+    assert_eq!(follower.known[0].version, recent);
+    assert_ne!(follower.known[1].version, long);
+    let history = &follower.cluster.nodes[0].context.history;
+    let is_replaced =
+        |minutes| history.newest_replacement(&[(bucket_before(minutes).time(), EventTime::MAX)]) > 0;
+    assert_eq!([180, 175].map(is_replaced), [true, false]);
+    for minutes in 1..6 {
+        follower.check(NOW_MS + minutes * MINUTE_MS).await;
+    }
 }
 
 #[tokio::test]

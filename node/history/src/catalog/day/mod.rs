@@ -17,6 +17,7 @@ pub use record::DayRecord;
 
 use super::damage::{Damage, DamageScope, HistoryFault};
 use crate::catalog::commit::CommitRecord;
+use crate::catalog::part::is_part;
 use crate::catalog::replacement::ReplacementRecord;
 use crate::day::DayStart;
 use crate::format::table::is_table;
@@ -25,7 +26,7 @@ use record::distinct_files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 
 /// Part of a replacement that concerns one day.
@@ -194,6 +195,14 @@ impl DayHistory {
     /// Returns the content of that replacement.
     pub fn record(&self) -> Option<&DayRecord> {
         self.replacement.as_ref().map(|replacement| &replacement.record)
+    }
+
+    /// Returns the end of the time that the replacement concerns. Only days with parts are merged hour by hour.
+    pub fn replaced_until(&self) -> EventTime {
+        let Some(record) = self.record() else { return self.start.time() };
+        let has_parts =
+            matches!(&record.form, DayForm::Compacted { cold, .. } if cold.first().is_some_and(is_part));
+        record.buckets().next_back().filter(|_| has_parts).map_or(self.start.end(), BucketStart::end)
     }
 
     /// Returns the form of the day.
