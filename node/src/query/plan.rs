@@ -11,6 +11,7 @@ mod tests;
 
 use super::segment_selection::SelectedSegments;
 use std::fmt;
+use std::time::Duration;
 use tidemark_model::query::scan::{ranks_urls_by_bounds, ranks_urls_by_sums};
 use tidemark_model::query::{Field, Predicate, Query};
 
@@ -30,6 +31,9 @@ const FIRST_PAGES_PER_ROW: usize = 16;
 /// Tables of a few days add fewer pages: what they leave out is small beside the sums of a long range.
 const FIRST_PAGES_PER_DAY: usize = 128;
 const MIN_FIRST_PAGES: usize = 512;
+
+/// The last 24 hours, from a full one. Their parts are many, but most of the work for each ranking would be in the events after them.
+const LAST_DAY: Duration = Duration::from_hours(25);
 
 /// Data of a query, as the node has it when the query begins.
 pub(super) struct Snapshot {
@@ -157,6 +161,7 @@ fn lists_few_urls(query: &Query) -> bool {
 pub(super) fn ranks_each_update(query: &Query, snapshot: &Snapshot) -> bool {
     let cold_days: usize = snapshot.files.cold.iter().map(|file| file.days.len()).sum();
     cold_days > 1
+        && query.as_of.since(query.from) > LAST_DAY
         && can_omit_small_pages(query)
         && snapshot.stored_rows >= MANY_ROWS
         && can_rank_urls(query, snapshot.shards)

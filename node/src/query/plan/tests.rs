@@ -30,6 +30,7 @@ fn parse_case(case: &str) -> (Query, Snapshot) {
     for (name, value) in case.split_whitespace().map(|word| word.split_once('=').unwrap()) {
         match name {
             "site" => wire.site = value.into(),
+            "from" => wire.from = value.into(),
             "by" => wire.group_by = value.split(',').map(String::from).collect(),
             "measure" => wire.measures = value.split(',').map(String::from).collect(),
             "where" => wire.filters.push(parse_filter(value).unwrap()),
@@ -151,13 +152,15 @@ fn a_live_list_of_many_large_days_is_ranked_instead_of_cached() {
     for (case, expected) in [
         ("by=url cold=2 rows=250000", true),
         ("by=url cold=1 rows=250000", false),
+        ("by=url cold=2 rows=250000 from=-24h", false),
+        ("by=url cold=2 rows=250000 from=-1501m", true),
         ("by=url cold=2 rows=249999", false),
         ("by=url cold=2 rows=250000 urls=18", false),
         ("by=url cold=2 rows=250000 where=author=Ann", false),
         ("by=url cold=2 rows=250000 where=author!=Ann", true),
         ("by=country cold=2 rows=250000", false),
     ] {
-        let (query, snapshot) = parse_case(case);
+        let (query, snapshot) = parse_case(&format!("from=-7d {case}"));
         assert_eq!(ranks_each_update(&query, &snapshot), expected, "{case}");
     }
 }
