@@ -100,7 +100,7 @@ async fn a_small_site_has_one_part_for_each_hour_and_then_one_for_the_day() {
 
 #[tokio::test]
 async fn sites_share_one_part_up_to_its_limit() {
-    for (sites, is_one) in [(64, true), (65, false), (1_500, false)] {
+    for (sites, is_one) in [(24, true), (25, false), (65, false), (1_500, false)] {
         let mut world = World::of_tables(4).await;
         let mut all = events(1, sites, day(), &[0]);
         for (at, event) in all.iter_mut().enumerate() {
@@ -110,7 +110,7 @@ async fn sites_share_one_part_up_to_its_limit() {
         jobs::compact(&world.context(1), day()).await.unwrap();
         let parts = parts(&world, None);
         assert_eq!(parts.len() == 1, is_one);
-        assert!(parts.iter().all(|part| part.site_hashes.len() <= 64));
+        assert!(parts.iter().all(|part| part.site_hashes.len() <= 24));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Divides new slices into parts.
 //!
 //! A query of one site reads the footer of each of its parts, which grows with the other sites there. So sites share a part only with a few
-//! others of their own size: a part has up to 64 small sites, up to 16 medium ones, or one large site. A few small sites stay in one file.
+//! others of their own size: a part has up to 24 small sites, up to 16 medium ones, or one large site. A few small sites stay in one file.
 
 use super::cold_files::{ColdKind, WrittenCold};
 use super::segment_store::ObjectError;
@@ -19,8 +19,10 @@ use tidemark_server::work;
 
 /// Events below which a site is small. It adds 40 bytes to a footer, and a larger one may add kilobytes.
 const SMALL_SITE_EVENTS: u64 = 4_096;
-const SMALL_SITES_PER_PART: usize = 64;
+const SMALL_SITES_PER_PART: usize = 24;
 const MEDIUM_SITES_PER_PART: usize = 16;
+/// Sites up to which a file for each lane would have too few of them.
+const SITES_WITHOUT_LANES: usize = 64;
 /// Limit of a part in bytes, for each event that a merge may have in memory.
 const BYTES_PER_EVENT: u64 = 64;
 /// A part of a month has this many times the events of a day's part. A merge decodes only one of its slices at a time.
@@ -98,7 +100,11 @@ impl<'a> ColdOutput<'a> {
 
     /// Returns an output of another kind that divides the sites in the same way.
     pub(crate) fn with_kind(&self, kind: ColdKind) -> Self {
-        Self { groups: self.groups.clone(), ..Self::new(self.context, kind) }
+        Self {
+            groups: self.groups.clone(),
+            small_sites: self.small_sites.clone(),
+            ..Self::new(self.context, kind)
+        }
     }
 
     /// Divides sites, given their numbers of events. Returns them in the order in which they must be written.
@@ -110,7 +116,7 @@ impl<'a> ColdOutput<'a> {
             return sites.into_keys().collect();
         }
         let is_large = sites.values().sum::<u64>() > self.limit.events;
-        let has_lanes = is_large || sites.len() > SMALL_SITES_PER_PART || division == Division::ByLane;
+        let has_lanes = is_large || sites.len() > SITES_WITHOUT_LANES || division == Division::ByLane;
         let has_sizes = (is_large || sites.len() > FEW_SITES) && division == Division::ForQueries;
         for (site, &events) in &sites {
             let most_sites = match events {
