@@ -18,6 +18,7 @@ use tidemark_history::reader::{ScanRequest, ShardFilter};
 use tidemark_model::data::canonical::has_site;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::hot_keys::pages_of;
+use tidemark_model::data::schema::MORE_PREFIX;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::partial::Gaps;
@@ -102,7 +103,7 @@ fn is_read_whole(query: &Query, day: &DayHistory) -> bool {
 fn reads_parts(query: &Query, day: &DayHistory) -> bool {
     let cold = day.form().cold_tables();
     let last_merged = day.record().and_then(|record| record.buckets().next_back());
-    let needs_raw_events = query.has_ad_hoc_names()
+    let needs_raw_events = query.dimension_names().any(|name| name.starts_with(MORE_PREFIX))
         || query.has_minute_steps()
         || query.active_from().is_some_and(|first| Some(first) <= last_merged);
     cold.len() > 1 && cold.iter().all(is_part) && !needs_raw_events

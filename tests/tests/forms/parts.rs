@@ -27,7 +27,8 @@ fn events(midnight: EventTime) -> Vec<Value> {
             "url": format!("/{}", random.next() % 20),
             "time": midnight.plus(at / 240 * 20 * MINUTE).to_string(),
             "visitor": (random.next() % 90).to_string(),
-            "dimensions": { "device": (random.next() % 3).to_string() },
+            "dimensions": { "device": (random.next() % 3).to_string(), "plan": (at % 2).to_string() },
+            "values": { "likes": at % 5 },
         })
     };
     (0..9 * 240).map(event).collect()
@@ -102,6 +103,28 @@ async fn one_node_reads_the_one_part_that_a_small_site_has_of_each_merged_hour()
     let (expected, _) = ask_all(&day.cluster.http, &questions).await;
     day.merge().await;
     assert!(assert_same_answers(&day.cluster.http, &questions, &expected).await.contains("events"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn names_beside_the_schema_come_from_parts_unless_only_raw_events_have_them() {
+    let day = Day::start().await;
+    let cases = [
+        ("device", "unique(visitor, view)", true),
+        ("kind", "count()", true),
+        ("device", "sum(likes)", false),
+        ("more.plan", "views", false),
+    ];
+    let [from, to] = [15, 170].map(|minutes| day.midnight.plus(minutes * MINUTE).to_string());
+    let questions = cases.map(|(field, measure, _)| json!({"site": SMALL, "from": from, "to": to, "groupBy": [field], "measures": [measure]}));
+    let mut expected = Vec::new();
+    for question in &questions {
+        expected.push(day.cluster.http.rows(question.clone()).await);
+    }
+    day.merge().await;
+    for ((question, rows), (.., reads_parts)) in questions.into_iter().zip(expected).zip(cases) {
+        assert_eq!(opened_parts(&day.cluster, &question).await > 0, reads_parts, "{question}");
+        assert_eq!(day.cluster.http.rows(question).await, rows);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
