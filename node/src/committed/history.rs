@@ -401,9 +401,10 @@ impl NodeHistory {
         self.refresh_days(&Vec::from_iter(days)).await;
     }
 
-    pub(crate) async fn refresh_days(&self, days: &[DayStart]) {
-        let Some(catalog) = self.catalog.get() else { return };
-        _ = self.refresh(catalog, RefreshScope::Days(days)).await;
+    /// Returns whether all commits of these days are known.
+    pub(crate) async fn refresh_days(&self, days: &[DayStart]) -> bool {
+        let Some(catalog) = self.catalog.get() else { return false };
+        self.refresh(catalog, RefreshScope::Days(days)).await
     }
 
     /// Looks for all commits up to now. Returns whether all of them are known, or none could be loaded since the start: answers report the

@@ -113,7 +113,9 @@ impl DayMaintainer {
             return false;
         }
         // Commits of other nodes that this one has not heard of would count as late, and get parts of their own.
-        stop.run_until_cancelled(self.history.refresh_days(&days)).await;
+        if stop.run_until_cancelled(self.history.refresh_days(&days)).await != Some(true) {
+            return false;
+        }
         let history = catalog.current();
         let agreed = self.rules.agreed(&routing.view).await.ok();
         // Only months delete something, so only they wait for rules that cannot be read.
