@@ -31,7 +31,16 @@ pub(super) fn read(mut input: &[u8], width: u32, len: usize, out: &mut Vec<u32>)
 
 fn unpack(packed: &[u8], width: u32, len: usize, out: &mut Vec<u32>) {
     let mask = (1_u64 << width) - 1;
-    out.extend((0..len).map(|at| {
+    let mut done = 0;
+    // Most columns have few values, so that a word has eight of them.
+    if (1..=8).contains(&width) {
+        for &word in packed.array_windows().step_by(width as usize).take(len / 8) {
+            let word = u64::from_le_bytes(word);
+            out.extend((0..8).map(|at| (word >> (at * width) & mask) as u32));
+            done += 8;
+        }
+    }
+    out.extend((done..len).map(|at| {
         let bit = at * width as usize;
         let tail = packed.get(bit / 8..).unwrap_or_default();
         // An integer has at most 32 bits and starts within a byte, so 8 bytes always contain it.
