@@ -1,8 +1,9 @@
-"""Loads three nodes and SeaweedFS for a long time, kills one node, and checks that each acknowledged event counts once."""
+"""Loads three nodes and SeaweedFS for a long time, and kills one node. Checks that each event counts once, and that merges keep up."""
 
 import argparse
 import json
 import pathlib
+import shutil
 import signal
 import sys
 import tempfile
@@ -18,7 +19,8 @@ from nodes import Process, Server, fetch, free_port
 from released.session import Session
 
 # With the default of an hour, hardly any merge would fall into a run.
-NODE_FLAGS = ["--store", "s3://history", "--memory-budget", "2GiB", "--compact-after", "5min"]
+COMPACT_AFTER_SECONDS = 300
+NODE_FLAGS = ["--store", "s3://history", "--memory-budget", "2GiB", "--compact-after", f"{COMPACT_AFTER_SECONDS}s"]
 LOAD = ["--stories", "--sites", 3_000, "--late", 0.00005, "--linger", "250ms", "--run", "bench", "--retry-for", "10min", "--json"]
 WATCHED_RANKS = [0, 2_000]
 ALL_KINDS = ["count()", "count(visit_continued)", "count(view_continued)"]
@@ -34,6 +36,8 @@ class Cluster:
         self.nodes = [self.start_node(at) for at in range(len(self.ports))]
         self.coordinator = self.start_coordinator()
         self.cpu_by_pid: dict[int, float] = {}
+        self.started = time.time()
+        self.is_merge_behind = False
 
     def start(self, name: str, port: int, *words: object) -> Server:
         command = [self.session.program, *words, f"127.0.0.1:{port}", "--seeds", self.seeds]
@@ -53,7 +57,11 @@ class Cluster:
 
     def merge_due_seconds(self) -> float:
         since = [node.metric("merge_due_since_timestamp_seconds") for node in self.serving()]
-        return max((time.time() - start for start in since if start), default=0)
+        seconds = max((time.time() - start for start in since if start), default=0)
+        # A merge keeps up if it is faster than its events have arrived. The first hour of a run is a short one.
+        arrival_seconds = time.time() - seconds - COMPACT_AFTER_SECONDS - self.started
+        self.is_merge_behind |= seconds > min(max(arrival_seconds, 120), 3_600)
+        return seconds
 
     def last_minute(self) -> list[float]:
         nodes, before = self.serving(), sum(self.cpu_by_pid.values())
@@ -116,6 +124,13 @@ def run(session: Session, rate: int, minutes: int) -> None:
     print("events:", counts)
     if len(set(counts.values())) > 1:
         sys.exit("the numbers of events differ")
+    if cluster.is_merge_behind:
+        sys.exit("the merges do not keep up: lower --rate")
+
+
+def keep_logs(folder: pathlib.Path, logs: pathlib.Path) -> None:
+    for log in folder.glob("*.log"):
+        shutil.copy(log, logs)
 
 
 def main() -> None:
@@ -123,6 +138,7 @@ def main() -> None:
     parser.add_argument("program", type=environment.program)
     parser.add_argument("--rate", type=positive, default=20_000)
     parser.add_argument("--minutes", type=positive, default=90)
+    parser.add_argument("--logs", type=pathlib.Path, help="folder that keeps the logs of all processes")
     arguments = parser.parse_args()
     if arguments.minutes < 3:
         parser.error("--minutes must be at least 3, so that the killed node returns")
@@ -131,6 +147,9 @@ def main() -> None:
     # A terminated benchmark stops its processes and removes its files, too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with tempfile.TemporaryDirectory(prefix="tidemark-bench-") as folder, Session(arguments.program, pathlib.Path(folder), {}) as session:
+        if arguments.logs:
+            arguments.logs.mkdir(parents=True, exist_ok=True)
+            session.callback(keep_logs, session.folder, arguments.logs)
         run(session, arguments.rate, arguments.minutes)
 
 
