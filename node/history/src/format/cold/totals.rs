@@ -164,11 +164,9 @@ impl Adder<'_> {
                 field == URL && self.slice.keys[URL].iter().any(|page| unsalted_url(page).is_some());
             let rows = if has_salts { self.first_pages() } else { (0..counts.len()).collect() };
             let keys = &self.events.keys[field];
-            // In a loop of their own, these reads wait for memory together.
-            let keys: Vec<u32> = events.iter().map(|&event| keys[event]).collect();
             let mut last_visitor = vec![0; counts.len()];
-            for (key, &visitor) in keys.into_iter().zip(&visitors) {
-                let row = rows[key as usize];
+            for (&event, &visitor) in events.iter().zip(&visitors) {
+                let row = rows[keys[event] as usize];
                 counts[row] += u64::from(std::mem::replace(&mut last_visitor[row], visitor) != visitor);
             }
         });

@@ -356,12 +356,7 @@ impl SectionWriter {
     /// Sorts the texts of a field, and turns its keys into distances between their positions. Returns the position of each id.
     fn close_texts(&mut self, field: usize, encoder: &mut Encoder) -> Result<Vec<u32>, WriteError> {
         let dictionary = &self.texts[field];
-        // The keys of a single slice ascend already.
-        let ids = if dictionary.iter().is_sorted() {
-            (0..dictionary.len() as u32).collect()
-        } else {
-            dictionary.sorted_ids()
-        };
+        let ids = dictionary.sorted_ids();
         let mut positions = vec![0_u32; ids.len()];
         for (position, &id) in (0..).zip(&ids) {
             positions[id as usize] = position;
