@@ -435,7 +435,7 @@ async fn a_thousand_small_sites_share_a_few_parts_until_their_days_expire() {
     cold.compact().await;
     cold.expire_through(1).await;
     let footers: Vec<u64> = cold_tables(&cold.world).iter().map(|(part, _)| part.footer_bytes).collect();
-    assert!(footers.len() <= 32 && footers.iter().all(|&bytes| bytes < 3_000), "{footers:?}");
+    assert!(footers.len() <= 64 && footers.iter().all(|&bytes| bytes < 1_000), "{footers:?}");
     cold.assert_days().await;
     cold.expire_through(700).await;
     cold.world.events.drain(..1_000);
