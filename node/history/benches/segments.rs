@@ -182,7 +182,7 @@ fn reads(written: &EncodedSegment) {
     let everything = Selection::everything(footer.schema());
     let one_site = Selection { sites: Some(vec!["site-7.example.com".to_owned()]), ..everything.clone() };
     let url = "/articles/2026/some-words-of-a-title-1450".to_owned();
-    let one_url = Selection { urls: Some(vec![url]), ..one_site.clone() };
+    let one_url = Selection { urls: Some([url].into_iter().collect()), ..one_site.clone() };
     let views: Vec<_> =
         everything.measures.iter().filter(|measure| measure.name == "views").cloned().collect();
     let top_urls =
@@ -194,7 +194,11 @@ fn reads(written: &EncodedSegment) {
         with_urls: false,
         ..one_site.clone()
     };
-    let absent = Selection { urls: Some(vec!["/nowhere".to_owned()]), facts: false, ..one_site.clone() };
+    let absent = Selection {
+        urls: Some(["/nowhere".to_owned()].into_iter().collect()),
+        facts: false,
+        ..one_site.clone()
+    };
     for (name, selection) in [
         ("read everything", everything),
         ("read one site", one_site),

@@ -22,6 +22,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
+use tidemark_history::format::scan::UrlList;
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
 use tidemark_model::data::allowance::Stopped;
 use tidemark_model::data::frame::Frame;
@@ -412,7 +413,7 @@ impl Reading<'_> {
             ReadPass::Everything | ReadPass::Live => {}
             ReadPass::UrlSums(_) => request.measures.retain(|measure| measure.name == order_measure(query)),
             ReadPass::Winners(winners) => {
-                request.urls = winners.page_names(query).or(request.urls.take());
+                request.urls = winners.page_names(query).map(UrlList::from_iter).or(request.urls.take());
                 request.facts = false;
             }
         }

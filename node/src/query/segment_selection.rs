@@ -369,11 +369,7 @@ fn scan_request(query: &Query, from: BucketStart, to: BucketStart) -> ScanReques
     // Segments are sorted by URL, so only these two conditions select a part of them.
     let urls = of_urls().find_map(|filter| {
         let Predicate::In(urls) = &filter.predicate else { return None };
-        if urls.len() > MAX_LISTED_URLS {
-            return None;
-        }
-        let pages: std::collections::BTreeSet<String> = urls.iter().flat_map(|url| pages_of(url)).collect();
-        Some(pages.into_iter().collect())
+        (urls.len() <= MAX_LISTED_URLS).then(|| urls.iter().flat_map(|url| pages_of(url)).collect())
     });
     let url_prefix = of_urls().find_map(|filter| filter.predicate.common_prefix()).map(str::to_owned);
     ScanRequest {

@@ -49,7 +49,7 @@ fuzz_target!(|input: &[u8]| {
     assert!(footer.heap_bytes() < 100_000 + 100 * tail.len());
     let mut selection = Selection::everything(footer.schema());
     if asked & 1 != 0 {
-        selection.urls = Some(vec!["/a".to_owned(), "/b".to_owned()]);
+        selection.urls = Some(["/a".to_owned(), "/b".to_owned()].into_iter().collect());
     }
     if asked & 2 != 0 {
         selection.url_prefix = Some("/a".to_owned());

@@ -55,6 +55,7 @@ impl Reader {
             lookups.push(load.look_up(FramesKeyRef {
                 segment,
                 request,
+                request_digest: request.digest(),
                 times: *times,
                 filter: filter.filter.as_ref(),
             }));

@@ -25,8 +25,9 @@ pub(super) struct SegmentKey {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct FramesKey {
     segment: SegmentKey,
-    /// The request, with its time range limited to that of the segment.
-    request: ScanRequest,
+    /// Copies of a request with many URLs would evict the frames.
+    request_digest: u128,
+    times: (BucketStart, BucketStart),
     filter: Option<RowShardFilter>,
 }
 
@@ -41,6 +42,7 @@ pub(super) struct ColdKey {
 pub(super) struct FramesKeyRef<'a> {
     pub(super) segment: &'a v1::Segment,
     pub(super) request: &'a ScanRequest,
+    pub(super) request_digest: u128,
     /// Time range that replaces the one in `request`.
     pub(super) times: (BucketStart, BucketStart),
     pub(super) filter: Option<&'a RowShardFilter>,
@@ -60,30 +62,30 @@ impl FramesKeyRef<'_> {
     pub(super) fn to_key(&self) -> FramesKey {
         FramesKey {
             segment: SegmentKey::of(self.segment),
-            request: self.request.at(self.times),
+            request_digest: self.request_digest,
+            times: self.times,
             filter: self.filter.cloned(),
         }
     }
 
     fn is(&self, key: &FramesKey) -> bool {
         key.segment.is(self.segment)
-            && (key.request.from, key.request.to) == self.times
+            && key.times == self.times
             && key.filter.as_ref() == self.filter
-            && self.request.is_like(&key.request)
+            && key.request_digest == self.request_digest
     }
 }
 
 impl Hash for FramesKeyRef<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (&self.segment.path, self.segment.checksum, self.times, self.filter).hash(state);
-        self.request.hash_likeness(state);
+        (&self.segment.path, self.segment.checksum, self.request_digest, self.times, self.filter).hash(state);
     }
 }
 
 impl FramesKey {
     fn heap_bytes(&self) -> usize {
         let filter = self.filter.as_ref().map_or(0, RowShardFilter::heap_bytes);
-        size_of::<Self>() + self.segment.path.len() + self.request.heap_bytes() + filter
+        size_of::<Self>() + self.segment.path.len() + filter
     }
 }
 

@@ -1,22 +1,23 @@
 //! Request for rows of a segment.
 //!
-//! Owns: the request, its comparison without the time range, and its conversion to a selection.
+//! Owns: the request, its digest, and its conversion to a selection.
 //! Does not own: the included shards and buckets (`shard_filter`).
 
 use super::shard_filter::RowShardFilter;
-use crate::format::scan::Selection;
-use std::hash::{Hash, Hasher};
+use crate::format::scan::{Selection, UrlList};
+use std::hash::Hash as _;
 use tidemark_model::data::schema::Measure;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
+use xxhash_rust::xxh3::Xxh3Default;
 
 /// Rows and columns that a query needs of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanRequest {
     /// Only this site; all sites if not set.
     pub site: Option<String>,
-    /// Only these URLs, ascending; all URLs if not set. Facts have no URL, so they are always included.
-    pub urls: Option<Vec<String>>,
+    /// Only these URLs; all URLs if not set. Facts have no URL, so they are always included.
+    pub urls: Option<UrlList>,
     /// Only URLs with this prefix.
     pub url_prefix: Option<String>,
     /// First bucket. For rows of days: the day of this bucket is included.
@@ -67,45 +68,15 @@ impl ScanRequest {
         }
     }
 
-    /// Returns whether both are equal except for the time range.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    /// Returns a hash of everything except for the time range. It stands for the request in caches.
+    pub(super) fn digest(&self) -> u128 {
         let Self { site, urls, url_prefix, from: _, to: _, dimensions, measures, with_urls, rows, facts } =
             self;
-        *site == other.site
-            && *urls == other.urls
-            && *url_prefix == other.url_prefix
-            && *dimensions == other.dimensions
-            && *measures == other.measures
-            && (*with_urls, *rows, *facts) == (other.with_urls, other.rows, other.facts)
-    }
-
-    /// Hashes everything except for the time range.
-    pub(super) fn hash_likeness<H: Hasher>(&self, state: &mut H) {
-        let Self { site, urls, url_prefix, from: _, to: _, dimensions, measures, with_urls, rows, facts } =
-            self;
-        (site, urls, url_prefix, dimensions, with_urls, rows, facts).hash(state);
-        measures.len().hash(state);
+        let mut hasher = Xxh3Default::new();
+        (site, urls, url_prefix, dimensions, with_urls, rows, facts).hash(&mut hasher);
         for Measure { name, aggregate, event_kind } in measures {
-            (name, std::mem::discriminant(aggregate), aggregate.value(), event_kind).hash(state);
+            (name, std::mem::discriminant(aggregate), aggregate.value(), event_kind).hash(&mut hasher);
         }
-    }
-
-    pub(super) fn heap_bytes(&self) -> usize {
-        let texts =
-            |texts: &[String]| -> usize { texts.iter().map(|text| text.len() + size_of::<String>()).sum() };
-        let one = |text: &Option<String>| text.as_ref().map_or(0, String::len);
-        one(&self.site)
-            + one(&self.url_prefix)
-            + self.urls.as_deref().map_or(0, texts)
-            + texts(&self.dimensions)
-            // The names within a measure are short.
-            + self.measures.len() * 2 * size_of::<Measure>()
-    }
-}
-
-impl Hash for ScanRequest {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.from, self.to).hash(state);
-        self.hash_likeness(state);
+        hasher.digest128()
     }
 }

@@ -214,7 +214,7 @@ fn columns_of_many_pages_read_back_whole_and_in_part() {
     assert_eq!(lines.len(), 5000);
     assert!(expected(&read(&written, &part), &Selection { url_prefix: None, ..part }) == lines);
     let url = format!("/{:06}/{}", 33_333, "x".repeat(450));
-    let one_url = Selection { urls: Some(vec![url]), ..everything };
+    let one_url = Selection { urls: Some([url].into_iter().collect()), ..everything };
     assert_eq!(dump(&read(&written, &one_url)), expected(&rows, &one_url));
 }
 
@@ -230,7 +230,10 @@ fn an_absent_url_is_excluded_by_bounds_or_by_the_bloom_filter() {
     let tail = written.bytes.slice(written.bytes.len() - written.footer_bytes as usize..);
     let footer = Footer::parse(&segment, &tail).unwrap();
     let plan = |url: String| {
-        footer.plan(&Selection { urls: Some(vec![url]), ..Selection::everything(footer.schema()) })
+        footer.plan(&Selection {
+            urls: Some([url].into_iter().collect()),
+            ..Selection::everything(footer.schema())
+        })
     };
     assert!(plan("/1000".to_owned()).is_empty() && plan("/".to_owned()).is_empty());
     let ruled_out = (0..1000).filter(|at| {

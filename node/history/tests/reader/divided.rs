@@ -35,7 +35,11 @@ async fn commit_mixed(world: &mut World, count: usize, seal_after_ms: i64) -> Ve
 
 async fn assert_as_in_memory(world: &World, tables: &[v1::Segment], memory: &[(ShardId, Arc<Frame>)]) {
     let reader = Reader::open(world.store.clone(), config(world.shards)).await;
-    let request = ScanRequest { site: Some(SITE.into()), urls: Some(vec!["/page/1".into()]), ..all() };
+    let request = ScanRequest {
+        site: Some(SITE.into()),
+        urls: Some(["/page/1".to_owned()].into_iter().collect()),
+        ..all()
+    };
     let read = async |filter: ShardFilter| {
         let mut frames = Vec::new();
         for table in tables {

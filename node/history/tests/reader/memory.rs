@@ -74,3 +74,21 @@ async fn frames_without_urls_take_little_memory() {
     }
     assert!(bytes[1] * 10 < bytes[0], "{bytes:?}");
 }
+
+#[tokio::test]
+async fn long_lists_of_urls_take_no_room_in_the_cache_and_differ_by_one_url() {
+    let made = small(&path(1));
+    let (_, store) = store_of(&[&made]).await;
+    let reader = reader_of(&store, &made).await;
+    let keep = keep_all(made.shards);
+    reader.frames(&made.segment, &all(), &keep).await.unwrap();
+    let before = reader.usage();
+    for count in [10_000, 10_001, 10_000] {
+        let request =
+            ScanRequest { urls: Some((0..count).map(|n| format!("/absent/{n}")).collect()), ..all() };
+        reader.frames(&made.segment, &request, &keep).await.unwrap();
+    }
+    let after = reader.usage();
+    assert_eq!((after.misses - before.misses, after.hits - before.hits), (2, 1));
+    assert!(after.memory_bytes - before.memory_bytes < 100_000, "{after:?}");
+}

@@ -94,7 +94,7 @@ async fn bloom_filters_save_what_holds_none_of_the_urls() {
     let reader = reader_of(&store, &made).await;
     let keep = keep_all(made.shards);
     let there = made.groups[1].urls[made.groups[1].urls.len() / 2].clone();
-    let middle = |urls: Vec<String>| ScanRequest { urls: Some(urls), ..all() };
+    let middle = |urls: Vec<String>| ScanRequest { urls: Some(urls.into_iter().collect()), ..all() };
     let came = reader.frames(&made.segment, &middle(vec![there]), &keep).await.unwrap();
     assert_eq!(came[0].row_count(), 1);
     assert!(reader.usage().fetched_bytes < made.segment.size_bytes * 2 / 3, "{:?}", reader.usage());
@@ -111,7 +111,7 @@ async fn requests_that_are_read_together_share_each_fetch() {
     let no_shards = ShardFilter::default();
     let whole = all();
     let url = made.groups[1].urls[made.groups[1].urls.len() / 2].clone();
-    let one_url = ScanRequest { urls: Some(vec![url]), ..all() };
+    let one_url = ScanRequest { urls: Some([url].into_iter().collect()), ..all() };
     let requests = [(&one_url, &keep), (&whole, &no_shards), (&whole, &keep), (&one_url, &keep)];
     let by_request = reader.frames_together(&made.segment, &requests).await.unwrap();
     let rows: Vec<usize> =

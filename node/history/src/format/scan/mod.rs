@@ -14,8 +14,10 @@ mod rows;
 mod site_events;
 mod table;
 mod table_facts;
+mod url_list;
 pub(crate) mod verified_columns;
 
 pub use footer::Footer;
 pub use plan::{ReadPlan, Selection};
 pub(crate) use site_events::ColumnNames;
+pub use url_list::UrlList;

@@ -6,6 +6,7 @@
 use super::footer::{Content, Footer, ParsedFooter, RowGroupInfo};
 use super::table::planned_columns;
 use super::table_facts::DividedFlushes;
+use super::url_list::UrlList;
 use crate::format::parquet::chunk_location::ChunkLocation;
 use crate::format::parquet::thrift::after_struct;
 use crate::format::rows::layout::{ColumnKind, FactColumn};
@@ -27,7 +28,7 @@ pub struct Selection {
     /// Only these sites; all sites if not set.
     pub sites: Option<Vec<String>>,
     /// Only these URLs; all URLs if not set. Facts have no URL, so they are always included.
-    pub urls: Option<Vec<String>>,
+    pub urls: Option<UrlList>,
     /// Only URLs with this prefix.
     pub url_prefix: Option<String>,
     /// First time. The time of a row is the start of its bucket or day.
@@ -77,15 +78,14 @@ impl Selection {
     }
 
     pub(crate) fn includes_url(&self, url: &str) -> bool {
-        let listed = |urls: &Vec<String>| urls.binary_search_by(|listed| listed.as_str().cmp(url)).is_ok();
+        let listed = |urls: &UrlList| urls.binary_search_by(|listed| listed.as_str().cmp(url)).is_ok();
         self.urls.as_ref().is_none_or(listed)
             && self.url_prefix.as_ref().is_none_or(|prefix| url.starts_with(prefix))
     }
 
     /// Returns whether a URL between these bounds may be selected.
     fn meets_urls(&self, (first, last): &(Vec<u8>, Vec<u8>)) -> bool {
-        let within = |url: &String| first.as_slice() <= url.as_bytes() && url.as_bytes() <= last.as_slice();
-        let listed = self.urls.as_ref().is_none_or(|urls| urls.iter().any(within));
+        let listed = self.urls.as_ref().is_none_or(|urls| urls.has_any_between(first, last));
         let prefixed = self.url_prefix.as_ref().is_none_or(|prefix| {
             let prefix = prefix.as_bytes();
             // The first URL may have the prefix itself, or precede all URLs with the prefix.
@@ -163,9 +163,9 @@ impl ReadPlan {
 
     fn new(segment: Arc<ParsedFooter>, selection: &Selection) -> Self {
         let mut selection = selection.clone();
-        for names in [&mut selection.sites, &mut selection.urls].into_iter().flatten() {
-            names.sort_unstable();
-            names.dedup();
+        if let Some(sites) = &mut selection.sites {
+            sites.sort_unstable();
+            sites.dedup();
         }
         if let Some(shards) = &mut selection.shards {
             shards.sort_unstable();

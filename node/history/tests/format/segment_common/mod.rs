@@ -287,7 +287,7 @@ pub fn any_selection() -> impl Strategy<Value = Selection> {
     (names(&SITES), names(&URLS), prefix, times, dimensions, measures, flags).prop_map(
         |(sites, urls, url_prefix, (from, to), dimensions, measures, (with_urls, facts, rows))| Selection {
             sites,
-            urls,
+            urls: urls.map(|urls| urls.into_iter().collect()),
             url_prefix,
             from: bucket(from),
             to: bucket(to),

@@ -1,0 +1,48 @@
+//! URLs that a read is limited to.
+//!
+//! The headlines of a screen need thousands of pages from each of hundreds of files. So all these reads share one list, which is sorted and
+//! hashed once.
+
+use std::hash::{Hash, Hasher};
+use std::ops::Deref;
+use std::sync::Arc;
+use xxhash_rust::xxh3::Xxh3Default;
+
+/// Distinct URLs, ascending. Cheap to clone and to hash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UrlList {
+    digest: u128,
+    urls: Arc<[String]>,
+}
+
+impl UrlList {
+    /// Returns true if a URL lies between these bounds, which are inclusive.
+    pub(super) fn has_any_between(&self, first: &[u8], last: &[u8]) -> bool {
+        self.get(self.partition_point(|url| url.as_bytes() < first)).is_some_and(|url| url.as_bytes() <= last)
+    }
+}
+
+impl FromIterator<String> for UrlList {
+    fn from_iter<I: IntoIterator<Item = String>>(urls: I) -> Self {
+        let mut urls = Vec::from_iter(urls);
+        urls.sort_unstable();
+        urls.dedup();
+        let mut hasher = Xxh3Default::new();
+        urls.hash(&mut hasher);
+        Self { digest: hasher.digest128(), urls: urls.into() }
+    }
+}
+
+impl Deref for UrlList {
+    type Target = [String];
+
+    fn deref(&self) -> &[String] {
+        &self.urls
+    }
+}
+
+impl Hash for UrlList {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.digest.hash(state);
+    }
+}
