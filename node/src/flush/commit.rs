@@ -9,7 +9,6 @@ use crate::committed::history::HistoryError;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::commit::CommitOutcome;
-use tidemark_history::day::DayStart;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -41,7 +40,7 @@ impl Flusher {
             if matches!(outcome, CommitOutcome::Committed(_)) {
                 return Ok(outcome);
             }
-            committed = self.history.load_day(DayStart::of(bucket)).await?;
+            committed = self.history.load_bucket(bucket).await?;
             if began.elapsed() > RENUMBER_WITHIN || !self.is_uncommitted(bucket, &draft, &committed).await {
                 return Ok(outcome);
             }

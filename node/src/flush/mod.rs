@@ -35,7 +35,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::commit::CommitOutcome;
-use tidemark_history::day::DayStart;
 use tidemark_journal::Full;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardId;
@@ -271,7 +270,7 @@ impl Flusher {
         self.anti_entropy.compare_before_flush(shards, CATCH_UP_WITHIN).await;
         let checksums = FlushChecksums::default();
         loop {
-            let committed = self.history.load_day(DayStart::of(bucket)).await?;
+            let committed = self.history.load_bucket(bucket).await?;
             for &shard in shards {
                 self.drop_repetitions(bucket, shard).await;
             }

@@ -194,6 +194,10 @@ async fn a_damaged_coverage_of_a_day_matters_to_late_events_and_is_named_by_answ
 
     let harmed = site.damage(&path, Damage::Flip);
     site.start().await;
+    // A bucket without merged commits needs none of it. Otherwise a damaged hour would stop the flushes of today.
+    site.stream.send(40, &[2 * DAY + 60 * MINUTE]).await;
+    site.stream.acknowledged().await;
+    site.cluster.until_committed().await;
     site.stream.send(40, &[2 * DAY]).await;
     site.stream.acknowledged().await;
     site.assert_only(&[day], None, &path).await;

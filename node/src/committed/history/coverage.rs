@@ -10,12 +10,18 @@ use std::sync::Arc;
 use tidemark_history::catalog::CoverageError;
 use tidemark_history::day::DayStart;
 use tidemark_history::store::retry::RetryError;
-use tidemark_model::data::time::EventTime;
+use tidemark_model::data::time::{BucketStart, EventTime};
 
 /// Attempts to load a day that is replaced or dropped meanwhile.
 const ATTEMPTS: usize = 4;
 
 impl NodeHistory {
+    /// Returns the known commits with the coverage of this bucket. That of its day is read only if commits of the bucket were merged.
+    pub(crate) async fn load_bucket(&self, bucket: BucketStart) -> Result<Arc<CommitSnapshot>, HistoryError> {
+        let committed = self.committed();
+        if committed.has_coverage(bucket) { Ok(committed) } else { self.load_day(DayStart::of(bucket)).await }
+    }
+
     /// Returns the known commits with the coverage of this day.
     pub(crate) async fn load_day(&self, day: DayStart) -> Result<Arc<CommitSnapshot>, HistoryError> {
         let catalog = self.catalog.get().ok_or(HistoryError::NotLoaded)?;
@@ -71,7 +77,7 @@ impl NodeHistory {
         for day in self.committed_blocks.unread_days(&catalog.current(), since) {
             let coverage = match catalog.day_coverage(day).await {
                 Ok(coverage) => coverage,
-                // No retry helps. Flushes of the day fail as well, so only a repetition with other times can count again.
+                // No retry helps. Flushes of its merged buckets fail as well, so only a repetition with other times can count again.
                 Err(error @ (CoverageError::Record(_) | CoverageError::Store(RetryError::Failed(_)))) => {
                     tracing::error!(%error, %day, "cannot load the coverage of a day");
                     None
