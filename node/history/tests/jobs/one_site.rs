@@ -3,15 +3,18 @@
 
 use super::merge::{LARGE, SMALL, parts, settings, traffic, world_with_hours};
 use super::rebuild::{expected, rebuild};
-use crate::world::{TestEvent, World, after, assert_same, bucket, day, days, new_schema};
+use crate::world::{TestEvent, World, after, assert_same, bucket, day, days, events, new_schema};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::replacement;
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::verify::{Verifier, VerifyReport};
 use tidemark_history::jobs::{self, JobSettings};
+use tidemark_history::store::Operation;
+use tidemark_history::store::faults::{Action, Faults};
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_proto::v1;
+use tokio::sync::Notify;
 
 async fn merged_day() -> World {
     let world = world_with_hours(2).await;
@@ -96,6 +99,37 @@ async fn each_rebuild_adds_the_new_schema_to_its_own_site_and_buckets() {
         assert_same(&world.day_rows(&new_schema()).await, &expected(&world, is_new, true));
         assert_eq!(world.verify(day()).await.differences, []);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_repeats_only_the_day_that_a_node_has_merged_meanwhile() {
+    let mut world = World::of_tables(4).await;
+    let today = day().next().unwrap();
+    for start in [day(), today] {
+        world.commit(&events(1, 50, start, &[0])).await;
+    }
+    let has_begun = Arc::new(Notify::new());
+    let signal = Arc::clone(&has_begun);
+    world.faulty.set_hook(move |operation, _| {
+        if operation == Operation::Put {
+            signal.notify_one();
+        }
+        Action::AsSet
+    });
+    world
+        .faulty
+        .set(Faults { slow: Some(Duration::from_millis(1)..Duration::from_millis(2)), ..Faults::default() });
+    let mut rebuilding = std::pin::pin!(rebuild(&world, None, bucket(day(), 0), after(today)));
+    tokio::select! {
+        _ = &mut rebuilding => panic!("the rebuild has not waited for the store"),
+        () = has_begun.notified() => {}
+    }
+    jobs::compact(&world.context(1_000), today).await.unwrap().unwrap();
+    rebuilding.await.unwrap().unwrap();
+    let paths = world.paths().await;
+    let written = |start| paths.iter().filter(|path| path.starts_with(&format!("days/{start}/"))).count();
+    assert_eq!([day(), today].map(written), [1, 3]);
+    assert_same(&world.day_rows(&new_schema()).await, &expected(&world, |_| true, true));
 }
 
 #[tokio::test]

@@ -33,6 +33,7 @@ use crate::legacy::repeated_blocks::without_repeated_blocks;
 use crate::legacy::rows::rebuild::rebuilt_rows;
 use futures::future::BoxFuture;
 use parts::with_rebuilt_parts;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tables::{rebuilt_from_raw, rebuilt_in_part};
 use tidemark_model::data::canonical::is_same_site;
@@ -80,18 +81,20 @@ pub fn rebuild<'a>(
         let request = RebuildRequest { site: site.map(Arc::from), from, to, schema: Arc::clone(schema) };
         let mut days = request.days();
         let repaired = repair_days_without_raw(context, &mut days, &request).await?;
+        let mut finished = FinishedDays::new();
         for _ in 0..MAX_ATTEMPTS {
             context.catalog.refresh(RefreshScope::Days(&days)).await.map_err(JobError::from)?;
             let history = context.catalog.current();
-            let (records, buckets) = match rebuilt_days(context, &history, &days, &request).await {
-                Ok(Some(rebuilt)) => rebuilt,
-                Ok(None) => return Ok(repaired),
-                Err(error) if are_outdated(context, &history, &days).await => {
-                    tracing::debug!(%error, "retrying the rebuild after a concurrent replacement");
-                    continue;
-                }
-                Err(error) => return Err(error),
-            };
+            let (records, buckets) =
+                match rebuilt_days(context, &history, &days, &request, &mut finished).await {
+                    Ok(Some(rebuilt)) => rebuilt,
+                    Ok(None) => return Ok(repaired),
+                    Err(error) if are_outdated(context, &history, &days).await => {
+                        tracing::debug!(%error, "retrying the rebuild after a concurrent replacement");
+                        continue;
+                    }
+                    Err(error) => return Err(error),
+                };
             if let ReplaceAttempt::Done(record) = replace(context, &history, "rebuild", &records).await? {
                 tracing::info!(?site, buckets, number = record.number(), "rebuilt from raw events");
                 return Ok(Some(Rebuilt { record, buckets }));
@@ -100,6 +103,9 @@ pub fn rebuild<'a>(
         Err(JobError::Busy.into())
     })
 }
+
+/// New records, each with the day that it was made from. Nodes replace today several times an hour, which must not undo the work on other days.
+type FinishedDays = BTreeMap<DayStart, (Arc<DayHistory>, DayRecord)>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct RebuildRequest {
@@ -208,6 +214,7 @@ async fn rebuilt_days(
     history: &History,
     days: &[DayStart],
     request: &RebuildRequest,
+    finished: &mut FinishedDays,
 ) -> Result<Option<(Vec<DayRecord>, u64)>, RebuildError> {
     let mut planned = Vec::new();
     for day in days.iter().filter_map(|&day| history.day(day)) {
@@ -220,7 +227,11 @@ async fn rebuilt_days(
     let total = planned.iter().map(|(_, buckets)| buckets.len() as u64).sum();
     let mut replaced = Vec::new();
     for (day, buckets) in planned {
-        replaced.push(rebuilt_day(context, day, &buckets, request).await?);
+        if finished.get(&day.start()).is_none_or(|(source, _)| source != day) {
+            let record = rebuilt_day(context, day, &buckets, request).await?;
+            finished.insert(day.start(), (Arc::clone(day), record));
+        }
+        replaced.push(finished[&day.start()].1.clone());
     }
     Ok((!replaced.is_empty()).then_some((replaced, total)))
 }
