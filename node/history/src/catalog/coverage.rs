@@ -44,9 +44,11 @@ impl CoverageError {
     }
 }
 
-/// Coverage by path. A path is unique, so the object under it never changes.
+/// The last coverage of each day, with its path. A busy day gets a new one every hour.
+type CoverageByDay = LruCache<DayStart, (String, Arc<DayCoverage>)>;
+
 #[derive(Debug)]
-pub(super) struct CoverageCache(Mutex<LruCache<String, Arc<DayCoverage>>>);
+pub(super) struct CoverageCache(Mutex<CoverageByDay>);
 
 impl CoverageCache {
     pub(super) fn new() -> Self {
@@ -73,17 +75,17 @@ impl CoverageCache {
                 Err(fault.at(replacement.path()).into())
             };
         };
-        if let Some(cached) = self.lock().get(&segment.path) {
+        if let Some((_, cached)) = self.lock().get(&day).filter(|(path, _)| *path == segment.path) {
             return Ok(Some(Arc::clone(cached)));
         }
         let bytes = retry(&again, pending(), || store.get(&segment.path)).await?;
         let coverage = DayCoverage::decode(replacement.shard_count, segment, &bytes);
         let coverage = Arc::new(coverage.map_err(|fault| fault.at(&segment.path))?);
-        self.lock().put(segment.path.clone(), Arc::clone(&coverage));
+        self.lock().put(day, (segment.path.clone(), Arc::clone(&coverage)));
         Ok(Some(coverage))
     }
 
-    fn lock(&self) -> MutexGuard<'_, LruCache<String, Arc<DayCoverage>>> {
+    fn lock(&self) -> MutexGuard<'_, CoverageByDay> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
