@@ -22,6 +22,7 @@ use crate::legacy::rows::migration::migrate_expired;
 use crate::legacy::rows::upkeep::expire_rows;
 use futures::future::BoxFuture;
 use repair::repair_expiring;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
@@ -79,7 +80,7 @@ pub fn expire<'a>(
 ) -> BoxFuture<'a, Result<Option<Arc<ReplacementRecord>>, JobError>> {
     Box::pin(async move {
         migrate_expired(context, retention).await?;
-        repair_expiring(context, retention).await?;
+        let sound = repair_expiring(context, retention).await?;
         for _ in 0..MAX_ATTEMPTS {
             context.catalog.refresh(RefreshScope::All).await?;
             let history = context.catalog.current();
@@ -92,7 +93,9 @@ pub fn expire<'a>(
             let mut remains = Vec::new();
             for expiry in &due {
                 let Some(record) = history.day(expiry.day).and_then(|day| day.record()) else { continue };
-                match checked_remainder(context, record.clone(), expiry, empty_coverage.as_ref()).await {
+                match checked_remainder(context, record.clone(), expiry, empty_coverage.as_ref(), &sound)
+                    .await
+                {
                     Ok(record) => remains.push(record),
                     Err(error) if error.is_damage() => {
                         tracing::error!(%error, day = %expiry.day, "a damaged day keeps its expired data");
@@ -141,6 +144,7 @@ async fn checked_remainder(
     mut record: DayRecord,
     expiry: &Expiry,
     empty_coverage: Option<&v1::Segment>,
+    sound: &BTreeSet<String>,
 ) -> Result<DayRecord, JobError> {
     if let Some(empty_coverage) = empty_coverage.filter(|_| expiry.all) {
         record.expire(empty_coverage.clone());
@@ -150,6 +154,7 @@ async fn checked_remainder(
         record.drop_raw_events();
     }
     expire_rows(context, &mut record, expiry).await?;
-    context.segments().check_all(record.segments().cloned().collect()).await?;
+    let unchecked = record.segments().filter(|segment| !sound.contains(&segment.path)).cloned().collect();
+    context.segments().check_all(unchecked).await?;
     Ok(record)
 }

@@ -8,14 +8,22 @@ use crate::catalog::{DayForm, DayHistory};
 use crate::jobs::merge::repair;
 use crate::jobs::{JobContext, JobError};
 use crate::legacy::faults::has_known_faults;
+use std::collections::BTreeSet;
 
-/// Makes the faulty cold tables of days whose raw events expire again, from these events.
-pub(super) async fn repair_expiring(context: &JobContext, retention: &Retention) -> Result<(), JobError> {
+/// Makes the faulty cold tables of days whose raw events expire again, from these events. Returns the paths of those that were sound.
+pub(super) async fn repair_expiring(
+    context: &JobContext,
+    retention: &Retention,
+) -> Result<BTreeSet<String>, JobError> {
+    let mut sound = BTreeSet::new();
     let history = context.catalog.current();
     for expiry in plan(&history, context.clock.now(), retention) {
         let Some(day) = history.day(expiry.day).filter(|_| expiry.raw && !expiry.all) else { continue };
         match check_cold_tables(context, day).await {
-            Ok(true) => continue,
+            Ok(true) => {
+                sound.extend(day.form().cold_tables().iter().map(|table| table.path.clone()));
+                continue;
+            }
             Ok(false) => {}
             Err(error) if error.is_damage() => {
                 tracing::warn!(%error, day = %expiry.day, "repairing a damaged day before it expires");
@@ -29,7 +37,7 @@ pub(super) async fn repair_expiring(context: &JobContext, retention: &Retention)
             other => _ = other?,
         }
     }
-    Ok(())
+    Ok(sound)
 }
 
 /// Reads the cold tables of a day. Returns false if they are intact, but may have the wrong numbers of version 0.3.0.
