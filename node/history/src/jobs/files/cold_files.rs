@@ -1,7 +1,8 @@
 //! Cold tables as jobs see them: files that are read site by site, and entries that are replaced in the records of their days.
 
-use super::cold_output::ColdOutput;
+use super::cold_output::{ColdOutput, Division};
 use super::segment_store::{ObjectError, SegmentStore};
+use crate::catalog::part::is_part;
 use crate::catalog::{DayForm, DayRecord, History};
 use crate::day::DayStart;
 use crate::format::SegmentError;
@@ -10,7 +11,7 @@ use crate::jobs::{JobContext, JobError};
 use crate::store::paths::{DaySegment, ObjectPath};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
 
 /// Size of a request for small sections. The sections of further sites follow them.
@@ -75,6 +76,14 @@ impl<'a> ColdFile<'a> {
     }
 }
 
+pub(crate) fn count_by_site<'a>(files: impl IntoIterator<Item = &'a ColdFile<'a>>) -> BTreeMap<String, u64> {
+    let mut by_site = BTreeMap::new();
+    for (site, events) in files.into_iter().flat_map(|file| file.footer.events_by_site()) {
+        *by_site.entry(site.to_owned()).or_default() += events;
+    }
+    by_site
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ColdKind {
     /// Tables of this UTC day. They move into their month when the raw events of `expires_with` expire.
@@ -123,9 +132,15 @@ pub(crate) async fn rewrite_cold(
     };
     let mut output = ColdOutput::new(context, kind);
     let footer = file.footer.clone();
-    for site in footer.sites() {
+    // The merge takes the new files for converted.
+    let sites = if is_part(segment) {
+        footer.sites().map(str::to_owned).collect()
+    } else {
+        output.divide(count_by_site([&file]), Division::ForQueries)
+    };
+    for site in &sites {
         let Some(mut section) = file.section(site).await? else { continue };
-        let name = site.to_owned();
+        let name = site.clone();
         let change = change.clone();
         let slices = (0..section.heads().len())
             .filter_map(move |position| change(&name, &mut section, position).transpose());

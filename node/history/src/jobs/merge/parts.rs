@@ -9,7 +9,7 @@ use crate::catalog::History;
 use crate::day::DayStart;
 use crate::format::SegmentError;
 use crate::format::cold::{LocalDay, OldEvents, SectionReader, Slice, SliceBuilder, SliceHead};
-use crate::jobs::files::cold_files::{ColdChange, ColdFile, ColdKind, WrittenCold};
+use crate::jobs::files::cold_files::{ColdChange, ColdFile, ColdKind, WrittenCold, count_by_site};
 use crate::jobs::files::cold_output::{ColdOutput, Division};
 use crate::jobs::steps::replace::{ReplaceAttempt, replace_cold};
 use crate::jobs::{JobContext, JobError};
@@ -204,14 +204,6 @@ impl<'a> Merger<'a> {
             form => form,
         })
     }
-}
-
-fn count_by_site<'a>(files: impl Iterator<Item = &'a ColdFile<'a>>) -> BTreeMap<String, u64> {
-    let mut by_site = BTreeMap::new();
-    for (site, events) in files.flat_map(|file| file.footer.events_by_site()) {
-        *by_site.entry(site.to_owned()).or_default() += events;
-    }
-    by_site
 }
 
 /// Identity that visitors get in place of their hashes.
