@@ -204,7 +204,7 @@ groups:
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A commit has been due to be merged for over six hours."
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A merge has been due for over six hours."
           description: "Queries get slower meanwhile. Look in the nodes' logs for damaged files, and check that they have CPU time and memory left."
           runbook: docs/runbook.md#tidemarkmergeoverdue
 

@@ -376,7 +376,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, node: n1 }
             exp_annotations:
-              summary: "n1: A commit has been due to be merged for over six hours."
+              summary: "n1: A merge has been due for over six hours."
               description: "Queries get slower meanwhile. Look in the nodes' logs for damaged files, and check that they have CPU time and memory left."
               runbook: docs/runbook.md#tidemarkmergeoverdue
 

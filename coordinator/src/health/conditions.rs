@@ -327,7 +327,7 @@ pub const CONDITIONS: &[Condition] = &[
             let severity = if node.last_hour.differing_buckets > 0 { Critical } else { Warning };
             node.when(buckets > 0, severity, format_args!("has found that {buckets} committed buckets differ from their raw events"))
         }),
-    Condition::new("merge-overdue", "A commit has been due to be merged for over six hours")
+    Condition::new("merge-overdue", "A merge has been due for over six hours")
         .remedy("Queries get slower meanwhile. Look in the nodes' logs for damaged files, and check that they have CPU time and memory left.")
         .alert(Alert::ticket("TidemarkMergeOverdue", Warning, 30))
         .of_cluster(|cluster| cluster.merge_overdue(6 * HOUR)),

@@ -188,9 +188,7 @@ impl<'a> Cluster<'a> {
     /// Returns one verdict for all nodes, because they share their history.
     pub(super) fn merge_overdue(&self, limit: Duration) -> Option<Verdict> {
         let lag = self.nodes.iter().map(|node| node.since(node.flow.oldest_unmerged_s)).max()?;
-        (lag > limit).then(|| {
-            (Severity::Warning, format!("A commit has been due to be merged for {}.", duration(lag)))
-        })
+        (lag > limit).then(|| (Severity::Warning, format!("A merge has been due for {}.", duration(lag))))
     }
 }
 

@@ -108,7 +108,7 @@ tidemark_server::metrics! {
         flush_due_since_timestamp_seconds: Gauge,
         /// Failed flushes, uploads and commits; they are retried.
         flush_failures: Counter,
-        /// When the oldest commit that waits for a merge became due; 0: none.
+        /// When the oldest waiting step of the merge became due; 0: none.
         merge_due_since_timestamp_seconds: Gauge,
         /// End of the newest committed bucket; 0: none.
         newest_committed_timestamp_seconds: Gauge,

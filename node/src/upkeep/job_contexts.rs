@@ -3,6 +3,7 @@
 use super::Rollback;
 use crate::committed::history::NodeHistory;
 use crate::config::NodeConfig;
+use crate::replication::routing::ShardRouting;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::jobs::JobContext;
@@ -68,9 +69,10 @@ impl JobContexts {
         self.with_rules(&self.rules)
     }
 
-    /// Returns the schedule of the merge for the whole cluster.
-    pub(super) fn schedule(&self, context: &JobContext) -> Schedule {
+    /// Returns the schedule of the merge for this node.
+    pub(super) fn schedule(&self, context: &JobContext, routing: &ShardRouting) -> Schedule {
         Schedule {
+            own: routing.placement.shards().filter(|&shard| routing.rank(shard) == Some(0)).collect(),
             compact_after: Some(self.compact_after),
             keep_raw: self.rules.retention.raw,
             ..Schedule::new(context)

@@ -101,9 +101,8 @@ impl DayMaintainer {
         };
         self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
         let mut schedule = Schedule {
-            own: routing.placement.shards().filter(|&shard| routing.rank(shard) == Some(0)).collect(),
             skipped: self.damaged_days.keys().copied().collect(),
-            ..self.job_contexts.schedule(&context)
+            ..self.job_contexts.schedule(&context, routing)
         };
         let began = Instant::now();
         let days: Vec<DayStart> =

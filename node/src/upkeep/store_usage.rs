@@ -4,6 +4,7 @@ use super::context::TaskContext;
 use super::{JobContexts, pause_after};
 use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
+use crate::replication::routing::ShardRouting;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::StoreLocation;
 use tidemark_model::data::time::Clock;
 use tidemark_server::work;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(10);
@@ -24,6 +26,7 @@ pub(super) struct StoreMeter {
     clock: Arc<dyn Clock>,
     retention: Retention,
     job_contexts: JobContexts,
+    routing: watch::Receiver<Arc<ShardRouting>>,
     /// `None` for a store in a cloud.
     folder: Option<PathBuf>,
     meter: NodeMeter,
@@ -45,6 +48,7 @@ impl StoreMeter {
             clock: Arc::clone(&context.clock),
             retention: context.config.retention,
             job_contexts: context.job_contexts.clone(),
+            routing: context.resources.routing.clone(),
             folder,
             meter: context.meter.clone(),
         }
@@ -60,8 +64,12 @@ impl StoreMeter {
             let now = self.clock.now();
             let began = Instant::now();
             // The catalog tells, so a merge that hangs or never starts shows as well.
-            let schedule = self.job_contexts.get().map(|context| self.job_contexts.schedule(&context));
-            let due = schedule.and_then(|schedule| merge::due_since(&history, &schedule));
+            let schedule = self
+                .job_contexts
+                .get()
+                .map(|context| self.job_contexts.schedule(&context, &self.routing.borrow()));
+            let catalog = Arc::clone(&history);
+            let due = work::run(move || merge::due_since(&catalog, &schedule?)).await;
             self.meter.merge_due_since_timestamp_seconds.set(due.map_or(0, |time| time.as_unix_ms() / 1000));
             // During an outage the folder may be an empty mount point on another disk.
             let folder = self.folder.clone().filter(|_| self.history.outage().is_none());

@@ -13,6 +13,7 @@ use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::merge::{self, Schedule, Step};
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::jobs::{self, JobContext, JobSettings};
+use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::time::Clock as _;
@@ -100,7 +101,7 @@ async fn a_small_site_has_one_part_for_each_hour_and_then_one_for_the_day() {
 
 #[tokio::test]
 async fn sites_share_one_part_up_to_its_limit() {
-    for (sites, is_one) in [(24, true), (25, false), (65, false), (1_500, false)] {
+    for (sites, expected) in [(24, 1..2), (25, 2..3), (64, 3..4), (65, 4..65), (1_500, 63..100)] {
         let mut world = World::of_tables(4).await;
         let mut all = events(1, sites, day(), &[0]);
         for (at, event) in all.iter_mut().enumerate() {
@@ -109,7 +110,7 @@ async fn sites_share_one_part_up_to_its_limit() {
         world.commit(&all).await;
         jobs::compact(&world.context(1), day()).await.unwrap();
         let parts = parts(&world, None);
-        assert_eq!(parts.len() == 1, is_one);
+        assert!(expected.contains(&parts.len()), "{sites} sites have {} parts", parts.len());
         assert!(parts.iter().all(|part| part.site_hashes.len() <= 24));
     }
 }
@@ -175,6 +176,11 @@ async fn each_event_counts_once_after_outdated_steps_and_kills_at_any_request() 
     for seed in 0..std::env::var("TIDEMARK_MERGE_SEEDS").map_or(3, |seeds| seeds.parse().unwrap()) {
         let mut random = StdRng::seed_from_u64(seed);
         let mut world = world_with_hours(2).await;
+        if seed % 3 == 2 {
+            // The steps begin with a conversion.
+            let going_back = JobSettings { may_go_back: true, ..settings(&world) };
+            jobs::compact(&world.context_with(going_back), day()).await.unwrap();
+        }
         let mut planned = Vec::new();
         for round in 0..24 {
             let age = [hours(2), hours(3), hours(25), hours(27), days(32), days(33)][round / 4];
@@ -353,4 +359,94 @@ async fn one_run_past_those_that_are_joined_at_once_loses_no_event() {
     merge_all(&world, JobSettings { merged_events: 100_000, ..settings(&world) }).await;
     assert!(parts(&world, Some(LARGE)).len() <= 2);
     assert_whole(&world).await;
+}
+
+#[tokio::test]
+async fn runs_and_months_are_due_since_the_last_change_of_their_day() {
+    let world = world_with_hours(2).await;
+    let context = world.context_with(settings(&world));
+    let due_since = |age| {
+        let later = Schedule { now: day().end().plus(age), ..schedule(&context) };
+        merge::due_since(&world.catalog.current(), &later).map(|time| time.since(day().end()))
+    };
+    world.clock.set(day().end().plus(hours(2)));
+    let history = world.catalog.current();
+    merge::run(&context, &history, &merge::plan(&history, &schedule(&context))[0]).await.unwrap();
+    assert_eq!(due_since(days(3)), Some(hours(2)));
+    merge_all(&world, settings(&world)).await;
+    assert_eq!(due_since(days(3)), None);
+    world.clock.set(day().end().plus(days(31)));
+    jobs::expire(&context, &Retention::default()).await.unwrap();
+    assert_eq!(due_since(days(40)), Some(days(31)));
+    merge_all(&world, settings(&world)).await;
+    assert_eq!(due_since(days(40)), None);
+}
+
+/// A node skips a damaged day only after it has met the damage itself. Until then its later months wait.
+#[tokio::test]
+async fn all_nodes_try_an_expired_day_that_makes_no_progress() {
+    let mut world = World::of_tables(4).await;
+    let expired_at = day().end().plus(days(30));
+    world.clock.set(expired_at);
+    world.commit(&traffic(10, 2, 0)).await;
+    let context = world.context_with(settings(&world));
+    let busy_nodes = |waited| {
+        let now = expired_at.plus(hours(waited));
+        let schedules = world.shards.shards().map(|shard| Schedule {
+            now,
+            own: [shard].into_iter().collect(),
+            ..schedule(&context)
+        });
+        schedules.filter(|schedule| !merge::plan(&world.catalog.current(), schedule).is_empty()).count()
+    };
+    assert_eq!([6, 7].map(busy_nodes), [1, 4], "commits");
+    jobs::compact(&context, day()).await.unwrap();
+    jobs::expire(&context, &Retention::default()).await.unwrap();
+    assert_eq!([6, 7].map(busy_nodes), [1, 4], "parts");
+}
+
+#[tokio::test]
+async fn retention_reads_each_part_once() {
+    let world = world_with_hours(1).await;
+    jobs::compact(&world.context_with(settings(&world)), day()).await.unwrap();
+    world.clock.set(day().end().plus(days(30)));
+    let reads = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&reads);
+    world.faulty.set_hook(move |operation, path| {
+        counter
+            .fetch_add((operation == Operation::Get && path.starts_with("days/")).into(), Ordering::Relaxed);
+        Action::Pass
+    });
+    jobs::expire(&world.context(0), &Retention::default()).await.unwrap().unwrap();
+    assert_eq!(reads.load(Ordering::Relaxed) as usize, parts(&world, None).len());
+}
+
+#[tokio::test]
+async fn the_coverage_of_an_hour_leaves_memory_when_the_next_hour_is_merged() {
+    let world = world_with_hours(2).await;
+    let mut coverages = Vec::new();
+    for hour in [2, 3] {
+        world.clock.set(day().time().plus(hours(hour)));
+        merge_all(&world, settings(&world)).await;
+        coverages.push(Arc::downgrade(&world.catalog.day_coverage(day()).await.unwrap().unwrap()));
+    }
+    assert_eq!([coverages[0].strong_count(), coverages[1].strong_count()], [0, 1]);
+}
+
+#[tokio::test]
+async fn an_old_file_is_divided_by_site_although_forget_has_rewritten_it() {
+    let mut world = world_with_hours(1).await;
+    world.commit(&[TestEvent { visitor: Some(99), ..traffic(1, 1, 0).remove(0) }]).await;
+    let going_back = JobSettings { may_go_back: true, ..world.settings(1) };
+    jobs::compact(&world.context_with(going_back), day()).await.unwrap();
+    let request = ForgetRequest {
+        site: LARGE.to_owned(),
+        visitor: hash_text("v99"),
+        schema: Arc::clone(&world.schema),
+        dry_run: false,
+    };
+    assert_eq!(jobs::forget(&world.context(2), &request).await.unwrap().events, 1);
+    merge_all(&world, world.settings(3)).await;
+    assert!(parts(&world, None).iter().all(|part| (1..=24).contains(&part.site_hashes.len())));
+    assert_eq!(world.verify(day()).await.differences, []);
 }

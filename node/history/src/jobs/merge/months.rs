@@ -4,7 +4,7 @@
 //! UTC days. Its first half then waits in a part of its own, until the second one is due.
 
 use super::parts::PartMerge;
-use super::plan::{Schedule, Step, count_events};
+use super::plan::{Schedule, Step, count_events, replaced_at};
 use crate::catalog::part::Lanes;
 use crate::catalog::{DayForm, DayRecord, History};
 use crate::day::DayStart;
@@ -12,6 +12,7 @@ use crate::jobs::files::cold_files::ColdKind;
 use crate::jobs::files::cold_output::{Division, PartLimit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
 pub(super) const REASON: &str = "month";
@@ -46,6 +47,7 @@ struct NamedCold<'a> {
 /// Returns this node's step for the first month that has due days. The next month waits, because a local day may reach into it.
 pub(super) fn month_step(history: &History, schedule: &Schedule) -> Option<Step> {
     let (first, through) = due_days(history, schedule)?;
+    let schedule = &schedule.for_expired(month_due_since(history, schedule)?);
     let tables = named_cold_tables(history, first, through);
     let is_due = |table: &&NamedCold<'_>| {
         table.can_merge
@@ -72,6 +74,14 @@ pub(super) fn month_step(history: &History, schedule: &Schedule) -> Option<Step>
             .collect(),
     };
     schedule.step(through, merges)
+}
+
+/// Returns the time since which the next move waits without progress.
+pub(super) fn month_due_since(history: &History, schedule: &Schedule) -> Option<EventTime> {
+    let (first, _) = due_days(history, schedule)?;
+    // The day before names the first half of a local day.
+    let days = [first.previous(), Some(first)].into_iter().filter_map(|day| history.day(day?));
+    days.map(|day| replaced_at(day)).chain([schedule.expiry(first)]).max()
 }
 
 /// Returns the first and the last day of the next move.

@@ -3,7 +3,7 @@
 //! Large pieces of work get a shard, and the first owner of that shard does them. The shard follows from the catalog alone, so nodes need not
 //! talk. If two nodes take the same step while owners change, the work of one is wasted, without further harm.
 
-use super::months::month_step;
+use super::months::{month_due_since, month_step};
 use super::parts::PartMerge;
 use crate::catalog::commit::CommitRecord;
 use crate::catalog::part::{Lanes, is_part};
@@ -36,6 +36,8 @@ const LARGE_HOUR_EVENTS: u64 = 1 << 20;
 const IMPORT_COMMITS: usize = 12;
 /// Time without a commit after which the import of a day has ended.
 const IMPORT_PAUSE: Duration = Duration::from_secs(10);
+/// Time without progress, beyond the usual wait, after which all nodes try the work on expired days.
+const STALLED_AFTER: Duration = Duration::from_hours(6);
 
 /// Inputs of a plan, beside the catalog.
 #[derive(Clone, Debug)]
@@ -102,6 +104,16 @@ impl Schedule {
         self.own.contains(self.shards.shard_of(if is_shared { hash } else { 0 }))
     }
 
+    /// Returns the schedule for work on expired days that has waited since this time. Later months wait for it on all nodes, and a node can
+    /// skip a damaged day only after it has met the damage itself.
+    pub(super) fn for_expired(&self, since: EventTime) -> Self {
+        let is_stalled = self.has_waited(since.plus(STALLED_AFTER));
+        Self {
+            own: if is_stalled { self.shards.shards().collect() } else { self.own.clone() },
+            ..self.clone()
+        }
+    }
+
     pub(super) const fn step_events(&self) -> u64 {
         RUNS_PER_STEP * self.merged_events
     }
@@ -127,8 +139,12 @@ impl Schedule {
         self.compact_after.is_none_or(|after| since.plus(after) <= self.now)
     }
 
+    pub(super) fn expiry(&self, day: DayStart) -> EventTime {
+        day.end().plus(self.keep_raw)
+    }
+
     fn has_expired(&self, day: DayStart) -> bool {
-        day.end().plus(self.keep_raw) <= self.now
+        self.expiry(day) <= self.now
     }
 }
 
@@ -149,13 +165,22 @@ pub fn plan(history: &History, schedule: &Schedule) -> Vec<Step> {
     steps
 }
 
-/// Returns the time since which commits wait for their merge on any node; `None` if none is due.
+/// Returns the time since which a step is due; `None` if none is. Runs count only on their own node, because its budget decides which are
+/// joined. Parts have no time, so their wait begins with the last change of their day.
 pub fn due_since(history: &History, schedule: &Schedule) -> Option<EventTime> {
-    let is_due = |day: &DayHistory, now| !due_commits(day, &Schedule { now, ..schedule.clone() }).is_empty();
+    days_due_since(history, schedule).into_iter().chain(month_due_since(history, schedule)).min()
+}
+
+fn days_due_since(history: &History, schedule: &Schedule) -> Option<EventTime> {
+    let is_due = |day: &DayHistory, now| {
+        let schedule = Schedule { now, ..schedule.clone() };
+        !due_commits(day, &schedule).is_empty()
+            || replaced_at(day) <= now && runs_step(day, &schedule).is_some()
+    };
     let days: Vec<_> = history.all_days().filter(|day| is_due(day, schedule.now)).collect();
     let mut before = days.first()?.start().time();
     let mut since = schedule.now;
-    // Commits stay due until they are merged, so a bisection finds the moment.
+    // A step stays due until it is taken, so a bisection finds the moment.
     while since.since(before) > Duration::from_millis(1) {
         let middle = before.plus(since.since(before) / 2);
         if days.iter().any(|day| is_due(day, middle)) {
@@ -169,7 +194,15 @@ pub fn due_since(history: &History, schedule: &Schedule) -> Option<EventTime> {
 
 pub(super) fn day_step(day: &DayHistory, schedule: &Schedule) -> Option<Step> {
     let due = due_commits(day, schedule);
-    if due.is_empty() { runs_step(day, schedule) } else { commits_step(day.start(), &due, schedule) }
+    let Some(newest) = due.iter().map(|commit| committed_at(commit)).max() else {
+        return runs_step(day, schedule);
+    };
+    if !schedule.has_expired(day.start()) {
+        return commits_step(day.start(), &due, count_committed(&due), schedule);
+    }
+    let since = newest.max(replaced_at(day)).max(schedule.expiry(day.start()));
+    // The node that expires days also merges the expired ones, so that the days of an import reach their month together.
+    commits_step(day.start(), &due, 0, &schedule.for_expired(since))
 }
 
 /// Returns true if a day has ended, and needs no further step for what was committed before this time.
@@ -203,7 +236,7 @@ fn have_settled(day: &DayHistory, commits: &Commits<'_>, schedule: &Schedule) ->
     let times = || commits.iter().map(|commit| committed_at(commit));
     let Some((oldest, newest)) = times().min().zip(times().max()) else { return false };
     // In a month, the visitors of a second import would count again.
-    if day.start().end().plus(schedule.keep_raw) <= newest.plus(schedule.compact_after.unwrap_or_default()) {
+    if schedule.expiry(day.start()) <= newest.plus(schedule.compact_after.unwrap_or_default()) {
         return schedule.has_waited(newest);
     }
     schedule.has_waited(oldest) || newest.plus(IMPORT_PAUSE) <= schedule.now && is_import(day, commits)
@@ -220,9 +253,7 @@ fn is_import(day: &DayHistory, commits: &Commits<'_>) -> bool {
 }
 
 /// Returns a step for the first hours of this node, as far as they follow each other.
-fn commits_step(day: DayStart, due: &Commits<'_>, schedule: &Schedule) -> Option<Step> {
-    // The node that expires days also merges the expired ones, so that the days of an import reach their month together.
-    let shared_events = if schedule.has_expired(day) { 0 } else { count_committed(due) };
+fn commits_step(day: DayStart, due: &Commits<'_>, shared_events: u64, schedule: &Schedule) -> Option<Step> {
     let is_own = |hour: &&[&Arc<CommitRecord>]| {
         let number = hour[0].bucket().as_unix_seconds() / HOUR_SECONDS;
         schedule.owns(day, (count_committed(hour) >= LARGE_HOUR_EVENTS).then_some(number), shared_events)
@@ -315,6 +346,10 @@ fn count_committed(commits: &[&Arc<CommitRecord>]) -> u64 {
 
 fn committed_at(commit: &CommitRecord) -> EventTime {
     EventTime::from_unix_ms(commit.message().committed_at_ms)
+}
+
+pub(super) fn replaced_at(day: &DayHistory) -> EventTime {
+    EventTime::from_unix_ms(day.replacement().map_or(0, |replacement| replacement.committed_at_ms))
 }
 
 fn hour_end(bucket: BucketStart) -> EventTime {
