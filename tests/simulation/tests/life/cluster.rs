@@ -6,7 +6,8 @@ use crate::dice::Dice;
 use crate::members::{self, NodeHandle, NodeStatus, PORT, Place};
 use crate::schedule::Shape;
 use crate::settings::{NodeSettings, SharedSettings};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, mpsc};
 use tidemark_history::store::faults::{Action, FaultyStore};
 use tidemark_history::store::{Operation, Store};
 use tidemark_server::net::link::Link;
@@ -51,6 +52,8 @@ pub(crate) struct Cluster {
     pub(crate) started_at: i64,
     /// Opens the store of a node.
     pub(crate) open: fn(&FaultyStore) -> Store,
+    /// Folder to which each killed merge was writing.
+    pub(crate) killed_merges: Vec<&'static str>,
     diary: Vec<String>,
 }
 
@@ -84,7 +87,19 @@ impl Cluster {
         world.start(operator, |_| std::future::pending());
         world.start(reader, |_| std::future::pending());
         let shared = SharedSettings::draw(dice);
-        Self { world, nodes, regions, edge, operator, reader, shared, started_at: 0, open, diary: Vec::new() }
+        Self {
+            world,
+            nodes,
+            regions,
+            edge,
+            operator,
+            reader,
+            shared,
+            started_at: 0,
+            open,
+            killed_merges: Vec::new(),
+            diary: Vec::new(),
+        }
     }
 
     pub(crate) fn now(&self) -> i64 {
@@ -201,6 +216,30 @@ impl Cluster {
         self.wait(2 * SECOND);
     }
 
+    /// Like [`pass`](Self::pass), but a write of the merge may get no reply. All nodes are then killed, and start again.
+    pub(crate) fn pass_and_kill_merge(&mut self, time: i64, dice: &mut Dice) -> Checked {
+        let folder = dice.pick(&["days/", "coverage/", "replacements/", "months/"]);
+        let writes_left = AtomicI64::new(dice.pick(&[0, 0, 1, 2, 5, 20]));
+        let (sender, hung) = mpsc::channel();
+        let store = self.regions[dice.index(self.regions.len())].store.clone();
+        store.set_hook(move |operation, path| {
+            let is_write =
+                matches!(operation, Operation::Put | Operation::Create) && path.starts_with(folder);
+            if !is_write || writes_left.fetch_sub(1, Ordering::Relaxed) != 0 {
+                return limit_commits(operation, path);
+            }
+            sender.send(path.to_owned()).unwrap();
+            Action::Hang
+        });
+        self.pass(time);
+        store.set_hook(limit_commits);
+        let Ok(path) = hung.try_recv() else { return Ok(()) };
+        self.note(format!("  no reply for {path}"));
+        self.killed_merges.push(folder);
+        self.kill_nodes();
+        self.start_nodes()
+    }
+
     /// Waits until each node sees all nodes of its region as active.
     pub(crate) fn until_active(&mut self) -> Checked {
         let sizes: Vec<usize> = self.place(0).nodes.iter().map(Vec::len).collect();
@@ -264,11 +303,13 @@ fn add_machine(world: &mut World, name: &str) -> Machine {
 /// otherwise never let time pass.
 pub(crate) fn new_store(world: &mut World) -> FaultyStore {
     let store = world.new_store();
-    store.set_hook(|operation, path| {
-        let is_commit = operation == Operation::Create && path.starts_with("commits/");
-        if is_commit && path.ends_with("/00000050") { Action::Fail } else { Action::AsSet }
-    });
+    store.set_hook(limit_commits);
     store
+}
+
+fn limit_commits(operation: Operation, path: &str) -> Action {
+    let is_commit = operation == Operation::Create && path.starts_with("commits/");
+    if is_commit && path.ends_with("/00000050") { Action::Fail } else { Action::AsSet }
 }
 
 /// Opens a store, as each process does for itself.

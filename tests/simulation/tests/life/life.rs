@@ -94,14 +94,14 @@ impl<'a> Life<'a> {
         let days = self.cluster.world.elapsed().as_secs() / 86_400;
         let events: usize = self.model.events.iter().map(|counted| counted.copies).sum();
         format!(
-            "{:?}, {days} days, {events} events, {} answers compared",
-            self.schedule.shape, self.compared_answers
+            "{:?}, {days} days, {events} events, {} answers compared, merges killed in {:?}",
+            self.schedule.shape, self.compared_answers, self.cluster.killed_merges
         )
     }
 
     fn perform(&mut self, operation: Operation) -> Checked {
         match operation {
-            Operation::Pass(time) => self.pass(time),
+            Operation::Pass(time) => self.cluster.pass_and_kill_merge(time, &mut self.dice)?,
             Operation::Post => self.post()?,
             Operation::Publish => self.publish()?,
             Operation::UsualWeeks => self.live_usual_weeks()?,
@@ -168,8 +168,7 @@ impl<'a> Life<'a> {
 
     fn compact(&mut self) -> Checked {
         self.cluster.commit()?;
-        self.pass(26 * HOUR);
-        Ok(())
+        self.cluster.pass_and_kill_merge(26 * HOUR, &mut self.dice)
     }
 
     fn take_store_away(&mut self) -> Checked {

@@ -19,7 +19,7 @@ pub(crate) enum Shape {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Operation {
-    /// Time passes. Nodes commit, compact and expire by themselves.
+    /// Time passes. Nodes commit, compact and expire by themselves, and may be killed in a step of the merge.
     Pass(i64),
     Post,
     /// A story is published or corrected, and wins subscribers.
