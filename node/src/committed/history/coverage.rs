@@ -16,10 +16,16 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 const ATTEMPTS: usize = 4;
 
 impl NodeHistory {
-    /// Returns the known commits with the coverage of this bucket. That of its day is read only if commits of the bucket were merged.
+    /// Returns the known commits for a flush, with the coverage of the whole day: a repeated block may span other buckets. But damage to that
+    /// stops only the buckets that it covers, or one merged hour would stop the rest of today.
     pub(crate) async fn load_bucket(&self, bucket: BucketStart) -> Result<Arc<CommitSnapshot>, HistoryError> {
-        let committed = self.committed();
-        if committed.has_coverage(bucket) { Ok(committed) } else { self.load_day(DayStart::of(bucket)).await }
+        match self.load_day(DayStart::of(bucket)).await {
+            Err(HistoryError::Coverage(error)) if is_lasting(&error) => {
+                let committed = self.committed();
+                if committed.has_coverage(bucket) { Ok(committed) } else { Err(error.into()) }
+            }
+            loaded => loaded,
+        }
     }
 
     /// Returns the known commits with the coverage of this day.
@@ -77,8 +83,8 @@ impl NodeHistory {
         for day in self.committed_blocks.unread_days(&catalog.current(), since) {
             let coverage = match catalog.day_coverage(day).await {
                 Ok(coverage) => coverage,
-                // No retry helps. Flushes of its merged buckets fail as well, so only a repetition with other times can count again.
-                Err(error @ (CoverageError::Record(_) | CoverageError::Store(RetryError::Failed(_)))) => {
+                // Flushes of its merged buckets fail as well, so only a repetition with other times can count again.
+                Err(error) if is_lasting(&error) => {
                     tracing::error!(%error, %day, "cannot load the coverage of a day");
                     None
                 }
@@ -88,4 +94,9 @@ impl NodeHistory {
         }
         Ok(())
     }
+}
+
+/// Returns true if no retry helps.
+const fn is_lasting(error: &CoverageError) -> bool {
+    matches!(error, CoverageError::Record(_) | CoverageError::Store(RetryError::Failed(_)))
 }
