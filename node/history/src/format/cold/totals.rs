@@ -86,27 +86,21 @@ impl Adder<'_> {
         let is_unused =
             !counts.contains(&true) || value.is_some_and(|value| self.events.values[value].is_empty());
         let len = if is_unused { 0 } else { self.slice.head.events };
-        // By event: its value plus one, or 0 if it does not count. A count adds up the value 1.
-        let mut plus_one = match (value, &measure.aggregate) {
-            (Some(value), _) => self.events.values[value][..len].to_vec(),
-            (None, Aggregate::Count) => vec![2; len],
-            (None, _) => Vec::new(),
-        };
-        for (plus_one, &kind) in plus_one.iter_mut().zip(&self.events.keys[KIND]) {
-            *plus_one *= u64::from(counts[kind as usize]);
-        }
+        // A value is stored plus one, so that 0 means none. A count adds up the value 1.
+        let amount =
+            |event: usize| value.map_or(Some(1), |value| self.events.values[value][event].checked_sub(1));
+        let amounts = (0..len).filter(is_counted).filter_map(|event| Some((event, amount(event)?)));
         match measure.aggregate {
-            Aggregate::Count | Aggregate::Sum(_) => self
-                .sums(&plus_one.into_iter().map(|plus_one| plus_one.saturating_sub(1)).collect::<Vec<_>>()),
+            Aggregate::Count | Aggregate::Sum(_) => {
+                self.sums(&amounts.filter(|&(_, amount)| amount > 0).collect::<Vec<_>>())
+            }
             Aggregate::Unique | Aggregate::Active => {
                 let events = self.by_visitor[..len].iter().map(|&event| event as usize).filter(is_counted);
                 self.visitors(&events.filter(|&event| self.events.visitor[event] != 0).collect::<Vec<_>>())
             }
             Aggregate::Distribution(_) => {
                 let mut distribution = Distribution::default();
-                distribution.record_all(
-                    plus_one.into_iter().filter_map(|plus_one| plus_one.checked_sub(1)).collect(),
-                );
+                distribution.record_all(amounts.map(|(_, amount)| amount).collect());
                 MeasureTotals {
                     site: MeasureColumn::Distributions(vec![distribution]),
                     by_key: self.by_key(0, |_, _| {}),
@@ -129,15 +123,12 @@ impl Adder<'_> {
         self.slice.keys.iter().enumerate().map(of_field).collect()
     }
 
-    /// Adds up an amount of each event.
-    fn sums(&self, amounts: &[u64]) -> MeasureTotals {
-        let all = amounts.iter().fold(0_u64, |sum, amount| sum.saturating_add(*amount));
-        // Most measures count one kind, which is a small share of all events.
-        let counted: Vec<(usize, u64)> =
-            amounts.iter().copied().enumerate().filter(|&(_, amount)| amount > 0).collect();
+    /// Adds up the amounts of some events.
+    fn sums(&self, amounts: &[(usize, u64)]) -> MeasureTotals {
+        let all = amounts.iter().fold(0_u64, |sum, &(_, amount)| sum.saturating_add(amount));
         let by_key = self.by_key(all, |field, sums| {
             let keys = &self.events.keys[field];
-            for &(event, amount) in &counted {
+            for &(event, amount) in amounts {
                 let sum = &mut sums[keys[event] as usize];
                 *sum = sum.saturating_add(amount);
             }
