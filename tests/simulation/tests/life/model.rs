@@ -77,7 +77,13 @@ impl Model {
                 floor(counted.event.time, if question.granularity == "1m" { MINUTE } else { BUCKET });
             let is_current = ranges.current.contains(&bucket);
             let is_earlier = ranges.earlier.contains(&bucket) || ranges.earlier_open == Some(bucket);
-            if !(is_current || is_earlier) || (question.site != "*" && question.site != counted.event.site) {
+            // In the store, a forgotten event moves to the start of its five minutes. Memory may still have its minute.
+            let start = floor(bucket, BUCKET);
+            let may_move = counted.visitor_gone_at.is_some() && start != bucket;
+            let may_enter = may_move && (ranges.current.contains(&start) || ranges.earlier.contains(&start));
+            if !(is_current || is_earlier || may_enter)
+                || (question.site != "*" && question.site != counted.event.site)
+            {
                 continue;
             }
             let mut passes = true;
@@ -86,6 +92,9 @@ impl Model {
             }
             if !passes {
                 continue;
+            }
+            if may_move {
+                return None;
             }
             let names = question.group_by.iter().map(|name| field(counted, name));
             for names in combinations(&names.collect::<Option<Vec<_>>>()?) {
