@@ -25,6 +25,8 @@ pub(super) struct SegmentKey {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct FramesKey {
     segment: SegmentKey,
+    /// The digest is not cryptographic, so it must not be all that keeps sites apart.
+    site: Option<String>,
     /// Copies of a request with many URLs would evict the frames.
     request_digest: u128,
     times: (BucketStart, BucketStart),
@@ -62,6 +64,7 @@ impl FramesKeyRef<'_> {
     pub(super) fn to_key(&self) -> FramesKey {
         FramesKey {
             segment: SegmentKey::of(self.segment),
+            site: self.request.site.clone(),
             request_digest: self.request_digest,
             times: self.times,
             filter: self.filter.cloned(),
@@ -70,6 +73,7 @@ impl FramesKeyRef<'_> {
 
     fn is(&self, key: &FramesKey) -> bool {
         key.segment.is(self.segment)
+            && key.site == self.request.site
             && key.times == self.times
             && key.filter.as_ref() == self.filter
             && key.request_digest == self.request_digest
@@ -85,7 +89,7 @@ impl Hash for FramesKeyRef<'_> {
 impl FramesKey {
     fn heap_bytes(&self) -> usize {
         let filter = self.filter.as_ref().map_or(0, RowShardFilter::heap_bytes);
-        size_of::<Self>() + self.segment.path.len() + filter
+        size_of::<Self>() + self.segment.path.len() + self.site.as_ref().map_or(0, String::len) + filter
     }
 }
 
