@@ -8,6 +8,7 @@ use super::lru::Lru;
 use super::scan_request::ScanRequest;
 use super::shard_filter::RowShardFilter;
 use crate::format::cold::{ColdFooter, ColdRequest, ColdRows};
+use crate::format::scan::digest::Digest;
 use std::hash::{BuildHasher as _, Hash, Hasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidemark_model::data::time::BucketStart;
@@ -25,10 +26,8 @@ pub(super) struct SegmentKey {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct FramesKey {
     segment: SegmentKey,
-    /// The digest is not cryptographic, so it must not be all that keeps sites apart.
-    site: Option<String>,
     /// Copies of a request with many URLs would evict the frames.
-    request_digest: u128,
+    request_digest: Digest,
     times: (BucketStart, BucketStart),
     filter: Option<RowShardFilter>,
 }
@@ -44,7 +43,7 @@ pub(super) struct ColdKey {
 pub(super) struct FramesKeyRef<'a> {
     pub(super) segment: &'a v1::Segment,
     pub(super) request: &'a ScanRequest,
-    pub(super) request_digest: u128,
+    pub(super) request_digest: Digest,
     /// Time range that replaces the one in `request`.
     pub(super) times: (BucketStart, BucketStart),
     pub(super) filter: Option<&'a RowShardFilter>,
@@ -64,7 +63,6 @@ impl FramesKeyRef<'_> {
     pub(super) fn to_key(&self) -> FramesKey {
         FramesKey {
             segment: SegmentKey::of(self.segment),
-            site: self.request.site.clone(),
             request_digest: self.request_digest,
             times: self.times,
             filter: self.filter.cloned(),
@@ -73,7 +71,6 @@ impl FramesKeyRef<'_> {
 
     fn is(&self, key: &FramesKey) -> bool {
         key.segment.is(self.segment)
-            && key.site == self.request.site
             && key.times == self.times
             && key.filter.as_ref() == self.filter
             && key.request_digest == self.request_digest
@@ -89,7 +86,7 @@ impl Hash for FramesKeyRef<'_> {
 impl FramesKey {
     fn heap_bytes(&self) -> usize {
         let filter = self.filter.as_ref().map_or(0, RowShardFilter::heap_bytes);
-        size_of::<Self>() + self.segment.path.len() + self.site.as_ref().map_or(0, String::len) + filter
+        size_of::<Self>() + self.segment.path.len() + filter
     }
 }
 

@@ -4,12 +4,11 @@
 //! Does not own: the included shards and buckets (`shard_filter`).
 
 use super::shard_filter::RowShardFilter;
+use crate::format::scan::digest::Digest;
 use crate::format::scan::{Selection, UrlList};
-use std::hash::Hash as _;
 use tidemark_model::data::schema::Measure;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
-use xxhash_rust::xxh3::Xxh3Default;
 
 /// Rows and columns that a query needs of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,14 +68,12 @@ impl ScanRequest {
     }
 
     /// Returns a hash of everything except for the time range. It stands for the request in caches.
-    pub(super) fn digest(&self) -> u128 {
+    pub(super) fn digest(&self) -> Digest {
         let Self { site, urls, url_prefix, from: _, to: _, dimensions, measures, with_urls, rows, facts } =
             self;
-        let mut hasher = Xxh3Default::new();
-        (site, urls, url_prefix, dimensions, with_urls, rows, facts).hash(&mut hasher);
-        for Measure { name, aggregate, event_kind } in measures {
-            (name, std::mem::discriminant(aggregate), aggregate.value(), event_kind).hash(&mut hasher);
-        }
-        hasher.digest128()
+        let measures = Vec::from_iter(measures.iter().map(|Measure { name, aggregate, event_kind }| {
+            (name, std::mem::discriminant(aggregate), aggregate.value(), event_kind)
+        }));
+        Digest::new(&(site, urls, url_prefix, dimensions, measures, with_urls, rows, facts))
     }
 }

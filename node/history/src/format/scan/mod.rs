@@ -5,6 +5,7 @@
 //! ```
 
 mod decoded;
+pub(crate) mod digest;
 mod facts;
 pub(crate) mod footer;
 pub(crate) mod index;

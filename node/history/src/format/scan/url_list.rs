@@ -3,15 +3,15 @@
 //! The headlines of a screen need thousands of pages from each of hundreds of files. So all these reads share one list, which is sorted and
 //! hashed once.
 
+use super::digest::Digest;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
-use xxhash_rust::xxh3::Xxh3Default;
 
 /// Distinct URLs, ascending. Cheap to clone and to hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UrlList {
-    digest: u128,
+    digest: Digest,
     urls: Arc<[String]>,
 }
 
@@ -27,9 +27,7 @@ impl FromIterator<String> for UrlList {
         let mut urls = Vec::from_iter(urls);
         urls.sort_unstable();
         urls.dedup();
-        let mut hasher = Xxh3Default::new();
-        urls.hash(&mut hasher);
-        Self { digest: hasher.digest128(), urls: urls.into() }
+        Self { digest: Digest::new(&urls), urls: urls.into() }
     }
 }
 
