@@ -47,7 +47,7 @@ struct NamedCold<'a> {
 /// Returns this node's step for the first month that has due days. The next month waits, because a local day may reach into it.
 pub(super) fn month_step(history: &History, schedule: &Schedule) -> Option<Step> {
     let (first, through) = due_days(history, schedule)?;
-    let schedule = &schedule.for_expired(month_due_since(history, schedule)?);
+    let schedule = &schedule.for_expired(waits_since(history, schedule, first));
     let tables = named_cold_tables(history, first, through);
     let is_due = |table: &&NamedCold<'_>| {
         table.can_merge
@@ -78,10 +78,13 @@ pub(super) fn month_step(history: &History, schedule: &Schedule) -> Option<Step>
 
 /// Returns the time since which the next move waits without progress.
 pub(super) fn month_due_since(history: &History, schedule: &Schedule) -> Option<EventTime> {
-    let (first, _) = due_days(history, schedule)?;
+    due_days(history, schedule).map(|(first, _)| waits_since(history, schedule, first))
+}
+
+fn waits_since(history: &History, schedule: &Schedule, first: DayStart) -> EventTime {
     // The day before names the first half of a local day.
     let days = [first.previous(), Some(first)].into_iter().filter_map(|day| history.day(day?));
-    days.map(|day| replaced_at(day)).chain([schedule.expiry(first)]).max()
+    days.map(|day| replaced_at(day)).fold(schedule.expiry(first), EventTime::max)
 }
 
 /// Returns the first and the last day of the next move.
