@@ -164,10 +164,6 @@ impl CommitSnapshot {
         (!self.days.contains_key(&day)).then_some(replacement.number)
     }
 
-    pub(super) fn has_coverage(&self, bucket: BucketStart) -> bool {
-        self.history.as_ref().is_some_and(|history| self.replaced(history, bucket).is_ok())
-    }
-
     /// Returns the coverage of a shard's bucket.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use crate::committed::hand_over::HandOver;
 use crate::metrics::NodeMeter;
 use crate::replication::peers::store_discovery::StoreDiscovery;
 use sites::UnlistedSites;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -27,6 +27,7 @@ use tidemark_history::catalog::{
     Catalog, CatalogError, CatalogSettings, CommitStatus, CoverageError, RefreshScope,
 };
 use tidemark_history::day::DayStart;
+use tidemark_history::jobs::JobError;
 use tidemark_history::reader::Reader;
 pub(crate) use tidemark_history::store::join::JoinError as StoreRefused;
 use tidemark_history::store::join::join;
@@ -70,6 +71,8 @@ pub(crate) enum HistoryError {
     Catalog(#[from] CatalogError),
     #[error(transparent)]
     Coverage(#[from] CoverageError),
+    #[error("cannot restore the coverage of a day: {0}")]
+    Restore(Box<JobError>),
 }
 
 impl From<UnloadedDay> for HistoryError {
@@ -111,6 +114,8 @@ pub(crate) struct NodeHistory {
     unlisted_sites: Mutex<UnlistedSites>,
     /// Newest replacement that queries have missed, and the end of their wait.
     missed_replacement: Mutex<(u64, Instant)>,
+    /// Earliest time of the next attempt to restore the coverage of a day. Locked during an attempt.
+    restore_again_at: tokio::sync::Mutex<BTreeMap<DayStart, Instant>>,
     look_now: Notify,
     metrics: NodeMeter,
     shutdown: CancellationToken,
@@ -153,6 +158,7 @@ impl NodeHistory {
             timeline: OnceLock::new(),
             unlisted_sites: Mutex::default(),
             missed_replacement: Mutex::new((0, Instant::now())),
+            restore_again_at: tokio::sync::Mutex::default(),
             look_now: Notify::new(),
             metrics,
             shutdown,

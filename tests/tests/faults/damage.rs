@@ -1,6 +1,7 @@
 //! Damaged files: answers that lack data name the missing parts, all others are complete, and restored data is available again.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
+use serde_json::json;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::clusters::processes::{Process, free_port, run};
 use tidemark_tests::traffic::history_support::{
-    Counts, DAY, Damage, DamagedFile, MINUTE, Stream, advance, ask, ask_in_steps, ask_until, assert_sound,
-    catalog, files, job_settings, noon, quick, until_all_is_history, verify_catalog,
+    Counts, DAY, Damage, DamagedFile, MINUTE, SITE, Stream, advance, ask, ask_in_steps, ask_until,
+    assert_sound, catalog, files, job_settings, noon, quick, until_all_is_history, verify_catalog,
 };
 
 const SHARDS: u32 = 4;
@@ -47,12 +48,18 @@ impl Site {
         cluster.stop_node(0).await;
         let days = [2, 1, 0].map(|ago| DayStart::containing(now.minus(ago * DAY)));
         let site = Self { cluster, clock, stream, days };
-        let store = site.store();
-        let settings = job_settings(SHARDS);
-        let context = JobContext::new(store.clone(), catalog(&store).await, settings, site.clock.clone());
-        jobs::compact(&context, days[0]).await.unwrap().expect("there is something to compact");
-        assert_sound(&store, SHARDS, site.stream.len()).await;
+        site.compact(days[0]).await;
+        assert_sound(&site.store(), SHARDS, site.stream.len()).await;
         site
+    }
+
+    /// Returns the path of the day's new coverage.
+    async fn compact(&self, day: DayStart) -> String {
+        let store = self.store();
+        let context =
+            JobContext::new(store.clone(), catalog(&store).await, job_settings(SHARDS), self.clock.clone());
+        let record = jobs::compact(&context, day).await.unwrap().expect("there is something to compact");
+        record.message().days[0].coverage.clone().unwrap().path
     }
 
     fn folder(&self) -> PathBuf {
@@ -74,6 +81,10 @@ impl Site {
             .find(|path| path.starts_with(prefix))
             .unwrap_or_else(|| panic!("{prefix}: {all:?}"))
             .clone()
+    }
+
+    async fn raw_table(&self, day: DayStart) -> String {
+        catalog(&self.store()).await.current().day(day).unwrap().form().five_minutes()[0].path.clone()
     }
 
     fn damage(&self, path: &str, damage: Damage) -> DamagedFile {
@@ -192,12 +203,10 @@ async fn a_damaged_coverage_of_a_day_matters_to_late_events_and_is_named_by_answ
     // Segments alone suffice for answers.
     site.go_through(&path, &ALL, &[], None).await;
 
-    let harmed = site.damage(&path, Damage::Flip);
+    // Without all raw events, the node cannot restore it.
+    site.damage(&path, Damage::Flip);
+    let harmed = site.damage(&site.raw_table(day).await, Damage::Flip);
     site.start().await;
-    // A bucket without merged commits needs none of it. Otherwise a damaged hour would stop the flushes of today.
-    site.stream.send(40, &[2 * DAY + 60 * MINUTE]).await;
-    site.stream.acknowledged().await;
-    site.cluster.until_committed().await;
     site.stream.send(40, &[2 * DAY]).await;
     site.stream.acknowledged().await;
     site.assert_only(&[day], None, &path).await;
@@ -214,6 +223,30 @@ async fn a_damaged_coverage_of_a_day_matters_to_late_events_and_is_named_by_answ
     until_all_is_history(&site.cluster, (from, to), &site.stream.all()).await;
     site.stop().await;
     assert_sound(&site.store(), SHARDS, site.stream.len()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_event_with_an_id_counts_once_although_the_coverage_of_its_day_is_damaged() {
+    let mut site = Site::new().await;
+    let today = site.days[2];
+    let order = json!([{ "site": SITE, "url": "/thanks", "id": "order 1" }]).to_string();
+    for (duplicate, damage) in [0, 1, 1].into_iter().zip(ALL) {
+        site.start().await;
+        site.cluster.until_history_is_read().await;
+        let (_, reply) = site.cluster.http.post("/v1/events", order.clone()).await;
+        assert_eq!(reply["duplicate"], duplicate, "{reply}");
+        // The flushes of today go on.
+        site.stream.send(40, &[MINUTE]).await;
+        site.stream.acknowledged().await;
+        advance(&site.clock, 20 * MINUTE);
+        site.cluster.until_committed().await;
+        site.stop().await;
+        site.damage(&site.compact(today).await, damage);
+    }
+    site.start().await;
+    site.cluster.until_history_is_read().await;
+    assert_sound(&site.store(), SHARDS, site.stream.len() + 1).await;
+    site.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

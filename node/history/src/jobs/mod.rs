@@ -9,6 +9,7 @@
 //! | [`garbage`] | [`collect_garbage()`], [`find_garbage()`] | deletes the objects that no record names |
 //! | [`mod@forget`] | [`forget()`] | removes a visitor |
 //! | [`mod@rebuild`] | [`rebuild()`], [`widen()`] | recounts raw events under another schema |
+//! | `coverage` | [`restore_coverage()`] | makes the damaged coverage of a day again |
 //! | [`mod@import`] | [`import()`] | writes a compacted day from blocks |
 //! | [`exported_rows`] | [`rows_of_day()`], [`five_minute_rows()`] | writes rows for other programs |
 //!
@@ -18,6 +19,7 @@
 //! [`verify`] checks a store, [`transfer`] copies one, and [`publish`] opens one to extensions.
 
 mod context;
+mod coverage;
 mod error;
 pub mod exported_rows;
 pub mod files;
@@ -33,6 +35,7 @@ pub mod transfer;
 pub mod verify;
 
 pub use context::{JobContext, JobSettings};
+pub use coverage::restore_coverage;
 pub use error::JobError;
 pub use exported_rows::{five_minute_rows, rows_of_day};
 pub use forget::forget;

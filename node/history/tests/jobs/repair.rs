@@ -39,6 +39,12 @@ fn expired_buckets(world: &World) -> Vec<BucketStart> {
     world.catalog.current().day(day()).unwrap().expired_buckets().collect()
 }
 
+fn first_visitor(world: &World) -> ForgetRequest {
+    let event = world.events.iter().find(|event| event.visitor.is_some()).unwrap();
+    let visitor = visitor_hash(format!("v{}", event.visitor.unwrap()).as_bytes());
+    ForgetRequest { site: event.site.clone(), visitor, schema: Arc::clone(&world.schema), dry_run: false }
+}
+
 async fn flip_a_bit(world: &World, path: &str) {
     let mut bytes = world.store.get(path).await.unwrap().to_vec();
     let at = bytes.len() / 4;
@@ -175,14 +181,7 @@ async fn a_damaged_file_keeps_no_visitor_in_other_days() {
         world.commit(&events(1, 60, of, &[0])).await;
         jobs::compact(&world.context(1), of).await.unwrap().unwrap();
     }
-    let event = world.events.iter().find(|event| event.visitor.is_some()).unwrap();
-    let visitor = visitor_hash(format!("v{}", event.visitor.unwrap()).as_bytes());
-    let request = ForgetRequest {
-        site: event.site.clone(),
-        visitor,
-        schema: Arc::clone(&world.schema),
-        dry_run: false,
-    };
+    let request = first_visitor(&world);
     let of_next = || world.catalog.current().day(next).unwrap().record().unwrap().encode();
     let before = of_next();
     for segment in [&record(&world).cold[0], &record(&world).five_minutes[0]] {
@@ -190,6 +189,20 @@ async fn a_damaged_file_keeps_no_visitor_in_other_days() {
     }
     assert!(jobs::forget(&world.context(1), &request).await.unwrap_err().is_damage());
     assert!(of_next().five_minutes[0].removed_events > 0 && of_next().cold != before.cold);
+}
+
+#[tokio::test]
+async fn damaged_coverage_is_restored_after_late_events_and_a_forgotten_visitor() {
+    let mut world = compacted().await;
+    world.commit(&events(2, 40, day(), &[3, 7])).await;
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+    jobs::forget(&world.context(2), &first_visitor(&world)).await.unwrap();
+    let path = record(&world).coverage.unwrap().path;
+    let sound = world.store.get(&path).await.unwrap();
+    flip_a_bit(&world, &path).await;
+    world.catalog = Arc::new(world.fresh().await);
+    jobs::repair(&world.context(3), day()).await.unwrap().unwrap();
+    assert_eq!(world.store.get(&path).await.unwrap(), sound);
 }
 
 /// Commits 40 late events: the first half of their blocks, then all of them, and then all of them again.

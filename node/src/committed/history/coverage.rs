@@ -9,23 +9,56 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::CoverageError;
 use tidemark_history::day::DayStart;
+use tidemark_history::jobs::{JobError, restore_coverage};
 use tidemark_history::store::retry::RetryError;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tokio::time::Instant;
 
 /// Attempts to load a day that is replaced or dropped meanwhile.
 const ATTEMPTS: usize = 4;
+/// Pause after an attempt to restore coverage, as a multiple of the time that it took.
+const RESTORE_PAUSE_FACTOR: u32 = 9;
 
 impl NodeHistory {
-    /// Returns the known commits for a flush, with the coverage of the whole day: a repeated block may span other buckets. But damage to that
-    /// stops only the buckets that it covers, or one merged hour would stop the rest of today.
-    pub(crate) async fn load_bucket(&self, bucket: BucketStart) -> Result<Arc<CommitSnapshot>, HistoryError> {
-        match self.load_day(DayStart::of(bucket)).await {
-            Err(HistoryError::Coverage(error)) if is_lasting(&error) => {
-                let committed = self.committed();
-                if committed.has_coverage(bucket) { Ok(committed) } else { Err(error.into()) }
-            }
-            loaded => loaded,
+    /// Returns the known commits for a flush, with the coverage of the whole day: a repeated block may span other buckets. Damaged coverage is
+    /// restored in the background, so that the flushes of other days go on.
+    pub(crate) async fn load_bucket(
+        self: &Arc<Self>,
+        bucket: BucketStart,
+    ) -> Result<Arc<CommitSnapshot>, HistoryError> {
+        let day = DayStart::of(bucket);
+        let loaded = self.load_day(day).await;
+        if matches!(&loaded, Err(HistoryError::Coverage(error)) if is_lasting(error))
+            && self.restore_again_at.try_lock().is_ok()
+        {
+            let history = Arc::clone(self);
+            tokio::spawn(async move { history.shutdown.run_until_cancelled(history.restore(day)).await });
         }
+        loaded
+    }
+
+    /// Tries to make the coverage of a day again, if it is still damaged. That reads all events of the day.
+    ///
+    /// # Errors
+    /// If the store does not answer.
+    async fn restore(&self, day: DayStart) -> Result<(), HistoryError> {
+        let catalog = self.catalog.get().ok_or(HistoryError::NotLoaded)?;
+        let mut again_at = self.restore_again_at.lock().await;
+        again_at.retain(|_, time| Instant::now() < *time);
+        if again_at.contains_key(&day) || catalog.day_coverage(day).await.is_ok() {
+            return Ok(());
+        }
+        let history = catalog.current();
+        let Some(record) = history.day(day).and_then(|day| day.record()) else { return Ok(()) };
+        let began = Instant::now();
+        if let Err(error) = restore_coverage(&self.store, self.shards, record).await {
+            tracing::error!(%error, %day, "cannot restore the coverage of a day");
+            if !error.is_damage() && !matches!(error, JobError::Store(RetryError::Failed(_))) {
+                return Err(HistoryError::Restore(Box::new(error)));
+            }
+        }
+        again_at.insert(day, Instant::now() + began.elapsed() * RESTORE_PAUSE_FACTOR);
+        Ok(())
     }
 
     /// Returns the known commits with the coverage of this day.
@@ -81,14 +114,18 @@ impl NodeHistory {
     pub(super) async fn read_unread_days(&self, since: EventTime) -> Result<(), HistoryError> {
         let catalog = self.catalog.get().ok_or(HistoryError::NotLoaded)?;
         for day in self.committed_blocks.unread_days(&catalog.current(), since) {
-            let coverage = match catalog.day_coverage(day).await {
-                Ok(coverage) => coverage,
-                // Flushes of its merged buckets fail as well, so only a repetition with other times can count again.
+            let mut read = catalog.day_coverage(day).await;
+            if read.as_ref().is_err_and(is_lasting) {
+                self.restore(day).await?;
+                read = catalog.day_coverage(day).await;
+            }
+            let coverage = match read {
+                // Nothing is left of these identities. Flushes of the day fail, so only a repetition that gets another day can count again.
                 Err(error) if is_lasting(&error) => {
                     tracing::error!(%error, %day, "cannot load the coverage of a day");
                     None
                 }
-                Err(error) => return Err(error.into()),
+                read => read?,
             };
             self.committed_blocks.add_day(day, &coverage.unwrap_or_default());
         }

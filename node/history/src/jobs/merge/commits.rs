@@ -18,7 +18,7 @@ use crate::jobs::steps::replace::{
     MAX_ATTEMPTS, ReplaceAttempt, check_new_segments, is_outdated, replace, replace_checked,
 };
 use crate::jobs::steps::tables::{Runs, with_tables};
-use crate::jobs::{JobContext, JobError};
+use crate::jobs::{JobContext, JobError, restore_coverage};
 use crate::legacy::repeated_blocks::without_repeated_blocks;
 use crate::legacy::rows::upkeep::compacted_rows;
 use futures::future::BoxFuture;
@@ -80,8 +80,8 @@ pub(crate) async fn compacted(context: &JobContext, committed: &DayHistory) -> R
     with_coverage(context, day, runs.add_to(context, record)).await
 }
 
-/// Compacts a day again: drops blocks that were committed twice, and makes its cold tables or day rows again from its tables or five-minute
-/// rows. Returns `None` if the day has neither these nor commits.
+/// Compacts a day again: restores its coverage, drops blocks that were committed twice, and makes its cold tables or day rows again from its tables
+/// or five-minute rows. Returns `None` if the day has neither these nor commits.
 ///
 /// # Errors
 /// See [`JobError`].
@@ -98,6 +98,11 @@ pub fn repair(
                 day.commits().next().is_some() || !day.form().five_minutes().is_empty()
             };
             let Some(committed) = history.day(day).filter(has_inputs) else { return Ok(None) };
+            if let Some(record) = committed.record()
+                && context.catalog.day_coverage(day).await.is_err_and(|error| error.is_damage())
+            {
+                restore_coverage(&context.segments().store, context.settings.shards, record).await?;
+            }
             let remaking =
                 async { remade(context, &without_repeated_blocks(context, committed).await?).await };
             let record = match remaking.await {

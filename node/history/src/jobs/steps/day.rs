@@ -9,6 +9,7 @@ use crate::day::DayStart;
 use crate::jobs::files::inputs::{InputGroup, SegmentInput};
 use crate::jobs::{JobContext, JobError};
 use crate::store::paths::ObjectPath;
+use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::coverage::Coverage;
@@ -63,15 +64,18 @@ pub(crate) async fn put_coverage(
     day: DayStart,
     coverage: &CoverageByBucket,
 ) -> Result<v1::Segment, JobError> {
+    let (bytes, segment) =
+        encode_coverage(&ObjectPath::Coverage { day, attempt: context.attempt() }, coverage);
+    context.segments().put(&segment.path, bytes).await?;
+    Ok(segment)
+}
+
+pub(crate) fn encode_coverage(path: &ObjectPath, coverage: &CoverageByBucket) -> (Bytes, v1::Segment) {
     let bucket = |(bucket, shards): (&BucketStart, &BTreeMap<ShardId, Coverage>)| v1::BucketCoverage {
         bucket_start_s: bucket.as_unix_seconds(),
         shards: shards.iter().map(|(&shard, blocks)| blocks.to_shard_wire(shard)).collect(),
     };
-    let message = v1::DayCoverage { buckets: coverage.iter().map(bucket).collect() };
-    let path = ObjectPath::Coverage { day, attempt: context.attempt() };
-    let (bytes, segment) = DayCoverage::encode(&path, &message);
-    context.segments().put(&segment.path, bytes).await?;
-    Ok(segment)
+    DayCoverage::encode(path, &v1::DayCoverage { buckets: coverage.iter().map(bucket).collect() })
 }
 
 /// Returns the tables and rows that a day's answers come from, the oldest first.
