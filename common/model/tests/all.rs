@@ -11,6 +11,7 @@ mod history;
 mod hot_keys;
 mod local_steps;
 mod pages;
+mod totals;
 mod versus;
 mod visit_cost;
 mod whole_sites;

@@ -15,6 +15,7 @@ mod readers;
 mod result;
 mod row_scan;
 mod rows;
+mod selection;
 #[cfg(test)]
 mod test_frames;
 mod url_sums;

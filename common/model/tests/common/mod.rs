@@ -161,7 +161,7 @@ impl Cluster {
     }
 
     /// Closed tables of all shards, each merged from two halves.
-    fn merged_buckets(&self) -> Vec<ClosedTable> {
+    pub fn merged_buckets(&self) -> Vec<ClosedTable> {
         let mut parts: BTreeMap<BucketStart, Vec<ClosedTable>> = BTreeMap::new();
         for shard in &self.shards {
             for bucket in shard.buckets() {

@@ -54,6 +54,18 @@ impl RowSet {
     }
 }
 
+/// Returns the positions of the values that pass. It has no branch on the result, which the processor cannot predict.
+pub(crate) fn positions_where<T: Copy>(values: &[T], passes: impl Fn(T) -> bool) -> Vec<u32> {
+    let mut positions = vec![0; values.len()];
+    let mut len = 0;
+    for (position, &value) in (0..).zip(values) {
+        positions[len] = position;
+        len += usize::from(passes(value));
+    }
+    positions.truncate(len);
+    positions
+}
+
 /// Growing list of unsigned integers.
 #[derive(Clone, Debug)]
 pub(crate) enum Column {

@@ -20,6 +20,7 @@ mod merge;
 mod more;
 mod recent;
 mod site_rows;
+mod totals;
 
 use crate::data::blocks::block::ProducerId;
 use crate::data::blocks::checksum::EventsChecksum;

@@ -117,6 +117,28 @@ impl MeasureColumn {
         }
     }
 
+    /// Merges the rows of `other` at some positions, one by one: positions may repeat, and copies of their sketches would be large.
+    pub(crate) fn merge_picked(
+        &mut self,
+        other: &Self,
+        positions: impl Iterator<Item = u32>,
+        to: TargetRows<'_>,
+        pending: &mut PendingHashes,
+    ) {
+        for (at, position) in positions.enumerate() {
+            let row = match to {
+                TargetRows::Each(rows) => rows[at],
+                TargetRows::All(row) => row,
+            };
+            self.merge_range(
+                other,
+                position as usize..position as usize + 1,
+                TargetRows::Each(&[row]),
+                pending,
+            );
+        }
+    }
+
     /// Merges the deferred hashes.
     pub fn finish(&mut self, pending: &mut PendingHashes) {
         if let Self::Uniques(sets) = self {

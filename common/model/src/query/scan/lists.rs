@@ -3,7 +3,6 @@
 use super::rows::SiteScan;
 use crate::data::events::list::SEPARATOR;
 use crate::data::frames::dictionary::hash_text;
-use crate::data::frames::measure::NO_ROW;
 use crate::query::partial::Partial;
 use crate::query::{Field, Predicate, Query};
 use smallvec::{SmallVec, smallvec};
@@ -21,7 +20,7 @@ type Ids = SmallVec<[u32; 4]>;
 pub(super) struct ListTargets<'a> {
     scan: &'a SiteScan<'a>,
     step: u32,
-    /// By row of the site: a position in `groups`, or [`NO_ROW`].
+    /// By row of the site: a position in `groups`.
     group_by_row: Vec<u32>,
     next_row: usize,
     groups: Vec<ListGroup>,
@@ -44,9 +43,9 @@ pub(super) struct Pairs {
 }
 
 impl<'a> ListTargets<'a> {
-    pub(super) fn new(scan: &'a SiteScan<'a>, mask: &[bool], step: u32) -> Self {
+    pub(super) fn new(scan: &'a SiteScan<'a>, step: u32) -> Self {
         let mut groups = Vec::new();
-        let group_by_row = scan.rows(mask, |url, ids| {
+        let group_by_row = scan.rows(|url, ids| {
             groups.push(ListGroup { url, ids: ids.into(), targets: None });
             groups.len() as u32 - 1
         });
@@ -60,9 +59,6 @@ impl<'a> ListTargets<'a> {
         for &group in rest.iter().take(PAIRS_AT_ONCE) {
             let row = self.next_row as u32;
             self.next_row += 1;
-            if group == NO_ROW {
-                continue;
-            }
             let ListGroup { url, ids, targets } = &mut self.groups[group as usize];
             if let Some(kept) = targets {
                 pairs.targets.extend(&self.kept_targets[kept.start as usize..kept.end as usize]);
@@ -90,8 +86,8 @@ pub(crate) fn item_keys<'a>(
     query: &Query,
     texts: impl Iterator<Item = Cow<'a, str>>,
     out: &mut Partial,
-) -> Vec<Ids> {
-    let mut keys = vec![Ids::new()];
+) -> SmallVec<[Ids; 1]> {
+    let mut keys: SmallVec<[Ids; 1]> = smallvec![Ids::new()];
     for (group, text) in texts.enumerate() {
         let field = &query.group_by[group];
         let mut items = field.list().map_or_else(|| smallvec![&*text], |list| list.groups(&text));
@@ -103,6 +99,10 @@ pub(crate) fn item_keys<'a>(
         } else {
             items.iter().filter_map(|item| out.intern(group, item, hash_text(item))).collect()
         };
+        if let ([key], &[id]) = (&mut keys[..], &ids[..]) {
+            key.push(id);
+            continue;
+        }
         keys = keys
             .iter()
             .flat_map(|key| ids.iter().map(|&id| key.iter().copied().chain([id]).collect()))

@@ -4,14 +4,12 @@
 //! Does not own: its rows (`rows`), the passes over a shard (`scan`).
 
 use super::result::{ScanContext, ScanResult};
-use crate::data::frames::active::first_interval;
 use crate::data::frames::cardinality::OTHER_ID;
 use crate::data::frames::frame::{Frame, FrameOrigin, SiteRows};
 use crate::data::schema::Aggregate;
 use crate::data::web::canonical::site_name;
 use crate::query::{Field, Filter, Query, QueryColumn, SiteSelection};
 use hashbrown::HashSet;
-use std::borrow::Cow;
 use std::cell::OnceCell;
 
 /// Contribution of a frame to one step and period of the answer.
@@ -20,18 +18,11 @@ pub(super) struct Part<'a> {
     /// Start of the step, seconds since the Unix epoch.
     pub(super) step: u32,
     /// Only the events of this minute of the bucket.
-    minute: Option<u32>,
+    pub(super) minute: Option<u32>,
     pub(super) period: Period,
     /// An earlier part of the same frame has added its facts already.
     pub(super) has_noted_facts: bool,
     sites: OnceCell<Vec<SiteRows<'a>>>,
-}
-
-/// Rows of a site that a part includes.
-pub(super) struct SelectedRows<'s, 'a> {
-    pub(super) site: Cow<'s, SiteRows<'a>>,
-    /// By row of `site`. An empty mask includes all.
-    pub(super) mask: Vec<bool>,
 }
 
 /// Columns of the answer that a part adds to.
@@ -76,35 +67,7 @@ impl<'a> Part<'a> {
 
     /// Returns whether all selected rows of a site go to one row of the answer.
     pub(super) fn has_one_target(&self, query: &Query) -> bool {
-        self.has_all_times()
-            && query.group_by.iter().all(|field| *field == Field::Site)
-            && query.filters.iter().all(|filter| matches!(filter.field, Field::Site | Field::Url))
-    }
-
-    /// Returns the rows of a site that the part includes: those of `urls`, or all. Visitors who are no longer active add no row to the answer.
-    pub(super) fn select<'s, 'b>(
-        &self,
-        site: &'s SiteRows<'b>,
-        urls: Option<Vec<u32>>,
-        query: &Query,
-    ) -> SelectedRows<'s, 'b> {
-        let (site, mask) = match urls {
-            None => (Cow::Borrowed(site), Vec::new()),
-            Some(urls) if site.has_events() => (Cow::Owned(site.of_urls(&urls)), Vec::new()),
-            Some(urls) => (Cow::Borrowed(site), site.url_mask(&urls)),
-        };
-        let mask = match (self.period, self.minute) {
-            (Period::Active, _) => site.active(first_interval(self.frame.start(), query.as_of)),
-            (_, None) => mask,
-            (_, Some(minute)) => {
-                let mut in_minute = site.in_minute(minute);
-                for (is_included, has_url) in in_minute.iter_mut().zip(mask) {
-                    *is_included &= has_url;
-                }
-                in_minute
-            }
-        };
-        SelectedRows { site, mask }
+        self.period != Period::Active && query.group_by.iter().all(|field| *field == Field::Site)
     }
 }
 

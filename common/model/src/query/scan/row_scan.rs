@@ -4,11 +4,11 @@
 //! Does not own: the passes that use it (`scan`), the target rows (`rows`, `lists`).
 
 use super::lists::ListTargets;
-use super::part::{Part, Period, SelectedRows, note_facts, parts_of};
+use super::part::{Part, Period, note_facts, parts_of};
 use super::readers;
 use super::result::{ScanContext, ScanResult};
 use super::rows::SiteScan;
-use super::urls::wanted_urls;
+use super::selection::{candidates, passing};
 use crate::data::allowance::{Allowance, Stopped};
 use crate::data::blocks::hot_keys::salted_urls;
 use crate::data::frames::active::first_interval;
@@ -17,6 +17,7 @@ use crate::data::frames::measure::unique::PendingHashes;
 use crate::data::frames::measure::{MeasureColumn, TargetRows};
 use crate::query::partial::{GrowthLog, Partial};
 use crate::query::{Field, Query};
+use std::borrow::Cow;
 
 /// Rows of a site that are grouped together. Each group is looked up in the partial once for all of them.
 const ROWS_AT_ONCE: usize = 1 << 18;
@@ -122,11 +123,9 @@ impl<'a> RowScan<'a> {
                 let _scratch = self.allowance.reserve(site.len() * readers::SCRATCH_BYTES)?;
                 readers::note_leaving(site, query, out)?;
             }
-            let urls = wanted_urls(site, query, Some(out), self.allowance);
-            let SelectedRows { site, mask } = part.select(site, urls, query);
+            let site = candidates(part, site, query, Some(out), self.allowance);
             for first in (0..site.len()).step_by(ROWS_AT_ONCE) {
-                let rows = first..site.len().min(first + ROWS_AT_ONCE);
-                self.add_rows(part, &site.slice(rows.clone()), mask.get(rows).unwrap_or_default())?;
+                self.add_rows(part, site.slice(first..site.len().min(first + ROWS_AT_ONCE)))?;
             }
         }
         if !matches!(self.kind, ScanKind::Winners(_)) {
@@ -138,23 +137,27 @@ impl<'a> RowScan<'a> {
         Ok(())
     }
 
-    fn add_rows(&mut self, part: &Part<'_>, site: &SiteRows<'_>, mask: &[bool]) -> Result<(), Stopped> {
+    fn add_rows(&mut self, part: &Part<'_>, site: Cow<'_, SiteRows<'_>>) -> Result<(), Stopped> {
         let query = self.query;
         let row_bytes = SCRATCH_BYTES + SCRATCH_BYTES_PER_GROUP * query.group_by.len();
         let _scratch = self.allowance.reserve(site.len() * row_bytes)?;
-        let scan = SiteScan::new(site, query, self.allowance);
+        let site = &*passing(part, site, query, self.allowance);
+        if !site.has_rows() {
+            return Ok(());
+        }
+        let scan = SiteScan::new(site, query);
         let out = &mut self.scanned.partial;
-        if mask.is_empty() && part.has_one_target(query) {
+        if part.has_one_target(query) {
             let target = scan.out_row(part.step, 0, &[], out);
             self.merge(part, site, TargetRows::All(target))
         } else if query.group_by.iter().any(|field| field.list().is_some()) {
-            let mut lists = ListTargets::new(&scan, mask, part.step);
+            let mut lists = ListTargets::new(&scan, part.step);
             while let Some(pairs) = lists.next_pairs(&mut self.scanned.partial) {
                 self.merge(part, &site.pick(&pairs.rows), TargetRows::Each(&pairs.targets))?;
             }
             Ok(())
         } else {
-            let targets = scan.rows(mask, |url, ids| scan.out_row(part.step, url, ids, out));
+            let targets = scan.rows(|url, ids| scan.out_row(part.step, url, ids, out));
             self.merge(part, site, TargetRows::Each(&targets))
         }
     }

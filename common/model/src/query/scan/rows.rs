@@ -1,20 +1,14 @@
 //! Maps the rows of a site to rows of the answer.
 //!
-//! Owns: the filters of dimensions, and the groups of a query over these rows.
-//! Does not own: the measures of the rows (`frame`), the combinations of groups (`groups`), filters of URLs (`urls`).
-//!
-//! A filter evaluates each distinct value once. A row only looks up the results for its ids.
+//! The ids of a frame's values mean nothing outside of it. So rows are grouped by their ids first, and each group looks up its texts in the answer once.
 
 use super::groups::Groups;
-use crate::data::allowance::Allowance;
 use crate::data::blocks::hot_keys::url_of;
 use crate::data::frames::cardinality::UNSET_ID;
 use crate::data::frames::dictionary::{Dictionary, hash_text};
 use crate::data::frames::frame::SiteRows;
 use crate::data::frames::measure::NO_ROW;
-use crate::data::schema::KIND_FIELD;
 use crate::data::web::canonical::site_name;
-use crate::data::web::visits::is_mark;
 use crate::query::partial::Partial;
 use crate::query::{Field, Query};
 use smallvec::SmallVec;
@@ -24,46 +18,23 @@ use std::borrow::Cow;
 pub(super) struct SiteScan<'a> {
     site: &'a SiteRows<'a>,
     pub(super) query: &'a Query,
-    allowance: &'a Allowance,
     /// By group of the query. Set for the dimensions that the frame has.
     group_texts: Vec<Option<&'a Dictionary>>,
 }
 
 impl<'a> SiteScan<'a> {
-    pub(super) fn new(site: &'a SiteRows<'a>, query: &'a Query, allowance: &'a Allowance) -> Self {
+    pub(super) fn new(site: &'a SiteRows<'a>, query: &'a Query) -> Self {
         let frame = site.frame;
         let group_texts =
             query.group_by.iter().map(|field| frame.texts(frame.schema.dimension_source(field.dimension()?)));
-        Self { site, query, allowance, group_texts: group_texts.collect() }
+        Self { site, query, group_texts: group_texts.collect() }
     }
 
-    /// Returns the result of `resolve` for each row, or [`NO_ROW`] if a filter of dimensions or `mask` excludes it. An empty mask excludes none.
+    /// Returns the result of `resolve` for each row.
     /// `resolve` gets the URL, if the query groups by it, and the grouped values. It is called once for each combination of them.
-    pub(super) fn rows(&self, mask: &[bool], mut resolve: impl FnMut(u32, &[u32]) -> u32) -> Vec<u32> {
+    pub(super) fn rows(&self, mut resolve: impl FnMut(u32, &[u32]) -> u32) -> Vec<u32> {
         let groups_url = self.query.group_by.contains(&Field::Url);
         let mut groups = Groups::new(self.site.len());
-        groups.filter(mask);
-        for filter in &self.query.filters {
-            let Field::Dimension(name) = &filter.field else { continue };
-            let source = self.site.frame.schema.dimension_source(name);
-            match self.site.frame.texts(source) {
-                Some(texts) => {
-                    let ids = self.site.ids(source);
-                    let passes = |value: &str| {
-                        !self.allowance.is_stopped() && filter.predicate.passes_on(self.site.name, value)
-                    };
-                    // The texts are those of all sites, so a few rows are cheaper to test.
-                    if ids.len() < texts.len() {
-                        groups.filter(&ids.iter().map(|&id| passes(texts.get(id))).collect::<Vec<_>>());
-                    } else {
-                        groups.filter_by(&ids, &texts.iter().map(passes).collect::<Vec<_>>());
-                    }
-                }
-                // No row has the dimension.
-                None if !filter.predicate.passes("") => return vec![NO_ROW; self.site.len()],
-                None => {}
-            }
-        }
         if groups_url {
             groups.split(&self.site.url_ids(), self.site.urls().len());
         }
@@ -74,25 +45,12 @@ impl<'a> SiteScan<'a> {
                 continue;
             };
             let ids = self.site.ids(self.site.frame.schema.dimension_source(name));
-            if name == KIND_FIELD {
-                groups.filter_by(&ids, &texts.iter().map(|kind| self.has_row(kind)).collect::<Vec<_>>());
-            }
             groups.split(&ids, texts.len());
         }
         groups.rows(|key| match key {
             [url, values @ ..] if groups_url => resolve(*url, values),
             values => resolve(0, values),
         })
-    }
-
-    /// Marks of visits are bookkeeping, and have rows only if a measure names them.
-    fn has_row(&self, kind: &str) -> bool {
-        !is_mark(kind)
-            || self
-                .query
-                .definitions
-                .iter()
-                .any(|measure| measure.event_kind.is_some() && measure.counts(kind))
     }
 
     /// Returns the row of `out` for this URL and these ids of grouped dimensions.

@@ -9,17 +9,15 @@
 //! Distinct visitors cannot be added up, but their sum is an upper bound. So it selects more URLs than the limit, and the next pass shows if that was enough.
 //! The same holds if sources leave out their smallest sums, unless the first URLs are in all of them, and far enough ahead.
 
-use super::part::{Part, Period, SelectedRows, note_facts, parts_of};
+use super::part::{Part, Period, note_facts, parts_of};
 use super::result::{ScanContext, ScanResult};
-use super::rows::SiteScan;
-use super::urls::wanted_urls;
+use super::selection::{candidates, passing};
 use crate::data::allowance::{Allowance, MemoryMeter};
 use crate::data::blocks::hot_keys::{salted_urls, unsalted_url};
 use crate::data::blocks::sharding::page_hash;
 use crate::data::frames::dictionary::id_index::IdIndex;
 use crate::data::frames::dictionary::{Dictionary, mix};
 use crate::data::frames::frame::{Frame, SiteRows};
-use crate::data::frames::measure::NO_ROW;
 use crate::data::frames::rows::order_by;
 use crate::data::schema::Aggregate;
 use crate::data::time::BucketStart;
@@ -453,10 +451,10 @@ fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, allowance: &Al
     if query.filters.is_empty() && part.has_all_times() && site.has_all_urls() {
         return (0..).zip(sums_of(site, None)).map(|(page, sum)| PageSum { page, sum }).collect();
     }
-    let SelectedRows { site, mask } = part.select(site, wanted_urls(site, query, None, allowance), query);
-    let rows = SiteScan::new(&site, query, allowance).rows(&mask, |page, _| page);
+    let site = passing(part, candidates(part, site, query, None, allowance), query, allowance);
+    let rows = site.url_ids();
     let mut is_there = vec![false; site.urls().len()];
-    for &page in rows.iter().filter(|&&page| page != NO_ROW) {
+    for &page in &*rows {
         is_there[page as usize] = true;
     }
     let pages = (0..).zip(sums_of(&site, Some(&rows))).zip(is_there).filter(|(_, is_there)| *is_there);

@@ -11,8 +11,8 @@ const CHUNK: usize = 128;
 const BYTES_PER_BIT: usize = CHUNK / 8;
 /// Each value is read with one load of this size, so the bytes end with as much padding.
 const WORD_BYTES: usize = size_of::<u64>();
-/// Consecutive rows from which unpacking their chunks is faster than reading each one.
-const LONG_RUN: usize = 32;
+/// Rows of a chunk from which unpacking all of it is faster than reading each one.
+const MANY_ROWS: usize = 32;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Packed {
@@ -67,25 +67,36 @@ impl Packed {
     pub(super) fn read<T: From<u32>>(&self, rows: &RowSet) -> Vec<T> {
         let mut values = Vec::with_capacity(rows.len());
         self.read_range(rows.range.clone(), &mut values);
-        for run in rows.rest.chunk_by(|&a, &b| a + 1 == b) {
-            self.read_range(run[0] as usize..run[0] as usize + run.len(), &mut values);
+        let mut differences = [0; CHUNK];
+        for near in rows.rest.chunk_by(|&a, &b| a as usize / CHUNK == b as usize / CHUNK) {
+            if near.len() < MANY_ROWS {
+                values.extend(near.iter().map(|&at| T::from(self.get(at as usize))));
+            } else {
+                let smallest = self.unpack(near[0] as usize / CHUNK, &mut differences);
+                values.extend(near.iter().map(|&at| T::from(smallest + differences[at as usize % CHUNK])));
+            }
         }
         values
     }
 
     fn read_range<T: From<u32>>(&self, rows: Range<usize>, out: &mut Vec<T>) {
-        if rows.len() < LONG_RUN {
+        if rows.len() < MANY_ROWS {
             out.extend(rows.map(|at| T::from(self.get(at))));
             return;
         }
         let mut differences = [0; CHUNK];
         for first in (rows.start / CHUNK * CHUNK..rows.end).step_by(CHUNK) {
-            let (width, bytes) = self.chunk(first / CHUNK);
-            UNPACK[width](bytes, &mut differences);
-            let smallest = self.heads[first / CHUNK].smallest;
+            let smallest = self.unpack(first / CHUNK, &mut differences);
             let wanted = &differences[rows.start.saturating_sub(first)..CHUNK.min(rows.end - first)];
             out.extend(wanted.iter().map(|&difference| T::from(smallest + difference)));
         }
+    }
+
+    /// Returns the smallest value of a chunk, to which the differences add.
+    fn unpack(&self, chunk: usize, differences: &mut [u32; CHUNK]) -> u32 {
+        let (width, bytes) = self.chunk(chunk);
+        UNPACK[width](bytes, differences);
+        self.heads[chunk].smallest
     }
 
     /// Returns the width of a chunk, and the bytes from its start on.

@@ -6,6 +6,7 @@
 //! A query reads one table in place of one per shard, and each name once. In a merged table, each site is a range of rows, and so is each URL.
 
 use super::merge::merge_rows;
+use super::totals::SiteTotals;
 use super::{Frame, FrameOrigin, SiteFacts};
 use crate::data::blocks::sharding::{ShardCount, ShardId};
 use crate::data::frames::column::RowSet;
@@ -44,6 +45,9 @@ impl ClosedTable {
                 }
             }
         }
+        let totals =
+            rows.rows_by_site().iter().filter_map(|site| Some((site.id, SiteTotals::new(site)?))).collect();
+        Arc::make_mut(&mut rows.columns).totals = totals;
         Some(Self { rows: Arc::new(rows), facts })
     }
 

@@ -6,9 +6,11 @@
 //! A row is a position in all columns. In memory each event is a row, in the order of arrival. Rows from a segment are events that were added up.
 
 use super::events::EventColumns;
+use super::totals::SiteTotals;
 use crate::data::frames::column::{Column, RowSet};
 use crate::data::frames::measure::MeasureColumn;
 use crate::data::schema::Schema;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Rows of all sites.
@@ -25,6 +27,8 @@ pub(crate) struct FrameColumns {
     /// For each dimension of the schema, per row: id of its value.
     pub(crate) dimensions: Vec<Column>,
     pub(crate) cells: Cells,
+    /// By site. Only the large sites of a merged table have them.
+    pub(super) totals: BTreeMap<u32, SiteTotals>,
 }
 
 #[derive(Clone, Debug)]
@@ -63,6 +67,7 @@ impl FrameColumns {
             groups,
             url_starts,
             site: Column::default(),
+            totals: BTreeMap::new(),
             url: url.packed(),
             dimensions,
             cells: Cells::Events(events),
@@ -79,6 +84,7 @@ impl FrameColumns {
             groups: Vec::new(),
             url_starts: Vec::new(),
             site: Column::default(),
+            totals: BTreeMap::new(),
             url: Column::default(),
             dimensions: vec![Column::default(); schema.dimensions().len()],
             cells,
@@ -187,6 +193,7 @@ impl FrameColumns {
             groups: consecutive_ranges(rows),
             url_starts: Vec::new(),
             site: Column::default(),
+            totals: BTreeMap::new(),
             url: self.url.select(&all),
             dimensions: self.dimensions.iter().map(|column| column.select(&all)).collect(),
             cells: match &self.cells {
@@ -213,6 +220,7 @@ impl FrameColumns {
             + self.dimensions.iter().map(Column::heap_bytes).sum::<usize>()
             + self.dimensions.capacity() * size_of::<Column>()
             + cells
+            + self.totals.values().map(SiteTotals::heap_bytes).sum::<usize>()
     }
 }
 

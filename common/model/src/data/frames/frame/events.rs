@@ -8,12 +8,12 @@
 
 use super::more::MoreRecords;
 use crate::data::frames::active::{ACTIVE_INTERVAL, INTERVAL_MS};
-use crate::data::frames::column::{Column, RowSet};
+use crate::data::frames::column::{Column, RowSet, positions_where};
 use crate::data::frames::dictionary::Dictionary;
 use crate::data::frames::measure::distribution::Distribution;
 use crate::data::frames::measure::unique::{PendingHashes, Unique};
 use crate::data::frames::measure::{MeasureColumn, NO_ROW, TargetRows};
-use crate::data::schema::{Aggregate, Measure, Schema};
+use crate::data::schema::{Measure, Schema};
 use std::borrow::Cow;
 
 /// Added to the interval of an event that makes its visitor active. All intervals of a bucket are below it.
@@ -59,26 +59,32 @@ impl EventColumns {
         to: TargetRows<'_>,
         (out, pending): (&mut MeasureColumn, &mut PendingHashes),
     ) {
-        let counted: Vec<bool> = names.kinds.iter().map(|kind| measure.counts(kind)).collect();
-        if !counted.contains(&true) {
+        // All bits or none: the processor cannot predict a branch on the kind.
+        let masks: Vec<u64> =
+            names.kinds.iter().map(|kind| if measure.counts(kind) { u64::MAX } else { 0 }).collect();
+        if !masks.contains(&u64::MAX) {
             return;
         }
-        let values = match measure.aggregate.value().map(|name| self.value(name, from, names)) {
-            Some(None) => return,
-            values => values.flatten().unwrap_or_default(),
+        let has_other_kinds = masks.contains(&0);
+        let inputs = match (measure.aggregate.value(), &mut *out, to) {
+            (.., TargetRows::All(NO_ROW)) => None,
+            (Some(name), ..) => self.value(name, from, names),
+            (None, MeasureColumn::Uniques(_), _) => Some(self.visitor.values(from)),
+            (None, MeasureColumn::Integers(counts), TargetRows::All(row)) if !has_other_kinds => {
+                return counts[row as usize] += from.len() as u64;
+            }
+            // A count adds up the value 1, which is stored plus one like any other.
+            (None, ..) => Some(vec![1 + 1; from.len()].into()),
         };
-        let source = Source { events: self, from, values: &values, aggregate: &measure.aggregate };
-        let kind = counted.contains(&false).then(|| self.kind.ids(from));
-        let counts = |at: usize| kind.as_ref().is_none_or(|kind| counted[kind[at] as usize]);
+        let Some(mut inputs) = inputs else { return };
+        if has_other_kinds {
+            for (input, &kind) in inputs.to_mut().iter_mut().zip(&*self.kind.ids(from)) {
+                *input &= masks[kind as usize];
+            }
+        }
         match to {
-            TargetRows::Each(rows) => {
-                let pairs = rows.iter().enumerate().filter(|&(at, &row)| row != NO_ROW && counts(at));
-                source.feed(pairs.map(|(at, &row)| (at, row)), out, pending);
-            }
-            TargetRows::All(NO_ROW) => {}
-            TargetRows::All(row) => {
-                source.feed_one((0..from.len()).filter(|&at| counts(at)), row, out, pending)
-            }
+            TargetRows::Each(rows) => add_to_rows(&inputs, rows, out, pending),
+            TargetRows::All(row) => add_to_row(&inputs, row, out, pending),
         }
     }
 
@@ -150,81 +156,46 @@ impl EventColumns {
     }
 }
 
-/// Input of one measure.
-struct Source<'a> {
-    events: &'a EventColumns,
-    from: &'a RowSet,
-    /// Empty unless the measure reads a value.
-    values: &'a [u64],
-    aggregate: &'a Aggregate,
-}
-
-impl Source<'_> {
-    /// Adds events to rows, as pairs of both.
-    fn feed(
-        self,
-        pairs: impl Iterator<Item = (usize, u32)>,
-        out: &mut MeasureColumn,
-        pending: &mut PendingHashes,
-    ) {
-        let values = self.values;
-        match (out, self.aggregate) {
-            (MeasureColumn::Integers(sums), Aggregate::Sum(_)) => {
-                for (at, row) in pairs {
-                    let sum = &mut sums[row as usize];
-                    *sum = sum.saturating_add(values[at].saturating_sub(1));
-                }
+/// Adds each input to its row. An input is the hash of a visitor or a value plus one, and 0 stands for none.
+fn add_to_rows(inputs: &[u64], rows: &[u32], out: &mut MeasureColumn, pending: &mut PendingHashes) {
+    let given = || {
+        let events = positions_where(inputs, |input| input != 0).into_iter();
+        events.map(|at| (inputs[at as usize], rows[at as usize])).filter(|&(_, row)| row != NO_ROW)
+    };
+    match out {
+        MeasureColumn::Integers(sums) => {
+            for (input, &row) in inputs.iter().zip(rows).filter(|&(_, &row)| row != NO_ROW) {
+                let sum = &mut sums[row as usize];
+                *sum = sum.saturating_add(input.saturating_sub(1));
             }
-            (MeasureColumn::Integers(counts), _) => {
-                for (_, row) in pairs {
-                    counts[row as usize] += 1;
-                }
+        }
+        MeasureColumn::Uniques(sets) => {
+            for (visitor, row) in given() {
+                pending.insert(sets, row, visitor);
             }
-            (MeasureColumn::Uniques(sets), _) => {
-                let visitors = self.events.visitor.values(self.from);
-                let pairs = pairs.filter(|&(at, _)| visitors[at] != 0);
-                for (at, row) in pairs {
-                    pending.insert(sets, row, visitors[at]);
-                }
-            }
-            (MeasureColumn::Distributions(distributions), _) => {
-                let pairs = pairs.filter(|&(at, _)| values[at] != 0);
-                for (at, row) in pairs {
-                    let target = &mut distributions[row as usize];
-                    pending
-                        .memory()
-                        .track(target, Distribution::heap_bytes, |all| all.record(values[at] - 1));
-                }
+        }
+        MeasureColumn::Distributions(distributions) => {
+            for (input, row) in given() {
+                let target = &mut distributions[row as usize];
+                pending.memory().track(target, Distribution::heap_bytes, |all| all.record(input - 1));
             }
         }
     }
+}
 
-    /// Adds events to one row.
-    fn feed_one(
-        self,
-        events: impl Iterator<Item = usize>,
-        row: u32,
-        out: &mut MeasureColumn,
-        pending: &mut PendingHashes,
-    ) {
-        let values = self.values;
-        match (out, self.aggregate) {
-            (MeasureColumn::Integers(sums), Aggregate::Sum(_)) => {
-                let sum = &mut sums[row as usize];
-                *sum = events.fold(*sum, |sum, at| sum.saturating_add(values[at].saturating_sub(1)));
-            }
-            (MeasureColumn::Integers(counts), _) => counts[row as usize] += events.count() as u64,
-            (MeasureColumn::Uniques(sets), _) => {
-                let visitors = self.events.visitor.values(self.from);
-                let hashes = events.map(|at| visitors[at]).filter(|&visitor| visitor != 0);
-                pending.insert_all(sets, row, hashes.collect());
-            }
-            (MeasureColumn::Distributions(distributions), _) => {
-                let set = events.map(|at| values[at]).filter(|&value| value != 0);
-                let set = set.map(|value| value - 1).collect();
-                let target = &mut distributions[row as usize];
-                pending.memory().track(target, Distribution::heap_bytes, |all| all.record_all(set));
-            }
+/// Adds all inputs to one row.
+fn add_to_row(inputs: &[u64], row: u32, out: &mut MeasureColumn, pending: &mut PendingHashes) {
+    let given = || positions_where(inputs, |input| input != 0).into_iter().map(|at| inputs[at as usize]);
+    match out {
+        MeasureColumn::Integers(sums) => {
+            let sum = &mut sums[row as usize];
+            *sum = inputs.iter().fold(*sum, |sum, input| sum.saturating_add(input.saturating_sub(1)));
+        }
+        MeasureColumn::Uniques(sets) => pending.insert_all(sets, row, given().collect()),
+        MeasureColumn::Distributions(distributions) => {
+            let values = given().map(|input| input - 1).collect();
+            let target = &mut distributions[row as usize];
+            pending.memory().track(target, Distribution::heap_bytes, |all| all.record_all(values));
         }
     }
 }

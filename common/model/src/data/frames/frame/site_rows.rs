@@ -3,11 +3,12 @@
 //! Owns: reading the columns of these rows, and adding them to measures.
 //! Does not own: the columns (`columns`), the meaning of a query (`scan`).
 
+use super::totals::{DimensionSet, Totals};
 use super::{Cells, EventNames, Frame, FrameOrigin, Site, SiteFacts};
-use crate::data::frames::column::RowSet;
+use crate::data::frames::column::{RowSet, positions_where};
 use crate::data::frames::dictionary::mix;
 use crate::data::frames::measure::unique::{PendingHashes, Unique};
-use crate::data::frames::measure::{MeasureColumn, NO_ROW, TargetRows};
+use crate::data::frames::measure::{MeasureColumn, TargetRows};
 use crate::data::frames::pages::SiteUrls;
 use crate::data::schema::{Aggregate, DimensionSource, MINUTE_FIELD, Measure};
 use std::borrow::Cow;
@@ -22,13 +23,15 @@ pub(crate) struct SiteRows<'a> {
     pub(crate) name: &'a str,
     site: &'a Site,
     rows: RowSet,
+    /// Set if each row stands for its group in these totals.
+    totals: Option<&'a Totals>,
 }
 
 impl<'a> SiteRows<'a> {
     pub(super) fn new(frame: &'a Frame, id: u32, rows: RowSet) -> Self {
         let site = &frame.sites[id as usize];
         let rows = if frame.rewound_to.is_some() { rows.take(site.facts.counted as usize) } else { rows };
-        Self { frame, id, name: frame.site_names.get(id), site, rows }
+        Self { frame, id, name: frame.site_names.get(id), site, rows, totals: None }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -69,7 +72,34 @@ impl<'a> SiteRows<'a> {
         matches!(self.frame.columns.cells, Cells::Events(_))
     }
 
-    /// Returns the rows of some distinct URLs. That suits only events: measures would have to be copied.
+    pub(crate) fn has_totals(&self) -> bool {
+        self.frame.columns.totals.contains_key(&self.id)
+    }
+
+    /// Returns a row for each combination of these dimensions, if there are such totals with these measures. It must be asked for no others.
+    pub(crate) fn totals_by<'m>(
+        &self,
+        dimensions: DimensionSet,
+        mut measures: impl Iterator<Item = &'m Measure>,
+    ) -> Option<Self> {
+        let totals = self.frame.columns.totals.get(&self.id)?.by(dimensions)?;
+        measures
+            .all(|measure| {
+                totals.can_have(measure) && self.frame.schema.equivalent_measure(measure).is_some()
+            })
+            .then(|| Self { totals: Some(totals), ..self.at(totals.first_events.clone()) })
+    }
+
+    /// Returns the events of all rare kinds, if they are listed and no other kind is wanted.
+    pub(crate) fn rare_events(&self, is_wanted: impl Fn(&str) -> bool) -> Option<Self> {
+        let totals = self.frame.columns.totals.get(&self.id)?;
+        let mut kinds = self.frame.kinds.iter().zip(&totals.is_common_kind);
+        kinds
+            .all(|(kind, &is_common)| !is_common || !is_wanted(kind))
+            .then(|| self.at(totals.rare_events.clone()))
+    }
+
+    /// Returns the rows of some distinct URLs.
     pub(crate) fn of_urls(&self, urls: &[u32]) -> Self {
         let rows = self.frame.columns.rows_of_urls(&self.rows, self.id, urls.iter().copied());
         Self { rows, ..*self }
@@ -89,8 +119,24 @@ impl<'a> SiteRows<'a> {
 
     /// Returns the rows at these positions, which may repeat.
     pub(crate) fn pick(&self, positions: &[u32]) -> Self {
-        let rest = positions.iter().map(|&at| self.rows.position(at as usize)).collect();
-        Self { rows: RowSet { range: 0..0, rest }, ..*self }
+        self.at(self.in_frame(positions))
+    }
+
+    /// Keeps the rows whose value passes.
+    pub(crate) fn retain<T: Copy>(rows: &mut Cow<'_, Self>, values: &[T], passes: impl Fn(T) -> bool) {
+        let positions = positions_where(values, passes);
+        if positions.len() < rows.len() {
+            *rows = Cow::Owned(rows.pick(&positions));
+        }
+    }
+
+    /// Turns positions among these rows into positions in the frame.
+    pub(super) fn in_frame(&self, positions: &[u32]) -> Vec<u32> {
+        positions.iter().map(|&at| self.rows.position(at as usize)).collect()
+    }
+
+    fn at(&self, in_frame: Vec<u32>) -> Self {
+        Self { rows: RowSet { range: 0..0, rest: in_frame }, ..*self }
     }
 
     /// Returns true if one row was [picked](Self::pick) for both positions.
@@ -106,15 +152,6 @@ impl<'a> SiteRows<'a> {
         let source = self.frame.schema.dimension_source(MINUTE_FIELD);
         let wanted = self.frame.texts(source).and_then(|texts| texts.find(&minute.to_string()));
         self.ids(source).iter().map(|&id| Some(id) == wanted).collect()
-    }
-
-    /// Returns for each row if it has one of these URLs.
-    pub(crate) fn url_mask(&self, urls: &[u32]) -> Vec<bool> {
-        let mut is_wanted = vec![false; self.urls().len()];
-        for &url in urls {
-            is_wanted[url as usize] = true;
-        }
-        self.url_ids().iter().map(|&url| is_wanted[url as usize]).collect()
     }
 
     pub(crate) fn url_ids(&self) -> Cow<'a, [u32]> {
@@ -169,64 +206,47 @@ impl<'a> SiteRows<'a> {
         (out, pending): (&mut MeasureColumn, &mut PendingHashes),
     ) {
         let schema = &*self.frame.schema;
-        match &self.frame.columns.cells {
-            Cells::Events(events) => {
+        match (&self.frame.columns.cells, self.totals) {
+            (_, Some(totals)) => {
+                let Some(at) = schema.equivalent_measure(measure) else { return };
+                let group = |event| totals.first_events.partition_point(|&first| first < event) as u32;
+                out.merge_picked(&totals.measures[at], self.rows.positions().map(group), to, pending);
+            }
+            (Cells::Events(events), None) => {
                 let names = EventNames { schema, kinds: &self.frame.kinds, more: self.frame.more.as_deref() };
                 events.merge_into(&self.rows, names, measure, to, (out, pending));
             }
-            Cells::Measures(measures) => {
+            (Cells::Measures(measures), None) => {
                 let Some(at) = schema.measure_index(&measure.name) else { return };
                 if self.rows.rest.is_empty() {
                     out.merge_range(&measures[at], self.rows.range.clone(), to, pending);
                 } else {
-                    // One by one: positions repeat, and copies of their sketches would be large.
-                    for (row, position) in self.rows.positions().map(|position| position as usize).enumerate()
-                    {
-                        let target = match to {
-                            TargetRows::Each(targets) => targets[row],
-                            TargetRows::All(target) => target,
-                        };
-                        out.merge_range(
-                            &measures[at],
-                            position..position + 1,
-                            TargetRows::Each(&[target]),
-                            pending,
-                        );
-                    }
+                    out.merge_picked(&measures[at], self.rows.positions(), to, pending);
                 }
             }
         }
     }
 
     /// Returns a count or sum by URL, or zeros if the frame lacks the measure. For distinct visitors it returns an upper bound: those of all rows added
-    /// up. `urls` has the URL of each row or [`NO_ROW`]; without it all rows count.
+    /// up. `urls` has the URL of each row. It may be left out for all rows of the site.
     pub(crate) fn sums_by_url(&self, measure: &Measure, urls: Option<&[u32]>) -> Vec<u64> {
-        let mut sums = vec![0_u64; self.urls().len()];
-        let counts_every_row = self.counts_every_row(measure);
-        if let (None, true, Some(starts)) = (urls, counts_every_row, self.frame.columns.url_starts(self.id)) {
+        if let (None, true, Some(starts)) =
+            (urls, self.counts_every_row(measure), self.frame.columns.url_starts(self.id))
+        {
             return starts.windows(2).map(|url| u64::from(url[1] - url[0])).collect();
         }
+        let mut sums = vec![0_u64; self.urls().len()];
         let urls = urls.map_or_else(|| self.url_ids(), Cow::Borrowed);
-        let rows = self.rows.positions().zip(&*urls).filter(|&(_, &url)| url != NO_ROW);
-        if counts_every_row {
-            for (_, &url) in rows {
-                sums[url as usize] += 1;
-            }
-        } else if let Cells::Measures(measures) = &self.frame.columns.cells {
+        if let Cells::Measures(measures) = &self.frame.columns.cells {
             let Some(at) = self.frame.schema.measure_index(&measure.name) else { return sums };
-            for (row, &url) in rows {
+            for (row, &url) in self.rows.positions().zip(&*urls) {
                 sums[url as usize] = sums[url as usize].saturating_add(measures[at].number(row as usize));
             }
-        } else {
-            let mut column = MeasureColumn::Integers(sums);
-            self.merge_measure(
-                measure,
-                TargetRows::Each(&urls),
-                (&mut column, &mut PendingHashes::default()),
-            );
-            sums = (0..self.urls().len()).map(|url| column.number(url)).collect();
+            return sums;
         }
-        sums
+        let mut column = MeasureColumn::Integers(sums);
+        self.merge_measure(measure, TargetRows::Each(&urls), (&mut column, &mut PendingHashes::default()));
+        (0..self.urls().len()).map(|url| column.number(url)).collect()
     }
 
     /// Returns whether each row adds one to [`sums_by_url`](Self::sums_by_url).

@@ -1,0 +1,107 @@
+//! Selects the rows of a site that a scan adds up.
+//!
+//! Each step leaves fewer rows, and the next one reads only these. So the groups and measures of a goal cost by its own events:
+//!
+//! ```text
+//! all rows ─> totals, rare kinds or listed URLs ─> time ─> each filter of a dimension ─> groups ─> measures
+//!             candidates                           passing
+//! ```
+
+use super::part::{Part, Period};
+use super::urls::wanted_urls;
+use crate::data::allowance::Allowance;
+use crate::data::frames::active::first_interval;
+use crate::data::frames::frame::SiteRows;
+use crate::data::schema::{DimensionSource, KIND_FIELD};
+use crate::data::web::visits::is_mark;
+use crate::query::partial::Partial;
+use crate::query::{Field, Query};
+use std::borrow::Cow;
+
+/// Returns the fewest rows that have the answer, as far as the frame can tell without a look at each. They pass the filters of URLs.
+pub(super) fn candidates<'s, 'a>(
+    part: &Part<'_>,
+    site: &'s SiteRows<'a>,
+    query: &Query,
+    out: Option<&Partial>,
+    allowance: &Allowance,
+) -> Cow<'s, SiteRows<'a>> {
+    let fewer = match wanted_urls(site, query, out, allowance) {
+        Some(urls) => (urls.len() < site.urls().len()).then(|| site.of_urls(&urls)),
+        None if site.has_totals() => totals(part, site, query).or_else(|| rare_events(site, query)),
+        None => None,
+    };
+    fewer.map_or(Cow::Borrowed(site), Cow::Owned)
+}
+
+fn totals<'a>(part: &Part<'_>, site: &SiteRows<'a>, query: &Query) -> Option<SiteRows<'a>> {
+    let mut dimensions = 0;
+    let fields = query.filters.iter().map(|filter| &filter.field).chain(&query.group_by);
+    for field in fields.filter(|&field| *field != Field::Site) {
+        let DimensionSource::Column(at) = site.frame.schema.dimension_source(field.dimension()?) else {
+            return None;
+        };
+        dimensions |= 1 << at;
+    }
+    site.totals_by(dimensions, query.definitions()).filter(|_| part.has_all_times())
+}
+
+fn rare_events<'a>(site: &SiteRows<'a>, query: &Query) -> Option<SiteRows<'a>> {
+    let is_kind = |name| matches!(site.frame.schema.dimension_source(name), DimensionSource::Kind);
+    let mut on_kind = query.filters.iter().filter(|filter| filter.field.dimension().is_some_and(is_kind));
+    on_kind.find_map(|filter| site.rare_events(|kind| filter.predicate.passes_on(site.name, kind)))
+}
+
+/// Returns the rows that are in the part's time, and pass the filters of dimensions. Visitors who are no longer active add no row to the answer.
+pub(super) fn passing<'s, 'a>(
+    part: &Part<'_>,
+    mut rows: Cow<'s, SiteRows<'a>>,
+    query: &Query,
+    allowance: &Allowance,
+) -> Cow<'s, SiteRows<'a>> {
+    let in_time = match (part.period, part.minute) {
+        (Period::Active, _) => Some(rows.active(first_interval(part.frame.start(), query.as_of))),
+        (_, minute) => minute.map(|minute| rows.in_minute(minute)),
+    };
+    if let Some(in_time) = in_time {
+        SiteRows::retain(&mut rows, &in_time, |is_in_time| is_in_time);
+    }
+    let site = rows.name;
+    for filter in &query.filters {
+        if let Some(name) = filter.field.dimension() {
+            retain_values(&mut rows, name, &|value| {
+                !allowance.is_stopped() && filter.predicate.passes_on(site, value)
+            });
+        }
+    }
+    if query.group_by.iter().any(|field| field.dimension() == Some(KIND_FIELD)) {
+        retain_values(&mut rows, KIND_FIELD, &|kind| has_row(kind, query));
+    }
+    rows
+}
+
+fn retain_values(rows: &mut Cow<'_, SiteRows<'_>>, dimension: &str, passes: &dyn Fn(&str) -> bool) {
+    let frame = rows.frame;
+    let source = frame.schema.dimension_source(dimension);
+    let by_id: Vec<bool> = match frame.texts(source) {
+        // The texts are those of all sites, so a few rows are cheaper to test.
+        Some(texts) if rows.len() < texts.len() => {
+            let ids = rows.ids(source);
+            return SiteRows::retain(rows, &ids, |id| passes(texts.get(id)));
+        }
+        Some(texts) => texts.iter().map(passes).collect(),
+        None => vec![passes("")],
+    };
+    if !by_id.contains(&true) {
+        *rows = Cow::Owned(rows.pick(&[]));
+    } else if by_id.contains(&false) {
+        let ids = rows.ids(source);
+        SiteRows::retain(rows, &ids, |id| by_id[id as usize]);
+    }
+}
+
+/// Marks of visits are bookkeeping, and have rows only if a measure names them.
+fn has_row(kind: &str, query: &Query) -> bool {
+    !is_mark(kind)
+        || query.definitions.iter().any(|measure| measure.event_kind.is_some() && measure.counts(kind))
+}
