@@ -6,6 +6,7 @@
 mod day_fit;
 
 use super::live::spans::{Span, overlap, span_of_day};
+use super::plan::LARGE_SEGMENT_ROWS;
 use day_fit::{DayFit, OtherDays, day_fit};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,15 +99,16 @@ fn is_read_whole(query: &Query, day: &DayHistory) -> bool {
     }
 }
 
-/// Returns true if the parts of a large day answer for any of its times. Its tables have all sites, and memory seldom holds it. All nodes must
-/// choose alike, so this does not depend on what memory has.
+/// Returns true if the parts of a large day answer for any of its times. Its tables have all sites, and take far longer to decode. All nodes
+/// must choose alike, so this does not depend on what memory has.
 fn reads_parts(query: &Query, day: &DayHistory) -> bool {
     let cold = day.form().cold_tables();
     let last_merged = day.record().and_then(|record| record.buckets().next_back());
     let needs_raw_events = query.dimension_names().any(|name| name.starts_with(MORE_PREFIX))
         || query.has_minute_steps()
         || query.active_from().is_some_and(|first| Some(first) <= last_merged);
-    cold.len() > 1 && cold.iter().all(is_part) && !needs_raw_events
+    let is_large = cold.len() > 1 || cold.iter().any(|part| part.rows >= LARGE_SEGMENT_ROWS);
+    is_large && cold.iter().all(is_part) && !needs_raw_events
 }
 
 /// Returns the days before and after the ranges of a query that have rows for its dates. A day of another time zone can be in two UTC days.

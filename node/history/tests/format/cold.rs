@@ -209,6 +209,50 @@ async fn each_table_that_accepts_a_question_answers_like_a_plain_loop() {
 }
 
 #[tokio::test]
+async fn totals_of_five_minutes_answer_for_any_part_of_a_day() {
+    // Nine buckets get sketches from 18,432 events on.
+    for (count, of_sketches) in [(18_432, "totals"), (18_431, "events")] {
+        let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
+        for number in [0, 1] {
+            cold.commit_day(number, count, |at, event| {
+                event.site = SITES[0].to_owned();
+                event.time_ms = bucket(nth_day(number), [10, 11, 12, 18][at % 4]).time().as_unix_ms();
+            })
+            .await;
+        }
+        cold.compact().await;
+        for of_sketches in [of_sketches, "events"] {
+            for (granularity, measure, table) in [
+                ("5m", "views", "totals"),
+                ("1h", "bytes", "totals"),
+                ("all", "visitors", of_sketches),
+                ("1h", "sharers", of_sketches),
+                ("5m", "load_ms.p95", of_sketches),
+                ("1h", "sum(bytes,share)", "events"),
+            ] {
+                let wire = v1::Query {
+                    site: SITES[0].to_owned(),
+                    from: bucket(nth_day(0), 11).time().to_string(),
+                    to: bucket(nth_day(1), 15).time().to_string(),
+                    granularity: granularity.to_owned(),
+                    measures: vec![measure.to_owned()],
+                    ..v1::Query::default()
+                };
+                let query = question(&cold.world, wire);
+                cold.assert_answer(&query).await;
+                assert_eq!(
+                    ask(&cold.world, &query, Reading::Planned).await.1.from_tables,
+                    [table],
+                    "{measure}"
+                );
+            }
+            cold.assert_verified().await;
+            cold.expire_through(1).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn visitors_come_from_totals_unless_a_value_is_in_two_lists_or_spellings() {
     let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
     cold.world.schema = crate::world::schema(&["author", "country"], &crate::world::MEASURES[..2]);

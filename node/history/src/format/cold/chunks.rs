@@ -88,6 +88,7 @@ impl ColdPlan {
         match self.source(slice).filter(|source| self.reads(*source)) {
             None | Some(Source::Missing) => {}
             Some(Source::SiteTotals) => chunks.extend(measures.map(Chunk::SiteTotals)),
+            Some(Source::BucketTotals) => chunks.extend(self.bucket_chunks(slice).unwrap_or_default()),
             Some(Source::KeyTotals(field)) if section_plan.sums.is_some() => {
                 // The facts about visitors depend on the keys of each slice.
                 let keys = self.has(|aggregate| *aggregate == Aggregate::Unique).then_some(FieldPart::Keys);

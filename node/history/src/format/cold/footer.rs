@@ -135,6 +135,10 @@ pub(super) struct SliceMessage {
     pub(super) rare_events: u32,
     #[prost(bool, tag = "14")]
     pub(super) is_packed: bool,
+    #[prost(bool, tag = "15")]
+    pub(super) has_bucket_sums: bool,
+    #[prost(bool, tag = "16")]
+    pub(super) has_bucket_sketches: bool,
 }
 
 impl SliceMessage {
@@ -201,10 +205,16 @@ pub(super) enum Chunk {
     Facts(u8),
     /// By measure: a row for each slice with totals.
     SiteTotals(u8),
+    /// For each slice with totals of buckets: the events of each bucket.
+    BucketEvents,
+    /// By measure: a count or sum for each of these buckets.
+    BucketSums(u8),
     /// By field.
     Field(u8, FieldPart),
     /// By column, which `stories` describes.
     Stories(u8),
+    /// By measure, and by the position of a slice's first bucket among these: a row for each of its buckets.
+    BucketSketches(u8, u32),
     /// Column and block.
     Events(EventColumn, u32),
     /// Column of the copies of rare events, of all slices. `rare` describes its numbers.
@@ -265,6 +275,9 @@ impl Chunk {
             Self::Field(field, FieldPart::SummedKeys) => (10, field, 3),
             Self::Field(field, FieldPart::Sums(measure)) => (11, field, measure.into()),
             Self::Stories(column) => (12, column, 0),
+            Self::BucketEvents => (13, 0, 0),
+            Self::BucketSums(measure) => (13, measure, 1),
+            Self::BucketSketches(measure, first) => (14, measure, first),
             Self::Rare(column) => return Self::Events(column, u32::MAX).number(),
         };
         u64::from(part) << 12 | u64::from(position) << 4 | kind
@@ -289,6 +302,13 @@ pub(super) struct IndexedSlice {
     pub(super) totals: Option<TotalsPlace>,
     pub(super) events: Option<EventsPlace>,
     pub(super) rare: Option<RarePlace>,
+    pub(super) buckets: Option<BucketsPlace>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct BucketsPlace {
+    pub(super) entries: Entries,
+    pub(super) has_sketches: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -412,6 +432,10 @@ impl Lists {
                 place: EventsPlace { events, ..EventsPlace::default() },
             }
         });
+        let buckets = slice.has_bucket_sums.then(|| BucketsPlace {
+            entries: self.append(Chunk::BucketEvents, head.bucket_count() as usize),
+            has_sketches: slice.has_bucket_sketches,
+        });
         let facts = self.append(Chunk::Facts(0), slice.fact_rows as usize);
         Some(IndexedSlice {
             head,
@@ -420,6 +444,7 @@ impl Lists {
             totals,
             events,
             rare,
+            buckets,
         })
     }
 }

@@ -6,8 +6,9 @@
 //! Totals have the answer if all of the slice is in one span, and the request names at most one of URL and dimensions. By URL and by dimension they
 //! have no percentiles, and distinct visitors only as numbers. They know neither kinds nor measures outside the table's schema. Events have every answer.
 //! If only some measures need them, the others still come from totals. If only rare kinds matter, the copies of their events stand for all events.
+//! A request that divides a slice and names no field reads the totals of its buckets.
 
-use super::footer::{ColdFooter, EventsPlace, IndexedSlice, SectionIndex};
+use super::footer::{Chunk, ColdFooter, EventsPlace, IndexedSlice, SectionIndex};
 use super::request::{ColdRequest, Purpose};
 use super::slice::{DIMENSIONS, KIND, URL, Visitors};
 use super::stories::{BYLINE, VIEW};
@@ -24,6 +25,8 @@ use tidemark_model::query::{Field, Predicate};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     SiteTotals,
+    /// Totals of the whole site by bucket.
+    BucketTotals,
     /// Totals by this field.
     KeyTotals(usize),
     Events,
@@ -34,7 +37,7 @@ pub(super) enum Source {
 impl Source {
     /// Returns whether its rows cannot be divided by shard.
     pub(super) const fn lacks_shards(self) -> bool {
-        matches!(self, Self::SiteTotals | Self::KeyTotals(1..))
+        matches!(self, Self::SiteTotals | Self::BucketTotals | Self::KeyTotals(1..))
     }
 }
 
@@ -328,11 +331,11 @@ impl ColdPlan {
     }
 
     fn totals_with_answer(&self, slice: &IndexedSlice) -> Option<Source> {
-        if slice.totals.is_none()
-            || self.only_span(slice).is_none()
-            || self.request.purpose == Purpose::Export
-        {
+        if slice.totals.is_none() || self.request.purpose == Purpose::Export {
             return None;
+        }
+        if self.only_span(slice).is_none() {
+            return self.bucket_chunks(slice).map(|_| Source::BucketTotals);
         }
         // Without events, a later measure of the schema is empty, and the others still have their totals.
         let mut without_totals = self.measures.iter().filter(|measure| measure.totals.is_none());
@@ -348,6 +351,13 @@ impl ColdPlan {
         with_totals
             .all(|measure| self.adds_up(slice, named, &measure.definition.aggregate, false))
             .then_some(Source::KeyTotals(named.field))
+    }
+
+    /// Returns the chunks with the totals of a slice's buckets, if these have the answer.
+    pub(super) fn bucket_chunks(&self, slice: &IndexedSlice) -> Option<Vec<Chunk>> {
+        let place = slice.buckets.as_ref().filter(|_| self.fields.is_empty())?;
+        let measures = self.measures.iter().map(|measure| place.chunk(self.footer.schema(), measure.totals?));
+        measures.chain([Some(Chunk::BucketEvents)]).collect()
     }
 
     /// Returns the field whose totals have a measure, although other measures need the events of the slice.

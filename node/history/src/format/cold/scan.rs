@@ -3,7 +3,7 @@
 //! Owns: reading the source that the planner chose for each slice, and the facts of that read.
 //! Does not own: the choice (`plan`), the order of the work (`batch`), single events (`events`), totals (`totals`), the rows of a site (`rows`).
 
-mod event_rows;
+pub(super) mod event_rows;
 mod events;
 mod filters;
 mod rows;
@@ -242,6 +242,7 @@ impl SiteScan<'_, '_> {
         match (source, &slice.totals) {
             _ if !plan.reads(source) => {}
             (Source::SiteTotals, Some(place)) => self.add_site_totals(slice, place)?,
+            (Source::BucketTotals, _) => self.add_bucket_totals(slice)?,
             (Source::KeyTotals(_), _) if self.section_plan.sums.is_some() => {}
             (Source::KeyTotals(field), Some(place)) => self.add_key_totals(slice, place, field)?,
             (Source::Events, _) if self.section_plan.reads_stories => {}
@@ -334,7 +335,7 @@ impl SiteScan<'_, '_> {
     ) -> Result<(), SegmentError> {
         let dimensions = self.plan.footer.schema().dimensions();
         let table = match source {
-            Source::SiteTotals => "totals".to_owned(),
+            Source::SiteTotals | Source::BucketTotals => "totals".to_owned(),
             Source::KeyTotals(URL) => "totals by url".to_owned(),
             Source::KeyTotals(field) => format!("totals by {}", dimensions[field - DIMENSIONS]),
             Source::Events => "events".to_owned(),

@@ -66,7 +66,7 @@ pub(crate) struct SectionReader {
     merged_facts: (Entries, SiteFacts),
     /// Size of all chunks so far, after decompression.
     pub(super) decoded_bytes: u64,
-    /// Decoded chunks of the whole section. Scans of events reserve their blocks.
+    /// Decoded chunks of the whole section. Scans reserve the blocks of events, and the sketches of buckets.
     memory: MemoryMeter,
 }
 
@@ -338,16 +338,29 @@ impl SectionReader {
         row: &Entries,
     ) -> Result<MeasureColumn, SegmentError> {
         if !self.site_totals.contains_key(&measure) {
-            let bytes = self.reserved_bytes(Chunk::SiteTotals(measure as u8))?;
-            let aggregate = &self.footer.schema().measures()[measure].aggregate;
-            let wire =
-                self.decoder.bytes(&bytes).ok().and_then(|bytes| v1::MeasureColumn::decode(&bytes[..]).ok());
             let column =
-                wire.and_then(|wire| MeasureColumn::from_wire(wire, aggregate, self.index.lengths[row.list]));
-            let column = column.ok_or_else(|| self.invalid("the totals of a site are malformed"))?;
+                self.measure_column(Chunk::SiteTotals(measure as u8), measure, self.index.lengths[row.list])?;
             self.site_totals.insert(measure, column);
         }
         Ok(self.site_totals[&measure].pick(&[row.range.start as u32]))
+    }
+
+    /// Decodes a chunk with this many rows of a measure.
+    pub(super) fn measure_column(
+        &mut self,
+        chunk: Chunk,
+        measure: usize,
+        rows: usize,
+    ) -> Result<MeasureColumn, SegmentError> {
+        let bytes = self.reserved_bytes(chunk)?;
+        let aggregate = &self.footer.schema().measures()[measure].aggregate;
+        let wire = self
+            .decoder
+            .bytes(&bytes)
+            .ok()
+            .and_then(|bytes| v1::MeasureColumn::decode(Bytes::from(bytes)).ok());
+        let column = wire.and_then(|wire| MeasureColumn::from_wire(wire, aggregate, rows));
+        column.ok_or_else(|| self.invalid("the totals of a site are malformed"))
     }
 
     /// Returns the total of each key.
@@ -492,7 +505,7 @@ impl SectionReader {
     fn reserved_bytes(&mut self, chunk: Chunk) -> Result<Bytes, SegmentError> {
         let bytes = self.bytes(chunk)?;
         let size = self.count_decoded(&bytes);
-        if !matches!(chunk, Chunk::Events(..)) {
+        if !matches!(chunk, Chunk::Events(..) | Chunk::BucketSketches(..)) {
             self.reserve(size)?;
         }
         Ok(bytes)

@@ -3,6 +3,7 @@
 //! Owns: the entries that a slice adds to each chunk, blocks, and the texts of a section.
 //! Does not own: the meaning and order of chunks (`footer`), their encoding (`codec`).
 
+use super::bucket_totals::BucketTotals;
 use super::codec::Encoder;
 use super::column::pack;
 use super::footer::{
@@ -94,7 +95,7 @@ impl ColdWriter {
         }
         self.buckets.extend(slice.facts.keys());
         let section = self.section.get_or_insert_with(|| SectionWriter::new(site, &self.schema, self.layout));
-        section.push(&slice, &mut self.encoder)
+        section.push(&slice, &self.schema, &mut self.encoder)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -195,7 +196,7 @@ impl SectionWriter {
         self.open.entry(chunk).or_default()
     }
 
-    fn push(&mut self, slice: &Slice, encoder: &mut Encoder) -> Result<(), WriteError> {
+    fn push(&mut self, slice: &Slice, schema: &Schema, encoder: &mut Encoder) -> Result<(), WriteError> {
         self.site.events += slice.head.events as u64;
         self.site.has_hashes |= slice.head.has_hashes();
         let mut ids: Vec<Vec<u32>> = Vec::new();
@@ -229,6 +230,11 @@ impl SectionWriter {
             for (column, numbers) in rare.columns {
                 self.chunk(Chunk::Rare(column)).extend(numbers);
             }
+        }
+        if let Some(totals) = BucketTotals::choose(slice, schema) {
+            message.has_bucket_sums = true;
+            message.has_bucket_sketches = totals.has_sketches;
+            self.push_bucket_totals(totals, encoder)?;
         }
         self.slices.push(message);
         if is_packed {
@@ -287,6 +293,20 @@ impl SectionWriter {
             }
         }
         self.site_total_rows += 1;
+    }
+
+    fn push_bucket_totals(&mut self, totals: BucketTotals, encoder: &mut Encoder) -> Result<(), WriteError> {
+        let first = self.chunk(Chunk::BucketEvents).len() as u32;
+        self.chunk(Chunk::BucketEvents).extend(totals.events);
+        for (measure, column) in totals.measures {
+            if let MeasureColumn::Integers(sums) = column {
+                self.chunk(Chunk::BucketSums(measure as u8)).extend(sums);
+            } else {
+                let bytes = encoder.bytes(&column.to_wire().encode_to_vec())?;
+                self.encoded.insert(Chunk::BucketSketches(measure as u8, first), bytes);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the block of the events.

@@ -33,8 +33,10 @@ pub(super) async fn verify_table(
                 report.cold_events += head.events as u64;
                 let slice = section.slice(position)?;
                 let of_copies = section.rare_inconsistency(position, &slice)?;
-                if let Some(stored) =
-                    slice.inconsistency(&schema).or(of_summary.or(of_copies).map(str::to_owned))
+                let of_buckets = section.bucket_inconsistency(position, &slice)?;
+                if let Some(stored) = slice
+                    .inconsistency(&schema)
+                    .or(of_summary.or(of_copies).or(of_buckets).map(str::to_owned))
                 {
                     let day = ComparedPart::Day(DayStart::of(head.first));
                     report.add(

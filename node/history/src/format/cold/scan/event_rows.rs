@@ -15,7 +15,7 @@ const MANY_EVENTS_PER_ROW: usize = 16;
 /// Adjacent events of one row from which their values are recorded together.
 const LONG_RUN: usize = 1_024;
 
-pub(super) enum EventRows {
+pub(crate) enum EventRows {
     /// Each row has a number of adjacent events.
     Runs { rows: Vec<u32>, counts: Vec<u32> },
     /// The row of each event, or [`NO_ROW`], which is beyond all rows.
@@ -23,7 +23,7 @@ pub(super) enum EventRows {
 }
 
 impl EventRows {
-    pub(super) fn count(&self, sums: &mut [u64]) {
+    pub(crate) fn count(&self, sums: &mut [u64]) {
         match self {
             Self::Runs { rows, counts } => {
                 add_amounts(rows, counts.iter().map(|&count| u64::from(count)), sums)
@@ -32,7 +32,7 @@ impl EventRows {
         }
     }
 
-    pub(super) fn add_values(&self, values: &[u64], sums: &mut [u64]) {
+    pub(crate) fn add_values(&self, values: &[u64], sums: &mut [u64]) {
         let amounts = values.iter().map(|plus_one| plus_one.saturating_sub(1));
         match self {
             Self::Runs { rows, counts } => add_amounts(rows, split(values, counts).map(add_up), sums),
@@ -40,7 +40,7 @@ impl EventRows {
         }
     }
 
-    pub(super) fn record_values(
+    pub(crate) fn record_values(
         &self,
         values: &[u64],
         distributions: &mut [Distribution],
@@ -56,7 +56,7 @@ impl EventRows {
         }
     }
 
-    pub(super) fn add_visitors(&self, hashes: &[u64], sets: &mut [Unique], pending: &mut PendingHashes) {
+    pub(crate) fn add_visitors(&self, hashes: &[u64], sets: &mut [Unique], pending: &mut PendingHashes) {
         match self {
             Self::Runs { rows, counts } => {
                 for (&row, run) in rows.iter().zip(split(hashes, counts)) {

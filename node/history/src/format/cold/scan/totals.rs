@@ -9,7 +9,7 @@ use crate::format::cold::request::Purpose;
 use crate::format::cold::slice::{URL, made_up_hash};
 use std::sync::Arc;
 use tidemark_model::data::dictionary::hash_text;
-use tidemark_model::data::measure::MeasureColumn;
+use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 
 impl SiteScan<'_, '_> {
     pub(super) fn add_site_totals(
@@ -22,6 +22,26 @@ impl SiteScan<'_, '_> {
         for ((column, pending), measure) in self.state.rows.measures().zip(&self.plan.measures) {
             let Some(measure) = measure.totals else { continue };
             column.merge_rows_deferred(&self.section.site_totals(measure, &place.site)?, &[row], pending);
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_bucket_totals(&mut self, slice: &IndexedSlice) -> Result<(), SegmentError> {
+        let plan = self.plan;
+        let Some(place) = &slice.buckets else { return Ok(()) };
+        let mut rows = Vec::new();
+        for (offset, events) in
+            (0..).zip(self.section.numbers(Chunk::BucketEvents, &place.entries)?.to_wide())
+        {
+            let span = plan.span_of(slice.head.bucket_at(offset)).filter(|_| events > 0);
+            rows.push(span.map_or(NO_ROW, |span| self.state.rows.row(span, &[])));
+        }
+        plan.allowed(self.state.rows.reserve())?;
+        for ((column, pending), measure) in self.state.rows.measures().zip(&plan.measures) {
+            let Some(measure) = measure.totals else { continue };
+            let totals = self.section.bucket_totals(place, measure)?;
+            let _sketches = plan.allowed(plan.allowance.reserve(totals.sketch_bytes()))?;
+            column.merge_rows_deferred(&totals, &rows, pending);
         }
         Ok(())
     }

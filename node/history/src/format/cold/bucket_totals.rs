@@ -1,0 +1,124 @@
+//! Totals of a whole site for each bucket of a slice.
+//!
+//! A chart by the hour, the last 24 hours, and a day of another time zone all divide a slice, so that its own totals do not fit. These merge into
+//! any such span. They follow from the events, so a reader may ignore them.
+
+use super::footer::{BucketsPlace, Chunk};
+use super::scan::event_rows::EventRows;
+use super::section::SectionReader;
+use super::slice::{Events, KIND, Slice, Visitors};
+use crate::format::SegmentError;
+use std::sync::Arc;
+use tidemark_model::data::measure::unique::PendingHashes;
+use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
+use tidemark_model::data::schema::{Aggregate, Measure, Schema};
+
+/// Average events of a bucket from which it gets sketches, too. The set of a smaller one would be a large share of its bytes.
+const SKETCHES_FROM_EVENTS: usize = 2_048;
+
+pub(super) struct BucketTotals {
+    /// By bucket. One with events has a row in an answer, even if no measure counts them.
+    pub(super) events: Vec<u64>,
+    /// Each with its position in the schema.
+    pub(super) measures: Vec<(usize, MeasureColumn)>,
+    pub(super) has_sketches: bool,
+}
+
+impl BucketTotals {
+    /// Adds up the events of a slice, if it is large enough for totals. Anonymous visitors get no sketches, which would take more bytes than
+    /// their numbers.
+    pub(super) fn choose(slice: &Slice, schema: &Schema) -> Option<Self> {
+        let head = slice.head;
+        let events = slice.events.as_ref().filter(|_| slice.totals.is_some() && head.bucket_count() > 1)?;
+        let has_sketches = head.events >= SKETCHES_FROM_EVENTS * head.bucket_count() as usize
+            && !matches!(head.visitors, Visitors::Numbers(_));
+        Some(Self::new(slice, events, schema, has_sketches))
+    }
+
+    fn new(slice: &Slice, events: &Events, schema: &Schema, has_sketches: bool) -> Self {
+        let mut counts = vec![0; slice.head.bucket_count() as usize];
+        for &bucket in &events.bucket {
+            counts[bucket as usize] += 1;
+        }
+        let stored =
+            schema.measures().iter().enumerate().filter(|(_, measure)| has_sketches || is_sum(measure));
+        let measures = stored.map(|(at, measure)| (at, add_up(slice, events, schema, measure))).collect();
+        Self { events: counts, measures, has_sketches }
+    }
+}
+
+fn add_up(slice: &Slice, events: &Events, schema: &Schema, measure: &Measure) -> MeasureColumn {
+    let mut column = MeasureColumn::new(&measure.aggregate);
+    column.resize(slice.head.bucket_count() as usize);
+    let counts: Vec<bool> = slice.keys[KIND].iter().map(|kind| measure.counts(kind)).collect();
+    let values =
+        measure.aggregate.value().and_then(|name| Some(&events.values[schema.value_index(name)?][..]));
+    if !counts.contains(&true) || values.is_some_and(<[u64]>::is_empty) {
+        return column;
+    }
+    let row = |(event, &bucket)| if counts[events.key(KIND, event)] { bucket } else { NO_ROW };
+    let rows = EventRows::Single(events.bucket.iter().enumerate().map(row).collect());
+    let mut pending = PendingHashes::default();
+    match (&mut column, values) {
+        (MeasureColumn::Integers(sums), None) => rows.count(sums),
+        (MeasureColumn::Integers(sums), Some(values)) => rows.add_values(values, sums),
+        (MeasureColumn::Distributions(all), values) => {
+            rows.record_values(values.unwrap_or_default(), all, pending.memory())
+        }
+        (MeasureColumn::Uniques(sets), _) => {
+            let hashes = Vec::from_iter((0..slice.head.events).map(|event| events.listed_visitor(event)));
+            rows.add_visitors(&hashes, sets, &mut pending);
+        }
+    }
+    column.finish(&mut pending);
+    column
+}
+
+const fn is_sum(measure: &Measure) -> bool {
+    matches!(measure.aggregate, Aggregate::Count | Aggregate::Sum(_))
+}
+
+impl BucketsPlace {
+    /// Returns the chunk for a measure of the schema, if the buckets have it.
+    pub(super) fn chunk(&self, schema: &Schema, measure: usize) -> Option<Chunk> {
+        if is_sum(&schema.measures()[measure]) {
+            return Some(Chunk::BucketSums(measure as u8));
+        }
+        self.has_sketches.then_some(Chunk::BucketSketches(measure as u8, self.entries.range.start as u32))
+    }
+}
+
+impl SectionReader {
+    /// Returns a row for each bucket.
+    pub(super) fn bucket_totals(
+        &mut self,
+        place: &BucketsPlace,
+        measure: usize,
+    ) -> Result<MeasureColumn, SegmentError> {
+        match place.chunk(self.footer.schema(), measure) {
+            Some(sums @ Chunk::BucketSums(_)) => {
+                Ok(MeasureColumn::Integers(self.numbers(sums, &place.entries)?.to_wide()))
+            }
+            Some(sketches) => self.measure_column(sketches, measure, place.entries.range.len()),
+            None => unreachable!("a plan reads only the measures that buckets have"),
+        }
+    }
+
+    /// Returns a description if the totals of the buckets of the slice at a position do not follow from its events.
+    pub(crate) fn bucket_inconsistency(
+        &mut self,
+        position: usize,
+        slice: &Slice,
+    ) -> Result<Option<&'static str>, SegmentError> {
+        let index = Arc::clone(&self.index);
+        let (Some(place), Some(events)) = (&index.slices[position].buckets, &slice.events) else {
+            return Ok(None);
+        };
+        let expected = BucketTotals::new(slice, events, self.footer.schema(), place.has_sketches);
+        let mut differs = self.numbers(Chunk::BucketEvents, &place.entries)?.to_wide() != expected.events;
+        for (measure, column) in expected.measures {
+            differs |= self.bucket_totals(place, measure)?.to_wire() != column.to_wire();
+        }
+        Ok(differs.then_some("other totals of five minutes"))
+    }
+}
