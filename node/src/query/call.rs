@@ -205,27 +205,26 @@ impl QueryExecutor {
             return Ok(answer);
         }
         let ctx = self.renewed(ctx);
-        if let Some(part_readers) = self.only_reader(&ctx, shards) {
+        if let Some(part_readers) = self.fewer_readers(&ctx, shards) {
             let alone = Arc::new(QueryContext { part_readers, ..ctx.clone() });
             match Box::pin(self.plan_and_run(shards, &alone)).await {
                 // The URLs of the own shards may fit.
                 Err(refused) if refused.is_over_limit() => {}
+                Ok(part) if part_readers.may_lack_rows(&part.partial, &ctx.query) => {}
                 result => return result.map(NodeAnswer::once),
             }
         }
         Box::pin(self.plan_and_run(shards, &Arc::new(ctx))).await.map(NodeAnswer::once)
     }
 
-    /// A live query, which shares no totals, may gain rows on any node.
-    fn only_reader(&self, ctx: &QueryContext, asked: &[ShardReader]) -> Option<PartReaders> {
+    /// Returns the readers that a list of URLs tries first. A live query, which shares no totals, may gain rows on any node.
+    fn fewer_readers(&self, ctx: &QueryContext, asked: &[ShardReader]) -> Option<PartReaders> {
         let all = self.resources.rules.shards;
         let can_share = ctx.scan_context.shares_totals && asked.len() < all.get() as usize;
-        PartReaders::for_merged_urls(
-            &ctx.query,
-            ctx.committed.history().filter(|_| can_share)?,
-            &ctx.days,
-            all,
-        )
+        let history =
+            ctx.committed.history().filter(|_| can_share && ctx.part_readers == PartReaders::Owners)?;
+        PartReaders::for_lookup(&ctx.query)
+            .or_else(|| PartReaders::for_merged_urls(&ctx.query, history, &ctx.days, all))
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::support::{ask_all, assert_same_answers, clock, days_before, relax_timeouts, restart};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::Subscription;
@@ -106,6 +107,28 @@ async fn one_node_reads_the_one_part_that_a_small_site_has_of_each_merged_hour()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_part_of_a_large_day_answers_for_its_hours() {
+    let clock = clock();
+    let mut cluster = Cluster::start(1, 8, clock.clone(), relax_timeouts).await;
+    let midnight = days_before(clock.now(), 7);
+    for hour in 0..4 {
+        let event = json!({"site": SMALL, "url": "/", "time": midnight.plus(hour * 60 * MINUTE).to_string()});
+        cluster.http.post("/v1/events", json!(vec![event; 4_096]).to_string()).await;
+    }
+    cluster.until_committed().await;
+    advance(&clock, MINUTE);
+    restart(&mut cluster, 1, |node| node.compact_after = Duration::ZERO).await;
+    let question =
+        json!({"site": SMALL, "from": midnight.plus(30 * MINUTE).to_string(), "measures": ["views"]});
+    let differs = || async {
+        let answer = cluster.http.query(question.clone()).await;
+        assert_eq!(answer["rows"], json!([[3 * 4_096]]));
+        (answer["facts"]["fromTables"] != json!(["totals"])).then(|| answer.to_string())
+    };
+    until("totals answer", WAIT_TIMEOUT, differs).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn names_beside_the_schema_come_from_parts_unless_only_raw_events_have_them() {
     let day = Day::start().await;
     let cases = [
@@ -125,6 +148,63 @@ async fn names_beside_the_schema_come_from_parts_unless_only_raw_events_have_the
         assert_eq!(opened_parts(&day.cluster, &question).await > 0, reads_parts, "{question}");
         assert_eq!(day.cluster.http.rows(question).await, rows);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_node_reads_each_part_for_the_rows_of_listed_urls() {
+    let day = Day::start().await;
+    let urls = Vec::from_iter((0..20).map(|page| format!("/{page}")));
+    let ask = |group_by: &[&str], limit: u32| {
+        let filters = json!([{"dimension": "url", "in": urls}]);
+        json!({"site": "0.example", "from": "today", "groupBy": group_by, "filters": filters, "limit": limit, "measures": ["views", "visitors"]})
+    };
+    // Nodes are asked for one row beyond the limit. If they could drop one, each reads all parts.
+    let cases = [
+        (ask(&["url"], 19), true),
+        (ask(&["url"], 18), false),
+        (ask(&["url", "device"], 10_000), true),
+        (ask(&["url", "device"], 20), false),
+    ];
+    let questions = cases.clone().map(|(question, _)| question);
+    let (expected, _) = ask_all(&day.cluster.http, &questions).await;
+    day.merge().await;
+    for (question, is_read_once) in &cases {
+        let differs = || async {
+            let parts = opened_parts(&day.cluster, &ask(&[], 1)).await;
+            let opened = opened_parts(&day.cluster, question).await;
+            ((opened == parts) != *is_read_once).then(|| format!("{opened} of {parts}: {question}"))
+        };
+        until("each part has its readers", WAIT_TIMEOUT, differs).await;
+    }
+    assert_same_answers(&day.cluster.http, &questions, &expected).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn values_of_listed_urls_beyond_the_limit_are_read_again_by_shard() {
+    let day = Day::start().await;
+    // 2,500 pairs of an author and a tag for each page. Those of the last page are the largest, but in no single hour.
+    let names = Vec::from_iter((0..50).map(|name| format!("n{name}")));
+    let mut events = Vec::new();
+    let mut urls = BTreeSet::new();
+    for hour in 0..3 {
+        for page in [0, 0, 1, 1, 2, 2, 3, 3]
+            .map(|page| format!("/{hour}/{page}"))
+            .into_iter()
+            .chain(["/z".to_owned()])
+        {
+            let time = day.midnight.plus(hour * 60 * MINUTE).to_string();
+            events.push(json!({"site": SMALL, "url": page, "time": time, "dimensions": {"author": names, "tag": names}}));
+            urls.insert(page);
+        }
+    }
+    day.cluster.http.post("/v1/events", json!(events).to_string()).await;
+    day.cluster.until_committed().await;
+    day.merge().await;
+    let filters = json!([{"dimension": "url", "in": urls}]);
+    let question = json!({"site": SMALL, "from": "today", "groupBy": ["url", "author", "tag"], "filters": filters, "limit": 10_000});
+    let rows = day.cluster.http.rows(question).await;
+    assert_eq!(rows.len(), 10_000);
+    assert!(rows[..2_500].iter().all(|row| row[0] == "/z" && row[3] == 3), "{:?}", rows[0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -152,27 +232,36 @@ async fn one_node_ranks_the_urls_of_merged_hours_unless_another_has_late_events(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_live_answer_follows_a_merge_and_a_range_that_moves_over_parts() {
+async fn live_answers_follow_a_merge_and_a_range_that_moves_over_parts() {
     let day = Day::start().await;
-    let question =
-        json!({"site": "0.example", "from": "-4h", "groupBy": ["device"], "measures": ["views", "visitors"]});
-    let query = v1::Query {
+    let urls = ["/1", "/2", "/3", "/late"];
+    let fields = ["device", "url"];
+    let queries = fields.map(|field| v1::Query {
         site: "0.example".to_owned(),
         from: "-4h".to_owned(),
-        group_by: vec!["device".to_owned()],
+        group_by: vec![field.to_owned()],
+        filters: vec![v1::Filter {
+            dimension: "url".to_owned(),
+            r#in: urls.map(str::to_owned).into(),
+            ..v1::Filter::default()
+        }],
         measures: vec!["views".to_owned(), "visitors".to_owned()],
         ..v1::Query::default()
-    };
+    });
     let address = format!("http://{}", day.cluster.http_address);
-    let mut live = Subscription::new(vec![address], vec![query], Duration::from_millis(100), 1).unwrap();
+    let mut live = Subscription::new(vec![address], queries.into(), Duration::from_millis(100), 1).unwrap();
     live.next().await.unwrap();
     day.merge().await;
-    for _ in 0..4 {
-        day.post_late_view("0.example", "/late").await;
-        let once = day.cluster.http.query(question.clone()).await;
-        let is_equal = |live: Value| live["rows"] == once["rows"] && live["facts"]["complete"] == true;
-        while !live.answer(0).map(answer_to_json).is_some_and(is_equal) {
-            timeout(WAIT_TIMEOUT, live.next()).await.unwrap().unwrap();
+    for url in urls {
+        day.post_late_view("0.example", url).await;
+        for (at, field) in fields.into_iter().enumerate() {
+            let filters = json!([{"dimension": "url", "in": urls}]);
+            let question = json!({"site": "0.example", "from": "-4h", "groupBy": [field], "filters": filters, "measures": ["views", "visitors"]});
+            let once = day.cluster.http.query(question).await;
+            let is_equal = |live: Value| live["rows"] == once["rows"] && live["facts"]["complete"] == true;
+            while !live.answer(at).map(answer_to_json).is_some_and(is_equal) {
+                timeout(WAIT_TIMEOUT, live.next()).await.unwrap().unwrap();
+            }
         }
         advance(&day.clock, 15 * MINUTE);
     }
