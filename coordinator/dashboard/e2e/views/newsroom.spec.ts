@@ -51,6 +51,14 @@ test("a list sorts, is one tab stop, and has arrow keys", async ({ page }) => {
   await expect(page.getByTestId("load-p50")).toHaveText("800 ms");
 });
 
+test("the main source has its column although most visits of each page are direct", async ({ page }) => {
+  const site = "direct.example";
+  const sources = ["", "", "Google"];
+  await cluster.send(sources.map((source, at) => ({ site, url: "/a", visitor: `v${at}`, dimensions: { source } })));
+  await open(page, "", site);
+  await expect(page.getByTestId("story").locator(".source")).toContainText("Direct");
+});
+
 test("a day after an exceptional one is good in the figures, the chart and on the board", async ({ page }) => {
   await open(page, "range=today");
   const mark = page.getByTestId("mark").first();

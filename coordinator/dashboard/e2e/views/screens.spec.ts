@@ -7,7 +7,7 @@ import { type Page, expect, test } from "@playwright/test";
 import type { Entry } from "../../src/answers/answer";
 import { QuerySchema } from "../../src/gen/tidemark/v1/query_pb";
 import { SubscribeRequestSchema } from "../../src/gen/tidemark/v1/live_pb";
-import { duration, percent } from "../../src/text/format";
+import { duration, fine, percent } from "../../src/text/format";
 import { formatMoney } from "../../src/views/goals/money";
 import { SITE, type TestCluster } from "../support/cluster";
 import { useAssets } from "../support/dashboard";
@@ -28,7 +28,7 @@ const VIEWS = {
   "view=board": [".verdict"],
 };
 const MANUAL = new URL("../../../../docs/views.md", import.meta.url);
-const VERDICTS: Record<string, string> = { better: "▲ Better", usual: "As usual", weaker: "▼ Weaker" };
+const VERDICTS: Record<string, string> = { usual: "As usual", weaker: "▼ Weaker" };
 
 let cluster: TestCluster;
 test.beforeAll(async () => {
@@ -190,7 +190,8 @@ test("one command gives each number of Now", async ({ page }) => {
       `${story["reading"]}`,
       `${visit_source}`,
       duration(Number(story["engaged_ms/views"]) || null),
-      `${VERDICTS[`${story["verdict.views"]}`]}`,
+      VERDICTS[`${story["verdict.views"]}`] ??
+        `▲ ${fine(Number(story["story.views"]) / Number(story["usual.views"]))} ×`,
     ]);
   }
   await expect(page.getByTestId("count")).toHaveText(

@@ -28,7 +28,7 @@ test.afterEach(async ({ page }) => {
 test("what is read now, and is it a good day", async ({ page }) => {
   const stories = page.getByTestId("story");
   await expect(stories).toHaveText([
-    "60Bridge closesAnn Lee · News · 1 h agoFacebook1 min 34 s▲ Better",
+    "60Bridge closesAnn Lee · News · 1 h agoFacebook1 min 34 s▲ 3 ×",
     "20Where the budget goesAnn Lee, Bo Chen · Politics · 1 h agoGoogle46 sAs usual",
     "8Derby ends levelCy Diaz · Sport · 1 h agoNewsletter–▼ Weaker",
   ]);

@@ -1,7 +1,7 @@
 // Verdict against the usual in a few words.
 
 import type { Standing, Verdict } from "../../queries/usual";
-import { capital, exact, percent } from "../../text/format";
+import { capital, exact, fine, percent } from "../../text/format";
 
 export const VERDICTS: Record<Verdict, string> = {
   better: "Better than usual",
@@ -15,6 +15,11 @@ type Format = (value: number) => string;
 /** Formats the usual range: "310 to 780". */
 export function spanOf({ low, high }: Standing, format: Format = exact): string {
   return format(low) === format(high) ? format(low) : `${format(low)} to ${format(high)}`;
+}
+
+/** The top stories of a large site are all better than usual, so a list says by how much: "3.2 ×". */
+function shortVerdict(verdict: Verdict, factor: number): string {
+  return verdict === "better" && Number.isFinite(factor) ? `${fine(factor)} ×` : capital(verdict);
 }
 
 interface Props {
@@ -44,7 +49,7 @@ export function UsualMark({ standing, format = exact, isShort = false }: Props) 
             {isAbove ? "▲" : "▼"}{" "}
           </span>
           {isShort
-            ? capital(verdict)
+            ? shortVerdict(verdict, value / median)
             : `${median > 0 ? percent(value / median - 1) : ""} ${isAbove ? "above" : "below"} usual`}
         </>
       )}

@@ -13,7 +13,7 @@ import { StoryName } from "../../parts/lists/story-name";
 import { Tabs } from "../../parts/tabs";
 import { ValueIcon } from "../../parts/lists/value-icon";
 import { usualProblem } from "../../queries/usual";
-import { figure } from "../../answers/answer";
+import { entries, figure } from "../../answers/answer";
 import { withPanel } from "../../state/address";
 import { readingMeasure } from "../../state/schema";
 import { NONE, duration, exact } from "../../text/format";
@@ -22,7 +22,7 @@ import { valueName } from "../../text/names";
 import { type Scope, countOf } from "../../queries";
 import { openSearch } from "../../frame/search";
 import { UsualMark, VERDICTS } from "../../parts/usual/mark";
-import { type PageNow, pagesNow } from "./rows";
+import { type PageNow, pagesNow, rankedSources } from "./rows";
 
 /** Name of the choice in the address. */
 const PANEL = "now.pages";
@@ -48,7 +48,11 @@ export function Stories({ answers, scope, address, navigate }: Props) {
   const rows = first.filter(({ readers }) => readers > 0 || listed === 0);
   const elsewhere = listed && (figure(answers["active"], readingMeasure(scope.schema)) ?? 0) - listed;
   const earlier = first.slice(rows.length, ROWS - 2);
-  const table = { title: list === "pages" ? "Page" : "Story", count, address, navigate };
+  // The top stories of a large site may all be direct, so the column depends on all its visits.
+  const hasSources =
+    rankedSources(entries(answers["origins"]), count).some(([source]) => source) ||
+    first.some(({ isFromHomepage }) => isFromHomepage);
+  const table = { title: list === "pages" ? "Page" : "Story", count, hasSources, address, navigate };
   const problem = usualProblem(answers["verdicts"]);
   return (
     <section class="panel now-stories" aria-label="Read now" data-testid="stories">
@@ -116,9 +120,10 @@ function Table({
   rows,
   title,
   count,
+  hasSources,
   address,
   navigate,
-}: { rows: PageNow[]; title: string; count: string } & Pick<Props, "address" | "navigate">) {
+}: { rows: PageNow[]; title: string; count: string; hasSources: boolean } & Pick<Props, "address" | "navigate">) {
   const size = rows.some(({ readers }) => readers > 0) ? "readers" : "views";
   const { sorted, head } = useOrder(
     rows,
@@ -132,7 +137,6 @@ function Table({
     "size",
   );
   const most = rows[0]?.[size] || 1;
-  const hasSources = rows.some(({ source, isFromHomepage }) => source || isFromHomepage);
   const hasTimes = rows.some(({ readingMs }) => readingMs);
   const hasVerdicts = address.site !== "*" && rows.some(({ published }) => published !== undefined);
   return (
