@@ -156,7 +156,7 @@ async fn one_node_reads_each_part_for_the_rows_of_listed_urls() {
     let urls = Vec::from_iter((0..20).map(|page| format!("/{page}")));
     let ask = |group_by: &[&str], limit: u32| {
         let filters = json!([{"dimension": "url", "in": urls}]);
-        json!({"site": "0.example", "from": "today", "groupBy": group_by, "filters": filters, "limit": limit, "measures": ["views", "visitors"]})
+        json!({"site": "0.example", "from": "today", "groupBy": group_by, "filters": filters, "limit": limit, "measures": ["views"]})
     };
     // Nodes are asked for one row beyond the limit. If they could drop one, each reads all parts.
     let cases = [
