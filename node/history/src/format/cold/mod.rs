@@ -19,7 +19,6 @@
 
 mod batch;
 mod bitmap;
-mod bucket_totals;
 mod builder;
 mod chunks;
 mod codec;

@@ -3,6 +3,8 @@
 //! Owns: computing them from the events.
 //! Does not own: the questions that they answer (`plan`).
 
+pub(super) mod buckets;
+
 use super::slice::{Events, KIND, Slice, URL, Visitors};
 use foldhash::fast::RandomState;
 use std::collections::HashMap;

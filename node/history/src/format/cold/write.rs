@@ -3,7 +3,6 @@
 //! Owns: the entries that a slice adds to each chunk, blocks, and the texts of a section.
 //! Does not own: the meaning and order of chunks (`footer`), their encoding (`codec`).
 
-use super::bucket_totals::BucketTotals;
 use super::codec::Encoder;
 use super::column::pack;
 use super::footer::{
@@ -15,6 +14,7 @@ use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED, TEXTS_PER_PART,
 use super::slice::{Events, KIND, Slice, URL, field_count};
 use super::stories::{StoryCounter, VIEW, encode_column};
 use super::summary::{NAMES_PER_SLICE, Summary};
+use super::totals::buckets::BucketTotals;
 use super::totals::{TOTALS_FROM_EVENTS, Totals};
 use crate::format::{EncodedSegment, WriteError};
 use prost::Message as _;

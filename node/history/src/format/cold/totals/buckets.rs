@@ -3,11 +3,11 @@
 //! A chart by the hour, the last 24 hours, and a day of another time zone all divide a slice, so that its own totals do not fit. These merge into
 //! any such span. They follow from the events, so a reader may ignore them.
 
-use super::footer::{BucketsPlace, Chunk};
-use super::scan::event_rows::EventRows;
-use super::section::SectionReader;
-use super::slice::{Events, KIND, Slice, Visitors};
 use crate::format::SegmentError;
+use crate::format::cold::footer::{BucketsPlace, Chunk};
+use crate::format::cold::scan::event_rows::EventRows;
+use crate::format::cold::section::SectionReader;
+use crate::format::cold::slice::{Events, KIND, Slice, Visitors};
 use std::sync::Arc;
 use tidemark_model::data::measure::unique::PendingHashes;
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
@@ -16,18 +16,18 @@ use tidemark_model::data::schema::{Aggregate, Measure, Schema};
 /// Average events of a bucket from which it gets sketches, too. The set of a smaller one would be a large share of its bytes.
 const SKETCHES_FROM_EVENTS: usize = 2_048;
 
-pub(super) struct BucketTotals {
+pub(in crate::format::cold) struct BucketTotals {
     /// By bucket. One with events has a row in an answer, even if no measure counts them.
-    pub(super) events: Vec<u64>,
+    pub(in crate::format::cold) events: Vec<u64>,
     /// Each with its position in the schema.
-    pub(super) measures: Vec<(usize, MeasureColumn)>,
-    pub(super) has_sketches: bool,
+    pub(in crate::format::cold) measures: Vec<(usize, MeasureColumn)>,
+    pub(in crate::format::cold) has_sketches: bool,
 }
 
 impl BucketTotals {
     /// Adds up the events of a slice, if it is large enough for totals. Anonymous visitors get no sketches, which would take more bytes than
     /// their numbers.
-    pub(super) fn choose(slice: &Slice, schema: &Schema) -> Option<Self> {
+    pub(in crate::format::cold) fn choose(slice: &Slice, schema: &Schema) -> Option<Self> {
         let head = slice.head;
         let events = slice.events.as_ref().filter(|_| slice.totals.is_some() && head.bucket_count() > 1)?;
         let has_sketches = head.events >= SKETCHES_FROM_EVENTS * head.bucket_count() as usize
@@ -80,7 +80,7 @@ const fn is_sum(measure: &Measure) -> bool {
 
 impl BucketsPlace {
     /// Returns the chunk for a measure of the schema, if the buckets have it.
-    pub(super) fn chunk(&self, schema: &Schema, measure: usize) -> Option<Chunk> {
+    pub(in crate::format::cold) fn chunk(&self, schema: &Schema, measure: usize) -> Option<Chunk> {
         if is_sum(&schema.measures()[measure]) {
             return Some(Chunk::BucketSums(measure as u8));
         }
@@ -90,7 +90,7 @@ impl BucketsPlace {
 
 impl SectionReader {
     /// Returns a row for each bucket.
-    pub(super) fn bucket_totals(
+    pub(in crate::format::cold) fn bucket_totals(
         &mut self,
         place: &BucketsPlace,
         measure: usize,
