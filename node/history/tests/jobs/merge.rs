@@ -15,6 +15,8 @@ use tidemark_history::jobs::retention::Retention;
 use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
+use tidemark_history::store::paths::ObjectPath;
+use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::time::Clock as _;
 use tidemark_proto::v1;
@@ -263,6 +265,29 @@ async fn files_stay_as_0_5_0_has_them_until_going_back_has_ended() {
         assert_eq!(parts(&world, Some(SMALL)).len(), 1);
         assert_whole(&world).await;
     }
+}
+
+/// Alone, it would get its own numbers of visitors.
+#[tokio::test]
+async fn the_first_half_of_a_local_day_waits_for_a_damaged_second_half() {
+    let mut world = World::of_tables(4).await;
+    let next = day().next().unwrap();
+    for (day, at) in [(day(), 280), (next, 10)] {
+        world.clock.set(bucket(day, at).end());
+        world.commit(&events(1, 50, day, &[at])).await;
+    }
+    let calendars = SiteCalendars::new([("*".to_owned(), "America/New_York".parse().unwrap())], []);
+    let settings = || JobSettings { calendars: calendars.clone(), ..settings(&world) };
+    for age in [days(2), days(30), days(31)] {
+        merge_all(&world, settings()).await;
+        world.clock.set(day().end().plus(age));
+        jobs::expire(&world.context_with(settings()), &Retention::default()).await.unwrap();
+    }
+    let schedule = schedule(&world.context_with(settings()));
+    assert_eq!(merge::plan(&world.catalog.current(), &schedule).len(), 1);
+    let path = ObjectPath::Commit { bucket: bucket(next, 10), number: 2 };
+    world.store.put(&path.to_string(), "torn".into()).await.unwrap();
+    assert_eq!(merge::plan(&world.fresh().await.current(), &schedule).len(), 0);
 }
 
 #[tokio::test]

@@ -90,7 +90,9 @@ fn waits_since(history: &History, schedule: &Schedule, first: DayStart) -> Event
 /// Returns the first and the last day of the next move.
 fn due_days(history: &History, schedule: &Schedule) -> Option<(DayStart, DayStart)> {
     let expired = DayStart::containing(schedule.now.minus(schedule.keep_raw)).previous()?;
-    let is_ready = |day: &DayStart| *day <= expired && !will_become_cold(history, *day);
+    let is_ready = |day: &DayStart| {
+        *day <= expired && !will_become_cold(history, *day) && history.damage_of(*day).is_empty()
+    };
     let mut firsts = BTreeSet::new();
     for day in history.all_days() {
         let DayForm::Cold { cold } = day.form() else { continue };
