@@ -133,7 +133,7 @@ pub(crate) struct Slice {
 }
 
 /// Columns of events. An empty column stands for zeros.
-#[derive(Debug)]
+#[derive(Debug, Hash)]
 pub(super) struct Events {
     /// By field: position in the keys.
     pub(super) keys: Vec<Vec<u32>>,

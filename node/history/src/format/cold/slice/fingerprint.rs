@@ -6,7 +6,9 @@
 
 use super::{DIMENSIONS, KIND, Slice, URL, made_up_hash as mix};
 use crate::format::scan::ColumnNames;
+use prost::Message as _;
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use tidemark_model::data::cardinality::OTHER;
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::event_table::EventTable;
@@ -124,6 +126,19 @@ impl Fingerprint {
             .collect();
         self.identities.add(&identities, std::iter::repeat(1));
         identities
+    }
+}
+
+impl Slice {
+    /// Returns a hash that a copy has, too, in any layout. It is not for storing.
+    pub(crate) fn content_hash(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (format!("{:?}", (self.head, &self.facts)), &self.keys, &self.events).hash(&mut hasher);
+        // A copy may gain the totals of its events.
+        for totals in self.totals.iter().filter(|_| self.events.is_none()).flat_map(|totals| &totals.0) {
+            (totals.site.to_wire().encode_to_vec(), &totals.by_key).hash(&mut hasher);
+        }
+        hasher.finish()
     }
 }
 
