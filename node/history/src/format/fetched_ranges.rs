@@ -56,6 +56,21 @@ impl FetchedRanges {
         Self { path: path.into(), parts: parts.into_iter().collect() }
     }
 
+    /// Returns these ranges and further ones, which may overlap them.
+    pub(crate) fn with_parts(&self, more: impl IntoIterator<Item = (u64, Bytes)>) -> Self {
+        let mut parts: Vec<(u64, Bytes)> = self.parts.iter().cloned().chain(more).collect();
+        parts.sort_by_key(|(start, _)| *start);
+        // A lookup takes the last part that starts in time, so none may lie within an earlier one.
+        parts.dedup_by(|(start, later), (first, earlier)| {
+            *start + later.len() as u64 <= *first + earlier.len() as u64
+        });
+        Self { path: Arc::clone(&self.path), parts: parts.into() }
+    }
+
+    pub(crate) fn has(&self, range: &Range<u64>) -> bool {
+        self.slice(range).is_some()
+    }
+
     /// Returns the bytes of a range, if they have this checksum. `what` names them in the error.
     pub(crate) fn verified(
         &self,
@@ -85,5 +100,20 @@ impl FetchedRanges {
         let from = usize::try_from(range.start - start).ok()?;
         let to = usize::try_from(range.end - start).ok()?;
         (to <= part.len()).then(|| part.slice(from..to))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_is_found_in_any_part_that_has_all_of_it() {
+        let part = |range: Range<u8>| (u64::from(range.start), Bytes::from_iter(range));
+        let all = FetchedRanges::of_parts("", [2..4, 8..12].map(part)).with_parts([0..9, 12..14].map(part));
+        for range in [2..4, 5..9, 8..12, 12..14] {
+            assert_eq!(all.get(&(range.start.into()..range.end.into())).unwrap(), part(range).1);
+        }
+        assert!(!all.has(&(11..13)));
     }
 }

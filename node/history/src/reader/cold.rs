@@ -7,7 +7,7 @@ use super::error::ReadError;
 use super::fetch::{ByteSource, take_parts, with_second_try};
 use super::memory_cache::{ColdKey, SegmentKey};
 use super::single_flight::SingleFlight;
-use super::{Inner, ReadBudget, Reader, is_worth_reading_first, unreadable};
+use super::{Inner, ReadBudget, Reader, is_worth_reading_first, total, unreadable};
 use crate::format::cold::{BatchRows, ColdBatch, ColdFooter, ColdRequest, ColdRows};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -165,6 +165,7 @@ impl Inner {
             work::run(move || (batch.ranges(), batch.locating_ranges(), batch)).await;
         let mut ranges = ranges?;
         let locating = locating?;
+        let mut located_memory = budget.allowance.meter();
         if is_worth_reading_first(&locating, &ranges) {
             let mut fetched = self.fetcher.fetch(segment, &locating, source, budget).await?;
             let parts = take_parts(&locating, &mut fetched);
@@ -174,6 +175,8 @@ impl Inner {
             });
             (ranges, batch) = located.await?;
             self.fetcher.cache(&mut fetched);
+            drop(fetched);
+            located_memory.add(total(&locating) as usize)?;
         }
         let mut fetched = self.fetcher.fetch(segment, &ranges, source, budget).await?;
         let parts = take_parts(&ranges, &mut fetched);

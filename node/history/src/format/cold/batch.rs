@@ -19,6 +19,8 @@ use tidemark_model::data::allowance::Allowance;
 pub struct ColdBatch {
     footer: ColdFooter,
     plans: Vec<ColdPlan>,
+    /// Bytes that have located the pages. The read needs them again.
+    located: FetchedRanges,
     allowance: Allowance,
 }
 
@@ -35,7 +37,12 @@ impl ColdBatch {
     /// Plans requests. Their read reserves its memory from the allowance, which can also stop it.
     pub fn new(footer: &ColdFooter, requests: &[Arc<ColdRequest>], allowance: &Allowance) -> Self {
         let plans = requests.iter().map(|request| footer.plan(Arc::clone(request)).within(allowance.clone()));
-        Self { footer: footer.clone(), plans: plans.collect(), allowance: allowance.clone() }
+        Self::from_plans(footer, plans.collect(), allowance)
+    }
+
+    fn from_plans(footer: &ColdFooter, plans: Vec<ColdPlan>, allowance: &Allowance) -> Self {
+        let located = FetchedRanges::of_parts(footer.path(), []);
+        Self { footer: footer.clone(), plans, located, allowance: allowance.clone() }
     }
 
     /// Returns the byte ranges to fetch, ascending. Merges ranges that are close to each other.
@@ -58,7 +65,7 @@ impl ColdBatch {
         self.ranges_for(|plan, _, index| plan.locating_chunks(index))
     }
 
-    /// Finds the slices that have none of the listed URLs, so that [`ranges`](Self::ranges) leaves out their events.
+    /// Finds the slices that have none of the listed URLs, so that [`ranges`](Self::ranges) leaves out their events, and these bytes.
     ///
     /// # Errors
     /// Like [`read`](Self::read).
@@ -83,7 +90,7 @@ impl ColdBatch {
         for (request, slice) in skipped {
             self.plans[request].slices_without_pages.insert(slice);
         }
-        Ok(self)
+        Ok(Self { located: parts, ..self })
     }
 
     /// Reads the requested rows from the bytes of [`ranges`](Self::ranges), each with its start.
@@ -91,7 +98,7 @@ impl ColdBatch {
     /// # Errors
     /// If these are other ranges, the bytes differ from the committed ones, or they are invalid.
     pub fn read(&self, parts: impl IntoIterator<Item = (u64, Bytes)>) -> Result<BatchRows, SegmentError> {
-        let parts = FetchedRanges::of_parts(self.footer.path(), parts);
+        let parts = self.located.with_parts(parts);
         let mut outputs: Vec<ScanOutput<'_>> = self.plans.iter().map(ScanOutput::new).collect();
         let mut decoded_bytes = 0;
         for site in self.sites() {
@@ -101,9 +108,10 @@ impl ColdBatch {
             for (_, state) in &mut states {
                 section.scan(state).add_sums()?;
             }
-            for slice in &index.slices {
+            for (position, slice) in index.slices.iter().enumerate() {
                 for (request, state) in &mut states {
-                    section.scan(state).add_slice(slice, &mut outputs[*request])?;
+                    let lacks_pages = self.plans[*request].slices_without_pages.contains(&(site, position));
+                    section.scan(state).add_slice(slice, lacks_pages, &mut outputs[*request])?;
                 }
                 section.end_slice();
             }
@@ -147,6 +155,7 @@ impl ColdBatch {
                 ranges.extend(index.place(chunk).map(|(range, _)| range.clone()));
             }
         }
+        ranges.retain(|range| !self.located.has(range));
         Ok(merge_ranges(ranges))
     }
 }
@@ -169,10 +178,6 @@ impl ColdPlan {
     }
 
     fn alone(&self) -> ColdBatch {
-        ColdBatch {
-            footer: self.footer.clone(),
-            plans: vec![self.clone()],
-            allowance: self.allowance.clone(),
-        }
+        ColdBatch::from_plans(&self.footer, vec![self.clone()], &self.allowance)
     }
 }

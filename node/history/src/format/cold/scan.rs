@@ -226,6 +226,7 @@ impl SiteScan<'_, '_> {
     pub(super) fn add_slice(
         &mut self,
         slice: &IndexedSlice,
+        lacks_pages: bool,
         output: &mut ScanOutput<'_>,
     ) -> Result<(), SegmentError> {
         let plan = self.plan;
@@ -245,7 +246,7 @@ impl SiteScan<'_, '_> {
             (Source::BucketTotals, _) => self.add_bucket_totals(slice)?,
             (Source::KeyTotals(_), _) if self.section_plan.sums.is_some() => {}
             (Source::KeyTotals(field), Some(place)) => self.add_key_totals(slice, place, field)?,
-            (Source::Events, _) if self.section_plan.reads_stories => {}
+            (Source::Events, _) if lacks_pages || self.section_plan.reads_stories => {}
             (Source::Events, _) => facts.rows_scanned += self.add_events(slice)? as u64,
             _ => facts.note_gap_with(Cause::WholeDaysOnly, format!(
                 "{} keeps only totals of {}: ask for whole days, by URL or by one dimension, and for percentiles of the whole site only, all by their names in the schema",

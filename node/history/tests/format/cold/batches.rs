@@ -132,6 +132,7 @@ fn assert_a_page_reads_only_its_days(month: &Month<'_>) {
         let all_bytes = size(&batch);
         let parts = month.fetch(batch.locating_ranges().unwrap());
         let batch = batch.locate_pages(parts).unwrap();
+        assert!(batch.locating_ranges().unwrap().is_empty(), "these bytes are fetched once");
         // Short gaps between the chunks of the small day are fetched, too.
         assert!(events > 0 || size(&batch) < all_bytes / 10, "{} of {all_bytes}", size(&batch));
         let BatchRows { rows, decoded_bytes } = month.read(&batch);

@@ -177,6 +177,10 @@ impl SiteScan<'_, '_> {
         slice: &IndexedSlice,
         field: usize,
     ) -> Result<Vec<u32>, SegmentError> {
+        // Most parts lack a story, and have far more keys than a lookup reads.
+        if self.passes(field)?.is_some_and(|passes| passes.is_empty()) {
+            return Ok(Vec::new());
+        }
         let keys = self.section.keys(slice, field)?;
         self.select_keys(field, &keys)
     }

@@ -38,6 +38,10 @@ impl TextSet {
         Self { members: Bitmap::from_values(&by_text, |is_member| is_member).positions(), by_text }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
     pub(super) fn contains(&self, text: u32) -> bool {
         self.by_text[text as usize]
     }
