@@ -61,8 +61,14 @@ impl Groups {
             }
         } else {
             let mut new_groups: HashTable<(u64, u32)> = HashTable::new();
+            // Events are sorted by URL, and so by the facts of their pages.
+            let mut last = (u64::MAX, NO_ROW);
             for (group, &id) in rows {
                 let key = u64::from(*group) << 32 | u64::from(id);
+                if key == last.0 {
+                    *group = last.1;
+                    continue;
+                }
                 *group = match new_groups.entry(
                     mix(key),
                     |&(entry_key, _)| entry_key == key,
@@ -75,6 +81,7 @@ impl Groups {
                         added
                     }
                 };
+                last = (key, *group);
             }
         }
         (self.keys, self.len, self.width) = (new.keys, new.len, width + 1);

@@ -144,8 +144,15 @@ impl PackedColumn {
                 sum = sum.wrapping_add(*number);
                 *number = sum;
             }
-            remainders
-                .extend(positions.iter().map(|&at| (sums[at as usize % STRIPE] % u64::from(modulus)) as u32));
+            // A division is slow, and a busy page has many events before its sums pass the next multiple.
+            let mut multiple = 0;
+            remainders.extend(positions.iter().map(|&at| {
+                let sum = sums[at as usize % STRIPE];
+                if sum.wrapping_sub(multiple) >= u64::from(modulus) {
+                    multiple = sum - sum % u64::from(modulus);
+                }
+                sum.wrapping_sub(multiple) as u32
+            }));
         }
         Some(remainders)
     }

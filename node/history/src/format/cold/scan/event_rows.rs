@@ -16,7 +16,7 @@ const MANY_EVENTS_PER_ROW: usize = 16;
 const LONG_RUN: usize = 1_024;
 
 pub(crate) enum EventRows {
-    /// Each row has a number of adjacent events.
+    /// Each row, which may be [`NO_ROW`], has a number of adjacent events.
     Runs { rows: Vec<u32>, counts: Vec<u32> },
     /// The row of each event, or [`NO_ROW`], which is beyond all rows.
     Single(Vec<u32>),
@@ -59,7 +59,7 @@ impl EventRows {
     pub(crate) fn add_visitors(&self, hashes: &[u64], sets: &mut [Unique], pending: &mut PendingHashes) {
         match self {
             Self::Runs { rows, counts } => {
-                for (&row, run) in rows.iter().zip(split(hashes, counts)) {
+                for (&row, run) in rows.iter().zip(split(hashes, counts)).filter(|(row, _)| **row != NO_ROW) {
                     add_visitors_to_row(row, run, sets, pending);
                 }
             }

@@ -3,7 +3,7 @@
 use super::SiteScan;
 use super::event_rows::EventRows;
 use super::filters::{Condition, Passing};
-use super::selection::{KeyCounts, KeyRuns, Selection};
+use super::selection::{KeyCounts, KeyRuns, Selection, shorten_to_runs};
 use crate::format::SegmentError;
 use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::IndexedSlice;
@@ -127,9 +127,9 @@ impl SiteScan<'_, '_> {
             (Some(span), &[field]) => EventRows::Single(self.rows_by_field(span, events, field)?),
             (Some(span), grouped) => match events.runs(self.section, grouped)? {
                 Some(runs) => self.rows_by_run(span, events.slice, grouped, runs)?,
-                None => EventRows::Single(self.rows_by_fields(events, grouped)?),
+                None => self.rows_by_fields(events, grouped)?,
             },
-            (None, grouped) => EventRows::Single(self.rows_by_fields(events, grouped)?),
+            (None, grouped) => self.rows_by_fields(events, grouped)?,
         };
         plan.allowed(self.state.rows.reserve())?;
         for (at, (column, pending)) in
@@ -188,43 +188,56 @@ impl SiteScan<'_, '_> {
         Ok(gather(&rows, &keys))
     }
 
-    /// Returns the row of each event, or [`NO_ROW`] if no span has it.
+    /// Returns the rows of the events. Those that no span has get [`NO_ROW`].
     fn rows_by_fields(
         &mut self,
         events: &Selection<'_>,
         grouped: &[usize],
-    ) -> Result<Vec<u32>, SegmentError> {
+    ) -> Result<EventRows, SegmentError> {
         let plan = self.plan;
         let slice = events.slice;
         let spans = plan.spans_of(slice);
         let is_divided = plan.only_span(slice).is_none();
         let mut columns = Vec::new();
-        let mut texts_by_key = Vec::new();
-        for &field in grouped {
-            columns.push(events.keys(self.section, field)?);
-            texts_by_key.push(self.section.keys(slice, field)?);
-        }
-
-        let mut groups = Groups::new(events.len);
         if is_divided {
             // Buckets without a span get the position after the last one.
             let span_at =
                 |offset| plan.span_of(slice.head.bucket_at(offset)).unwrap_or(spans.end) - spans.start;
             let by_bucket: Vec<u32> =
                 (0..slice.head.bucket_count()).map(|offset| span_at(offset) as u32).collect();
-            groups.split(&gather(&by_bucket, &events.buckets(self.section)?), spans.len() + 1);
+            let mut column = events.buckets(self.section)?;
+            for bucket in &mut column {
+                *bucket = by_bucket[*bucket as usize];
+            }
+            columns.push(column);
         }
-        for (keys, texts) in columns.iter().zip(&texts_by_key) {
-            groups.split(keys, texts.len());
+        let mut texts_by_key = Vec::new();
+        for &field in grouped {
+            columns.push(events.keys(self.section, field)?);
+            texts_by_key.push(self.section.keys(slice, field)?);
+        }
+
+        let counts = shorten_to_runs(&mut columns, events.len);
+        let mut groups = Groups::new(counts.as_ref().map_or(events.len, Vec::len));
+        let id_counts = is_divided
+            .then_some(spans.len() + 1)
+            .into_iter()
+            .chain(texts_by_key.iter().map(|texts| texts.len()));
+        for (ids, id_count) in columns.iter().zip(id_counts) {
+            groups.split(ids, id_count);
         }
         let mut key = Vec::new();
-        Ok(groups.rows(|ids| {
+        let rows = groups.rows(|ids| {
             let (span, ids) = ids.split_at(usize::from(is_divided));
             let span = spans.start + span.first().map_or(0, |&span| span as usize);
             key.clear();
             key.extend(ids.iter().zip(&texts_by_key).map(|(&id, texts)| texts[id as usize]));
             if spans.contains(&span) { self.state.rows.row(span, &key) } else { NO_ROW }
-        }))
+        });
+        Ok(match counts {
+            Some(counts) => EventRows::Runs { rows, counts },
+            None => EventRows::Single(rows),
+        })
     }
 
     fn rows_by_run(

@@ -317,6 +317,24 @@ impl<'a> Selection<'a> {
     }
 }
 
+/// Keeps one entry for each run of events that agree in all columns, and returns the lengths of the runs; `None` if these are short.
+pub(super) fn shorten_to_runs(columns: &mut [Vec<u32>], events: usize) -> Option<Vec<u32>> {
+    let mut is_last = vec![false; events];
+    *is_last.last_mut()? = true;
+    for column in &*columns {
+        for ((is_last, id), next) in is_last.iter_mut().zip(column).zip(&column[1..]) {
+            *is_last |= id != next;
+        }
+    }
+    let lasts = Bitmap::from_values(&is_last, |is_last| is_last);
+    let lasts = (lasts.count() * EVENTS_PER_RUN <= events).then(|| lasts.positions())?;
+    for column in columns {
+        *column = gather(column, &lasts);
+    }
+    let mut start = 0;
+    Some(lasts.into_iter().map(|last| last + 1 - std::mem::replace(&mut start, last + 1)).collect())
+}
+
 /// Returns the URL of each of these ascending events, given the end of each URL's events.
 fn find_urls(ends: &[u32], events: &[u32]) -> Vec<u32> {
     let mut urls = Vec::with_capacity(events.len());
