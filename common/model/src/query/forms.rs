@@ -12,6 +12,7 @@ pub(super) use spellings::SpellingsPredicate;
 use super::{Field, Predicate, UrlPredicate};
 use crate::data::events::event::MAX_DIMENSION_BYTES;
 use crate::data::events::list::{self, ListDimension, SEPARATOR};
+use crate::data::events::timestamp::parse_plain_utc;
 use crate::data::frames::cardinality::OTHER;
 use crate::data::frames::dictionary::hash_text;
 use crate::data::schema::MORE_PREFIX;
@@ -68,6 +69,7 @@ impl StoryField {
             Self::Author | Self::Section | Self::Tag if value.contains('&') => {
                 value.split(SEPARATOR).map(text::readable).collect::<Vec<_>>().join(&SEPARATOR.to_string())
             }
+            Self::PublishedAt if parse_plain_utc(value.as_bytes()).is_some() => return None,
             Self::PublishedAt if !value.is_empty() && value.parse::<jiff::Timestamp>().is_err() => {
                 Publication::parse(value)?.as_utc().to_string()
             }

@@ -15,7 +15,7 @@ use crate::data::frames::frame::SiteRows;
 use crate::data::schema::{DimensionSource, KIND_FIELD};
 use crate::data::web::visits::is_mark;
 use crate::query::partial::Partial;
-use crate::query::{Field, Query};
+use crate::query::{Field, Predicate, Query};
 use std::borrow::Cow;
 
 /// Returns the fewest rows that have the answer, as far as the frame can tell without a look at each. They pass the filters of URLs.
@@ -68,7 +68,8 @@ pub(super) fn passing<'s, 'a>(
     }
     let site = rows.name;
     for filter in &query.filters {
-        if let Some(name) = filter.field.dimension() {
+        let Some(name) = filter.field.dimension() else { continue };
+        if retain_listed(&mut rows, name, &filter.predicate).is_none() {
             retain_values(&mut rows, name, &|value| {
                 !allowance.is_stopped() && filter.predicate.passes_on(site, value)
             });
@@ -78,6 +79,21 @@ pub(super) fn passing<'s, 'a>(
         retain_values(&mut rows, KIND_FIELD, &|kind| has_row(kind, query));
     }
     rows
+}
+
+/// Looks up the value of a filter, instead of testing each text. Returns `None` unless it lists just one.
+fn retain_listed(rows: &mut Cow<'_, SiteRows<'_>>, dimension: &str, predicate: &Predicate) -> Option<()> {
+    let (Predicate::In(values) | Predicate::NotIn(values)) = predicate else { return None };
+    let value = values.first().filter(|_| values.len() == 1)?;
+    let source = rows.frame.schema.dimension_source(dimension);
+    let is_wanted = matches!(predicate, Predicate::In(_));
+    if let Some(listed) = rows.frame.texts(source)?.find(value) {
+        let ids = rows.ids(source);
+        SiteRows::retain(rows, &ids, |id| (id == listed) == is_wanted);
+    } else if is_wanted {
+        *rows = Cow::Owned(rows.pick(&[]));
+    }
+    Some(())
 }
 
 fn retain_values(rows: &mut Cow<'_, SiteRows<'_>>, dimension: &str, passes: &dyn Fn(&str) -> bool) {
