@@ -149,6 +149,25 @@ fn the_readers_of_a_quiet_page_are_not_counted_if_all_its_views_agree() {
 }
 
 #[test]
+fn earlier_readers_are_counted_only_if_they_can_change_a_finding() {
+    for (days, age, readers, title, are_counted) in [
+        (Days::Week, 3, 9, "Real", false),
+        (Days::Week, 3, 10, "Real", true),
+        (Days::Week, 3, 40, "", false),
+        (Days::Older, 9, 40, "", false),
+    ] {
+        let mut site = Site::new(&events("/a", Fact::Title, &[(age * DAY, 0..readers, title)]));
+        let finding = site.search(&["/a"], days).remove(0);
+        assert_eq!((finding.facts.value(Fact::Title), finding.is_final), (title, are_counted));
+        assert_eq!(
+            site.asked.iter().any(|query| query.measures.len() > 1),
+            are_counted,
+            "{days:?} {readers}"
+        );
+    }
+}
+
+#[test]
 fn a_search_reads_only_the_wanted_facts() {
     let mut site = Site::new(&events("/a", Fact::Author, &[(DAY, 0..3, "Ann")]));
     site.facts = &[Fact::Author];

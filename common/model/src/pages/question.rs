@@ -21,7 +21,7 @@ use v1::value::Kind;
 /// Start of all history: a day after the epoch, which is a whole day in every time zone.
 const FIRST_DAY: EventTime = EventTime::from_unix_ms(86_400_000);
 /// Longer lists are asked like the page of an export, which gets more rows and time, and is not ranked in a pass of its own.
-pub(super) const FEW_PAGES: usize = 256;
+const FEW_PAGES: usize = 256;
 /// Length of [`Days::Week`].
 pub(super) const WEEK_DAYS: i64 = 7;
 const VIEWERS: &str = "unique(visitor, view)";

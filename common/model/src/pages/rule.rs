@@ -16,7 +16,7 @@ use std::ops::AddAssign;
 use std::time::Duration;
 
 /// Readers who decide.
-const QUORUM: u64 = 10;
+pub(super) const QUORUM: u64 = 10;
 /// Readers who decide for a page that is rarely read. Two of them must be of one day, and outvote a single sender. Ten would take all history to find.
 const SMALL_QUORUM: u64 = 3;
 /// Distance from a page's last day from which the small quorum applies: 30 days, even if clocks were set forward.

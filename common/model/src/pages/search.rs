@@ -4,13 +4,14 @@
 //! Does not own: the rule (`rule`), the text of the queries (`question`), asking them (the caller).
 //!
 //! Each round is about the pages that still need it. Most lists need two: one finds the periods, and one reads their values.
-//! The period of a quiet page can be years. If all its views agree, the search need not know where it ends.
+//! The period of a quiet page can be years. If all its views agree, the search need not know where it ends. So values come before
+//! readers, who cost far more on a large site.
 //!
 //! Totals also count *blanks*: views without any fact, as from an app. These have no vote. So a page whose period has some gets a second pass of all
 //! rounds, which leaves them out, and must read events for that.
 
-use super::question::{FEW_PAGES, FactSource, Question, Row, Topic, WEEK_DAYS};
-use super::rule::{Ballot, Period, Tally};
+use super::question::{FactSource, Question, Row, Topic, WEEK_DAYS};
+use super::rule::{Ballot, Period, QUORUM, Tally};
 use super::variants::Variants;
 use super::{ByFact, Fact, PageFacts};
 use crate::data::time::{EventTime, Granularity};
@@ -22,9 +23,7 @@ use std::time::Duration;
 use tidemark_proto::v1::{self, Cause};
 
 /// Ages in days up to which the rounds of totals go back. A last round reads the rest.
-const AGES: [i64; 6] = [1, WEEK_DAYS, QUIET_AGE, 90, 180, 400];
-/// A page is quiet if its period goes back further.
-const QUIET_AGE: i64 = 35;
+const AGES: [i64; 6] = [1, WEEK_DAYS, 35, 90, 180, 400];
 /// Ages in days that divide the questions about events, as months do. Pages that are still read have many events on the days before their period.
 const RECENT_AGES: [i64; 3] = [0, 2, WEEK_DAYS + 1];
 /// Limits on the URLs of a query. A shared link adds a value of its own, and so may each fact.
@@ -94,8 +93,8 @@ enum Round {
     Readers(Granularity, Range<EventTime>),
     /// Reads the values in each period, and beside it. Open periods include these earlier days.
     Variants(Option<Range<EventTime>>),
-    /// Drops the values of quiet pages, unless they agree.
-    Agreement,
+    /// Drops the values of quiet pages, unless they agree and have fewer views than this.
+    Agreement { below_views: u64 },
     /// Counts the views of pages with several authors or tags, and the blanks, in the ranges of these questions.
     Views(Vec<Question>),
     /// Opens a vote for each fact whose values differ.
@@ -161,12 +160,20 @@ impl<'a> Search<'a> {
             rounds.push_back(Round::Readers(Granularity::Day, today));
         }
         let windows = past_windows(source, days);
-        // A long list has some quiet pages anyway, so the months are read for them.
-        let quiet_age = if urls.len() > FEW_PAGES { WEEK_DAYS } else { QUIET_AGE };
-        let quiet = source.range(days).start..source.days_ago(quiet_age);
+        let quiet = source.range(days).start..source.days_ago(WEEK_DAYS);
+        if days == Days::Week {
+            // With more views, the readers may spare a page the older days.
+            rounds.extend([
+                Round::Variants(Some(source.range(days))),
+                Round::Agreement { below_views: QUORUM },
+            ]);
+        }
         for window in &windows {
             if window.end == quiet.end {
-                rounds.extend([Round::Variants(Some(quiet.clone())), Round::Agreement]);
+                rounds.extend([
+                    Round::Variants(Some(quiet.clone())),
+                    Round::Agreement { below_views: u64::MAX },
+                ]);
             }
             rounds.push_back(Round::Readers(Granularity::Day, window.clone()));
         }
@@ -227,9 +234,9 @@ impl<'a> Search<'a> {
                 }
                 self.rounds.push_front(Round::Views(questions.clone()));
             }
-            Round::Agreement => {
+            Round::Agreement { below_views } => {
                 for page in &mut self.pages {
-                    page.check_agreement(&self.gaps);
+                    page.check_agreement(below_views, &self.gaps);
                 }
             }
             Round::FirstViews => questions = self.about_first_days(),
@@ -420,7 +427,10 @@ fn past_windows(source: &FactSource, days: Days) -> Vec<Range<EventTime>> {
 impl Page {
     fn take(&mut self, topic: Topic, is_hour: bool, row: &Row<'_>) {
         match topic {
-            Topic::Blanks => self.has_blanks = true,
+            Topic::Blanks => {
+                self.has_blanks = true;
+                self.variants.add_blanks(row.tally.views);
+            }
             Topic::Readers if is_hour => {
                 self.period.offer_hour(row.step, row.tally);
                 for ballot in self.ballots.values_mut() {
@@ -448,13 +458,20 @@ impl Page {
         }
     }
 
-    fn check_agreement(&mut self, gaps: &BTreeSet<Cause>) {
+    fn check_agreement(&mut self, below_views: u64, gaps: &BTreeSet<Cause>) {
+        // The variants of an open period are those of all days, so a second pass would find nothing. That is the case of a home page.
+        if self.period.is_open() && self.variants.are_all_blanks() {
+            *self = Self { has_variants: true, ..Self::default() };
+            return;
+        }
         // Only its readers show if days of which only totals are left decide for a page.
         let may_be_lost =
             gaps.contains(&Cause::WholeDaysOnly) || (self.variants.is_empty() && !gaps.is_empty());
         let agree = !may_be_lost && Fact::ALL.into_iter().all(|fact| self.variants.agreed(fact).is_some());
-        self.has_variants = agree || !self.period.is_open();
+        self.has_variants = (agree && self.variants.most_views() < below_views) || !self.period.is_open();
         if !self.has_variants {
+            // The blanks may be outside of its period.
+            self.has_blanks = false;
             self.variants = Variants::default();
         }
     }

@@ -17,6 +17,8 @@ pub(super) struct Variants {
     pairs: BTreeMap<(usize, usize), u64>,
     /// All views, if [`needs_views`](Self::needs_views).
     views: u64,
+    /// Views without any fact.
+    blanks: u64,
     are_too_many: bool,
     has_empty_row: bool,
 }
@@ -57,6 +59,20 @@ impl Variants {
 
     pub(super) fn add_views(&mut self, views: u64) {
         self.views = self.views.saturating_add(views);
+    }
+
+    pub(super) fn add_blanks(&mut self, views: u64) {
+        self.blanks = self.blanks.saturating_add(views);
+    }
+
+    pub(super) fn are_all_blanks(&self) -> bool {
+        let has_no_value = self.has_empty_row && self.values.iter().flatten().all(String::is_empty);
+        has_no_value && !self.are_too_many && self.blanks == self.most_views()
+    }
+
+    /// Returns an upper bound on the views.
+    pub(super) fn most_views(&self) -> u64 {
+        self.pairs.values().copied().fold(0, u64::saturating_add)
     }
 
     pub(super) fn is_empty(&self) -> bool {
