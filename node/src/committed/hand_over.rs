@@ -12,8 +12,11 @@ use crate::committed::closed_tables::{ClosedTables, SizedTable};
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::shard::{CommitChange, ShardError, ShardHandle};
 use futures::future::join_all;
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tidemark_model::data::frame::Frame;
+use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, watch};
 
@@ -68,10 +71,34 @@ impl HandOver {
         if self.current().tables().iter().next().is_none_or(|(oldest, _)| oldest >= first) {
             return;
         }
+        self.change_tables(|tables, _| tables.remove_before(first).into_iter().collect()).await;
+    }
+
+    /// Adds committed events of a bucket from the store. A shard that still has some of their blocks is rebuilt without them.
+    pub(crate) async fn add_tables(&self, start: BucketStart, frames: Vec<(ShardId, Arc<Frame>)>) {
+        let add = |tables: &mut ClosedTables, commits: &CommitSnapshot| {
+            for (shard, frame) in frames {
+                let blocks = frame.coverage();
+                if commits.coverage(start, shard).is_ok_and(|covered| covered.includes(blocks))
+                    && tables.blocks_of(start, shard).is_none_or(|known| known.is_disjoint(blocks))
+                {
+                    tables.add(shard, frame);
+                }
+            }
+            BTreeSet::from([start])
+        };
+        self.change_tables(add).await;
+    }
+
+    /// Publishes other tables for the same commits. `change` returns their buckets.
+    async fn change_tables(
+        &self,
+        change: impl FnOnce(&mut ClosedTables, &CommitSnapshot) -> BTreeSet<BucketStart>,
+    ) {
         let lock = Arc::clone(&self.lock).write_owned().await;
         let before = self.current();
         let mut tables = before.tables().clone();
-        let buckets = tables.remove_before(first).into_iter().collect();
+        let buckets = change(&mut tables, &before);
         let commits = Arc::new(before.next_version().with_tables(ClosedTables::default()));
         self.publish(CommitChange { since: before.version(), commits, tables, buckets }, lock).await;
     }

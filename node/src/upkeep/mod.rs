@@ -10,6 +10,7 @@ mod job_contexts;
 mod maintenance;
 mod memory;
 mod merge;
+mod recall;
 mod rollback;
 mod store_usage;
 mod verification;
@@ -52,6 +53,7 @@ impl BackgroundTasks {
         });
         let mut others = vec![
             tokio::spawn(recover(config.id.clone(), shards.clone(), recovered)),
+            tokio::spawn(recall::recall_last_minutes(context.clone())),
             tokio::spawn(memory::MemoryMonitor::new(context).run(stop.clone())),
             tokio::spawn(merge::TableMerger::new(context).run(stop.clone())),
             tokio::spawn({

@@ -144,7 +144,7 @@ impl ShardState {
         Ok(buckets)
     }
 
-    /// Returns the gap of `active`, if there is one. Only memory has the data for `active`, and it lacks what was committed before the node started.
+    /// Returns the gap of `active`, if there is one. Only memory has the data for `active`, and it may lack committed events.
     fn active_gap(&self, ctx: &QueryContext, view: &ShardView) -> Option<String> {
         let QueryContext { query, committed, .. } = ctx;
         let id = self.shard.id();

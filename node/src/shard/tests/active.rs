@@ -47,8 +47,20 @@ async fn ask(cluster: &TestCluster, measure: &str, after: Duration) -> (u64, BTr
     (number, gaps)
 }
 
+async fn until_active(cluster: &TestCluster, expected: (u64, BTreeSet<String>)) {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    loop {
+        let actual = ask(cluster, "active", Duration::ZERO).await;
+        if actual == expected {
+            return;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{actual:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 #[tokio::test]
-async fn a_gap_is_reported_while_a_part_of_the_window_is_only_in_commits() {
+async fn a_start_loads_the_commits_of_the_window_or_reports_their_gap() {
     // The time is 22:13:20. Events of 250 seconds ago are in a bucket that has ended and is committed soon.
     let store = tempfile::tempdir().unwrap();
     let change = |config: &mut crate::NodeConfig| {
@@ -88,20 +100,23 @@ async fn a_gap_is_reported_while_a_part_of_the_window_is_only_in_commits() {
     // A new node knows the previous bucket only by its commits.
     drop(cluster);
     let cluster = TestCluster::of(&["a"], change).await;
+    until_active(&cluster, (100, BTreeSet::new())).await;
+    for measure in ["reading", "views"] {
+        assert_eq!(ask(&cluster, measure, now).await, (100, BTreeSet::new()));
+    }
+
+    drop(cluster);
+    let without_room = |config: &mut crate::NodeConfig| {
+        change(config);
+        config.memory_budget_bytes = 100 * tidemark_history::jobs::merge::BYTES_PER_EVENT;
+    };
+    let cluster = TestCluster::of(&["a"], without_room).await;
     cluster.rows(0, vec![batch(3, visits(40, Duration::from_secs(5)))]).await;
     let gap = |minutes: u32| {
         let text = "active: some visitors of the last five minutes are only in history; complete again in";
         BTreeSet::from([format!("{text} {minutes}m")])
     };
-    let deadline = tokio::time::Instant::now() + PATIENCE;
-    loop {
-        let actual = ask(&cluster, "active", now).await;
-        if actual == (40, gap(2)) {
-            break;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "{actual:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until_active(&cluster, (40, gap(2))).await;
     assert_eq!(ask(&cluster, "active", Duration::from_secs(90)).await, (40, gap(1)));
     assert_eq!(
         ask(&cluster, "active", Duration::from_secs(100)).await,
