@@ -69,7 +69,7 @@ use crate::health::flow::FlowMonitor;
 use crate::health::region_differences::compare_receipts;
 use crate::live::Subscriptions;
 use crate::query::QueryService;
-use crate::query::similar_sites::SimilarSites;
+use crate::query::sites::similar::SimilarSites;
 use crate::screen::ScreenService;
 use axum::Router;
 use futures::future::{BoxFuture, Either};

@@ -26,6 +26,7 @@ mod wire;
 
 pub use measures::{split_measures, split_ratio, split_statistic};
 pub use minutes::MINUTE_STEPS;
+pub use top::shortlist::{ListStage, NodeSums};
 pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
 pub use wire::{kind_filter_name, parse_calendar, with_site_calendar};
 
@@ -102,12 +103,14 @@ pub struct Query {
     /// Time at which the query is asked. Relative times, `active` and the end of past steps depend on it. All nodes that answer a
     /// part of the query get the same time.
     pub as_of: EventTime,
-    /// True if a site may be stored in several spellings, so that a URL has rows in several shards.
+    /// True if a URL may have rows on several nodes, as when a site is stored in several spellings.
     pub has_spread_urls: bool,
     /// True if the URL and the time of publication are groups only to count pages, which may then come as a [list](partial::PageList).
     pub packs_pages: bool,
     /// Ascending [hashes](partial::counted_hash) of pages whose URLs are wanted. If there are any, a source leaves other pages out in place of packing them.
     pub sought_pages: Vec<u64>,
+    /// Stage of a top list of URLs.
+    pub stage: ListStage,
 }
 
 /// One site, or all of them.

@@ -15,7 +15,7 @@ use crate::health::flow::{FlowError, FlowFeed, FlowMonitor};
 use crate::live::event_feed::EventFeed;
 use crate::live::{Feed, SubscriptionError, Subscriptions};
 use crate::query::QueryService;
-use crate::query::similar_sites::SimilarSites;
+use crate::query::sites::similar::SimilarSites;
 use crate::screen::ScreenService;
 use axum::Router;
 use axum::http;

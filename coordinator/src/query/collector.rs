@@ -37,7 +37,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_model::query::partial::PartialFacts;
-use tidemark_model::query::{Field, Filter, Predicate, Query, ValuePart};
+use tidemark_model::query::{Field, Filter, ListStage, Predicate, Query, ValuePart};
 use tidemark_server::explain::Step;
 use tokio::sync::oneshot;
 
@@ -65,10 +65,14 @@ impl PartialCollector<'_> {
     /// Runs all rounds that the query needs.
     pub(super) async fn run(&self) -> Result<CollectedPartials, AnswerError> {
         let mut collected = Step::new("ask the nodes").run(self.first_round()).await?;
+        if collected.needs_ranking() {
+            return Ok(collected);
+        }
         if has_spread_urls(self.query, &contents(&collected)) {
             // A row that one node has dropped may be large together with that of the other spelling.
             let mut query = Query::clone(self.query);
             query.has_spread_urls = true;
+            query.stage = ListStage::Direct;
             let query = Arc::new(query);
             drop(collected);
             let again = PartialCollector { query: &query, cache: None, follower: 0, ..*self };
@@ -156,11 +160,14 @@ impl PartialCollector<'_> {
             |routing: &ReadRouting| FanoutScheduler::for_all_shards(routing, self.timing(self.deadline));
         let send = |request: &ShardRequest| self.call_node(request, questions);
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
+        let all_need_rankings = |outcomes: &Vec<Outcome>| {
+            outcomes.iter().all(|outcome| outcome.partial().is_some_and(NodePartial::needs_ranking))
+        };
         let mut end = self.deadline.half();
-        round.run_until(end.at()).await;
+        round.run_until_any(end.at(), all_need_rankings).await;
         if round.is_over() || !self.needs_further_round(questions, round.replies().collect()) {
             end = self.deadline;
-            round.run_until(end.at()).await;
+            round.run_until_any(end.at(), all_need_rankings).await;
         }
         let result = round.finish(end);
         if self.has_usual_latency() {

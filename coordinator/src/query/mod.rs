@@ -22,7 +22,7 @@ mod receipts;
 mod refresh;
 mod round;
 mod scheduler;
-pub(crate) mod similar_sites;
+mod shortlist;
 pub(crate) mod sites;
 mod stored_urls;
 
@@ -50,6 +50,7 @@ use node_partial::CollectedPartials;
 use partial_cache::PartialCache;
 use quotas::{QuotaTracker, SiteQuotas};
 use refresh::FollowCalls;
+use shortlist::{RankedList, needs_ranking};
 use std::borrow::Cow;
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
@@ -179,7 +180,7 @@ impl QueryService {
         self.metrics.query_ended(outcome, start.elapsed());
     }
 
-    /// Answers a query from the nodes of one region. Only a query with permits counts against its site's quota.
+    /// Answers a query from the nodes of one region.
     async fn answer_from<F: Form>(
         &self,
         peers: &Peers,
@@ -188,25 +189,37 @@ impl QueryService {
         job: &Job,
     ) -> Result<Held<F>, AnswerError> {
         let measures = self.measure_definitions(query);
-        let deadline = Deadline::after(timeout);
+        let mut deadline = Deadline::after(timeout);
         let (query, unknown_urls) = self.with_stored_urls(job, peers, query, deadline, None).await?;
-        let query = &query;
-        let probe = query.versus_probe().map(Arc::new);
-        let answering = self.collector(job, peers, query, &measures, deadline, None);
-        let probing =
-            probe.as_ref().map(|probe| self.collector(job, peers, probe, &measures, deadline, None));
-        let (collected, probed) = tokio::try_join!(answering.run(), probe::collect_probe(probing))?;
-        if job.has_permits() {
-            let probed_rows = probed.as_ref().map_or(0, CollectedPartials::rows_scanned);
-            self.quotas.charge(
-                query.site.name(),
-                collected.rows_scanned().saturating_add(probed_rows),
-                self.clock.now(),
-            );
+        let mut list = None;
+        loop {
+            let query = &self.staged(job, peers, &query, deadline, list.as_mut()).await?;
+            let probe = query.versus_probe().map(Arc::new);
+            let answering = self.collector(job, peers, query, &measures, deadline, None);
+            let probing =
+                probe.as_ref().map(|probe| self.collector(job, peers, probe, &measures, deadline, None));
+            let asked_at = Instant::now();
+            let (collected, probed) = tokio::try_join!(answering.run(), probe::collect_probe(probing))?;
+            for collected in probed.iter().chain([&collected]) {
+                self.charge(job, query, collected);
+            }
+            if list.is_none() && needs_ranking(&collected, probed.as_ref()) {
+                // That reply takes no time, unless it has waited for the other queries of a screen.
+                deadline = deadline.postponed(asked_at.elapsed());
+                list = Some(RankedList::new(None));
+                continue;
+            }
+            let mut answer = self.merge::<F>(peers, collected, Arc::clone(query), job).await?;
+            missing::add(answer.value.facts(), unknown_urls);
+            return self.with_probe(peers, answer, query, probe.zip(probed)).await;
         }
-        let mut answer = self.merge::<F>(peers, collected, Arc::clone(query), job).await?;
-        missing::add(answer.value.facts(), unknown_urls);
-        self.with_probe(peers, answer, query, probe.zip(probed)).await
+    }
+
+    /// Counts scanned rows against the site's quota, if the job has permits. A live answer has none.
+    fn charge(&self, job: &Job, query: &Query, collected: &CollectedPartials) {
+        if job.has_permits() {
+            self.quotas.charge(query.site.name(), collected.rows_scanned(), self.clock.now());
+        }
     }
 
     /// Returns the definitions of the query's measures, as the schema spells them. `active` and ad hoc ones are the same everywhere, and left out.

@@ -18,6 +18,12 @@ pub(super) struct NodePartial {
     pub(super) reply: Arc<v1::PartialReply>,
 }
 
+impl NodePartial {
+    pub(super) fn needs_ranking(&self) -> bool {
+        self.reply.needs_ranking && !self.reply.answered.is_empty()
+    }
+}
+
 /// Partials of all shards that were answered for.
 pub(super) struct CollectedPartials {
     /// Replies for disjoint sets of shards.
@@ -38,6 +44,17 @@ impl CollectedPartials {
         let days = || self.answering().filter_map(|content| content.reply.replaced_days);
         let newest = days().map(|days| days.after).max()?;
         (self.answering().count() > 1 && days().any(|days| days.before != newest)).then_some(newest)
+    }
+
+    /// Returns true if a node has read nothing, because the query must be [ranked](super::shortlist) first.
+    pub(super) fn needs_ranking(&self) -> bool {
+        self.answering().any(NodePartial::needs_ranking)
+    }
+
+    /// Returns false if some data cannot be read now. Days that are no longer kept do not count.
+    pub(super) fn is_readable(&self) -> bool {
+        self.missing.is_empty()
+            && !self.replies.iter().any(|reply| reply.content.partial.facts.ask_another_owner)
     }
 
     fn answering(&self) -> impl Iterator<Item = &NodePartial> {

@@ -6,6 +6,7 @@
 use super::node_partial::{CollectedPartials, NodePartial};
 use super::refresh::{FollowedQuery, RefreshTimes};
 use super::round::NodeReply;
+use super::shortlist::RankedList;
 use super::{QueryService, missing};
 use crate::cluster::routing::{Peer, ReadRouting};
 use std::sync::atomic::AtomicBool;
@@ -26,6 +27,8 @@ pub struct RefreshCache {
     pub(super) lookups: Vec<PartialCache>,
     /// True if the last answer needed all rows of the nodes, because the site has several spellings.
     pub(super) has_spread_urls: bool,
+    /// Set once a node has asked for a ranking.
+    pub(super) list: Option<Box<RankedList>>,
     pub(super) times: RefreshTimes,
 }
 
@@ -70,6 +73,11 @@ impl PartialCache {
     /// Returns a cache for one answer. Nodes keep its query by its text, and send whole partials.
     pub(super) fn unnamed() -> Self {
         Self { follower: OnceLock::from(0), ..Self::default() }
+    }
+
+    /// Returns an empty cache for a further query of the same answer.
+    pub(super) fn sibling(&self) -> Self {
+        if self.follower.get() == Some(&0) { Self::unnamed() } else { Self::default() }
     }
 
     pub(super) fn follower(&self, queries: &QueryService) -> u64 {

@@ -12,6 +12,7 @@ pub(crate) use followed::{FollowedQuery, MAX_FOLLOWED};
 use super::collector::{contents, has_spread_urls};
 use super::partial_cache::{PartialCache, RefreshCache};
 use super::probe::collect_probe;
+use super::shortlist::{RankedList, needs_ranking};
 use super::{AnswerError, Form, LONG_TIMEOUT, QueryService, missing};
 use crate::admission::{Held, Job};
 use crate::cluster::fanout::Deadline;
@@ -63,13 +64,14 @@ impl RefreshCache {
 
     /// Returns true if all nodes keep the query.
     pub(crate) fn is_kept(&self) -> bool {
-        self.answer.is_kept
+        self.answer.is_kept && self.list.as_deref().is_none_or(RankedList::is_kept)
     }
 
     /// Drops the partials, so that the next answer is computed in any case.
     pub(crate) fn clear(&mut self) {
         self.followed = None;
         self.has_spread_urls = false;
+        self.list = None;
         for partials in [&mut self.answer, &mut self.probe].into_iter().chain(&mut self.lookups) {
             partials.clear();
         }
@@ -85,8 +87,16 @@ impl RefreshCache {
 
     /// Returns the query if increments alone keep it up to date.
     pub(crate) fn followed(&mut self) -> Option<&mut FollowedQuery> {
-        let needs_lookups = !self.lookups.is_empty();
+        let needs_lookups =
+            !self.lookups.is_empty() || self.list.as_deref().is_some_and(RankedList::is_ranked);
         self.followed.as_deref_mut().filter(|followed| !followed.is_lost() && !needs_lookups)
+    }
+
+    /// Returns the time that the next answer gets, even if that of queries is shorter.
+    fn needed_time(&self, query: &Query) -> Duration {
+        let needed =
+            if has_long_range(query) || self.is_slow() { self.times.needed() } else { Duration::ZERO };
+        if self.is_kept() && self.answer.has_moved(query) { needed.max(MOVING_TIMEOUT) } else { needed }
     }
 
     /// Returns true if the query is treated like a long range. On a busy node, each short attempt would end without any numbers.
@@ -122,10 +132,19 @@ impl QueryService {
         query: Arc<Query>,
         cache: &'a mut RefreshCache,
     ) -> BoxFuture<'a, Result<Option<Held<F>>, AnswerError>> {
-        // The cache may already have the partials of an answer that then fails.
-        Box::pin(
-            async move { self.try_refresh(job, wire, query, cache).await.inspect_err(|_| cache.clear()) },
-        )
+        Box::pin(async move {
+            let may_offer = cache.list.is_none();
+            let mut result =
+                self.try_refresh(job, wire, Arc::clone(&query), self.settings.timeout, cache).await;
+            if may_offer && cache.list.is_some() {
+                // Both stages read all their events, perhaps just when all ranges move.
+                result = self
+                    .try_refresh(job, wire, query, self.settings.timeout.max(MOVING_TIMEOUT), cache)
+                    .await;
+            }
+            // The cache may already have the partials of an answer that then fails.
+            result.inspect_err(|_| cache.clear())
+        })
     }
 
     async fn try_refresh<F: Form>(
@@ -133,22 +152,25 @@ impl QueryService {
         job: &Job,
         wire: &v1::Query,
         asked: Arc<Query>,
+        timeout: Duration,
         cache: &mut RefreshCache,
     ) -> Result<Option<Held<F>>, AnswerError> {
+        let reads_sums =
+            cache.list.as_ref().is_some_and(|list| !list.is_kept() || cache.answer.has_moved(&asked));
+        let ranking_turn = if reads_sums { job.turn().await } else { None };
         let started = Instant::now();
-        let needed =
-            if has_long_range(&asked) || cache.is_slow() { cache.times.needed() } else { Duration::ZERO };
-        let mut timeout = self.settings.timeout.max(needed);
-        if cache.is_kept() && cache.answer.has_moved(&asked) {
-            timeout = timeout.max(MOVING_TIMEOUT);
-        }
+        let timeout = timeout.max(cache.needed_time(&asked));
         let deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
         let (mut query, unknown_urls) =
             self.with_stored_urls(job, &self.peers, &asked, deadline, Some(&mut cache.lookups)).await?;
-        let looked_up = Instant::now();
         if cache.has_spread_urls {
             Arc::make_mut(&mut query).has_spread_urls = true;
+            cache.list = None;
         }
+        let query = self.staged(job, &self.peers, &query, deadline, cache.list.as_deref_mut()).await?;
+        drop(ranking_turn);
+        let unknown_urls = unknown_urls.or_else(|| cache.list.as_ref()?.gap.clone());
+        let looked_up = Instant::now();
         let probe = query.versus_probe().map(Arc::new);
         cache.answer.set_query(&query);
         match &probe {
@@ -185,7 +207,7 @@ impl QueryService {
         Ok(Some(self.derive(wire, answer).await?))
     }
 
-    /// Asks for whole partials. Nodes leave out those that the cache has.
+    /// Asks for whole partials. Nodes leave out those that the cache has. If they ask for a ranking, only the cache changes.
     async fn refresh_in_full<F: Form>(
         &self,
         job: &Job,
@@ -199,9 +221,10 @@ impl QueryService {
             .as_ref()
             .map(|probe| self.collector(job, &self.peers, probe, &measures, deadline, Some(&cache.probe)));
         let (collected, probed) = tokio::try_join!(answering.run(), collect_probe(probing))?;
-        // A live answer has no permits. The further queries of a link's single query have.
-        if job.has_permits() {
-            self.quotas.charge(query.site.name(), collected.rows_scanned(), self.clock.now());
+        self.charge(job, &query, &collected);
+        if needs_ranking(&collected, probed.as_ref()) {
+            cache.list = Some(Box::new(RankedList::new(Some(cache.answer.sibling()))));
+            return Ok(None);
         }
         cache.times.note(started.elapsed(), collected.missing.is_empty());
         cache.has_spread_urls = has_spread_urls(&asked, &contents(&collected));

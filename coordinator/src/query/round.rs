@@ -103,9 +103,14 @@ where
 
     /// Runs until the round is over, or until the given time.
     pub(super) async fn run_until(&mut self, end: Instant) {
+        self.run_until_any(end, |_| false).await;
+    }
+
+    /// The same, but a reply may make all others needless.
+    pub(super) async fn run_until_any(&mut self, end: Instant, is_enough: impl Fn(&T) -> bool) {
         loop {
             let now = Instant::now();
-            if self.is_over() || now >= end {
+            if self.is_over() || now >= end || self.counted.values().any(|reply| is_enough(&reply.content)) {
                 return;
             }
             for request in self.scheduler.next_requests(now) {

@@ -3,6 +3,8 @@
 //! Owns: the union of the sites of all nodes, and detecting that it is complete.
 //! Does not own: calls to nodes (`fanout`), the sites of a single node.
 
+pub(crate) mod similar;
+
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::{Peer, ReadRouting};

@@ -138,9 +138,7 @@ impl QueryService {
         let replies = || collected.replies.iter().map(|reply| &reply.content);
         let keeps_parameters =
             replies().next().is_some() && !replies().any(|content| content.reply.removes_parameters);
-        // Days that are no longer kept have no URLs, so only data that cannot be read now is a gap here.
-        let is_readable =
-            collected.missing.is_empty() && !replies().any(|content| content.partial.facts.ask_another_owner);
+        let is_readable = collected.is_readable();
         let answer = self.merge(peers, collected, Arc::clone(&query), job).await?;
         Ok(LookupOutcome { answer, is_readable, keeps_parameters })
     }

@@ -1,6 +1,7 @@
 //! Subscriptions, with paused time.
 
 mod increments;
+mod shortlists;
 
 use super::support::fake_node::{Behavior, NodeCall};
 use super::support::paused_cluster::PausedCluster;

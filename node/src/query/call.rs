@@ -7,7 +7,7 @@ use super::job::Job;
 use super::live::Tick;
 use super::live::cache::{CacheKey, LockedEntry, Repetition};
 use super::live::spans::ALL_TIME;
-use super::part_readers::PartReaders;
+use super::part_readers::{PartReaders, RANKED_FROM_EVENTS};
 use super::query_context::QueryContext;
 use super::shared_reads::SharedReads;
 use super::watermark::{SnapshotName, Watermark};
@@ -16,11 +16,13 @@ use crate::shard::ShardReader;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tidemark_history::catalog::part::is_part;
+use tidemark_history::reader::ShardFilter;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::Query;
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::{ScanContext, ranges_of};
+use tidemark_model::query::{ListStage, Query};
 use tidemark_server::explain::Step;
 use tokio::time::{Instant, timeout_at};
 
@@ -44,11 +46,13 @@ pub(crate) struct NodeAnswer {
     pub(crate) answered: Vec<ShardId>,
     /// 0 if the partial is not kept.
     pub(crate) version: u64,
+    pub(crate) slack: u64,
+    pub(crate) needs_ranking: bool,
 }
 
 impl NodeAnswer {
-    pub(super) fn once(NodePartial { partial, answered }: NodePartial) -> Self {
-        Self { partial: Some(partial), answered, version: 0 }
+    pub(super) fn once(NodePartial { partial, answered, slack }: NodePartial) -> Self {
+        Self { partial: Some(partial), answered, slack, ..Self::default() }
     }
 }
 
@@ -199,6 +203,11 @@ impl QueryExecutor {
         SeatedQuery { ctx, shards, .. }: &SeatedQuery,
         live: Option<(LockedEntry, &Arc<Tick>)>,
     ) -> Result<NodeAnswer, QueryRefused> {
+        if ctx.query.stage == ListStage::Offer && Box::pin(self.needs_ranking(ctx, shards)).await {
+            let partial = Some(Partial::new(&ctx.query));
+            let answered = shards.iter().map(ShardReader::id).collect();
+            return Ok(NodeAnswer { partial, answered, needs_ranking: true, ..NodeAnswer::default() });
+        }
         if let Some((entry, tick)) = live
             && let Some(answer) = self.answer_live(entry, tick, shards, ctx).await?
         {
@@ -217,12 +226,31 @@ impl QueryExecutor {
         Box::pin(self.plan_and_run(shards, &Arc::new(ctx))).await.map(NodeAnswer::once)
     }
 
+    /// Returns true if other nodes would read the same large parts for a list of URLs.
+    async fn needs_ranking(&self, ctx: &QueryContext, asked: &[ShardReader]) -> bool {
+        if !self.repeats_reads(ctx, asked) {
+            return false;
+        }
+        let ctx = self.renewed(ctx);
+        if self.fewer_readers(&ctx, asked).is_some() {
+            return false;
+        }
+        let files = self.select_files(&ctx, &ShardFilter::default()).await;
+        let parts = files.cold.iter().map(|file| &file.segment).filter(|table| is_part(table));
+        let footers = join_all(parts.map(|part| self.history.reader.cold_footer(part))).await;
+        let events = footers.iter().flatten().map(|footer| footer.count_events(ctx.query.site.only()));
+        events.fold(0, u64::saturating_add) >= RANKED_FROM_EVENTS
+    }
+
+    fn repeats_reads(&self, ctx: &QueryContext, asked: &[ShardReader]) -> bool {
+        ctx.part_readers == PartReaders::Owners && asked.len() < self.resources.rules.shards.get() as usize
+    }
+
     /// Returns the readers that a list of URLs tries first. A live query, which shares no totals, may gain rows on any node.
     fn fewer_readers(&self, ctx: &QueryContext, asked: &[ShardReader]) -> Option<PartReaders> {
         let all = self.resources.rules.shards;
-        let can_share = ctx.scan_context.shares_totals && asked.len() < all.get() as usize;
-        let history =
-            ctx.committed.history().filter(|_| can_share && ctx.part_readers == PartReaders::Owners)?;
+        let can_share = ctx.scan_context.shares_totals && self.repeats_reads(ctx, asked);
+        let history = ctx.committed.history().filter(|_| can_share)?;
         PartReaders::for_lookup(&ctx.query)
             .or_else(|| PartReaders::for_merged_urls(&ctx.query, history, &ctx.days, all))
     }

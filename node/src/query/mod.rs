@@ -50,9 +50,9 @@ use tidemark_history::reader::{Reader, ShardFilter};
 use tidemark_model::data::schema::Measure;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::query::Query;
 use tidemark_model::query::partial::{Partial, TooManyRows};
 use tidemark_model::query::scan::{OtherUrls, RankedUrls, order_query};
+use tidemark_model::query::{ListStage, Query};
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -70,6 +70,8 @@ const MAX_RECEIPT_CALLS: usize = 4;
 pub(crate) struct NodePartial {
     pub(crate) partial: Partial,
     pub(crate) answered: Vec<ShardId>,
+    /// The most that any sum of a [ranking](ListStage::Ranking) may lack.
+    pub(crate) slack: u64,
 }
 
 impl NodePartial {
@@ -267,6 +269,11 @@ impl QueryExecutor {
         check_shards(&ranked, scope)?;
         if query.needs_only_order_measure() && dropped.is_none() {
             return Ok(ranked);
+        }
+        if let (ListStage::Ranking, Some(dropped)) = (&query.stage, &dropped) {
+            // A slack of 0 would hide dropped URLs whose sums are 0.
+            ranked.slack = dropped.most().max(1);
+            return Ok(ranked.change(scope.ctx, Partial::truncate_to_limit).await?.0);
         }
 
         let facts = std::mem::take(&mut ranked.partial.facts);

@@ -19,6 +19,8 @@ use tidemark_proto::v1;
 
 /// Age from which events are committed, unless they are late.
 const COMMITTED_AFTER: Duration = Duration::from_secs(600);
+/// Events of a site in parts from which a top list takes [stages](tidemark_model::query::ListStage). Below it, a further round would save little.
+pub(super) const RANKED_FROM_EVENTS: u64 = 65_536;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PartReaders {
@@ -36,7 +38,11 @@ impl PartReaders {
     pub(crate) fn new(query: &Query, shares_parts: bool) -> Self {
         let keeps_all_rows =
             !query.group_by.contains(&Field::Url) || (query.group_by.len() == 1 && has_room_for_urls(query));
-        if shares_parts && keeps_all_rows { Self::OnePerPart } else { Self::Owners }
+        if shares_parts && (keeps_all_rows || query.stage.shares_parts()) {
+            Self::OnePerPart
+        } else {
+            Self::Owners
+        }
     }
 
     /// Returns the readers for a query that wants all values of listed URLs, such as their headlines. These may still exceed the limit.

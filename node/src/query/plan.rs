@@ -100,7 +100,7 @@ pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snaps
     let drops_rows = !query.is_part() && !lists_few_urls(query);
     if drops_rows && ranks_urls && (has_few_segments || is_large) {
         if has_cold_tables && can_omit_small_pages(query) {
-            let pages = FIRST_PAGES.max(query.limit.saturating_mul(FIRST_PAGES_PER_ROW));
+            let pages = FIRST_PAGES.max(query.wanted_rows().saturating_mul(FIRST_PAGES_PER_ROW));
             strategies.push(Strategy::Ranked { by: Ranking::FirstPages(pages), is_large });
         }
         strategies.push(Strategy::Ranked { by: Ranking::UrlSums, is_large });
@@ -130,7 +130,7 @@ pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snaps
 
 /// Returns the pages that a cold table of some days adds to [`Ranking::FirstPages`].
 pub(super) fn first_pages_for_days(most: usize, days: usize, query: &Query) -> usize {
-    (days * FIRST_PAGES_PER_DAY).max(MIN_FIRST_PAGES).max(query.limit * FIRST_PAGES_PER_ROW).min(most)
+    (days * FIRST_PAGES_PER_DAY).max(MIN_FIRST_PAGES).max(query.wanted_rows() * FIRST_PAGES_PER_ROW).min(most)
 }
 
 /// Returns true if the node may drop rows before it has read all their measures: no other node has rows of the same groups.

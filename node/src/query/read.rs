@@ -206,7 +206,7 @@ impl Reading<'_> {
         for gap in self.ctx.unreadable_days.values().cloned().chain(not_loaded) {
             partial.facts.note_unreadable(gap);
         }
-        let part = NodePartial { partial, answered: views.answered };
+        let part = NodePartial { partial, answered: views.answered, slack: 0 };
         Ok(ReadResult { pass: self.pass.clone(), part, ctx: Arc::clone(self.ctx) })
     }
 

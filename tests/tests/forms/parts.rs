@@ -65,13 +65,17 @@ struct Day {
 
 impl Day {
     async fn start() -> Self {
+        Self::start_with(300).await
+    }
+
+    async fn start_with(merged_events: u64) -> Self {
         let clock = clock();
         let midnight = days_before(clock.now(), 0);
         advance(&clock, 175 * MINUTE);
         let cluster = Cluster::start(3, 8, clock.clone(), |node, coordinator| {
             relax_timeouts(node, coordinator);
             node.compact_after = 60 * MINUTE;
-            node.merged_events = 300;
+            node.merged_events = merged_events;
         });
         let cluster = cluster.await;
         cluster.http.post("/v1/events", json!(events(midnight)).to_string()).await;
@@ -264,5 +268,95 @@ async fn live_answers_follow_a_merge_and_a_range_that_moves_over_parts() {
             }
         }
         advance(&day.clock, 15 * MINUTE);
+    }
+}
+
+fn top_list() -> Value {
+    json!({"site": SMALL, "from": "today", "groupBy": ["url"], "measures": ["views", "visitors"], "limit": 3})
+}
+
+impl Day {
+    /// Gives the site enough events for the stages of a top list. Each hour has its own first pages, and `/steady` is the first of all.
+    async fn with_large_site() -> Self {
+        let day = Self::start_with(20_000).await;
+        for (hour, events) in [(0, 34_000_u32), (1, 34_000), (2, 2_000)] {
+            let event = |at: u32| {
+                let url = match at % 10 {
+                    0 | 1 => "/steady".to_owned(),
+                    2 => format!("/old/{at}"),
+                    _ => format!("/{hour}/{}", (at / 10).trailing_ones()),
+                };
+                let time = day.midnight.plus(hour * 60 * MINUTE).to_string();
+                json!({"site": SMALL, "url": url, "time": time, "visitor": (at % 700).to_string(), "dimensions": {"device": (at % 3).to_string()}})
+            };
+            for events in Vec::from_iter((0..events).map(event)).chunks(4_000) {
+                assert_eq!(day.cluster.http.post("/v1/events", json!(events).to_string()).await.0, 200);
+            }
+        }
+        day.cluster.until_committed().await;
+        day
+    }
+
+    async fn merge_large_site(&self) {
+        advance(&self.clock, 61 * MINUTE);
+        let differs = || async {
+            let parts = opened_parts(&self.cluster, &json!({"site": SMALL, "from": "today"})).await;
+            let opened = opened_parts(&self.cluster, &top_list()).await;
+            (parts == 0 || opened != 2 * parts).then(|| format!("{opened} of {parts}"))
+        };
+        until("each of two stages opens each part once", WAIT_TIMEOUT, differs).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_node_reads_each_large_part_for_each_stage_of_a_top_list() {
+    let day = Day::with_large_site().await;
+    let changes = [
+        ("limit", json!(3)),
+        ("limit", json!(100)),
+        ("versus", json!("1h")),
+        ("orderBy", json!("visitors")),
+        ("filters", json!([{"dimension": "device", "in": ["1"]}])),
+        ("filters", json!([{"dimension": "url", "prefix": "/1/"}])),
+    ];
+    let questions = changes.map(|(field, value)| {
+        let mut question = top_list();
+        question[field] = value;
+        question["to"] = json!(day.midnight.plus(170 * MINUTE).to_string());
+        question
+    });
+    let (expected, _) = ask_all(&day.cluster.http, &questions).await;
+    day.merge_large_site().await;
+    assert_eq!(day.cluster.http.rows(top_list()).await[0][..2], [json!("/steady"), json!(14_000)]);
+    assert_same_answers(&day.cluster.http, &questions, &expected).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_live_top_list_of_large_parts_gains_a_url_that_was_on_no_shortlist() {
+    let day = Day::with_large_site().await;
+    day.merge_large_site().await;
+    let query = v1::Query {
+        site: SMALL.to_owned(),
+        from: "today".to_owned(),
+        group_by: vec!["url".to_owned()],
+        measures: vec!["views".to_owned()],
+        limit: 6,
+        ..v1::Query::default()
+    };
+    let address = format!("http://{}", day.cluster.http_address);
+    let mut live = Subscription::new(vec![address], vec![query], Duration::from_millis(100), 1).unwrap();
+    live.next().await.unwrap();
+    for (url, views, row, total) in
+        [("/steady", 1, 0, 14_001), ("/steady", 1, 0, 14_002), ("/old/9992", 4_000, 5, 4_002)]
+    {
+        day.cluster
+            .http
+            .post("/v1/events", json!(vec![json!({"site": SMALL, "url": url}); views]).to_string())
+            .await;
+        let shows =
+            |live: Value| live["rows"][row] == json!([url, total]) && live["facts"]["complete"] == true;
+        while !live.answer(0).map(answer_to_json).is_some_and(shows) {
+            timeout(WAIT_TIMEOUT, live.next()).await.unwrap().unwrap();
+        }
     }
 }

@@ -5,6 +5,8 @@
 //!
 //! Invariant: a step is cut only when no unread day can add to it, in the range or in the earlier range of a comparison.
 
+pub(super) mod shortlist;
+
 use super::Query;
 use super::partial::Partial;
 use crate::data::time::{EventTime, Granularity};

@@ -20,7 +20,7 @@ use crate::data::time::{BUCKET_SECONDS, EventTime, Granularity, parse_offset};
 use crate::data::web::canonical;
 use crate::query::measures::ParsedMeasures;
 use crate::query::similar::did_you_mean;
-use crate::query::{MINUTE_STEPS, StoredUrls, limits, minutes, steps};
+use crate::query::{ListStage, MINUTE_STEPS, StoredUrls, limits, minutes, steps};
 use filters::{filter_to_wire, parse_filters};
 use std::time::Duration;
 use tidemark_proto::v1;
@@ -83,6 +83,7 @@ impl Query {
             has_spread_urls: false,
             packs_pages: false,
             sought_pages: Vec::new(),
+            stage: ListStage::Direct,
         })
     }
 
@@ -129,9 +130,7 @@ impl Query {
     /// Encodes the query for nodes. They return one more row per time step, so that the coordinator detects that the answer is
     /// truncated. Nodes refuse more than the largest limit.
     pub fn to_node_wire(&self) -> v1::Query {
-        // Nodes up to 0.3.0 know no derived order. They send the rows with the largest sums, as many as they can.
-        let limit = if self.derived_order.is_some() { self.limit.max(MAX_LIMIT) } else { self.limit };
-        v1::Query { limit: self.node_limit(limit), fill: None, ..self.to_wire() }
+        v1::Query { limit: self.node_limit(self.limit), fill: None, ..self.to_wire() }
     }
 
     pub(super) fn node_limit(&self, limit: usize) -> u32 {

@@ -11,7 +11,7 @@ use crate::health::flow::FlowMonitor;
 use crate::live::Subscriptions;
 use crate::metrics::CoordinatorMetrics;
 use crate::query::QueryService;
-use crate::query::similar_sites::SimilarSites;
+use crate::query::sites::similar::SimilarSites;
 use crate::screen::ScreenService;
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, Mutex};

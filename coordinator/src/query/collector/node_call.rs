@@ -54,6 +54,7 @@ impl Outcome {
 
 impl PartialCollector<'_> {
     pub(super) fn question(&self) -> Question {
+        let (stage, shortlist) = self.query.stage.to_wire();
         let request = v1::PartialRequest {
             query: Some(self.query.to_node_wire()),
             shard_count: self.shard_count,
@@ -70,6 +71,8 @@ impl PartialCollector<'_> {
             has_spread_urls: self.query.has_spread_urls,
             packs_pages: self.query.packs_pages,
             sought_pages: self.query.sought_pages.clone(),
+            stage: stage.into(),
+            shortlist,
             explain: Step::current().is_recorded(),
             is_for_link: self.job.is_for_link(),
             snapshot: self.job.snapshot(),
@@ -159,7 +162,9 @@ fn check_shards(reply: &mut v1::PartialReply, requested: &[u32]) -> Result<(), N
 impl Question {
     /// Lets each node read the events of its own shards. Nodes do not keep that partial, because the next round shares again.
     pub(super) fn by_shard(self) -> Self {
+        let is_offer = self.request.stage() == v1::ListStage::Offer;
         let request = v1::PartialRequest {
+            stage: if is_offer { v1::ListStage::Unspecified.into() } else { self.request.stage },
             shares_totals: false,
             shares_parts: false,
             live: false,

@@ -49,6 +49,10 @@ pub(crate) enum NodeCall {
 #[derive(Clone, Debug)]
 pub(crate) enum Behavior {
     Healthy,
+    /// Asks for a ranking of each top list. The other behaviors know no stages.
+    HasLargeParts {
+        can_rank: bool,
+    },
     /// Never replies to calls of this kind.
     HangsOn(NodeCall),
     Slow(Duration),
@@ -194,6 +198,7 @@ impl FakeNodeState {
         }
         query.stored_urls = StoredUrls::from_wire(request.stored_urls.clone());
         let removes_parameters = query.match_urls(&KeepParams::default());
+        query.enter_stage(request.stage(), request.shortlist.clone());
         let answered: Vec<u32> =
             request.shards.iter().copied().filter(|shard| !lacks.contains(shard)).collect();
         let buckets: Vec<Vec<Arc<Frame>>> = answered.iter().map(|&shard| self.buckets(shard)).collect();
@@ -206,6 +211,18 @@ impl FakeNodeState {
             not_ready: request.shards.iter().copied().filter(|shard| lacks.contains(shard)).collect(),
             ..v1::PartialReply::default()
         }
+    }
+
+    fn staged_partial(&self, request: &v1::PartialRequest, can_rank: bool) -> v1::PartialReply {
+        let reply = match request.stage() {
+            v1::ListStage::Offer => {
+                let no_rows = self.partial(request, &request.shards).partial;
+                v1::PartialReply { partial: no_rows, needs_ranking: true, ..self.partial(request, &[]) }
+            }
+            v1::ListStage::Ranking if !can_rank => self.partial_without_history(request),
+            _ => self.partial(request, &[]),
+        };
+        v1::PartialReply { knows_stages: true, ..reply }
     }
 
     fn partial_without_history(&self, request: &v1::PartialRequest) -> v1::PartialReply {
@@ -280,6 +297,12 @@ impl Cluster for FakeNodeState {
             request.query.iter().flat_map(|query| &query.filters).any(|filter| filter.part.is_some());
         let has_days = request.query.as_ref().is_some_and(|query| query.granularity == "1d");
         let reply = match self.enter(NodeCall::Partial).await? {
+            Behavior::HasLargeParts { can_rank } => self.staged_partial(&request, can_rank),
+            _ if !request.shortlist.is_empty() => {
+                return Err(
+                    v1::Cause::QueryTooLarge.attach_to(Status::invalid_argument("all URLs are too many"))
+                );
+            }
             Behavior::HangsOnDays if has_days => future::pending().await,
             Behavior::HangsOnWholeSites if !is_part => future::pending().await,
             Behavior::NotReadyFor(lacks) => self.partial(&request, &lacks),

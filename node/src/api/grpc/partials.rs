@@ -178,6 +178,8 @@ impl Inner {
             self.asked_shards(&mut request, last_shards)?;
         let replacement = take(&mut request.replacement);
         let repetition = request.live.then(|| repetition(&mut request));
+        let stage = request.stage();
+        let request_bytes = request.encoded_len();
         let wire = request.query.ok_or_else(|| Status::invalid_argument("query: is missing"))?;
         // All nodes answer for the caller's time. The clock that closes buckets decides which of them are open.
         let as_of = if request.as_of_ms > 0 { EventTime::from_unix_ms(request.as_of_ms) } else { now };
@@ -196,9 +198,10 @@ impl Inner {
         let keep_params = self.keep_params.clone();
         let job =
             self.queries.budgets.start_within(call, JobOwner::new(query.site.only(), request.is_for_link));
-        let filters = job.reserve(QUERY_COPIES * wire.encoded_len())?;
+        let filters = job.reserve(QUERY_COPIES * request_bytes)?;
         let matching = job.run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
-        let (removes_parameters, query) = matching.await?;
+        let (removes_parameters, mut query) = matching.await?;
+        query.enter_stage(stage, request.shortlist);
         schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
         let scan_context = ScanContext {
             share: self.rules.dimension_values / (2 * self.rules.shards.get()),
@@ -213,6 +216,7 @@ impl Inner {
         let reply = v1::PartialReply {
             not_ready: not_ready.clone(),
             removes_parameters,
+            knows_stages: true,
             has_derived_order: query.derived_order.is_some(),
             replaced_days: Some(v1::ReplacedDays {
                 before: self.history.newest_replacement(&ranges),
@@ -236,7 +240,7 @@ impl Inner {
     async fn finish_reply(
         &self,
         PendingReply { job, ranges, gaps, steps, mut reply, .. }: PendingReply,
-        NodeAnswer { partial, answered, version }: NodeAnswer,
+        NodeAnswer { partial, answered, version, slack, needs_ranking }: NodeAnswer,
     ) -> Result<v1::PartialReply, Status> {
         if let Some(days) = &mut reply.replaced_days {
             days.after = self.history.newest_replacement(&ranges);
@@ -252,7 +256,7 @@ impl Inner {
             let _encoding = job.reserve(rows_bytes)?;
             reply.partial = Some(job.run_sized(rows_bytes, move || partial.to_wire()).await?);
         }
-        Ok(v1::PartialReply { version, plan: steps.to_wire(), ..reply })
+        Ok(v1::PartialReply { version, slack, needs_ranking, plan: steps.to_wire(), ..reply })
     }
 }
 

@@ -174,7 +174,7 @@ impl QueryExecutor {
         let (update, partial) = rows.await?;
         let partial = Some(partial?.checked()?);
         let answered = update.shards.iter().map(ShardReader::id).collect();
-        Ok(NodeAnswer { partial, answered, version })
+        Ok(NodeAnswer { partial, answered, version, ..NodeAnswer::default() })
     }
 }
 

@@ -102,6 +102,11 @@ pub struct RankedUrls {
 pub struct OtherUrls(BTreeMap<u32, u64>);
 
 impl OtherUrls {
+    /// Returns the largest of these numbers. The sum of a ranked URL lacks no more than that.
+    pub fn most(&self) -> u64 {
+        self.0.values().copied().max().unwrap_or(0)
+    }
+
     /// Returns whether none of them can be among the first rows, given the measures of the ranked URLs.
     pub fn are_below(&self, ranked: &Partial, query: &Query) -> bool {
         self.0.is_empty() || ranked.has_first_rows_above(&self.0, query)
