@@ -235,7 +235,7 @@ mod tests {
             all.sort();
             assert!(all[..=query.limit].iter().all(|(_, url)| urls.contains(url)), "seed {seed}");
         }
-        assert!((50..100).contains(&proven), "{proven}");
+        assert!(proven >= 90, "{proven}");
     }
 
     #[test]
