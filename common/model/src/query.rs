@@ -24,6 +24,7 @@ mod urls;
 pub mod versus;
 mod wire;
 
+pub use forms::begins_with_date;
 pub use measures::{split_measures, split_ratio, split_statistic};
 pub use minutes::MINUTE_STEPS;
 pub use top::shortlist::{ListStage, NodeSums};

@@ -21,6 +21,8 @@ use crate::data::web::story::headline::{self, SiteNames};
 use crate::data::web::story::{names, text};
 use std::collections::BTreeSet;
 
+const DATE_BYTES: usize = "2024-03-12".len();
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum StoryField {
     Title,
@@ -79,6 +81,13 @@ impl StoryField {
     }
 }
 
+/// Returns false for a time of publication like `March 12, 2024`, whose normal form begins otherwise.
+pub fn begins_with_date(time: &str) -> bool {
+    StoryField::PublishedAt
+        .normal_form("", time)
+        .is_none_or(|normal| normal.get(..DATE_BYTES) == time.get(..DATE_BYTES))
+}
+
 fn authors(byline: &str) -> String {
     names::join(ListDimension::Author, &names::authors(byline))
 }
@@ -98,6 +107,20 @@ impl Predicate {
     /// Returns true if one value of the condition can stand for several stored ones.
     pub fn joins_forms(&self) -> bool {
         self.as_written().is_some()
+    }
+
+    /// Returns the day, month or year with which a time of publication must begin. Among times that [begin with their dates](begins_with_date),
+    /// no other text passes.
+    pub fn date_prefix(&self) -> Option<&str> {
+        let Self::Url(extended) = self else { return None };
+        match extended.forms.as_ref()? {
+            FormsPredicate { field: StoryField::PublishedAt, written: Self::Prefix(prefix), .. }
+                if prefix.len() <= DATE_BYTES =>
+            {
+                Some(prefix)
+            }
+            _ => None,
+        }
     }
 
     /// Returns the condition as it was written, if it was extended to other forms or spellings.
@@ -177,9 +200,11 @@ impl FormsPredicate {
     }
 
     fn is_signed_form(&self, site: &str, value: &str) -> bool {
+        if value.is_empty() || self.signed_forms.is_empty() {
+            return false;
+        }
         let form = hash_text(value);
-        !value.is_empty()
-            && self.signed_forms.range((form, 0)..=(form, u64::MAX)).next().is_some()
+        self.signed_forms.range((form, 0)..=(form, u64::MAX)).next().is_some()
             && SiteNames::from_host(site)
                 .host_keys()
                 .any(|name| self.signed_forms.contains(&(form, hash_text(&name))))

@@ -30,6 +30,21 @@ pub enum MeasureColumn {
     Distributions(Vec<Distribution>),
 }
 
+/// Adds the amounts of some events to the sums of their keys. `keys` has an entry for each event.
+pub fn add_by_key(amounts: &[(usize, u64)], keys: &[impl Copy + Into<u32>], sums: &mut [u64]) {
+    let mut add = |&(event, amount): &(usize, u64)| {
+        let sum = &mut sums[keys[event].into() as usize];
+        *sum = sum.saturating_add(amount);
+    };
+    // Neighbours often have the same key, and each would wait for the one before.
+    let (first, second) = amounts.split_at(amounts.len() / 2);
+    for (first, second) in first.iter().zip(second) {
+        add(first);
+        add(second);
+    }
+    second[first.len()..].iter().for_each(add);
+}
+
 impl MeasureColumn {
     /// Makes an empty column for a measure with this aggregate.
     pub fn new(source: &Aggregate) -> Self {

@@ -2,7 +2,9 @@
 
 use super::rows::SiteScan;
 use crate::data::events::list::SEPARATOR;
+use crate::data::frames::column::positions_where;
 use crate::data::frames::dictionary::hash_text;
+use crate::data::frames::measure::NO_ROW;
 use crate::query::partial::Partial;
 use crate::query::{Field, Predicate, Query};
 use smallvec::{SmallVec, smallvec};
@@ -16,13 +18,15 @@ const MAX_KEPT_TARGETS: usize = 1 << 18;
 
 type Ids = SmallVec<[u32; 4]>;
 
-/// Rows of the answer for each row of a site.
+/// Marks the position of a group among rows of the answer.
+const IS_GROUP: u32 = 1 << 31;
+
+/// Rows of the answer for the rows of a site that have several authors or tags.
 pub(super) struct ListTargets<'a> {
     scan: &'a SiteScan<'a>,
     step: u32,
-    /// By row of the site: a position in `groups`.
-    group_by_row: Vec<u32>,
-    next_row: usize,
+    /// Rows of the site, each with a position in `groups`.
+    waiting: std::vec::IntoIter<(u32, u32)>,
     groups: Vec<ListGroup>,
     kept_targets: Vec<u32>,
 }
@@ -43,22 +47,33 @@ pub(super) struct Pairs {
 }
 
 impl<'a> ListTargets<'a> {
-    pub(super) fn new(scan: &'a SiteScan<'a>, step: u32) -> Self {
+    /// Also returns the target of each row that has just one, and [`NO_ROW`] for the others.
+    pub(super) fn new(scan: &'a SiteScan<'a>, step: u32, out: &mut Partial) -> (Self, Vec<u32>) {
         let mut groups = Vec::new();
-        let group_by_row = scan.rows(|url, ids| {
+        let mut targets = scan.rows(|url, ids| {
+            if scan.has_single_items(ids) {
+                return scan.out_row(step, url, ids, out);
+            }
             groups.push(ListGroup { url, ids: ids.into(), targets: None });
-            groups.len() as u32 - 1
+            IS_GROUP | (groups.len() as u32 - 1)
         });
-        Self { scan, step, group_by_row, next_row: 0, groups, kept_targets: Vec::new() }
+        let rows = if groups.is_empty() {
+            Vec::new()
+        } else {
+            positions_where(&targets, |target| (IS_GROUP..NO_ROW).contains(&target))
+        };
+        let waiting = Vec::from_iter(
+            rows.into_iter()
+                .map(|row| (row, std::mem::replace(&mut targets[row as usize], NO_ROW) - IS_GROUP)),
+        );
+        (Self { scan, step, waiting: waiting.into_iter(), groups, kept_targets: Vec::new() }, targets)
     }
 
     /// Returns the pairs of the next rows. Adds the rows that `out` lacks.
     pub(super) fn next_pairs(&mut self, out: &mut Partial) -> Option<Pairs> {
-        let rest = self.group_by_row.get(self.next_row..).filter(|rest| !rest.is_empty())?;
+        self.waiting.as_slice().first()?;
         let mut pairs = Pairs::default();
-        for &group in rest.iter().take(PAIRS_AT_ONCE) {
-            let row = self.next_row as u32;
-            self.next_row += 1;
+        for (row, group) in self.waiting.by_ref().take(PAIRS_AT_ONCE) {
             let ListGroup { url, ids, targets } = &mut self.groups[group as usize];
             if let Some(kept) = targets {
                 pairs.targets.extend(&self.kept_targets[kept.start as usize..kept.end as usize]);

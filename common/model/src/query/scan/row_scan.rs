@@ -151,7 +151,8 @@ impl<'a> RowScan<'a> {
             let target = scan.out_row(part.step, 0, &[], out);
             self.merge(part, site, TargetRows::All(target))
         } else if query.group_by.iter().any(|field| field.list().is_some()) {
-            let mut lists = ListTargets::new(&scan, part.step);
+            let (mut lists, targets) = ListTargets::new(&scan, part.step, out);
+            self.merge(part, site, TargetRows::Each(&targets))?;
             while let Some(pairs) = lists.next_pairs(&mut self.scanned.partial) {
                 self.merge(part, &site.pick(&pairs.rows), TargetRows::Each(&pairs.targets))?;
             }

@@ -63,6 +63,22 @@ impl<'a> SiteScan<'a> {
         out.row(step, &key)
     }
 
+    /// Returns true if each list among these grouped values is its only item.
+    pub(super) fn has_single_items(&self, ids: &[u32]) -> bool {
+        let dimensions = self
+            .query
+            .group_by
+            .iter()
+            .zip(&self.group_texts)
+            .filter(|(field, _)| field.dimension().is_some());
+        dimensions.zip(ids).all(|((field, texts), &id)| {
+            field
+                .list()
+                .zip(*texts)
+                .is_none_or(|(list, texts)| list.groups(texts.get(id))[..] == [texts.get(id)])
+        })
+    }
+
     /// Returns the text of each group, with its hash.
     pub(super) fn key_texts(&self, url: u32, ids: &[u32]) -> impl Iterator<Item = (Cow<'a, str>, u64)> {
         let mut ids = ids.iter();

@@ -68,6 +68,10 @@ impl Bitmap {
         self.0[position / WORD] |= 1 << (position % WORD);
     }
 
+    pub(super) fn contains(&self, position: usize) -> bool {
+        self.0[position / WORD] >> (position % WORD) & 1 == 1
+    }
+
     pub(super) fn insert(&mut self, positions: Range<usize>) {
         let first = positions.start / WORD;
         let last = positions.end / WORD;
@@ -96,21 +100,49 @@ impl Bitmap {
         }
     }
 
+    /// Returns the members, and the other positions of their words, up to the length.
+    pub(super) fn widened(&self, len: usize) -> Self {
+        let mut wide = Self::full(len);
+        for (wide, &word) in wide.0.iter_mut().zip(&self.0) {
+            *wide = if word == 0 { 0 } else { *wide };
+        }
+        wide
+    }
+
+    /// Returns the members that do not follow another one.
+    pub(super) fn firsts(&self) -> Self {
+        let mut before = 0_u64;
+        Self(
+            self.0
+                .iter()
+                .map(|&word| word & !(word << 1 | std::mem::replace(&mut before, word) >> (WORD - 1)))
+                .collect(),
+        )
+    }
+
     pub(super) fn heap_bytes(&self) -> usize {
         size_of_val(self.0.as_slice())
     }
 
     pub(super) fn count(&self) -> usize {
-        self.0.iter().map(|word| word.count_ones() as usize).sum()
+        let used = self.0.chunks(WORD).filter(|words| has_any(words));
+        used.map(|words| words.iter().map(|word| word.count_ones() as usize).sum::<usize>()).sum()
     }
 
     /// Returns a function that counts the members below a position.
     pub(super) fn ranks(&self) -> impl Fn(u32) -> u32 {
         let mut before = vec![0; self.0.len()];
         let mut count = 0;
-        for (before, word) in before.iter_mut().zip(&self.0) {
-            *before = count;
-            count += word.count_ones();
+        // The events of a few pages leave nearly all words empty.
+        for (before, words) in before.chunks_mut(WORD).zip(self.0.chunks(WORD)) {
+            if has_any(words) {
+                for (before, word) in before.iter_mut().zip(words) {
+                    *before = count;
+                    count += word.count_ones();
+                }
+            } else {
+                before.fill(count);
+            }
         }
         move |position| {
             let word = position as usize / WORD;
@@ -135,6 +167,10 @@ impl Bitmap {
         positions.truncate(len);
         positions
     }
+}
+
+pub(super) fn has_any(words: &[u64]) -> bool {
+    words.iter().fold(0, |bits, word| bits | word) != 0
 }
 
 /// Returns the bits that precede a position in its word.

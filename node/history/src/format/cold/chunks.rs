@@ -85,6 +85,11 @@ impl ColdPlan {
 
     fn add_chunks(&self, slice: &IndexedSlice, section_plan: SectionPlan, chunks: &mut BTreeSet<Chunk>) {
         let measures = self.measures.iter().filter_map(|measure| Some(measure.totals? as u8));
+        let totals_chunk = |field: usize, measure: u8| {
+            slice
+                .sketches(self.footer.schema(), field, measure.into())
+                .unwrap_or(Chunk::Field(field as u8, FieldPart::Totals(measure)))
+        };
         match self.source(slice).filter(|source| self.reads(*source)) {
             None | Some(Source::Missing) => {}
             Some(Source::SiteTotals) => chunks.extend(measures.map(Chunk::SiteTotals)),
@@ -97,7 +102,7 @@ impl ColdPlan {
             }
             Some(Source::KeyTotals(field)) => {
                 chunks.extend(self.fields.iter().flat_map(|named| text_chunks(named.field)));
-                chunks.extend(measures.map(|measure| Chunk::Field(field as u8, FieldPart::Totals(measure))));
+                chunks.extend(measures.map(|measure| totals_chunk(field, measure)));
             }
             Some(Source::Events) if section_plan.reads_stories => {
                 chunks.extend(
@@ -119,7 +124,7 @@ impl ColdPlan {
                     if let Some((field, totals)) =
                         self.totals_beside_events(slice, at_best, measure).zip(measure.totals)
                     {
-                        chunks.insert(Chunk::Field(field as u8, FieldPart::Totals(totals as u8)));
+                        chunks.insert(totals_chunk(field, totals as u8));
                     }
                     if self.totals_beside_events(slice, section_plan, measure).is_some() {
                         continue;

@@ -78,12 +78,13 @@ impl Column {
         }
     }
 
-    /// Returns at least the positions whose number differs from the one before.
-    pub(super) fn changes(&self) -> Option<Bitmap> {
+    /// Keeps at least the events whose number differs from the one before.
+    pub(super) fn retain_changes(&self, events: &mut Bitmap) -> Option<()> {
         match self {
-            Self::Planes(numbers) => Some(numbers.changes()),
-            Self::Packed(column) => column.changes(),
+            Self::Planes(numbers) => events.intersect(&numbers.changes()),
+            Self::Packed(column) => column.retain_changes(events)?,
         }
+        Some(())
     }
 }
 

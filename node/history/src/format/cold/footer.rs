@@ -97,6 +97,8 @@ pub(super) struct SummaryMessage {
     pub(super) summed_keys: Vec<u32>,
     #[prost(uint32, tag = "6")]
     pub(super) stories: u32,
+    #[prost(bool, tag = "7")]
+    pub(super) sorts_by_date: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -139,6 +141,9 @@ pub(super) struct SliceMessage {
     pub(super) has_bucket_sums: bool,
     #[prost(bool, tag = "16")]
     pub(super) has_bucket_sketches: bool,
+    /// Fields with sketches of the visitors of each key.
+    #[prost(uint32, repeated, tag = "17")]
+    pub(super) sketched_fields: Vec<u32>,
 }
 
 impl SliceMessage {
@@ -215,6 +220,8 @@ pub(super) enum Chunk {
     Stories(u8),
     /// By measure, and by the position of a slice's first bucket among these: a row for each of its buckets.
     BucketSketches(u8, u32),
+    /// By field, measure, and the position of a slice among those with totals: a row for each key.
+    KeySketches(u8, u8, u32),
     /// Column and block.
     Events(EventColumn, u32),
     /// Column of the copies of rare events, of all slices. `rare` describes its numbers.
@@ -278,8 +285,10 @@ impl Chunk {
             Self::BucketEvents => (13, 0, 0),
             Self::BucketSums(measure) => (13, measure, 1),
             Self::BucketSketches(measure, first) => (14, measure, first),
+            Self::KeySketches(field, measure, nth) => (15, field, nth << u8::BITS | u32::from(measure)),
             Self::Rare(column) => return Self::Events(column, u32::MAX).number(),
         };
+        debug_assert!(kind < 16, "a kind has four bits");
         u64::from(part) << 12 | u64::from(position) << 4 | kind
     }
 }
@@ -323,6 +332,7 @@ pub(super) struct TotalsPlace {
     pub(super) site: Entries,
     /// By field.
     pub(super) by_key: Vec<Entries>,
+    pub(super) sketched_fields: Vec<u32>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -363,6 +373,8 @@ pub(super) struct SummaryPlace {
     pub(super) summed_keys: Vec<Entries>,
     /// Empty if it was written without stories.
     pub(super) stories: Entries,
+    /// Each time of publication begins with its date. The stories of one day are then found without the times of the whole archive.
+    pub(super) sorts_by_date: bool,
 }
 
 /// Validated index of a section.
@@ -407,6 +419,7 @@ impl Lists {
             names: self.append(Chunk::Field(0, FieldPart::NamedKeys), summary.names as usize),
             names_per_measure: summary.names_per_measure as usize,
             has_salts: summary.has_salts,
+            sorts_by_date: summary.sorts_by_date,
             summed_keys: self.by_field(FieldPart::SummedKeys, &summary.summed_keys),
             stories: self.append(Chunk::Stories(0), summary.stories as usize),
         })
@@ -417,6 +430,7 @@ impl Lists {
         let totals = slice.has_totals.then(|| TotalsPlace {
             site: self.append(Chunk::SiteTotals(0), 1),
             by_key: self.by_field(FieldPart::Totals(0), &slice.keys),
+            sketched_fields: slice.sketched_fields.clone(),
         });
         let events = slice.block.map(|block| EventsPlace {
             block: Some(block),

@@ -6,7 +6,7 @@
 //! ```text
 //! file:     a section for each site, then the footer
 //! section:  facts, totals of the site, sums of its buckets | for the URL and each dimension: texts, summary, keys, totals | stories
-//!           | sketches of buckets | columns of events, in blocks | copies of rare events
+//!           | sketches of buckets and keys | columns of events, in blocks | copies of rare events
 //! ```
 //!
 //! A section has *slices*: the events of a site in one local day, sorted by URL, kind and bucket. The *keys* of a slice are the texts that it uses.

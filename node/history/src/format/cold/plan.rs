@@ -4,7 +4,8 @@
 //! Does not own: the chunks that follow from it (`chunks`), reading (`scan`).
 //!
 //! Totals have the answer if all of the slice is in one span, and the request names at most one of URL and dimensions. By URL and by dimension they
-//! have no percentiles, and distinct visitors only as numbers. They know neither kinds nor measures outside the table's schema. Events have every answer.
+//! have no percentiles, and sketches of visitors only for large slices and few values.
+//! They know neither kinds nor measures outside the table's schema. Events have every answer.
 //! If only some measures need them, the others still come from totals. If only rare kinds matter, the copies of their events stand for all events.
 //! A request that divides a slice and names no field reads the totals of its buckets.
 
@@ -193,6 +194,10 @@ impl ColdPlan {
             }
             _ => None,
         };
+        let merges_sketches = |field| {
+            self.has(|aggregate| *aggregate == Aggregate::Unique)
+                && index.slices.iter().any(|slice| slice.has_sketches(field))
+        };
         let ranks_named = self.request.first_pages.is_some_and(|count| count <= summary.names_per_measure)
             && self.measures.len() == 1
             && summary.pages > summary.names_per_measure;
@@ -209,7 +214,7 @@ impl ColdPlan {
         SectionPlan {
             names,
             span,
-            sums: whole.filter(|_| !summary.summed_keys.is_empty()),
+            sums: whole.filter(|&field| !summary.summed_keys.is_empty() && !merges_sketches(field)),
             reads_stories: names == PageNames::Salted
                 && span.is_some()
                 && !summary.stories.range.is_empty()
@@ -240,7 +245,9 @@ impl ColdPlan {
     /// Returns true if pages become lists. Later filters apply only to rows, so the table must have all that the request names.
     pub(super) fn packs_pages(&self) -> bool {
         let request = &self.request;
+        // The sought pages of a list keep their rows, and no others have any.
         request.packs_pages
+            && (request.sought_pages.is_empty() || self.listed_pages().is_none())
             && self.measures.len() == request.measures.len()
             && self.fields.len() == 1 + request.dimensions().len()
     }
@@ -402,7 +409,9 @@ impl ColdPlan {
             && matches!(slice.head.visitors, Visitors::Numbers(_));
         match aggregate {
             Aggregate::Count | Aggregate::Sum(_) => true,
-            Aggregate::Unique => numbers_add_up || self.request.purpose == Purpose::Rank,
+            Aggregate::Unique => {
+                numbers_add_up || slice.has_sketches(named.field) || self.request.purpose == Purpose::Rank
+            }
             Aggregate::Distribution(_) | Aggregate::Active => false,
         }
     }

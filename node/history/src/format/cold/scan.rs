@@ -345,6 +345,7 @@ impl SiteScan<'_, '_> {
         facts.from_tables.insert(table);
         if let Source::KeyTotals(field) = source
             && self.plan.reads(source)
+            && !slice.has_sketches(field)
             && self.adds_visitors_of_lists(slice, field)?
         {
             facts.note_gap_with(Cause::NotKept, format!(

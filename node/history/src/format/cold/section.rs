@@ -66,7 +66,7 @@ pub(crate) struct SectionReader {
     merged_facts: (Entries, SiteFacts),
     /// Size of all chunks so far, after decompression.
     pub(super) decoded_bytes: u64,
-    /// Decoded chunks of the whole section. Scans reserve the blocks of events, and the sketches of buckets.
+    /// Decoded chunks of the whole section. Scans reserve the blocks of events, and the sketches of buckets and keys.
     memory: MemoryMeter,
 }
 
@@ -505,7 +505,7 @@ impl SectionReader {
     fn reserved_bytes(&mut self, chunk: Chunk) -> Result<Bytes, SegmentError> {
         let bytes = self.bytes(chunk)?;
         let size = self.count_decoded(&bytes);
-        if !matches!(chunk, Chunk::Events(..) | Chunk::BucketSketches(..)) {
+        if !matches!(chunk, Chunk::Events(..) | Chunk::BucketSketches(..) | Chunk::KeySketches(..)) {
             self.reserve(size)?;
         }
         Ok(bytes)

@@ -37,6 +37,10 @@ fn fields(schema: &Schema) -> [Option<usize>; VIEWS] {
     [field(BYLINE[0]), field(BYLINE[1]), Some(URL), field(Fact::PublishedAt)]
 }
 
+pub(super) fn publication_field(schema: &Schema) -> Option<usize> {
+    fields(schema)[MINUTE]
+}
+
 pub(super) struct StoryCounter {
     fields: [Option<usize>; VIEWS],
     /// By the ids of the texts in these fields.

@@ -9,6 +9,7 @@
 use super::footer::{Chunk, FieldPart, SliceMessage, SummaryMessage};
 use super::section::SectionReader;
 use super::slice::{KIND, URL};
+use super::stories::publication_field;
 use crate::format::SegmentError;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use tidemark_model::data::hot_keys::unsalted_url;
 use tidemark_model::data::rows::builder::TextList as _;
 use tidemark_model::data::sharding::page_hash;
+use tidemark_model::query::begins_with_date;
 
 /// Largest pages of each measure that have names. A section with fewer pages has no summary.
 pub(super) const NAMES_PER_SLICE: usize = 1_024;
@@ -69,6 +71,7 @@ impl<'a> Summary<'a> {
                 has_salts,
                 summed_keys: Vec::new(),
                 stories: 0,
+                sorts_by_date: false,
             },
             hashes: hash_pages(site, pages.iter().copied()),
             names: named.iter().map(|&at| pages[at as usize]).collect(),
@@ -145,6 +148,11 @@ impl SectionReader {
             || summary.has_salts != (salted > 0)
         {
             return Ok(Some("other names of pages"));
+        }
+        if let Some(field) = publication_field(self.footer.schema()).filter(|_| summary.sorts_by_date)
+            && !self.texts(field)?.iter().all(begins_with_date)
+        {
+            return Ok(Some("other times of publication"));
         }
         if !summary.stories.range.is_empty() && !self.are_stories_consistent(&summary.stories)? {
             return Ok(Some("other stories"));

@@ -4,20 +4,24 @@
 //! Does not own: the questions that they answer (`plan`).
 
 pub(super) mod buckets;
+pub(super) mod visitors;
 
 use super::slice::{Events, KIND, Slice, URL, Visitors};
 use foldhash::fast::RandomState;
 use std::collections::HashMap;
 use tidemark_model::data::event::OTHER_REQUEST;
 use tidemark_model::data::hot_keys::{unsalted_url, url_of};
-use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::Unique;
+use tidemark_model::data::measure::{MeasureColumn, add_by_key};
 use tidemark_model::data::rows::order_by;
 use tidemark_model::data::schema::{Aggregate, Measure, Schema};
 
 /// Number of events from which a slice gets totals.
 pub(super) const TOTALS_FROM_EVENTS: usize = 16_384;
+
+/// Events that are added up together. Their numbers stay in the CPU caches.
+const BATCH_EVENTS: usize = 16_384;
 
 /// Totals by measure of the schema.
 #[derive(Debug)]
@@ -93,9 +97,7 @@ impl Adder<'_> {
             |event: usize| value.map_or(Some(1), |value| self.events.values[value][event].checked_sub(1));
         let amounts = (0..len).filter(is_counted).filter_map(|event| Some((event, amount(event)?)));
         match measure.aggregate {
-            Aggregate::Count | Aggregate::Sum(_) => {
-                self.sums(&amounts.filter(|&(_, amount)| amount > 0).collect::<Vec<_>>())
-            }
+            Aggregate::Count | Aggregate::Sum(_) => self.sums(amounts.filter(|&(_, amount)| amount > 0)),
             Aggregate::Unique | Aggregate::Active => {
                 let events = self.by_visitor[..len].iter().map(|&event| event as usize).filter(is_counted);
                 self.visitors(&events.filter(|&event| self.events.visitor[event] != 0).collect::<Vec<_>>())
@@ -126,15 +128,22 @@ impl Adder<'_> {
     }
 
     /// Adds up the amounts of some events.
-    fn sums(&self, amounts: &[(usize, u64)]) -> MeasureTotals {
-        let all = amounts.iter().fold(0_u64, |sum, &(_, amount)| sum.saturating_add(amount));
-        let by_key = self.by_key(all, |field, sums| {
-            let keys = &self.events.keys[field];
-            for &(event, amount) in amounts {
-                let sum = &mut sums[keys[event] as usize];
-                *sum = sum.saturating_add(amount);
+    fn sums(&self, mut amounts: impl Iterator<Item = (usize, u64)>) -> MeasureTotals {
+        let mut all = 0_u64;
+        let mut by_key = self.by_key(0, |_, _| {});
+        let mut batch = Vec::from_iter(amounts.by_ref().take(BATCH_EVENTS));
+        while !batch.is_empty() {
+            all = batch.iter().fold(all, |sum, &(_, amount)| sum.saturating_add(amount));
+            for (field, (sums, keys)) in by_key.iter_mut().zip(&self.events.keys).enumerate() {
+                match &mut sums[..] {
+                    _ if field == KIND => {}
+                    [only] => *only = all,
+                    sums => add_by_key(&batch, keys, sums),
+                }
             }
-        });
+            batch.clear();
+            batch.extend(amounts.by_ref().take(BATCH_EVENTS));
+        }
         MeasureTotals { site: MeasureColumn::Integers(vec![all]), by_key }
     }
 

@@ -12,9 +12,10 @@ use super::footer::{
 use super::rare::RareEvents;
 use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED, TEXTS_PER_PART, Texts};
 use super::slice::{Events, KIND, Slice, URL, field_count};
-use super::stories::{StoryCounter, VIEW, encode_column};
+use super::stories::{StoryCounter, VIEW, encode_column, publication_field};
 use super::summary::{NAMES_PER_SLICE, Summary};
 use super::totals::buckets::BucketTotals;
+use super::totals::visitors::{sketched_fields, sketches};
 use super::totals::{TOTALS_FROM_EVENTS, Totals};
 use crate::format::{EncodedSegment, WriteError};
 use prost::Message as _;
@@ -25,6 +26,7 @@ use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::begins_with_date;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Number of events from which a compressed block ends. It has whole slices, and a reader decodes all of them.
@@ -236,6 +238,13 @@ impl SectionWriter {
             message.has_bucket_sketches = totals.has_sketches;
             self.push_bucket_totals(totals, encoder)?;
         }
+        message.sketched_fields = sketched_fields(slice, schema);
+        for &field in &message.sketched_fields {
+            for (measure, column) in sketches(slice, schema, field as usize) {
+                let chunk = Chunk::KeySketches(field as u8, measure as u8, self.site_total_rows - 1);
+                self.encoded.insert(chunk, encoder.bytes(&column.to_wire().encode_to_vec())?);
+            }
+        }
         self.slices.push(message);
         if is_packed {
             self.pack_columns();
@@ -439,7 +448,10 @@ impl SectionWriter {
         for field in 0..self.texts.len() {
             positions.push(self.close_texts(field, encoder)?);
         }
-        let summary = self.add_summary(&positions, names_per_slice, encoder)?;
+        let mut summary = self.add_summary(&positions, names_per_slice, encoder)?;
+        if let Some((summary, field)) = summary.as_mut().zip(publication_field(schema)) {
+            summary.sorts_by_date = self.texts[field].iter().all(begins_with_date);
+        }
         self.close_chunks(encoder, |_| true)?;
         for (measure, column) in (0..).zip(&self.site_totals).filter(|_| self.site_total_rows > 0) {
             self.encoded

@@ -78,8 +78,7 @@ impl Selection {
     }
 
     pub(crate) fn includes_url(&self, url: &str) -> bool {
-        let listed = |urls: &UrlList| urls.binary_search_by(|listed| listed.as_str().cmp(url)).is_ok();
-        self.urls.as_ref().is_none_or(listed)
+        self.urls.as_ref().is_none_or(|urls| urls.has(url))
             && self.url_prefix.as_ref().is_none_or(|prefix| url.starts_with(prefix))
     }
 

@@ -415,7 +415,11 @@ pub(crate) fn narrow(spans: &mut Vec<RowSpan>, kept: &[bool]) {
     *spans = narrowed;
 }
 
-pub(crate) fn retain<T>(values: &mut Vec<T>, kept: &[bool]) {
-    let mut kept = kept.iter();
-    values.retain(|_| kept.next().copied().unwrap_or_default());
+pub(crate) fn retain<T: Copy>(values: &mut Vec<T>, kept: &[bool]) {
+    let mut len = 0;
+    for (at, &is_kept) in kept.iter().enumerate().take(values.len()) {
+        values[len] = values[at];
+        len += usize::from(is_kept);
+    }
+    values.truncate(len);
 }

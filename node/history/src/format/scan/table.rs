@@ -101,9 +101,11 @@ impl TableReader<'_> {
         let group = plan.group;
         let mut spans = plan.rows.clone();
         let mut times = self.buckets(group, &spans)?;
-        let kept: Vec<bool> = times.iter().map(|&start| selection.includes_time(start)).collect();
-        narrow(&mut spans, &kept);
-        retain(&mut times, &kept);
+        if !self.index.only_bucket().is_some_and(|bucket| selection.includes_time(bucket)) {
+            let kept: Vec<bool> = times.iter().map(|&start| selection.includes_time(start)).collect();
+            narrow(&mut spans, &kept);
+            retain(&mut times, &kept);
+        }
         let mut urls = TextRows::unset(times.len());
         if reads_urls(self.columns.plan) {
             let mut pages = self.pages(group, &spans)?;
@@ -291,7 +293,7 @@ impl TableReader<'_> {
     ) -> Result<Vec<u64>, SegmentError> {
         decode_once(self.shared.map(|shared| &shared.integers), column, spans, || {
             let chunk = self.columns.table_chunk(group, column)?;
-            let mut values = Vec::new();
+            let mut values = Vec::with_capacity(row_count(spans));
             let outcome = read_integers(&chunk, column.width(), &row_ranges(spans), |value| {
                 values.push(column.in_memory(value))
             });

@@ -9,7 +9,7 @@
 use super::SiteRows;
 use crate::data::frames::column::positions_where;
 use crate::data::frames::measure::unique::PendingHashes;
-use crate::data::frames::measure::{MeasureColumn, NO_ROW, TargetRows};
+use crate::data::frames::measure::{MeasureColumn, NO_ROW, TargetRows, add_by_key};
 use crate::data::schema::{Aggregate, DimensionSource, MAX_DIMENSIONS, Measure};
 
 /// Events of a site in a table from which it gets totals.
@@ -52,17 +52,31 @@ impl SiteTotals {
             return None;
         }
         let mut constant = 0;
-        let mut all = vec![Totals::new(site, 0, &[0], TargetRows::All(0))];
+        let mut all = vec![Totals::new(0, site.in_frame(&[0]))];
+        let mut groups = vec![vec![0; site.len()]];
         for dimension in 0..site.frame.dictionaries.len() {
             match group_by(site, dimension) {
                 Some((first_events, _)) if first_events.len() == 1 => constant |= 1 << dimension,
-                Some((first_events, groups)) => {
-                    all.push(Totals::new(site, 1 << dimension, &first_events, TargetRows::Each(&groups)));
+                Some((first_events, by_event)) => {
+                    all.push(Totals::new(1 << dimension, site.in_frame(&first_events)));
+                    groups.push(by_event);
                 }
                 None => {}
             }
         }
-
+        let each = Vec::from_iter(0..site.len() as u32);
+        for (at, measure) in site.frame.schema.measures().iter().enumerate() {
+            let amounts = amounts(site, measure, &each);
+            for (totals, groups) in all.iter_mut().zip(&groups) {
+                // Most sites lack the kinds or values of most measures.
+                let mut sums = vec![0; if amounts.is_empty() { 0 } else { totals.first_events.len() }];
+                add_by_key(&amounts, groups, &mut sums);
+                totals.measures.push(MeasureColumn::Integers(sums));
+            }
+            if !is_sum(measure) {
+                all[0].measures[at] = add_up(site, measure, TargetRows::All(0), 1);
+            }
+        }
         let kinds = site.ids(DimensionSource::Kind);
         let mut counts = vec![0; site.frame.kinds.len()];
         for &kind in &*kinds {
@@ -88,27 +102,13 @@ impl SiteTotals {
 }
 
 impl Totals {
-    fn new(site: &SiteRows<'_>, grouped: DimensionSet, first_events: &[u32], groups: TargetRows<'_>) -> Self {
-        let mut totals = Self { grouped, first_events: site.in_frame(first_events), measures: Vec::new() };
-        for measure in site.frame.schema.measures() {
-            let mut column = MeasureColumn::new(&measure.aggregate);
-            if totals.can_have(measure) {
-                let mut pending = PendingHashes::default();
-                column.resize(first_events.len());
-                site.merge_measure(measure, groups, (&mut column, &mut pending));
-                column.finish(&mut pending);
-            }
-            // Most sites lack the kinds or values of most measures.
-            let is_unused =
-                matches!(&column, MeasureColumn::Integers(sums) if sums.iter().all(|&sum| sum == 0));
-            totals.measures.push(if is_unused { MeasureColumn::Integers(Vec::new()) } else { column });
-        }
-        totals
+    const fn new(grouped: DimensionSet, first_events: Vec<u32>) -> Self {
+        Self { grouped, first_events, measures: Vec::new() }
     }
 
     /// Only the whole site has sketches. Those of five minutes of a country would be nearly as large as its events.
     pub(super) const fn can_have(&self, measure: &Measure) -> bool {
-        self.grouped == 0 || matches!(measure.aggregate, Aggregate::Count | Aggregate::Sum(_))
+        self.grouped == 0 || is_sum(measure)
     }
 
     fn heap_bytes(&self) -> usize {
@@ -120,8 +120,34 @@ impl Totals {
     }
 }
 
+const fn is_sum(measure: &Measure) -> bool {
+    matches!(measure.aggregate, Aggregate::Count | Aggregate::Sum(_))
+}
+
+fn add_up(site: &SiteRows<'_>, measure: &Measure, rows: TargetRows<'_>, len: usize) -> MeasureColumn {
+    let mut column = MeasureColumn::new(&measure.aggregate);
+    let mut pending = PendingHashes::default();
+    column.resize(len);
+    site.merge_measure(measure, rows, (&mut column, &mut pending));
+    column.finish(&mut pending);
+    column
+}
+
+/// Returns the events that add to a count or sum, with their amounts. `each` has the positions of all events.
+fn amounts(site: &SiteRows<'_>, measure: &Measure, each: &[u32]) -> Vec<(usize, u64)> {
+    let Some(MeasureColumn::Integers(all)) =
+        is_sum(measure).then(|| add_up(site, measure, TargetRows::Each(each), each.len()))
+    else {
+        return Vec::new();
+    };
+    positions_where(&all, |amount| amount > 0)
+        .into_iter()
+        .map(|event| (event as usize, all[event as usize]))
+        .collect()
+}
+
 /// Returns the first event of each value, and the group of each event; `None` if the values are too many.
-fn group_by(site: &SiteRows<'_>, dimension: usize) -> Option<(Vec<u32>, Vec<u32>)> {
+fn group_by(site: &SiteRows<'_>, dimension: usize) -> Option<(Vec<u32>, Vec<u16>)> {
     if site.lacks_dimension(dimension) {
         return Some((vec![0], Vec::new()));
     }
@@ -131,7 +157,7 @@ fn group_by(site: &SiteRows<'_>, dimension: usize) -> Option<(Vec<u32>, Vec<u32>
     for (event, id) in (0..).zip(&mut groups) {
         let group = &mut by_value[*id as usize];
         if *group == NO_ROW {
-            if first_events.len() == site.len() / MIN_EVENTS_PER_VALUE {
+            if first_events.len() == (site.len() / MIN_EVENTS_PER_VALUE).min(u16::MAX.into()) {
                 return None;
             }
             *group = first_events.len() as u32;
@@ -139,5 +165,5 @@ fn group_by(site: &SiteRows<'_>, dimension: usize) -> Option<(Vec<u32>, Vec<u32>
         }
         *id = *group;
     }
-    Some((first_events, groups))
+    Some((first_events, groups.into_iter().map(|group| group as u16).collect()))
 }

@@ -16,10 +16,11 @@ use crate::data::time::BucketStart;
 #[allow(deprecated, reason = "its released path")]
 pub use crate::released::RollupBuilder;
 use hashbrown::HashTable;
-use hashbrown::hash_table::Entry;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+const RECENT_ROWS: usize = 256;
 
 /// List of texts by position.
 pub trait TextList {
@@ -303,14 +304,21 @@ impl FrameLoader<'_, '_> {
         let mut index: HashTable<u32> = HashTable::new();
         let mut to: Vec<u32> = Vec::with_capacity(from.len());
         let mut last: Option<(u32, u32)> = None;
+        // By some bits of its values: the last row that had them, and its new row. Most events equal such a row, and need no hash.
+        let mut recent: [Option<(u32, u32)>; RECENT_ROWS] = [None; RECENT_ROWS];
         for &row in from {
             let row = row as usize;
             let position = rows.urls.rows[row];
-            // Events of a URL are adjacent. Without dimensions they share a row.
-            if let (Some((last_position, _)), Some(&previous), []) = (last, to.last(), &used[..])
-                && last_position == position
+            let slot = &mut recent[used
+                .iter()
+                .fold(position, |bits, (_, column)| bits.wrapping_mul(67).wrapping_add(column.rows[row]))
+                as usize
+                % RECENT_ROWS];
+            if let Some((other, target)) = *slot
+                && rows.urls.rows[other as usize] == position
+                && used.iter().all(|(_, column)| column.rows[other as usize] == column.rows[row])
             {
-                to.push(previous);
+                to.push(target);
                 continue;
             }
             let url = match last {
@@ -332,16 +340,15 @@ impl FrameLoader<'_, '_> {
             let hash_of = |key: &[u32]| key.iter().fold(0, |hash, &id| mix(hash ^ u64::from(id)));
             let key = &keys[start..];
             let new = (start / width) as u32;
-            match index.entry(hash_of(key), |row| key_of(row) == key, |row| hash_of(key_of(row))) {
-                Entry::Occupied(entry) => {
-                    to.push(*entry.get());
-                    keys.truncate(start);
-                }
-                Entry::Vacant(vacant) => {
-                    vacant.insert(new);
-                    to.push(new);
-                }
+            let target = *index
+                .entry(hash_of(key), |row| key_of(row) == key, |row| hash_of(key_of(row)))
+                .or_insert(new)
+                .get();
+            if target != new {
+                keys.truncate(start);
             }
+            to.push(target);
+            *slot = Some((row as u32, target));
         }
         let before = columns.len();
         let column = |at: usize| keys[at..].iter().step_by(width).map(|&id| u64::from(id));

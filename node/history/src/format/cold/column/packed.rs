@@ -9,11 +9,12 @@
 //!
 //! The bucket and the visitor of an event depend on all events before it. The sums and counts stand for those of earlier stripes.
 
-use super::stripe::{Marks, STRIPE, Stripe};
-use crate::format::cold::bitmap::{Bitmap, WORD};
+use super::stripe::{Marks, STRIPE, Stripe, mark};
+use crate::format::cold::bitmap::{Bitmap, WORD, has_any};
 use crate::format::cold::codec::IN_PARTS;
 use bytes::Bytes;
 use prost::encoding::decode_varint;
+use std::ops::Range;
 
 /// Positions in a stripe from which unpacking all of it is faster.
 const MANY_POSITIONS: usize = STRIPE / 3;
@@ -90,9 +91,7 @@ impl PackedColumn {
         let is_wanted = is_wanted.as_slice();
         let passes = move |key: u64| is_wanted.get(key as usize).copied().unwrap_or(false);
         let mut reader = Stripe::empty();
-        for (stripe, events) in
-            events.words_mut().chunks_mut(WORD).enumerate().filter(|(_, words)| has_any(words))
-        {
+        for (stripe, events) in selected_stripes(events) {
             let stripe = reader.load(self.bytes_from(stripe))?;
             // The list has no frequent number, so it can stay unread if all wanted keys are frequent, or all others.
             let frequent = stripe.frequent();
@@ -157,18 +156,46 @@ impl PackedColumn {
         Some(remainders)
     }
 
-    pub(super) fn changes(&self) -> Option<Bitmap> {
-        let mut changes = Bitmap::full(self.len);
-        let mut scratch = [0; STRIPE];
+    /// Keeps the events whose [remainders](Self::sums_modulo) are in a range. Each number must be below the modulus.
+    pub(in crate::format::cold) fn retain_sums(
+        &self,
+        events: &mut Bitmap,
+        wanted: &Range<u32>,
+        modulus: u32,
+    ) -> Option<()> {
+        let modulus = u64::from(modulus);
+        let mut numbers = [0; STRIPE];
         let mut reader = Stripe::empty();
-        for (stripe, words) in (0..self.before.len()).zip(changes.words_mut().chunks_mut(WORD)) {
-            for (word, starts) in
-                words.iter_mut().zip(reader.load(self.bytes_from(stripe))?.run_starts(&mut scratch))
+        for (stripe, events) in selected_stripes(events) {
+            reader.load(self.bytes_from(stripe))?.unpack(&mut numbers);
+            let numbers = &mut numbers[..STRIPE.min(self.len - stripe * STRIPE)];
+            let mut sum = self.before[stripe].sum % modulus;
+            for number in &mut *numbers {
+                sum += Some(*number).filter(|&number| number < modulus)?;
+                sum = sum.min(sum.wrapping_sub(modulus));
+                *number = sum;
+            }
+            for (events, passing) in events
+                .iter_mut()
+                .zip(mark(numbers, |sum| (wanted.start <= sum as u32) & ((sum as u32) < wanted.end)))
             {
-                *word &= starts;
+                *events &= passing;
             }
         }
-        Some(changes)
+        Some(())
+    }
+
+    pub(super) fn retain_changes(&self, events: &mut Bitmap) -> Option<()> {
+        let mut scratch = [0; STRIPE];
+        let mut reader = Stripe::empty();
+        for (stripe, events) in selected_stripes(events) {
+            for (events, starts) in
+                events.iter_mut().zip(reader.load(self.bytes_from(stripe))?.run_starts(&mut scratch))
+            {
+                *events &= starts;
+            }
+        }
+        Some(())
     }
 
     fn bytes_from(&self, stripe: usize) -> &[u8] {
@@ -185,6 +212,7 @@ fn by_stripe(mut positions: &[u32]) -> impl Iterator<Item = (usize, &[u32])> {
     })
 }
 
-fn has_any(words: &[u64]) -> bool {
-    words.iter().fold(0, |bits, word| bits | word) != 0
+/// Returns the stripes that have some of these events, with their words.
+fn selected_stripes(events: &mut Bitmap) -> impl Iterator<Item = (usize, &mut [u64])> {
+    events.words_mut().chunks_mut(WORD).enumerate().filter(|(_, words)| has_any(words))
 }

@@ -265,6 +265,10 @@ impl<'a> Stripe<'a> {
         if self.form == RUNS {
             return self.listed.words;
         }
+        if self.form == 0 && !self.is_plain() {
+            // All events have the one frequent number.
+            return std::array::from_fn(|word| u64::from(word == 0));
+        }
         self.unpack(scratch);
         run_starts(scratch)
     }

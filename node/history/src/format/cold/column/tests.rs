@@ -47,6 +47,14 @@ fn assert_reads(column: &PackedColumn, numbers: &[u64], events: &Bitmap) {
     assert_eq!(column.count_ones(&positions), running(|ones, number| ones + u32::from(number == 1)));
     assert_eq!(column.sums_modulo(&positions, 288), running(|sum, number| (sum + number) % 288));
 
+    let mut in_time = events.clone();
+    column.retain_sums(&mut in_time, &(3..90), KEYS as u32).unwrap();
+    let sums = positions.iter().zip(running(|sum, number| (sum + number) % KEYS as u32).unwrap());
+    assert_eq!(
+        in_time.positions(),
+        Vec::from_iter(sums.filter(|(_, sum)| (3..90).contains(sum)).map(|(&at, _)| at))
+    );
+
     let mut counts = vec![0; KEYS];
     for &at in &positions {
         counts[numbers[at as usize] as usize] += 1;
@@ -74,7 +82,12 @@ fn each_form_reads_like_plain_numbers() {
             let column = packed(&numbers);
             assert_eq!(column.unpack(|number| number).as_ref(), Some(&numbers));
             let starts = Bitmap::from_values(&all, |at| at % STRIPE == 0 || numbers[at] != numbers[at - 1]);
-            assert_eq!(column.changes(), Some(starts));
+            for mut events in [Bitmap::full(len), few.clone()] {
+                let mut expected = starts.clone();
+                expected.intersect(&events);
+                column.retain_changes(&mut events).unwrap();
+                assert_eq!(events, expected);
+            }
             assert_reads(&column, &numbers, &Bitmap::full(len));
             assert_reads(&column, &numbers, &few);
         }
@@ -139,6 +152,8 @@ fn no_changed_byte_causes_a_panic() {
                 assert!(
                     column.count(&events, KEYS).is_none_or(|counts| counts.iter().sum::<u32>() == LEN as u32)
                 );
+                column.retain_sums(&mut events.clone(), &(1..9), 288);
+                column.retain_changes(&mut events.clone());
                 column.retain(&mut events, &[1], KEYS);
             }
         }

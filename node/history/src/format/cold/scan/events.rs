@@ -3,11 +3,12 @@
 use super::SiteScan;
 use super::event_rows::EventRows;
 use super::filters::{Condition, Passing};
-use super::selection::{KeyCounts, KeyRuns, Selection, shorten_to_runs};
+use super::selection::{KeyCounts, KeyRuns, Selection};
 use crate::format::SegmentError;
 use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::IndexedSlice;
 use crate::format::cold::numbers::gather;
+use crate::format::cold::request::Span;
 use crate::format::cold::slice::{KIND, URL};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
@@ -50,19 +51,37 @@ impl SiteScan<'_, '_> {
         let mut scanned = passing.len;
         for condition in &conditions {
             passing = self.filter(passing, condition, slice, place)?;
-            if condition.field == URL && place.is_packed {
+            if matches!(condition, Condition::Keys(URL, _)) && place.is_packed {
                 scanned = passing.len;
             }
         }
-        for (measures, keys) in kinds {
-            let events = self.filter(passing, &Condition { field: KIND, keys }, slice, place)?;
+        let mut span = plan.only_span(slice);
+        // At an end of its range, a request has a part of the slice in one span. That is one more filter, which the cards of a screen share.
+        if span.is_none() && plan.spans_of(slice).len() == 1 && !place.is_rare() {
+            let head = slice.head;
+            let Span { first, last } = plan.request.spans[*span.insert(plan.spans_of(slice).start)];
+            let buckets = head.offset_of(first.max(head.first))..head.offset_of(last.min(head.last)) + 1;
+            passing = self.filter(passing, &Condition::Buckets(buckets), slice, place)?;
+        }
+        // The kinds without measures come last.
+        for (measures, keys) in kinds.into_iter().rev() {
+            if measures.is_empty() && !self.may_lack_rows(slice) {
+                break;
+            }
+            let events = self.filter(passing, &Condition::Keys(KIND, keys), slice, place)?;
             if events.len > 0 {
                 let selected = self.filters.take_selection(events);
-                self.add_selection(&Selection::new(slice, place, &selected), &measures)?;
+                self.add_selection(&Selection::new(slice, place, &selected), span, &measures)?;
                 plan.allowed(self.filters.keep_selection(selected))?;
             }
         }
         Ok(scanned)
+    }
+
+    /// Returns false if events that no measure reads can add no row that matters. Sought pages count only with views.
+    fn may_lack_rows(&self, slice: &IndexedSlice) -> bool {
+        self.plan.request.sought_pages.is_empty()
+            && !self.state.rows.ends_with_only_rows(self.plan.spans_of(slice))
     }
 
     /// Returns true if the request counts visitors by a list or by forms of a value, and each row has one key of the slice, as on a day without co-authors.
@@ -107,14 +126,19 @@ impl SiteScan<'_, '_> {
         self.plan.allowed(self.state.rows.reserve())
     }
 
-    /// Adds events to the measures at these positions.
-    fn add_selection(&mut self, events: &Selection<'_>, measures: &[usize]) -> Result<(), SegmentError> {
+    /// Adds events to the measures at these positions. `span` is set if it has all of them.
+    fn add_selection(
+        &mut self,
+        events: &Selection<'_>,
+        span: Option<usize>,
+        measures: &[usize],
+    ) -> Result<(), SegmentError> {
         let plan = self.plan;
         let event_bytes = SCRATCH_BYTES + SCRATCH_BYTES_PER_FIELD * plan.fields.len();
         let _scratch = plan.allowed(plan.allowance.reserve(events.len * event_bytes))?;
         let only_counts =
             measures.iter().all(|&at| plan.measures[at].definition.aggregate == Aggregate::Count);
-        let rows = match (plan.only_span(events.slice), &self.grouped_fields()[..]) {
+        let rows = match (span, &self.grouped_fields()[..]) {
             (Some(span), []) => EventRows::Runs {
                 rows: vec![self.state.rows.row(span, &[])],
                 counts: vec![events.len as u32],
@@ -125,11 +149,7 @@ impl SiteScan<'_, '_> {
                 EventRows::Runs { rows: self.rows_of_keys(span, events.slice, field, &keys)?, counts }
             }
             (Some(span), &[field]) => EventRows::Single(self.rows_by_field(span, events, field)?),
-            (Some(span), grouped) => match events.runs(self.section, grouped)? {
-                Some(runs) => self.rows_by_run(span, events.slice, grouped, runs)?,
-                None => self.rows_by_fields(events, grouped)?,
-            },
-            (None, grouped) => self.rows_by_fields(events, grouped)?,
+            (span, grouped) => self.rows_by_fields(events, span, grouped)?,
         };
         plan.allowed(self.state.rows.reserve())?;
         for (at, (column, pending)) in
@@ -192,39 +212,35 @@ impl SiteScan<'_, '_> {
     fn rows_by_fields(
         &mut self,
         events: &Selection<'_>,
+        span: Option<usize>,
         grouped: &[usize],
     ) -> Result<EventRows, SegmentError> {
         let plan = self.plan;
         let slice = events.slice;
+        let is_divided = span.is_none();
+        let KeyRuns { keys, buckets, counts } = events.runs(self.section, grouped, is_divided)?;
+        let texts_by_key: Vec<_> =
+            grouped.iter().map(|&field| self.section.keys(slice, field)).collect::<Result<_, _>>()?;
+        let counts = match (span, counts) {
+            (Some(span), Some(counts)) => {
+                let columns =
+                    Vec::from_iter(texts_by_key.iter().zip(&keys).map(|(texts, keys)| gather(texts, keys)));
+                return Ok(EventRows::Runs { rows: self.state.rows.rows_by_columns(span, &columns), counts });
+            }
+            (_, counts) => counts,
+        };
         let spans = plan.spans_of(slice);
-        let is_divided = plan.only_span(slice).is_none();
-        let mut columns = Vec::new();
-        if is_divided {
+        let mut groups = Groups::new(counts.as_ref().map_or(events.len, Vec::len));
+        if let Some(buckets) = buckets {
             // Buckets without a span get the position after the last one.
             let span_at =
                 |offset| plan.span_of(slice.head.bucket_at(offset)).unwrap_or(spans.end) - spans.start;
             let by_bucket: Vec<u32> =
                 (0..slice.head.bucket_count()).map(|offset| span_at(offset) as u32).collect();
-            let mut column = events.buckets(self.section)?;
-            for bucket in &mut column {
-                *bucket = by_bucket[*bucket as usize];
-            }
-            columns.push(column);
+            groups.split(&gather(&by_bucket, &buckets), spans.len() + 1);
         }
-        let mut texts_by_key = Vec::new();
-        for &field in grouped {
-            columns.push(events.keys(self.section, field)?);
-            texts_by_key.push(self.section.keys(slice, field)?);
-        }
-
-        let counts = shorten_to_runs(&mut columns, events.len);
-        let mut groups = Groups::new(counts.as_ref().map_or(events.len, Vec::len));
-        let id_counts = is_divided
-            .then_some(spans.len() + 1)
-            .into_iter()
-            .chain(texts_by_key.iter().map(|texts| texts.len()));
-        for (ids, id_count) in columns.iter().zip(id_counts) {
-            groups.split(ids, id_count);
+        for (keys, texts) in keys.iter().zip(&texts_by_key) {
+            groups.split(keys, texts.len());
         }
         let mut key = Vec::new();
         let rows = groups.rows(|ids| {
@@ -238,20 +254,5 @@ impl SiteScan<'_, '_> {
             Some(counts) => EventRows::Runs { rows, counts },
             None => EventRows::Single(rows),
         })
-    }
-
-    fn rows_by_run(
-        &mut self,
-        span: usize,
-        slice: &IndexedSlice,
-        grouped: &[usize],
-        runs: KeyRuns,
-    ) -> Result<EventRows, SegmentError> {
-        let mut columns: Vec<Vec<u32>> = Vec::new();
-        for (&field, keys) in grouped.iter().zip(&runs.keys) {
-            columns.push(gather(&self.section.keys(slice, field)?, keys));
-        }
-        let rows = self.state.rows.rows_by_columns(span, &columns);
-        Ok(EventRows::Runs { rows, counts: runs.counts })
     }
 }

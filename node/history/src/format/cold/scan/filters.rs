@@ -8,11 +8,13 @@ use super::selection::SelectedEvents;
 use super::texts::{KnownTexts, TextSet};
 use crate::format::SegmentError;
 use crate::format::cold::bitmap::Bitmap;
+use crate::format::cold::column::Column;
 use crate::format::cold::footer::{EventColumn, EventsPlace, IndexedSlice};
 use crate::format::cold::plan::ColdPlan;
-use crate::format::cold::section::NO_KEY;
+use crate::format::cold::section::{NO_BUCKET, NO_KEY};
 use crate::format::cold::slice::URL;
 use crate::reader::ShardSet;
+use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
 use tidemark_model::query::Predicate;
@@ -43,12 +45,13 @@ impl<'a> TextFilter<'a> {
     }
 }
 
-/// The keys that the events of a slice may have in a field.
+/// Condition on the events of a slice.
 #[derive(Clone, PartialEq)]
-pub(super) struct Condition {
-    pub(super) field: usize,
-    /// Positions among the keys of the slice, ascending.
-    pub(super) keys: Vec<u32>,
+pub(super) enum Condition {
+    /// A field, and positions among its keys, ascending.
+    Keys(usize, Vec<u32>),
+    /// Positions among the buckets.
+    Buckets(Range<u32>),
 }
 
 /// The events of the current slice that pass some conditions.
@@ -166,7 +169,7 @@ impl SiteScan<'_, '_> {
             if keys.is_empty() {
                 return Ok(None);
             }
-            conditions.push(Condition { field, keys });
+            conditions.push(Condition::Keys(field, keys));
         }
         Ok(Some(conditions))
     }
@@ -193,25 +196,39 @@ impl SiteScan<'_, '_> {
         slice: &IndexedSlice,
         place: &EventsPlace,
     ) -> Result<Passing, SegmentError> {
-        let key_count = slice.keys[condition.field].range.len();
-        if condition.keys.len() == key_count || before.len == 0 {
+        let (wanted, count) = match condition {
+            Condition::Keys(field, keys) => (keys.len(), slice.keys[*field].range.len()),
+            Condition::Buckets(buckets) => (buckets.len(), slice.head.bucket_count() as usize),
+        };
+        if wanted == count || before.len == 0 {
             return Ok(before);
         }
         let mut steps = self.filters.steps.iter();
         if let Some(step) = steps.find(|step| step.before == before && step.condition == *condition) {
             return Ok(step.after);
         }
-        let bytes = place.events.range.len() / 8 + size_of_val(condition.keys.as_slice());
+        let bytes = place.events.range.len() / 8 + wanted * size_of::<u32>();
         self.plan.allowed(self.filters.steps_memory.add(bytes))?;
         let mut events = self.filters.events(before);
-        if place.has_runs(condition.field) {
-            events.intersect(&self.events_of_urls(&condition.keys, place)?);
-        } else {
-            let keys = self.section.column(place, EventColumn::Key(condition.field as u8))?;
-            keys.retain(&mut events, &condition.keys, key_count)
-                .ok_or_else(|| self.section.invalid(NO_KEY))?;
+        match condition {
+            Condition::Keys(field, urls) if place.has_runs(*field) => {
+                events.intersect(&self.events_of_urls(urls, place)?)
+            }
+            Condition::Keys(field, keys) => {
+                let column = self.section.column(place, EventColumn::Key(*field as u8))?;
+                column.retain(&mut events, keys, count).ok_or_else(|| self.section.invalid(NO_KEY))?;
+            }
+            Condition::Buckets(buckets) => match self.section.column(place, EventColumn::Bucket)? {
+                Column::Packed(distances) => distances
+                    .retain_sums(&mut events, buckets, count as u32)
+                    .ok_or_else(|| self.section.invalid(NO_BUCKET))?,
+                Column::Planes(_) => events
+                    .intersect(&Bitmap::from_values(&self.section.buckets(slice, place)?, |at| {
+                        buckets.contains(&at)
+                    })),
+            },
         }
-        let most_urls = if condition.field == URL { condition.keys.len() } else { before.most_urls };
+        let most_urls = if matches!(condition, Condition::Keys(URL, _)) { wanted } else { before.most_urls };
         let after =
             Passing { len: events.count(), most_urls, step: Some(self.filters.steps.len()), ..before };
         self.filters.steps.push(FilterStep { before, condition: condition.clone(), after, events });

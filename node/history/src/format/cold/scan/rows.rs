@@ -11,7 +11,8 @@ use crate::format::cold::numbers::gather;
 use crate::format::cold::plan::ColdPlan;
 use foldhash::fast::RandomState;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use tidemark_model::data::allowance::{MemoryMeter, Stopped};
 use tidemark_model::data::hot_keys::unsalted_url;
 use tidemark_model::data::measure::unique::PendingHashes;
@@ -60,6 +61,12 @@ impl<'a> SiteRows<'a> {
 
     pub(super) const fn is_empty(&self) -> bool {
         self.starts.is_empty()
+    }
+
+    /// Returns true if the request has no groups, and its last rows are those of these spans.
+    pub(super) fn ends_with_only_rows(&self, spans: Range<usize>) -> bool {
+        let last = BTreeSet::from_iter(self.starts.iter().rev().take(spans.len()));
+        self.keys.is_empty() && self.plan.request.spans[spans].iter().all(|span| last.contains(&span.first))
     }
 
     /// Returns a row for a key in a span.

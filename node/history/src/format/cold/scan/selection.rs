@@ -86,11 +86,14 @@ impl KeyCounts {
     }
 }
 
-/// Adjacent events with the same keys in some fields.
+/// Keys and buckets of the selected events, or of runs of adjacent events that agree in them.
 pub(super) struct KeyRuns {
     /// By field and run.
     pub(super) keys: Vec<Vec<u32>>,
-    pub(super) counts: Vec<u32>,
+    /// By run, if they were asked for.
+    pub(super) buckets: Option<Vec<u32>>,
+    /// Not set if each event is a run.
+    pub(super) counts: Option<Vec<u32>>,
 }
 
 impl<'a> Selection<'a> {
@@ -152,65 +155,96 @@ impl<'a> Selection<'a> {
         Ok(KeyCounts::without_zeros(&counts))
     }
 
-    /// Returns the runs of some fields if they are few, as with the titles and authors of pages.
+    /// Reads some fields. A page has one headline, and a busy one has hundreds of views in each bucket, so these are read once for each run.
     pub(super) fn runs(
         &self,
         section: &mut SectionReader,
         fields: &[usize],
-    ) -> Result<Option<KeyRuns>, SegmentError> {
-        let Some(ends) = self.run_ends(section, fields)? else { return Ok(None) };
+        with_buckets: bool,
+    ) -> Result<KeyRuns, SegmentError> {
+        let Some(starts) = self.run_starts(section, fields, with_buckets)? else {
+            return Ok(KeyRuns {
+                keys: fields.iter().map(|&field| self.keys(section, field)).collect::<Result<_, _>>()?,
+                buckets: with_buckets.then(|| self.buckets_at(self.positions(), section)).transpose()?,
+                counts: None,
+            });
+        };
+        let ends =
+            Vec::from_iter(starts.iter().copied().chain([self.place.events.range.len() as u32]).skip(1));
         let KeyCounts { keys: runs, counts } = self.count_runs(&ends);
-        let last_events: Vec<u32> = runs.iter().map(|&run| ends[run as usize] - 1).collect();
+        let first_events = gather(&starts, &runs);
         let mut keys = Vec::new();
         for &field in fields {
             keys.push(if self.place.has_runs(field) {
-                find_urls(&section.url_ends(self.place)?, &last_events)
+                find_urls(&section.url_ends(self.place)?, &first_events)
             } else {
-                self.keys_at(&last_events, section, field)?
+                self.keys_at(&first_events, section, field)?
             });
         }
-        Ok(Some(KeyRuns { keys, counts }))
+        let buckets = with_buckets.then(|| self.buckets_at(&first_events, section)).transpose()?;
+        Ok(KeyRuns { keys, buckets, counts: Some(counts) })
     }
 
-    /// Returns the ends of the runs of all events, selected or not; `None` if they are many, or few events are selected.
-    fn run_ends(
+    /// Returns the starts of the runs near the selected events; `None` if they are many. Events that a filter has removed do not end a run.
+    fn run_starts(
         &self,
         section: &mut SectionReader,
         fields: &[usize],
+        with_buckets: bool,
     ) -> Result<Option<Vec<u32>>, SegmentError> {
-        let events = self.place.events.range.len();
-        // This also keeps the marks within the memory that a scan reserves for its selected events.
-        if self.len * 2 * EVENTS_PER_RUN < events {
+        let near = self.shared.events.widened(self.place.events.range.len());
+        let near_count = near.count();
+        // This also keeps the starts within the memory that a scan reserves for its selected events.
+        if self.place.is_rare() || self.len * 2 * EVENTS_PER_RUN < near_count {
             return Ok(None);
         }
-        let mut most = events / EVENTS_PER_RUN;
-        let mut ends = Bitmap::empty(events);
-        ends.set(events);
+        let mut most = near_count / EVENTS_PER_RUN;
+        let mut starts = near.firsts();
+        let firsts = starts.positions();
         for &field in fields {
             if self.place.has_runs(field) {
                 most = most.max(RUNS_PER_URL * self.slice.keys[URL].range.len());
-                for &end in section.url_ends(self.place)?.iter() {
-                    ends.set(end as usize);
+                let ends = section.url_ends(self.place)?;
+                let mut url = 0;
+                for &first in &firsts {
+                    url = url_from(&ends, url, first);
+                    while let Some(&end) = ends.get(url).filter(|&&end| near.contains(end as usize)) {
+                        starts.set(end as usize);
+                        url += 1;
+                    }
                 }
-            } else {
-                let changes = section.column(self.place, EventColumn::Key(field as u8))?.changes();
-                ends.unite(&changes.ok_or_else(|| section.invalid(NO_KEY))?);
+            } else if self.slice.keys[field].range.len() > 1 {
+                let mut changes = near.clone();
+                let keys = section.column(self.place, EventColumn::Key(field as u8))?;
+                keys.retain_changes(&mut changes).ok_or_else(|| section.invalid(NO_KEY))?;
+                starts.unite(&changes);
             }
         }
-        Ok((ends.count() <= most).then(|| ends.positions()))
+        if with_buckets {
+            // An event stores its distance from the bucket of the one before.
+            let count = self.slice.head.bucket_count();
+            let mut changes = near.clone();
+            let distances = section.column(self.place, EventColumn::Bucket)?;
+            distances
+                .retain(&mut changes, &Vec::from_iter(1..count), count as usize)
+                .ok_or_else(|| section.invalid(NO_BUCKET))?;
+            starts.unite(&changes);
+        }
+        starts.intersect(&near);
+        Ok((starts.count() <= most).then(|| starts.positions()))
     }
 
     /// Returns the position of each event's bucket.
-    pub(super) fn buckets(&self, section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
+    fn buckets_at(&self, events: &[u32], section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
         let count = self.slice.head.bucket_count();
         let buckets = match section.column(self.place, EventColumn::Bucket)? {
             copies if self.place.is_rare() => {
-                copies.gather_narrow(self.positions()).filter(|buckets| are_below(buckets, count as usize))
+                copies.gather_narrow(events).filter(|buckets| are_below(buckets, count as usize))
             }
-            Column::Packed(distances) if !self.has_most_events() => {
-                distances.sums_modulo(self.positions(), count)
+            Column::Packed(distances) if events.len() <= self.place.events.range.len() / 2 => {
+                distances.sums_modulo(events, count)
             }
-            _ => Some(gather(&section.buckets(self.slice, self.place)?, self.positions())),
+            _ => Some(gather(&section.buckets(self.slice, self.place)?, events)),
         };
         buckets.ok_or_else(|| section.invalid(NO_BUCKET))
     }
@@ -274,15 +308,15 @@ impl<'a> Selection<'a> {
 
     fn count_by_url(&self, section: &mut SectionReader) -> Result<&KeyCounts, SegmentError> {
         let ends = section.url_ends(self.place)?;
-        Ok(self.shared.urls.get_or_init(|| self.count_runs(&ends)))
+        // The events of a few pages are adjacent, and need few searches.
+        let are_few = self.len.min(self.shared.passing.most_urls) * SPARSE < ends.len();
+        Ok(self.shared.urls.get_or_init(|| {
+            if are_few { KeyCounts::search_runs(&ends, self.positions()) } else { self.count_runs(&ends) }
+        }))
     }
 
     /// Counts the selected events of each run. The last run ends with the slice.
     fn count_runs(&self, ends: &[u32]) -> KeyCounts {
-        // The events of a few pages are adjacent, and need few searches.
-        if self.len.min(self.shared.passing.most_urls) * SPARSE < ends.len() {
-            return KeyCounts::search_runs(ends, self.positions());
-        }
         let mut before = 0;
         let ranks = ends.iter().copied().map(self.shared.events.ranks());
         let counts: Vec<u32> = ranks.map(|rank| rank - std::mem::replace(&mut before, rank)).collect();
@@ -317,33 +351,23 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// Keeps one entry for each run of events that agree in all columns, and returns the lengths of the runs; `None` if these are short.
-pub(super) fn shorten_to_runs(columns: &mut [Vec<u32>], events: usize) -> Option<Vec<u32>> {
-    let mut is_last = vec![false; events];
-    *is_last.last_mut()? = true;
-    for column in &*columns {
-        for ((is_last, id), next) in is_last.iter_mut().zip(column).zip(&column[1..]) {
-            *is_last |= id != next;
-        }
-    }
-    let lasts = Bitmap::from_values(&is_last, |is_last| is_last);
-    let lasts = (lasts.count() * EVENTS_PER_RUN <= events).then(|| lasts.positions())?;
-    for column in columns {
-        *column = gather(column, &lasts);
-    }
-    let mut start = 0;
-    Some(lasts.into_iter().map(|last| last + 1 - std::mem::replace(&mut start, last + 1)).collect())
-}
-
 /// Returns the URL of each of these ascending events, given the end of each URL's events.
 fn find_urls(ends: &[u32], events: &[u32]) -> Vec<u32> {
     let mut urls = Vec::with_capacity(events.len());
     let mut url = 0;
     for &event in events {
-        while ends[url] <= event {
-            url += 1;
-        }
+        url = url_from(ends, url, event);
         urls.push(url as u32);
     }
     urls
+}
+
+/// Returns the first URL from `url` on that ends after an event. It is either one of the next, or far away.
+fn url_from(ends: &[u32], url: usize, event: u32) -> usize {
+    let rest = &ends[url..];
+    url + rest
+        .iter()
+        .take(SPARSE)
+        .position(|&end| event < end)
+        .unwrap_or_else(|| rest.partition_point(|&end| end <= event))
 }

@@ -189,6 +189,17 @@ impl SiteScan<'_, '_> {
                 && predicates.iter().all(|predicate| predicate.passes_on(site, value))
         };
         let count = self.section.text_count(field)?;
+        if self.section.index.summary.as_ref().is_some_and(|summary| summary.sorts_by_date)
+            && let Some(date) = predicates.iter().find_map(Predicate::date_prefix)
+        {
+            let near = self.section.texts_near(field, date)?;
+            let texts = self.section.texts_at(field, &near)?;
+            let mut passes = vec![false; count];
+            for at in near {
+                passes[at as usize] = test(texts.text(at));
+            }
+            return Ok(Some(passes));
+        }
         let Some((listed, others_pass)) = self.listed_texts(filter, count / TEXTS_PER_LOOKUP) else {
             let mut passes = vec![false; count];
             for (at, text) in self.texts(field)?.iter() {

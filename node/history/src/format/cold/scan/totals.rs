@@ -96,13 +96,24 @@ impl SiteScan<'_, '_> {
         plan.allowed(self.state.rows.reserve())?;
         let with_events = slice.filter(|slice| plan.source(slice) == Some(Source::Events));
         let exported = slice.filter(|_| self.plan.request.purpose == Purpose::Export);
-        for ((column, _), measure) in self.state.rows.measures().zip(&self.plan.measures) {
+        for ((column, pending), measure) in self.state.rows.measures().zip(&self.plan.measures) {
             if with_events
                 .is_some_and(|slice| plan.totals_beside_events(slice, self.section_plan, measure).is_none())
             {
                 continue;
             }
             let Some(measure) = measure.totals else { continue };
+            if let Some(chunk) = slice.and_then(|slice| slice.sketches(plan.footer.schema(), field, measure))
+            {
+                let sketches = self.section.measure_column(chunk, measure, entries.range.len())?;
+                let _sketches = plan.allowed(plan.allowance.reserve(sketches.sketch_bytes()))?;
+                let mut by_key = vec![NO_ROW; entries.range.len()];
+                for (&key, &row) in positions.iter().zip(&rows) {
+                    by_key[key as usize] = row;
+                }
+                column.merge_rows_deferred(&sketches, &by_key, pending);
+                continue;
+            }
             let totals = self.section.numbers(chunk(measure), entries)?;
             let totals = rows.iter().map(|&row| row as usize).zip(totals.gather(&positions));
             match (column, exported) {

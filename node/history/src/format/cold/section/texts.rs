@@ -97,6 +97,22 @@ impl SectionReader {
         Ok(texts)
     }
 
+    /// Returns positions that include those of all texts with a prefix.
+    pub(in crate::format::cold) fn texts_near(
+        &mut self,
+        field: usize,
+        prefix: &str,
+    ) -> Result<Vec<u32>, SegmentError> {
+        let texts = self.open_texts(field)?;
+        let Texts::InParts { count, firsts, .. } = &*texts else {
+            return Ok((0..texts.text_count() as u32).collect());
+        };
+        let first = last_up_to(firsts, prefix);
+        let end =
+            first + 1 + firsts.iter().skip(first + 1).take_while(|text| text.starts_with(prefix)).count();
+        Ok((first * TEXTS_PER_PART..(*count).min(end * TEXTS_PER_PART)).map(|at| at as u32).collect())
+    }
+
     /// Returns the position of a text.
     pub(in crate::format::cold) fn find_text(
         &mut self,

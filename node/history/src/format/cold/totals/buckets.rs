@@ -3,11 +3,12 @@
 //! A chart by the hour, the last 24 hours, and a day of another time zone all divide a slice, so that its own totals do not fit. These merge into
 //! any such span. They follow from the events, so a reader may ignore them.
 
+use super::BATCH_EVENTS;
 use crate::format::SegmentError;
 use crate::format::cold::footer::{BucketsPlace, Chunk};
 use crate::format::cold::scan::event_rows::EventRows;
 use crate::format::cold::section::SectionReader;
-use crate::format::cold::slice::{Events, KIND, Slice, Visitors};
+use crate::format::cold::slice::{Events, KIND, Slice, SliceHead, Visitors};
 use std::sync::Arc;
 use tidemark_model::data::measure::unique::PendingHashes;
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
@@ -25,14 +26,11 @@ pub(in crate::format::cold) struct BucketTotals {
 }
 
 impl BucketTotals {
-    /// Adds up the events of a slice, if it is large enough for totals. Anonymous visitors get no sketches, which would take more bytes than
-    /// their numbers.
+    /// Adds up the events of a slice, if it is large enough for totals.
     pub(in crate::format::cold) fn choose(slice: &Slice, schema: &Schema) -> Option<Self> {
         let head = slice.head;
         let events = slice.events.as_ref().filter(|_| slice.totals.is_some() && head.bucket_count() > 1)?;
-        let has_sketches = head.events >= SKETCHES_FROM_EVENTS * head.bucket_count() as usize
-            && !matches!(head.visitors, Visitors::Numbers(_));
-        Some(Self::new(slice, events, schema, has_sketches))
+        Some(Self::new(slice, events, schema, is_worth_sketches(&head)))
     }
 
     fn new(slice: &Slice, events: &Events, schema: &Schema, has_sketches: bool) -> Self {
@@ -42,32 +40,51 @@ impl BucketTotals {
         }
         let stored =
             schema.measures().iter().enumerate().filter(|(_, measure)| has_sketches || is_sum(measure));
-        let measures = stored.map(|(at, measure)| (at, add_up(slice, events, schema, measure))).collect();
+        let measures = stored
+            .map(|(at, measure)| (at, add_up(slice, events, schema, measure, (&events.bucket, counts.len()))))
+            .collect();
         Self { events: counts, measures, has_sketches }
     }
 }
 
-fn add_up(slice: &Slice, events: &Events, schema: &Schema, measure: &Measure) -> MeasureColumn {
+/// Visitors who are only numbers within their slice get no sketches, which would take more bytes than these.
+pub(super) fn is_worth_sketches(head: &SliceHead) -> bool {
+    head.events >= SKETCHES_FROM_EVENTS * head.bucket_count() as usize
+        && !matches!(head.visitors, Visitors::Numbers(_))
+}
+
+/// Returns a measure by group, given the group of each event and the number of groups.
+pub(super) fn add_up(
+    slice: &Slice,
+    events: &Events,
+    schema: &Schema,
+    measure: &Measure,
+    (groups, len): (&[u32], usize),
+) -> MeasureColumn {
     let mut column = MeasureColumn::new(&measure.aggregate);
-    column.resize(slice.head.bucket_count() as usize);
+    column.resize(len);
     let counts: Vec<bool> = slice.keys[KIND].iter().map(|kind| measure.counts(kind)).collect();
     let values =
         measure.aggregate.value().and_then(|name| Some(&events.values[schema.value_index(name)?][..]));
     if !counts.contains(&true) || values.is_some_and(<[u64]>::is_empty) {
         return column;
     }
-    let row = |(event, &bucket)| if counts[events.key(KIND, event)] { bucket } else { NO_ROW };
-    let rows = EventRows::Single(events.bucket.iter().enumerate().map(row).collect());
     let mut pending = PendingHashes::default();
-    match (&mut column, values) {
-        (MeasureColumn::Integers(sums), None) => rows.count(sums),
-        (MeasureColumn::Integers(sums), Some(values)) => rows.add_values(values, sums),
-        (MeasureColumn::Distributions(all), values) => {
-            rows.record_values(values.unwrap_or_default(), all, pending.memory())
-        }
-        (MeasureColumn::Uniques(sets), _) => {
-            let hashes = Vec::from_iter((0..slice.head.events).map(|event| events.listed_visitor(event)));
-            rows.add_visitors(&hashes, sets, &mut pending);
+    for (first, groups) in (0..).step_by(BATCH_EVENTS).zip(groups.chunks(BATCH_EVENTS)) {
+        let batch = first..first + groups.len();
+        let row = |(event, &group)| if counts[events.key(KIND, event)] { group } else { NO_ROW };
+        let rows = EventRows::Single(batch.clone().zip(groups).map(row).collect());
+        match (&mut column, values.map(|values| &values[batch.clone()])) {
+            (MeasureColumn::Integers(sums), None) => rows.count(sums),
+            (MeasureColumn::Integers(sums), Some(values)) => rows.add_values(values, sums),
+            (MeasureColumn::Distributions(all), values) => {
+                rows.record_values(values.unwrap_or_default(), all, pending.memory())
+            }
+            (MeasureColumn::Uniques(sets), _) => rows.add_visitors(
+                &Vec::from_iter(batch.map(|event| events.listed_visitor(event))),
+                sets,
+                &mut pending,
+            ),
         }
     }
     column.finish(&mut pending);
