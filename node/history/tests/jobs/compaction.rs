@@ -274,6 +274,27 @@ async fn an_imported_day_is_due_after_seconds() {
 }
 
 #[tokio::test]
+async fn imported_hours_of_today_are_due_after_seconds_but_not_twice_in_ten_minutes() {
+    let mut world = World::of_tables(2).await;
+    for (minute, wait) in [(0, 10), (1, 540)] {
+        let now = day().time().plus(hours(9) + Duration::from_mins(minute));
+        world.clock.set(now);
+        for at in 0..12 {
+            world.commit(&events(minute * 12 + at as u64, 5, day(), &[at])).await;
+        }
+        let context = world.context(1);
+        let is_due = |seconds| {
+            let now = now.plus(Duration::from_secs(seconds));
+            let schedule =
+                Schedule { now, compact_after: Some(hours(1)), merged_events: 50, ..Schedule::new(&context) };
+            !merge::plan(&world.catalog.current(), &schedule).is_empty()
+        };
+        assert_eq!([wait - 1, wait].map(is_due), [false, true]);
+        jobs::compact(&context, day()).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn commits_of_different_schemas_lose_nothing() {
     let mut world = World::new(4).await;
     world.commit(&events(1, 100, day(), &[0, 1])).await;

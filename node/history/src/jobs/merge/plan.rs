@@ -36,6 +36,9 @@ const LARGE_HOUR_EVENTS: u64 = 1 << 20;
 const IMPORT_COMMITS: usize = 12;
 /// Time without a commit after which the import of a day has ended.
 const IMPORT_PAUSE: Duration = Duration::from_secs(10);
+/// Time between the merges of two imports into a day that has not ended.
+const IMPORT_REST: Duration = Duration::from_mins(10);
+
 /// Time without progress, beyond the usual wait, after which all nodes try the work on expired days.
 const STALLED_AFTER: Duration = Duration::from_hours(6);
 
@@ -239,13 +242,18 @@ fn have_settled(day: &DayHistory, commits: &Commits<'_>, schedule: &Schedule) ->
     if schedule.expiry(day.start()) <= newest.plus(schedule.compact_after.unwrap_or_default()) {
         return schedule.has_waited(newest);
     }
-    schedule.has_waited(oldest) || newest.plus(IMPORT_PAUSE) <= schedule.now && is_import(day, commits)
+    // A sender that lags by hours would otherwise cause a step with each batch.
+    let has_rested = day.start().end() <= schedule.now
+        || oldest <= replaced_at(day)
+        || replaced_at(day).plus(IMPORT_REST) <= schedule.now;
+    schedule.has_waited(oldest)
+        || has_rested && newest.plus(IMPORT_PAUSE) <= schedule.now && is_import(day, commits)
 }
 
-/// Returns true if many commits have come after the end of a day, with many events or a large part of all.
+/// Returns true if many commits have come after the end of their hours, with many events or a large part of all.
 fn is_import(day: &DayHistory, commits: &Commits<'_>) -> bool {
     let late: Commits<'_> =
-        commits.iter().copied().filter(|commit| committed_at(commit) >= day.start().end()).collect();
+        commits.iter().copied().filter(|commit| committed_at(commit) >= hour_end(commit.bucket())).collect();
     let merged = count_events(day.form().five_minutes());
     matches!(day.form(), DayForm::Commits | DayForm::Compacted { .. })
         && late.len() >= IMPORT_COMMITS
