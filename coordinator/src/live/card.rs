@@ -52,13 +52,13 @@ pub(super) enum Health {
 
 /// Outcome of an update.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Progress {
+enum Progress {
     Changed,
     Unchanged,
 }
 
 impl Progress {
-    pub(super) fn name(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
             Self::Changed => "changed",
             Self::Unchanged => "unchanged",
@@ -116,7 +116,7 @@ impl Card {
         }
     }
 
-    pub(super) fn state(&self) -> Option<CardState> {
+    fn state(&self) -> Option<CardState> {
         self.newest.clone().map(Ok)
     }
 
@@ -124,11 +124,6 @@ impl Card {
     pub(super) fn lacks_nodes(&self) -> bool {
         self.health == Health::Unsettled
             && self.newest.as_ref().is_some_and(|newest| !is_lasting(&newest.answer.facts))
-    }
-
-    /// Returns true if increments alone give the next answer.
-    pub(super) fn is_steady(&mut self) -> bool {
-        self.health == Health::Settled && self.query.followed().is_some()
     }
 
     /// Repeats the query. Returns the state to publish, if it is new.
@@ -184,10 +179,10 @@ impl Card {
             let answer = asker.job().hold(fallback::unneeded().into(), asker.job().empty_lease());
             return self.advance(answer, QueryFingerprint::of(&v1::Query::default()), started);
         }
-        if self.is_steady()
+        if self.health == Health::Settled
             && let Some(followed) = self.query.advance_to(asker.now(), &asker.peers().routing())
         {
-            asker.service().follow(&mut [followed], asker.job().snapshot()).await;
+            asker.service().follow(followed, asker.job().snapshot()).await;
             if let Some(progress) = self.answer_followed(asker.service(), delay.current_ms()) {
                 return Ok(progress);
             }
@@ -218,8 +213,8 @@ impl Card {
         }
     }
 
-    /// Answers from the increments that have just arrived. Returns `None` if that needs an [`update`](Self::update), which also reports any error.
-    pub(super) fn answer_followed(&mut self, queries: &QueryService, delay_ms: u32) -> Option<Progress> {
+    /// Answers from the increments that have just arrived. Returns `None` if that needs a refresh, which also reports any error.
+    fn answer_followed(&mut self, queries: &QueryService, delay_ms: u32) -> Option<Progress> {
         let followed = self.query.followed()?;
         let progress = match queries.followed_answer(followed) {
             Ok(None) => {

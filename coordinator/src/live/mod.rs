@@ -21,7 +21,6 @@ mod fallback;
 mod feed;
 mod group;
 mod pace;
-mod steady;
 mod ticker;
 mod upstream;
 mod version;

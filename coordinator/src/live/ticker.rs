@@ -9,7 +9,6 @@
 
 use super::change_notifier::{ChangeListener, ChangeNotifier};
 use super::group::Group;
-use super::steady::Steady;
 use super::upstream::UpstreamContext;
 use crate::admission::SharedTurns;
 use crate::cluster::peers::Peers;
@@ -80,7 +79,6 @@ impl Tickers {
             listener,
             notifier,
             slot: group.interval * 19 / 20,
-            steady: Mutex::default(),
             upstreams,
         });
         self.by_key.insert(key, Arc::downgrade(&ticker));
@@ -92,7 +90,6 @@ pub(super) struct Ticker {
     pub(super) listener: Arc<ChangeListener>,
     pub(super) notifier: Arc<ChangeNotifier>,
     slot: Duration,
-    pub(super) steady: Mutex<Weak<Steady>>,
     newest: Mutex<Arc<Tick>>,
     /// The limit on subscriptions bounds it.
     upstreams: mpsc::UnboundedSender<BoxFuture<'static, ()>>,

@@ -5,14 +5,12 @@
 //!
 //! The queries are repeated when a node reports a change, when an answer that they refer to changes, when time alone changes theirs (a step
 //! begins, or visitors of five minutes ago no longer count as active), and regularly while data is missing or another region answers. The
-//! first round starts at once, and the others with a tick of the site (`live::ticker`). Most of the time a separate query needs no round
-//! of its own: its upstream lends it to the loop of its site (`live::steady`).
+//! first round starts at once, and the others with a tick of the site (`live::ticker`). A separate subscription is a group of one.
 
 use super::board::Board;
 use super::card::{Card, CardState, Health, SourceStates};
 use super::group::{Group, GroupKey, Source};
 use super::pace::{Delay, Pace};
-use super::steady::{Loan, Steady};
 use super::ticker::{Tick, Ticker};
 use crate::admission::{FairQueue, Lease, Reader, Turn};
 use crate::cluster::peers::Peers;
@@ -32,7 +30,7 @@ use tidemark_model::data::time::{BUCKET_SECONDS, EventTime};
 use tidemark_model::query::MINUTE_STEPS;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::DropGuard;
@@ -128,7 +126,6 @@ impl Upstream {
             context,
             board: Arc::clone(&board),
             bell,
-            steady: None,
             ticker: Arc::clone(ticker),
         };
         Arc::new(Self {
@@ -178,7 +175,6 @@ struct UpstreamTask {
     board: Arc<Board>,
     /// Rings for the sources.
     bell: Arc<Notify>,
-    steady: Option<Arc<Steady>>,
     ticker: Arc<Ticker>,
 }
 
@@ -219,48 +215,20 @@ impl UpstreamTask {
             match self.idle.first().filter(|_| !self.is_in_screen).map(|card| card.health) {
                 Some(Health::Failed { .. }) => return,
                 Some(Health::Refused { .. }) => sleep(BUSY_RETRY).await,
-                _ => {
-                    let Some(next) = self.next_tick().await else { return };
-                    tick = Some(next);
-                }
+                _ => tick = Some(self.next_tick().await),
             }
         }
     }
 
-    /// Waits for the tick of the next round. Returns `None` if the ticker has ended.
-    async fn next_tick(&mut self) -> Option<Arc<Tick>> {
-        if !self.is_in_screen
-            && self.pace.rest().is_none()
-            && let Some(card) = self.idle.pop_if(|card| card.is_steady())
-        {
-            return self.lend(card).await;
-        }
+    /// Waits for the tick of the next round.
+    async fn next_tick(&mut self) -> Arc<Tick> {
         // The snapshot of an earlier tick may be older than the answers.
         let passed = self.ticker.passed();
         if let Some(rest) = self.pace.rest() {
             sleep(rest).await;
         }
         self.wait_for_work().await;
-        Some(self.ticker.next(passed, &self.context).await)
-    }
-
-    async fn lend(&mut self, card: Card) -> Option<Arc<Tick>> {
-        let (lender, returned) = oneshot::channel();
-        let Self { notifications, next_step, period_seconds, interval, .. } = *self;
-        let steady =
-            self.steady.get_or_insert_with(|| Steady::for_ticker(&self.ticker, &self.context, interval));
-        steady.lend(Loan {
-            card,
-            board: Arc::clone(&self.board),
-            notifications,
-            next_step,
-            period_seconds,
-            lender,
-        });
-        let (card, tick) = returned.await.ok()?;
-        self.idle.push(card);
-        self.changes += 1;
-        Some(tick)
+        self.ticker.next(passed, &self.context).await
     }
 
     /// Waits until each source has a state. Returns `None` if one has ended.
@@ -292,11 +260,11 @@ impl UpstreamTask {
     }
 
     /// Repeats queries in one evaluation. Slow ones go on in the background, and miss the rounds until they are done.
-    async fn run_round(&mut self, cards: Vec<Card>, sources: SourceStates, tick: Option<&Tick>) {
+    async fn run_round(&mut self, mut cards: Vec<Card>, sources: SourceStates, tick: Option<&Tick>) {
         if cards.is_empty() {
             return;
         }
-        let turn = self.turn(&cards, tick).await;
+        let turn = self.turn(&mut cards, tick).await;
         let mut round = self.start_round(cards, sources, tick, turn);
         // Cards that are not in this round must not wait for its first answer. Failed ones can, and the pace needs the round's length.
         let may_wait = self.idle.iter().all(|card| matches!(card.health, Health::Failed { .. }));
@@ -316,8 +284,12 @@ impl UpstreamTask {
     }
 
     /// Returns `None` if the queries take the turns of their tick. Most need none, so that all sites can share a call for increments.
-    async fn turn(&self, cards: &[Card], tick: Option<&Tick>) -> Option<Turn> {
-        if cards.iter().any(|card| card.query.is_slow()) {
+    async fn turn(&self, cards: &mut [Card], tick: Option<&Tick>) -> Option<Turn> {
+        // The increments of a long range are as small as any others.
+        let UpstreamContext { queries, peers, .. } = &*self.context;
+        if cards.iter_mut().any(|card| {
+            card.query.is_slow() && card.query.advance_to(queries.now(), &peers.routing()).is_none()
+        }) {
             return Some(self.context.long_ranges.turn(&self.reader).await);
         }
         if tick.is_some() && (self.is_in_screen || cards[0].query.is_kept()) {
@@ -401,7 +373,7 @@ impl Drop for UpstreamTask {
     }
 }
 
-pub(super) fn until_next_step(period_seconds: u64, now: EventTime) -> Duration {
+fn until_next_step(period_seconds: u64, now: EventTime) -> Duration {
     let period_ms = period_seconds * 1000;
     let now_ms = now.as_unix_ms().rem_euclid(period_ms as i64) as u64;
     // At the very start of a period, a range until now and the window of `active` have not moved yet.

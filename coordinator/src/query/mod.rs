@@ -32,7 +32,7 @@ pub(crate) use error::BUSY_RETRY;
 pub(crate) use event_search::{CheckedSearch, EVENT_FACTOR, place_of};
 pub(crate) use form::{Form, Merged};
 pub use partial_cache::RefreshCache;
-pub(crate) use refresh::{FollowedQuery, MAX_FOLLOWED, has_long_range};
+pub(crate) use refresh::{FollowedQuery, has_long_range};
 
 use crate::admission::{Held, Job, ReadResources, Reader};
 use crate::cluster::fanout::Deadline;

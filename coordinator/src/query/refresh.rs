@@ -7,7 +7,7 @@ mod calls;
 mod followed;
 
 pub(super) use calls::FollowCalls;
-pub(crate) use followed::{FollowedQuery, MAX_FOLLOWED};
+pub(crate) use followed::FollowedQuery;
 
 use super::collector::{contents, has_spread_urls};
 use super::partial_cache::{PartialCache, RefreshCache};
@@ -180,7 +180,7 @@ impl QueryService {
         if unknown_urls.is_none()
             && let Some(mut followed) = self.take_followed(job, wire, (&query, probe.as_ref()), cache).await
         {
-            self.follow(&mut [&mut *followed], job.snapshot()).await;
+            self.follow(&mut followed, job.snapshot()).await;
             if !followed.is_lost() {
                 let result = self.followed_result(job, &mut followed);
                 cache.followed = Some(followed);

@@ -19,10 +19,8 @@ use tidemark_model::query::answer::{Finish, RunningAnswer, size};
 use tidemark_model::query::change::EncodedAnswer;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::partial::{FollowedRows, Partial};
-use tidemark_proto::{MAX_QUERIES_PER_CALL, v1};
+use tidemark_proto::v1;
 
-/// Most queries that are followed together. Each may have a probe.
-pub(crate) const MAX_FOLLOWED: usize = MAX_QUERIES_PER_CALL / 2;
 /// Size of the rows that an increment touches, in multiples of its own.
 const INCREMENT_FACTOR: usize = 32;
 
@@ -110,25 +108,21 @@ impl QueryService {
         Some(Start { follower: cache.follower(self), query: Arc::clone(query), partials })
     }
 
-    /// Adds the new events to up to [`MAX_FOLLOWED`] queries of one site, which all have the same time and routing.
-    pub(crate) async fn follow(&self, queries: &mut [&mut FollowedQuery], snapshot: u64) {
-        let Some(wanted) = wanted(queries, snapshot) else { return };
+    /// Adds the new events to a query. Those of the same moment share their calls.
+    pub(crate) async fn follow(&self, query: &mut FollowedQuery, snapshot: u64) {
+        let wanted = wanted(query, snapshot);
         let received = Arc::clone(&wanted.memory);
         let Ok(mut replies) = self.follow_calls.ask(wanted).await else {
             unreachable!("a request always ends with its replies")
         };
+        let FollowedQuery { own, probe, has_news, is_lost, .. } = query;
+        // The earlier numbers of the open bucket grow with time alone.
+        *has_news |= probe.is_some();
         run_in_place(INCREMENT_FACTOR * received.bytes(), || {
-            let mut at = 0;
-            for query in queries {
-                let FollowedQuery { own, probe, has_news, is_lost, .. } = &mut **query;
-                // The earlier numbers of the open bucket grow with time alone.
-                *has_news |= probe.is_some();
-                for rows in std::iter::once(own).chain(probe.as_deref_mut()) {
-                    let has_changed = rows.add(&mut replies, at);
-                    *is_lost |= has_changed.is_none();
-                    *has_news |= has_changed == Some(true);
-                    at += 1;
-                }
+            for (at, rows) in std::iter::once(own).chain(probe.as_deref_mut()).enumerate() {
+                let has_changed = rows.add(&mut replies, at);
+                *is_lost |= has_changed.is_none();
+                *has_news |= has_changed == Some(true);
             }
         });
     }
@@ -174,21 +168,19 @@ impl QueryService {
     }
 }
 
-fn wanted(queries: &[&mut FollowedQuery], snapshot: u64) -> Option<Wanted> {
-    let first = queries.first()?;
-    let all: Vec<&MergedRows> = queries.iter().flat_map(|query| query.parts()).collect();
+fn wanted(query: &FollowedQuery, snapshot: u64) -> Wanted {
     let versions =
-        (0..first.own.nodes.len()).map(|node| all.iter().map(|rows| rows.nodes[node].version).collect());
-    Some(Wanted {
-        routing: Arc::clone(&first.routing),
-        now: first.own.query.as_of,
-        site: first.own.query.site.name().to_owned(),
-        is_for_link: first.job.is_for_link(),
+        (0..query.own.nodes.len()).map(|node| query.parts().map(|rows| rows.nodes[node].version).collect());
+    Wanted {
+        routing: Arc::clone(&query.routing),
+        now: query.own.query.as_of,
+        site: query.own.query.site.name().to_owned(),
+        is_for_link: query.job.is_for_link(),
         snapshot,
-        followers: all.iter().map(|rows| rows.follower).collect(),
+        followers: query.parts().map(|rows| rows.follower).collect(),
         versions: versions.collect(),
-        memory: Arc::new(first.job.empty_lease()),
-    })
+        memory: Arc::new(query.job.empty_lease()),
+    }
 }
 
 impl FollowedQuery {

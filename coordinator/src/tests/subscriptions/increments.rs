@@ -49,8 +49,9 @@ async fn assert_current(cluster: &PausedCluster, subscriber: &mut Subscriber, qu
 
 #[tokio::test(start_paused = true)]
 async fn all_sites_share_one_call_with_up_to_64_queries_in_an_entry() {
-    for (count, entries) in [(64, 2), (65, 3)] {
-        let mut queries: Vec<v1::Query> = (1..=count).map(by_url).collect();
+    for (count, from, entries) in [(64, "-1h", 2), (65, "-1h", 3), (64, "-30d", 2)] {
+        let mut queries: Vec<v1::Query> =
+            (1..=count).map(|limit| v1::Query { from: from.into(), ..by_url(limit) }).collect();
         queries.push(v1::Query { site: SITES[1].into(), ..by_url(5) });
         let (cluster, mut subscribers) = following(1, &queries).await;
         view_all_pages(&cluster).await;
