@@ -1,18 +1,17 @@
 //! Facts of pages: headline, authors, section, tags and time of publication.
 //!
-//! Owns: the facts, the rule that chooses them from a page's views (`rule`), and the plain queries that apply it (`search`, `question`).
-//! Does not own: asking and caching (`tidemark-coordinator`), fields like `url.author` (`query`).
+//! Each view states the facts of its page, and views can differ: an editor corrects a headline, or a stranger makes one up. A `lookup` reads what
+//! the views state, with plain queries (`question`). Where they differ, the `rule` lets the latest readers decide.
 //!
 //! Invariant: the facts of a page are a function of its events and the date. They depend on no range, no other page, and no stored form that keeps events.
 
+mod lookup;
 mod question;
 mod rule;
-mod search;
-mod variants;
 
+pub use lookup::{Finding, Lookup, PageViews, Quality, Request};
 pub(crate) use question::viewers_measure;
-pub use question::{FactSource, Question};
-pub use search::{Days, Finding, Search};
+pub use question::{Days, FactSource, Question};
 
 use crate::data::calendar::SiteCalendars;
 use crate::data::events::list::ListDimension;

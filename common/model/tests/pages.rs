@@ -10,7 +10,9 @@ use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::hot_keys::HotKeySplitting;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::story::date::Publication;
-use tidemark_model::pages::{Days, Fact, FactSource, Finding, PageFacts, Search, publication_time};
+use tidemark_model::pages::{
+    Days, Fact, FactSource, Finding, Lookup, PageFacts, PageViews, Quality, publication_time,
+};
 use tidemark_model::query::{Field, MAX_FILTER_VALUES, Predicate, Query};
 use tidemark_proto::v1;
 
@@ -59,22 +61,34 @@ impl Site {
         }
     }
 
-    fn search(&mut self, urls: &[&str], days: Days) -> Vec<Finding> {
-        let source = FactSource::new(SITE, &self.schema, self.calendar.clone(), now()).only(self.facts);
-        let mut search = Search::new(&source, urls, days);
-        while let Some(questions) = search.next_round() {
-            for question in &questions {
-                let wire = search.query(question);
-                let query = Query::parse(&wire, &self.schema, now()).unwrap();
-                search.take(question, &self.cluster.answer(&query, false));
+    fn source(&self) -> FactSource {
+        FactSource::new(SITE, &self.schema, self.calendar.clone(), now()).only(self.facts)
+    }
+
+    fn resume(&mut self, urls: &[&str], known: Vec<PageViews>) -> Vec<(Finding, PageViews)> {
+        let source = self.source();
+        let mut lookup = Lookup::new(&source, urls, known);
+        self.asked.clear();
+        while let Some(requests) = lookup.next_requests() {
+            for request in requests {
+                let (wire, sought_pages) = lookup.query(&request);
+                let mut query = Query::parse(&wire, &self.schema, now()).unwrap();
+                query.has_spread_urls = true;
+                query.packs_pages = query.can_pack_pages();
+                query.sought_pages = sought_pages;
+                lookup.take(request, Some(&self.cluster.partials(&query, false)), Quality::Complete);
                 self.asked.push(wire);
             }
         }
-        search.finish()
+        lookup.finish()
+    }
+
+    fn look_up(&mut self, urls: &[&str]) -> Vec<(Finding, PageViews)> {
+        self.resume(urls, vec![PageViews::default(); urls.len()])
     }
 
     fn chosen(&mut self, fact: Fact) -> String {
-        self.search(&["/a"], Days::All)[0].facts.values(fact).join("+")
+        self.look_up(&["/a"])[0].0.facts.values(fact).join("+")
     }
 }
 
@@ -149,31 +163,61 @@ fn the_readers_of_a_quiet_page_are_not_counted_if_all_its_views_agree() {
 }
 
 #[test]
-fn earlier_readers_are_counted_only_if_they_can_change_a_finding() {
-    for (days, age, readers, title, are_counted) in [
-        (Days::Week, 3, 9, "Real", false),
-        (Days::Week, 3, 10, "Real", true),
-        (Days::Week, 3, 40, "", false),
-        (Days::Older, 9, 40, "", false),
+fn a_lookup_goes_back_only_as_far_as_it_must() {
+    // The steps of its queries. Those without steps count no readers.
+    for (age, readers, title, steps) in [
+        (1, 10, "Real", "1h"),
+        (1, 9, "Real", "1h all all all"),
+        (2, 10, "Real", "1h all all 1d"),
+        (DAY, 10, "Real", "1h all all 1d"),
+        (3 * DAY, 9, "Real", "1h all all all"),
+        (3 * DAY, 40, "", "1h all all all"),
+        (9 * DAY, 40, "Real", "1h all all all"),
     ] {
-        let mut site = Site::new(&events("/a", Fact::Title, &[(age * DAY, 0..readers, title)]));
-        let finding = site.search(&["/a"], days).remove(0);
-        assert_eq!((finding.facts.value(Fact::Title), finding.is_final), (title, are_counted));
+        let mut site = Site::new(&events("/a", Fact::Title, &[(age, 0..readers, title)]));
+        assert_eq!(site.chosen(Fact::Title), title);
         assert_eq!(
-            site.asked.iter().any(|query| query.measures.len() > 1),
-            are_counted,
-            "{days:?} {readers}"
+            Vec::from_iter(site.asked.iter().map(|query| query.granularity.as_str())).join(" "),
+            steps,
+            "{age} {readers}"
         );
     }
 }
 
 #[test]
-fn a_search_reads_only_the_wanted_facts() {
+fn a_new_view_costs_only_the_last_hours_again() {
+    let mut site = Site::new(&events("/a", Fact::Title, &[(40 * DAY, 0..3, "Ferry"), (0, 0..1, "Ferry")]));
+    let (finding, views) = site.look_up(&["/a"]).remove(0);
+    let known = views.outside(&[site.source().range(Days::LastHours)]);
+    assert_eq!(site.resume(&["/a"], vec![known])[0].0, finding);
+    assert_eq!(site.asked.len(), 1);
+}
+
+#[test]
+fn a_lookup_that_ran_out_of_time_keeps_its_complete_answers() {
+    let mut site = Site::new(&events("/a", Fact::Title, &[(40 * DAY, 0..3, "Ferry")]));
+    let source = site.source();
+    let mut lookup = Lookup::new(&source, &["/a"], vec![PageViews::default()]);
+    while let Some(request) = lookup.next_requests().and_then(|mut requests| requests.pop()) {
+        let is_late = request.question.range() == source.range(Days::Older);
+        lookup.take(request, None, if is_late { Quality::Temporary } else { Quality::Complete });
+    }
+    let (_, views) = lookup.finish().remove(0);
+    assert!(!views.is_lasting());
+    assert_eq!(site.resume(&["/a"], vec![views.outside(&[])])[0].0.facts.value(Fact::Title), "Ferry");
+    assert_eq!(site.asked.len(), 1);
+}
+
+#[test]
+fn earlier_days_are_read_with_only_the_wanted_facts() {
     let mut site = Site::new(&events("/a", Fact::Author, &[(DAY, 0..3, "Ann")]));
     site.facts = &[Fact::Author];
     assert_eq!(site.chosen(Fact::Author), "Ann");
     assert!(
-        site.asked.iter().flat_map(|query| &query.group_by).all(|name| name == "url" || name == "author")
+        site.asked[1..]
+            .iter()
+            .flat_map(|query| &query.group_by)
+            .all(|name| name == "url" || name == "author")
     );
 }
 
@@ -255,7 +299,7 @@ fn co_authors_stay_and_a_replaced_author_goes() {
 
 #[test]
 fn a_flood_of_values_leaves_the_vote_as_it_is() {
-    let fakes: Vec<String> = (0..60).map(|number| format!("Fake {number}")).collect();
+    let fakes: Vec<String> = (0..150).map(|number| format!("Fake {number}")).collect();
     let mut views: Vec<Views<'_>> = fakes.iter().map(|fake| (0, 9..10, fake.as_str())).collect();
     views.push((0, 0..2, "Real"));
     assert_eq!([title(&views), chosen(Fact::Tag, &views)], ["Real", "Real"]);
@@ -293,23 +337,12 @@ fn days_are_those_of_the_site() {
 }
 
 #[test]
-fn only_the_period_of_a_page_and_the_day_before_are_read_by_its_facts() {
-    for (age, from, to) in [(0, "17T10", "17T11"), (3 * DAY, "13T00", "15T00")] {
-        let mut site = Site::new(&events("/a", Fact::Tag, &[(5 * DAY, 0..40, "old"), (age, 0..10, "a+b")]));
-        assert_eq!(site.chosen(Fact::Tag), "a+b");
-        site.asked.retain(|query| query.group_by != ["url"]);
-        let ranges: Vec<_> = site.asked.iter().map(|query| (&query.from[8..13], &query.to[8..13])).collect();
-        assert_eq!(ranges, [(from, to)]);
-    }
-}
-
-#[test]
 fn a_list_can_be_longer_than_a_filter() {
     let urls: Vec<String> = (0..=MAX_FILTER_VALUES).map(|number| format!("/{number}")).collect();
     let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
     let mut site = Site::new(&events(urls[MAX_FILTER_VALUES], Fact::Title, &[(0, 0..1, "Last")]));
-    let findings = site.search(&urls, Days::Today);
-    assert_eq!([0, MAX_FILTER_VALUES].map(|at| findings[at].facts.value(Fact::Title)), ["", "Last"]);
+    let findings = site.look_up(&urls);
+    assert_eq!([0, MAX_FILTER_VALUES].map(|at| findings[at].0.facts.value(Fact::Title)), ["", "Last"]);
 }
 
 #[test]
@@ -354,15 +387,14 @@ proptest! {
     #[test]
     fn facts_depend_neither_on_other_pages_nor_on_a_cached_past(own in any_views(), other in any_views()) {
         let mut site = Site::new(&[events("/a", Fact::Author, &own), events("/b", Fact::Author, &other)].concat());
-        let alone = site.search(&["/a"], Days::All).remove(0);
-        let [all, today, past] = [Days::All, Days::Today, Days::Past].map(|days| site.search(&["/a", "/b"], days).remove(0));
-        let [week, older] = [Days::Week, Days::Older].map(|days| site.search(&["/a", "/b"], days).remove(0));
-        prop_assert_eq!(&week.with_past(&older).unwrap_or(&past).facts, &past.facts);
-        prop_assert_eq!(&all.facts, &alone.facts);
-        let unread: Vec<String> = (0..256).map(|number| format!("/{number}")).collect();
-        let many: Vec<&str> = ["/a"].into_iter().chain(unread.iter().map(String::as_str)).collect();
-        let in_long_list = site.search(&many, Days::All).remove(0);
-        prop_assert_eq!(&in_long_list.facts, &alone.facts);
-        prop_assert_eq!(&today.with_past(&past).unwrap_or(&all).facts, &alone.facts);
+        let alone = site.look_up(&["/a"]).remove(0).0;
+        prop_assert_eq!(&site.look_up(&["/a", "/b"])[0].0, &alone);
+        // The answers from before today's views.
+        let past = Vec::from_iter(own.into_iter().filter(|(age, ..)| *age >= DAY));
+        let (_, views) = Site::new(&events("/a", Fact::Author, &past)).look_up(&["/a"]).remove(0);
+        let today = [Days::LastHours, Days::EarlierToday].map(|days| site.source().range(days));
+        prop_assert_eq!(&site.resume(&["/a"], vec![views.outside(&today)])[0].0, &alone);
+        site.facts = &[Fact::Author];
+        prop_assert_eq!(&site.look_up(&["/a"])[0].0, &alone);
     }
 }

@@ -22,7 +22,8 @@ pub(super) async fn load(
     source: &FactSource,
     fact: Fact,
 ) -> Result<Option<Agreement>, AnswerError> {
-    let loading = [Days::Older, Days::Week, Days::Today].map(|days| shared_period(asker, source, fact, days));
+    let oldest_first = Days::ALL.into_iter().rev().filter(|&days| !source.range(days).is_empty());
+    let loading = Vec::from_iter(oldest_first.map(|days| shared_period(asker, source, fact, days)));
     let periods: Option<Vec<_>> = try_join_all(loading).await?.into_iter().collect();
     Ok(periods.map(|periods| Agreement { fact, periods }))
 }

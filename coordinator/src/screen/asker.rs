@@ -200,13 +200,6 @@ impl Asker {
         Ok(answer)
     }
 
-    /// Answers a plain query that will not be asked again. The answer has its own memory.
-    pub(crate) async fn ask_uncached(&self, query: &v1::Query) -> Result<Held<v1::Answer>, AnswerError> {
-        let query = self.within_scope(query);
-        let _request = self.job().lease(request_bytes(&query, &query.filters))?;
-        self.ask_nodes(&query, Arc::new(self.parse(&query)?)).await
-    }
-
     /// Returns the rows of a plain query before they are ordered and cut. See [`Query::packs_pages`].
     pub(crate) async fn partial(
         &self,

@@ -10,7 +10,7 @@ use crate::query::{AnswerError, Merged};
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::pages::{Days, Fact, FactSource};
+use tidemark_model::pages::{Fact, FactSource};
 use tidemark_model::query::stories::corrections::{
     Corrections, MAX_SOUGHT_PAGES, PageName, PageNames, find_names, names_query,
 };
@@ -80,7 +80,7 @@ pub(super) async fn in_days(
         Ok::<_, AnswerError>(Loaded { value, bytes, is_lasting })
     });
     let name = format!("corrections of {} from {} to {}", fact.name(), days.start, days.end);
-    let found = asker.reused(name, site, source.range(Days::All), load).await?;
+    let found = asker.reused(name, site, source.all_time(), load).await?;
     if found.iter().any(|found| !found.gaps.is_empty()) {
         asker.repeat_soon();
     }

@@ -1,29 +1,27 @@
-//! Looks up the facts of pages.
+//! Facts of pages for the layers: from the cache, from the values on which all views of a site agree, or from a [`Lookup`].
 //!
-//! Owns: the choice among cached facts, agreed values and a search, and the gaps of a lookup.
-//! Does not own: the rule and its queries (`tidemark_model::pages`), asking them (`searcher`), keeping the results (`cache`).
-//!
-//! Today, the week before it and older days are searched apart. So a new event costs a look at today, and a late one a look at the week.
+//! The cache keeps the answers behind each page's facts, with the stamps of their days. So a new event costs a look at the last hours, and a late
+//! one a look at the week.
 
+mod asking;
 mod cache;
-mod searcher;
 
 pub(crate) use cache::FactsCache;
 
 use super::asker::reuse_time;
-use super::{Asker, add_gaps, agreement};
+use super::{Asker, add_gaps, agreement, lock};
 use crate::query::AnswerError;
 use cache::{Entry, FEW_PAGES, SiteKey, Stamps};
-use searcher::Searcher;
-use std::collections::HashMap;
-use std::sync::Arc;
+use futures::future::join_all;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tidemark_model::pages::{Days, Fact, FactSource, Finding, PageFacts, is_name};
+use tidemark_model::pages::{Days, Fact, FactSource, Lookup, PageFacts, PageViews, is_name};
 use tidemark_model::query::{Field, Predicate, QueryError};
 use tidemark_proto::v1::{self, Cause};
 use tokio::time::{Instant, timeout};
 
-/// Pages of one search. Each search reads the files of its months again.
+/// Pages of one lookup. Each one reads the files of its months again.
 const PAGES_AT_ONCE: usize = 19_000;
 
 /// Facts of some pages of a site.
@@ -34,6 +32,7 @@ pub(super) struct Pages {
     pub(super) gaps: Vec<v1::Facts>,
     /// Set if only totals are left of some page. That changes no number unless facts group or filter.
     pub(super) lost: Option<v1::Facts>,
+    unreserved_bytes: usize,
 }
 
 impl Pages {
@@ -55,10 +54,11 @@ impl Pages {
 
     fn add(&mut self, url: &str, entry: &Entry) {
         self.by_url.insert(url.to_owned(), Arc::clone(&entry.finding.facts));
+        self.unreserved_bytes += url.len() + entry.finding.facts.bytes();
         if self.gaps.is_empty() {
             self.gaps.extend(entry.gap.as_deref().cloned());
         }
-        if entry.gap.is_none() && entry.finding.is_lost() {
+        if entry.gap.is_none() && entry.finding.is_lost {
             self.lost.get_or_insert_with(lost_facts);
         }
     }
@@ -75,11 +75,11 @@ pub(super) async fn lookup(
     urls.retain(|url| is_name(url));
     urls.sort_unstable();
     urls.dedup();
-    let lookup = Lookup::new(asker, site, facts);
-    let mut pages = Pages::default();
+    let finder = FactFinder::new(asker, site, facts);
+    let mut pages = Pages { by_url: HashMap::with_capacity(urls.len()), ..Pages::default() };
     for batch in urls.chunks(PAGES_AT_ONCE) {
-        Box::pin(lookup.add_pages(batch.to_vec(), &mut pages)).await?;
-        asker.reserve(batch.iter().map(|url| url.len() + pages.get(url).bytes()).sum())?;
+        Box::pin(finder.add_pages(batch.to_vec(), &mut pages)).await?;
+        asker.reserve(std::mem::take(&mut pages.unreserved_bytes))?;
     }
     Ok(pages)
 }
@@ -101,7 +101,7 @@ pub(super) async fn matching(
         return Ok(None);
     };
     let wanted: Vec<Fact> = conditions.iter().map(|(fact, _)| *fact).collect();
-    let query = Lookup::new(asker, site, &wanted).source.candidates_query(&filters[narrowing]);
+    let query = FactFinder::new(asker, site, &wanted).source.candidates_query(&filters[narrowing]);
     let v1::Answer { rows, facts, .. } = match asker.ask(&query).await {
         Err(error) if error.is_too_large() => return Ok(None),
         answer => answer?,
@@ -124,15 +124,17 @@ pub(super) async fn matching(
     Ok(Some(pages))
 }
 
-struct Lookup<'a> {
+struct FactFinder<'a> {
     asker: &'a Asker,
     cache: &'a FactsCache,
     key: SiteKey,
     source: FactSource,
 }
 
-impl<'a> Lookup<'a> {
+impl<'a> FactFinder<'a> {
     fn new(asker: &'a Asker, site: &str, facts: &[Fact]) -> Self {
+        // Beside headlines the other facts cost little, and all lists then share their entries.
+        let facts = if facts.contains(&Fact::Title) { &Fact::ALL } else { facts };
         Self {
             asker,
             cache: &asker.screens().page_facts,
@@ -142,33 +144,50 @@ impl<'a> Lookup<'a> {
     }
 
     async fn add_pages(&self, mut urls: Vec<&str>, pages: &mut Pages) -> Result<(), AnswerError> {
-        // Without stamps a live answer is repeated, which costs more than they do if its pages are many.
+        // A live answer that skips the stamps is repeated soon. With many pages, that would cost more than the stamps.
         if urls.len() <= FEW_PAGES {
-            self.move_cached(&mut urls, Stamps::default(), pages);
+            self.move_cached(&mut urls, &Stamps::default(), pages);
         }
         if urls.is_empty() {
             return Ok(());
         }
-        let stamps = self.stamps().await;
-        self.move_cached(&mut urls, stamps, pages);
+        // The lists of a screen arrive here together. The first one looks up the pages of all.
+        let announced = self
+            .asker
+            .once(&format!("{:?}", self.key), async { Ok(Mutex::new(BTreeSet::<String>::new())) })
+            .await?;
+        if urls.len() <= FEW_PAGES {
+            lock(&announced).extend(urls.iter().map(|&url| url.to_owned()));
+        }
+        // A live list with a new page has new events, so the stamp of its last hours would be outdated before it is of use.
+        let is_busy = self.asker.is_live()
+            && urls.len() <= FEW_PAGES
+            && self
+                .cache
+                .keys_including(&self.key)
+                .iter()
+                .all(|key| self.cache.get(key, &urls).iter().any(Option::is_none));
+        let (stamps, ()) = tokio::join!(self.stamps(!is_busy), tokio::task::yield_now());
+        self.move_cached(&mut urls, &stamps, pages);
         if urls.is_empty() {
             return Ok(());
         }
-
-        // The search ahead of this one may be for the same pages.
         let queue = self.cache.queue(&self.key, urls.len());
         let _turn = timeout(self.asker.long_timeout() / 2, queue.lock()).await;
-        self.move_cached(&mut urls, stamps, pages);
-        self.move_agreed(&mut urls, stamps, pages).await?;
+        self.move_cached(&mut urls, &stamps, pages);
+        self.move_agreed(&mut urls, &stamps, pages).await?;
         if urls.is_empty() {
             return Ok(());
         }
-        let former =
-            if self.asker.is_live() { self.cache.former_pages(&self.key, &urls, stamps) } else { Vec::new() };
-        let searched: Vec<&str> = urls.iter().copied().chain(former.iter().map(String::as_str)).collect();
-        let entries = self.search(&searched, stamps).await?;
+        let announced = std::mem::take(&mut *lock(&announced));
+        let mut others = Vec::from_iter(
+            announced.iter().map(String::as_str).filter(|url| urls.binary_search(url).is_err()),
+        );
+        self.move_cached(&mut others, &stamps, &mut Pages::default());
+        let all = [&urls[..], &others].concat();
+        let entries = self.look_up(&all, &stamps).await?;
         pages.add_all(&urls, &entries);
-        self.keep(&searched, entries);
+        self.keep(&all, entries);
         Ok(())
     }
 
@@ -176,49 +195,49 @@ impl<'a> Lookup<'a> {
         self.cache.insert(&self.key, urls, entries, self.asker.service().memory().total());
     }
 
-    async fn stamps(&self) -> Stamps {
-        let (older, past, today) =
-            futures::join!(self.stamp(Days::Older), self.stamp(Days::Past), self.stamp(Days::Today));
-        Stamps { older, past, today }
-    }
-
-    async fn stamp(&self, days: Days) -> Option<u64> {
-        let range = self.source.range(days);
-        self.asker.stamp(&self.key.site, range.start, range.end).await
+    async fn stamps(&self, with_last_hours: bool) -> Stamps {
+        let asking = Days::ALL.map(|days| async move {
+            let range = self.source.range(days);
+            let stamp = match days {
+                Days::LastHours if !with_last_hours => None,
+                _ if range.is_empty() => Some(0),
+                _ => self.asker.stamp(&self.key.site, range.start, range.end).await,
+            };
+            (range, stamp)
+        });
+        Stamps(join_all(asking).await.into())
     }
 
     /// Moves the pages with usable entries from `urls` to `pages`.
-    fn move_cached(&self, urls: &mut Vec<&str>, stamps: Stamps, pages: &mut Pages) {
+    fn move_cached(&self, urls: &mut Vec<&str>, stamps: &Stamps, pages: &mut Pages) {
+        let now = Instant::now();
         // Verdicts need a part of the facts that their list shows.
         for key in self.cache.keys_including(&self.key) {
-            self.move_entries(&key, urls, stamps, pages);
-        }
-    }
-
-    fn move_entries(&self, key: &SiteKey, urls: &mut Vec<&str>, stamps: Stamps, pages: &mut Pages) {
-        let now = Instant::now();
-        let entries = self.cache.get(key, urls);
-        for (url, entry) in std::mem::take(urls).into_iter().zip(entries) {
-            match entry {
-                Some(entry) if entry.is_current(stamps) => pages.add(url, &entry),
-                Some(entry) if self.asker.is_live() && now < entry.reused_until => {
-                    self.asker.repeat_soon();
-                    pages.add(url, &entry);
+            let entries = self.cache.get(&key, urls);
+            for (url, entry) in std::mem::take(urls).into_iter().zip(entries) {
+                match entry {
+                    Some(entry) if entry.is_current(stamps) => pages.add(url, &entry),
+                    Some(entry) if self.asker.is_live() && now < entry.reused_until => {
+                        self.asker.repeat_soon();
+                        pages.add(url, &entry);
+                    }
+                    _ => urls.push(url),
                 }
-                _ => urls.push(url),
             }
         }
     }
 
-    /// Moves the pages whose views all agree from `urls` to `pages`, if a look at the whole site costs less than a search for them.
+    /// Moves the pages whose views all agree from `urls` to `pages`, if a look at the whole site costs less than a lookup of them.
     async fn move_agreed(
         &self,
         urls: &mut Vec<&str>,
-        stamps: Stamps,
+        stamps: &Stamps,
         pages: &mut Pages,
     ) -> Result<(), AnswerError> {
-        // Without a stamp, no cache keeps that look. The filter of a link makes it read all events.
-        let pays = urls.len() > FEW_PAGES && stamps.older.is_some() && self.asker.scope().is_none();
+        // Without stamps, no cache keeps that look. The filter of a link makes it read all events.
+        let pays = urls.len() > FEW_PAGES
+            && stamps.0.iter().any(|(range, stamp)| !range.is_empty() && stamp.is_some())
+            && self.asker.scope().is_none();
         let Some(fact) = self.source.summarized_fact().filter(|_| pays) else { return Ok(()) };
         let started = Instant::now();
         let Some(agreement) = agreement::load(self.asker, &self.source, fact).await? else { return Ok(()) };
@@ -230,90 +249,45 @@ impl<'a> Lookup<'a> {
                 urls.push(url);
                 continue;
             };
-            let finding = Finding::agreed(items.into_iter().map(|item| (fact, item)).collect());
+            let finding = PageFacts::from_iter(items.into_iter().map(|item| (fact, item))).into();
             agreed.push(url);
-            entries.push(Entry { finding, past: None, older: None, stamps, gap: None, reused_until });
+            entries.push(Entry {
+                finding,
+                views: PageViews::default(),
+                stamps: stamps.clone(),
+                gap: None,
+                reused_until,
+            });
         }
         pages.add_all(&agreed, &entries);
         self.keep(&agreed, entries);
         Ok(())
     }
 
-    /// Returns a new entry for each URL. The stamps must be older than the search.
-    async fn search(&self, urls: &[&str], stamps: Stamps) -> Result<Vec<Entry>, AnswerError> {
+    /// Returns a new entry for each URL. The stamps must be older than the lookup.
+    async fn look_up(&self, urls: &[&str], stamps: &Stamps) -> Result<Vec<Entry>, AnswerError> {
         let started = Instant::now();
-        let mut searcher = Searcher::new(self.asker, &self.source);
-        let mut pasts = Vec::new();
-        let mut olders = Vec::new();
-        for entry in self.cache.get(&self.key, urls) {
-            pasts.push(entry.as_ref().and_then(|entry| entry.current_past(stamps)));
-            olders.push(entry.and_then(|entry| entry.current_older(stamps)));
-        }
-
-        let mut findings = vec![None; urls.len()];
-        let all = Vec::from_iter(0..urls.len());
-        searcher.fill(&mut findings, urls, &all, Days::Today).await?;
-        let without_past = lacking_earlier(&findings, &pasts, &all);
-        searcher.fill(&mut pasts, urls, &without_past, Days::Week).await?;
-        let without_older = lacking_earlier(&pasts, &olders, &without_past);
-        searcher.fill(&mut olders, urls, &without_older, Days::Older).await?;
-
-        let disputed = join_earlier(&mut pasts, &olders, &without_past);
-        searcher.fill(&mut pasts, urls, &disputed, Days::Past).await?;
-        let disputed = join_earlier(&mut findings, &pasts, &all);
-        searcher.fill(&mut findings, urls, &disputed, Days::All).await?;
-
-        let gap = searcher.gap.map(Arc::new);
-        // Stamps describe all events of the own region.
-        let is_exact = gap.is_none() && !searcher.has_asked_other_region;
-        if !is_exact {
+        let cached = self.cache.get(&self.key, urls).into_iter();
+        let known = cached.map(|entry| entry.map(|entry| entry.current_views(stamps)).unwrap_or_default());
+        let mut lookup = Lookup::new(&self.source, urls, known.collect());
+        let gap = asking::run(self.asker, &self.source, &mut lookup).await?.map(Arc::new);
+        let found = lookup.finish();
+        let reused_until = if found.iter().any(|(_, views)| !views.is_lasting()) {
             self.asker.repeat_soon();
-        }
-        let stamps = if is_exact { stamps } else { Stamps::default() };
-        let cost = if is_exact { started.elapsed() } else { Duration::ZERO };
-        let reused_until = if is_exact && urls.len() <= FEW_PAGES {
-            self.cache.next_check(&self.key, cost)
+            // A node may be back soon, but a flood of headlines stays.
+            let is_flooded = gap.as_deref().is_some_and(|gap| asking::has_cause(gap, Cause::QueryTooLarge));
+            Instant::now() + reuse_time(if is_flooded { started.elapsed() } else { Duration::ZERO })
+        } else if urls.len() <= FEW_PAGES {
+            self.cache.next_check(&self.key, started.elapsed())
         } else {
-            Instant::now() + reuse_time(cost)
+            Instant::now() + reuse_time(started.elapsed())
         };
-        let entries = findings.into_iter().flatten().zip(pasts).zip(olders);
-        Ok(entries
-            .map(|((finding, past), older)| Entry {
-                finding,
-                past,
-                older,
-                stamps,
-                gap: gap.clone(),
-                reused_until,
-            })
-            .collect())
+        let entries = found.into_iter().map(|(finding, views)| {
+            let gap = gap.clone().filter(|_| !views.is_lasting());
+            Entry { finding, views, stamps: stamps.clone(), gap, reused_until }
+        });
+        Ok(entries.collect())
     }
-}
-
-/// Returns those of some pages whose findings need one of the earlier days, and have none.
-fn lacking_earlier(findings: &[Option<Finding>], earlier: &[Option<Finding>], pages: &[usize]) -> Vec<usize> {
-    let mut pages = pages.to_vec();
-    pages.retain(|&at| {
-        earlier[at].is_none() && findings[at].as_ref().is_some_and(|finding| !finding.is_final)
-    });
-    pages
-}
-
-/// Joins the findings of some pages with those of the earlier days. Returns the pages for which that takes another search.
-fn join_earlier(
-    findings: &mut [Option<Finding>],
-    earlier: &[Option<Finding>],
-    pages: &[usize],
-) -> Vec<usize> {
-    let mut disputed = Vec::new();
-    for &at in pages {
-        let (Some(finding), Some(earlier)) = (&mut findings[at], &earlier[at]) else { continue };
-        match finding.with_past(earlier).cloned() {
-            Some(joined) => *finding = joined,
-            None => disputed.push(at),
-        }
-    }
-    disputed
 }
 
 fn lost_facts() -> v1::Facts {

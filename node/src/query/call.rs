@@ -219,7 +219,6 @@ impl QueryExecutor {
             match Box::pin(self.plan_and_run(shards, &alone)).await {
                 // The URLs of the own shards may fit.
                 Err(refused) if refused.is_over_limit() => {}
-                Ok(part) if part_readers.may_lack_rows(&part.partial, &ctx.query) => {}
                 result => return result.map(NodeAnswer::once),
             }
         }
@@ -251,8 +250,7 @@ impl QueryExecutor {
         let all = self.resources.rules.shards;
         let can_share = ctx.scan_context.shares_totals && self.repeats_reads(ctx, asked);
         let history = ctx.committed.history().filter(|_| can_share)?;
-        PartReaders::for_lookup(&ctx.query)
-            .or_else(|| PartReaders::for_merged_urls(&ctx.query, history, &ctx.days, all))
+        PartReaders::for_merged_urls(&ctx.query, history, &ctx.days, all)
     }
 }
 

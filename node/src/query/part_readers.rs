@@ -12,9 +12,8 @@ use tidemark_history::catalog::History;
 use tidemark_history::catalog::part::{SiteHash, is_part};
 use tidemark_history::day::DayStart;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
-use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::ranges_of;
-use tidemark_model::query::{Field, MAX_LIMIT, Predicate, Query};
+use tidemark_model::query::{Field, Predicate, Query};
 use tidemark_proto::v1;
 
 /// Age from which events are committed, unless they are late.
@@ -34,26 +33,15 @@ pub(crate) enum PartReaders {
 
 impl PartReaders {
     /// A node drops the small rows of a top list, so it needs all events of its URLs. Otherwise each node would send all URLs. But it drops
-    /// none of a few listed URLs, such as the curves of the top stories.
+    /// none of a few listed URLs, such as the curves or the headlines of the top stories.
     pub(crate) fn new(query: &Query, shares_parts: bool) -> Self {
-        let keeps_all_rows =
-            !query.group_by.contains(&Field::Url) || (query.group_by.len() == 1 && has_room_for_urls(query));
+        let keeps_all_rows = !query.group_by.contains(&Field::Url)
+            || ((query.group_by.len() == 1 || query.needs_all_rows()) && has_room_for_urls(query));
         if shares_parts && (keeps_all_rows || query.stage.shares_parts()) {
             Self::OnePerPart
         } else {
             Self::Owners
         }
-    }
-
-    /// Returns the readers for a query that wants all values of listed URLs, such as their headlines. These may still exceed the limit.
-    pub(super) fn for_lookup(query: &Query) -> Option<Self> {
-        (query.has_shard_local_groups() && query.limit >= MAX_LIMIT && has_room_for_urls(query))
-            .then_some(Self::OnePerPart)
-    }
-
-    /// Returns true if a node may have dropped rows to which other nodes add.
-    pub(super) fn may_lack_rows(self, rows: &Partial, query: &Query) -> bool {
-        self == Self::OnePerPart && rows.facts.history_digest != 0 && rows.has_step_with(query.limit)
     }
 
     /// Returns the one reader for a list of URLs whose events seem to be all in parts. `cold_days` are read from their cold tables.

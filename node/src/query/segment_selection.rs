@@ -22,7 +22,7 @@ use tidemark_model::data::hot_keys::pages_of;
 use tidemark_model::data::schema::MORE_PREFIX;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
-use tidemark_model::query::partial::Gaps;
+use tidemark_model::query::partial::{Gaps, ONLY_SUMS};
 use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Field, Predicate, Query};
 use tidemark_proto::v1::{self, Cause};
@@ -248,7 +248,7 @@ impl SelectedSegments {
         let days = self.segments.iter().filter(|file| !is_table(&file.segment)).map(|file| file.day);
         if let Some((first, last)) = days.clone().min().zip(days.max()) {
             self.gaps.note(Cause::NotKept, format!(
-                "days from {first} to {last} (UTC) have only the sums of an earlier release: ask for later days, or for names of the schema"
+                "days from {first} to {last} (UTC) have {ONLY_SUMS}: ask for later days, or for names of the schema"
             ));
         }
     }

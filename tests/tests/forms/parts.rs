@@ -163,12 +163,7 @@ async fn one_node_reads_each_part_for_the_rows_of_listed_urls() {
         json!({"site": "0.example", "from": "today", "groupBy": group_by, "filters": filters, "limit": limit, "measures": ["views"]})
     };
     // Nodes are asked for one row beyond the limit. If they could drop one, each reads all parts.
-    let cases = [
-        (ask(&["url"], 19), true),
-        (ask(&["url"], 18), false),
-        (ask(&["url", "device"], 10_000), true),
-        (ask(&["url", "device"], 20), false),
-    ];
+    let cases = [(ask(&["url"], 19), true), (ask(&["url"], 18), false), (ask(&["url", "device"], 20), false)];
     let questions = cases.clone().map(|(question, _)| question);
     let (expected, _) = ask_all(&day.cluster.http, &questions).await;
     day.merge().await;
@@ -180,11 +175,14 @@ async fn one_node_reads_each_part_for_the_rows_of_listed_urls() {
         };
         until("each part has its readers", WAIT_TIMEOUT, differs).await;
     }
+    // Once for the rows, and once for their headlines.
+    let parts = opened_parts(&day.cluster, &ask(&[], 1)).await;
+    assert_eq!(opened_parts(&day.cluster, &ask(&["url", "url.title"], 19)).await, 2 * parts);
     assert_same_answers(&day.cluster.http, &questions, &expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn values_of_listed_urls_beyond_the_limit_are_read_again_by_shard() {
+async fn values_of_listed_urls_beyond_the_limit_are_ranked_over_all_parts() {
     let day = Day::start().await;
     // 2,500 pairs of an author and a tag for each page. Those of the last page are the largest, but in no single hour.
     let names = Vec::from_iter((0..50).map(|name| format!("n{name}")));

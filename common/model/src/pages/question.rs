@@ -1,37 +1,68 @@
-//! Plain queries about pages.
+//! Plain queries about the views of pages, and their rows.
 //!
-//! Owns: their text, and reading their rows.
-//! Does not own: their order and meaning (`search`).
-//!
-//! They use measures of the schema and no filter on kinds, so that totals, the sums of earlier releases, and nodes of these releases can answer.
-//! Hours, today and votes have no totals, so their readers are only the visitors with a view. Otherwise open tabs would give one sender a quorum.
+//! A question gets a row for each *variant* of a page: a combination of facts that some of its views state. Nearly all pages have one. Events are
+//! stored by page, so a node finds a variant as one run of equal values, however many views it has. Readers cost by their number.
 
-use super::rule::Tally;
-use super::{ByFact, Days, Fact};
+use super::Fact;
+use super::rule::{Step, Tally, Vote};
 use crate::data::calendar::Calendar;
+use crate::data::events::list::{MAX_GROUPED_ITEMS, SEPARATOR};
+use crate::data::frames::measure::MeasureColumn;
+use crate::data::frames::measure::unique::Unique;
 use crate::data::schema::{Aggregate, Measure, Schema};
 use crate::data::time::{BucketStart, EventTime, Granularity};
+use crate::data::web::canonical::site_name;
 use crate::query::MAX_LIMIT;
+use crate::query::partial::{Partial, counted_hash};
+use crate::query::stories::regroup::value;
 use crate::query::stories::with_all_rows;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 use tidemark_proto::v1;
-use v1::value::Kind;
 
 /// Start of all history: a day after the epoch, which is a whole day in every time zone.
 const FIRST_DAY: EventTime = EventTime::from_unix_ms(86_400_000);
-/// Longer lists are asked like the page of an export, which gets more rows and time, and is not ranked in a pass of its own.
-const FEW_PAGES: usize = 256;
-/// Length of [`Days::Week`].
-pub(super) const WEEK_DAYS: i64 = 7;
+
+/// Ages in days that divide the questions about readers. A page that is still read needs only the first of them.
+const AGES: [i64; 6] = [1, WEEK_DAYS, 35, 90, 180, 400];
+
+const WEEK_DAYS: i64 = 7;
+
+/// Values of a fact that a step keeps, the most read ones. That is room for two whole lists, and bounds a flood of made-up headlines.
+const MAX_VOTES: usize = 2 * (MAX_GROUPED_ITEMS + 1);
+
+/// Open tabs would otherwise give one sender a quorum.
 const VIEWERS: &str = "unique(visitor, view)";
+
+/// Part of a site's history. What is known about an earlier one stays valid while later ones change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Days {
+    /// The running hour and the one before, as far as they are of today.
+    LastHours,
+    /// The hours of today before these.
+    EarlierToday,
+    /// The seven days before today, which still get late events and are compacted.
+    Week,
+    /// All days before these.
+    Older,
+}
+
+impl Days {
+    /// All parts, the latest first.
+    pub const ALL: [Self; 4] = [Self::LastHours, Self::EarlierToday, Self::Week, Self::Older];
+}
 
 /// Views of a site, up to the end of today.
 #[derive(Debug)]
 pub struct FactSource {
     site: String,
     calendar: Calendar,
-    pub(super) now: EventTime,
+    /// The end of today, and the start of each of [`Days::ALL`].
+    bounds: [EventTime; Days::ALL.len() + 1],
+    /// The end of today, its start, the days of [`AGES`], and the first day.
+    reader_bounds: Vec<EventTime>,
     /// Wanted facts that the schema has.
     pub(super) facts: Vec<Fact>,
     /// All facts that the schema has.
@@ -42,62 +73,50 @@ pub struct FactSource {
     has_views: bool,
 }
 
-/// Query of a [`Search`](super::Search).
-#[derive(Clone, Debug)]
+/// Question about the views of a range. They sort in the order in which a lookup asks them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Question {
+    /// True for a closer look at one day.
+    pub(super) is_detail: bool,
+    end: Reverse<EventTime>,
     pub(super) topic: Topic,
-    pub(super) granularity: Granularity,
-    pub(super) range: Range<EventTime>,
-    /// Positions among the pages of the search, ascending.
-    pub(super) pages: Vec<usize>,
-    /// Conditions on the facts of the views.
-    filters: Vec<v1::Filter>,
+    start: EventTime,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
-    /// Readers by step.
-    Readers,
-    /// Views by all facts.
+    /// Views by the wanted facts.
     Variants,
-    /// All views.
+    /// Views and readers by all facts, and by these steps.
+    Days,
+    Hours,
+    FiveMinutes,
+    /// Views alone, which also the days have that keep only totals.
     Views,
-    /// Views without any fact.
-    Blanks,
-    /// Readers by step and by the value of a fact.
-    Votes(Fact),
-    /// The same for the days before an undecided vote.
-    EarlierVotes(Fact),
-    /// Views of a first day by step and by the value of a fact.
-    FirstViews(Fact),
-}
-
-pub(super) struct Row<'a> {
-    pub(super) step: EventTime,
-    pub(super) url: &'a str,
-    /// Empty for the facts that the question does not name.
-    pub(super) values: ByFact<&'a str>,
-    pub(super) tally: Tally,
 }
 
 impl Question {
-    pub(super) fn new(
-        topic: Topic,
-        granularity: Granularity,
-        range: Range<EventTime>,
-        pages: Vec<usize>,
-    ) -> Self {
-        Self { topic, granularity, range, pages, filters: Vec::new() }
+    pub(super) fn new(topic: Topic, range: &Range<EventTime>) -> Self {
+        Self { is_detail: false, end: Reverse(range.end), topic, start: range.start }
     }
 
-    /// Divides a question that is too large; `None` if it is about one page.
-    pub fn halves(&self) -> Option<[Self; 2]> {
-        let (first, second) = self.pages.split_at(self.pages.len() / 2);
-        (!first.is_empty()).then(|| [first, second].map(|pages| self.about(pages.to_vec())))
+    /// Returns the time of its views.
+    pub fn range(&self) -> Range<EventTime> {
+        self.start..self.end.0
     }
 
-    fn about(&self, pages: Vec<usize>) -> Self {
-        Self { pages, range: self.range.clone(), filters: self.filters.clone(), ..*self }
+    /// Returns false if it needs no visitors.
+    pub fn counts_readers(&self) -> bool {
+        self.granularity() != Granularity::All
+    }
+
+    fn granularity(&self) -> Granularity {
+        match self.topic {
+            Topic::Variants | Topic::Views => Granularity::All,
+            Topic::Days => Granularity::Day,
+            Topic::Hours => Granularity::Hour,
+            Topic::FiveMinutes => Granularity::FiveMinutes,
+        }
     }
 }
 
@@ -106,10 +125,25 @@ impl FactSource {
     pub fn new(site: &str, schema: &Schema, calendar: Calendar, now: EventTime) -> Self {
         let all_facts: Vec<Fact> =
             Fact::ALL.into_iter().filter(|fact| schema.dimension_index(fact.name()).is_some()).collect();
+        let today = step(&calendar, Granularity::Day, now);
+        let last_hour = step(&calendar, Granularity::Hour, now.minus(Duration::from_hours(1)));
+        let days_ago =
+            |days: i64| step(&calendar, Granularity::Day, calendar.add_days(now, -days)).start.max(FIRST_DAY);
         Self {
             site: site.to_owned(),
+            bounds: [
+                today.end,
+                last_hour.start.max(today.start),
+                today.start,
+                days_ago(WEEK_DAYS),
+                FIRST_DAY,
+            ],
+            reader_bounds: [today.end, today.start]
+                .into_iter()
+                .chain(AGES.map(days_ago))
+                .chain([FIRST_DAY])
+                .collect(),
             calendar,
-            now,
             facts: all_facts.clone(),
             all_facts,
             views: measure_name(schema, "count(view)", &Aggregate::Count),
@@ -125,26 +159,33 @@ impl FactSource {
         self
     }
 
-    /// Returns the site's current day.
-    pub(super) fn today(&self) -> Range<EventTime> {
-        self.step(Granularity::Day, self.now)
+    /// Returns the time of some days. That of [`Days::EarlierToday`] can be empty.
+    pub fn range(&self, days: Days) -> Range<EventTime> {
+        self.bounds[days as usize + 1]..self.bounds[days as usize]
     }
 
-    /// Returns the time of some days.
-    pub fn range(&self, days: Days) -> Range<EventTime> {
-        let today = self.today();
-        match days {
-            Days::Today => today,
-            Days::Week => self.days_ago(WEEK_DAYS)..today.start,
-            Days::Older => FIRST_DAY..self.days_ago(WEEK_DAYS),
-            Days::Past => FIRST_DAY..today.start,
-            Days::All => FIRST_DAY..today.end,
-        }
+    /// Returns the time of all days.
+    pub fn all_time(&self) -> Range<EventTime> {
+        FIRST_DAY..self.bounds[0]
+    }
+
+    /// Returns the questions for the readers of each day of a range, the latest first.
+    pub(super) fn by_day(&self, range: Range<EventTime>) -> impl Iterator<Item = Question> {
+        let parts = self
+            .reader_bounds
+            .windows(2)
+            .map(move |bounds| bounds[1].max(range.start)..bounds[0].min(range.end));
+        parts.filter(|part| !part.is_empty()).map(|part| Question::new(Topic::Days, &part))
+    }
+
+    /// Returns a question about the day that has a time.
+    pub(super) fn detail(&self, topic: Topic, time: EventTime) -> Question {
+        Question { is_detail: true, ..Question::new(topic, &step(&self.calendar, Granularity::Day, time)) }
     }
 
     /// Returns the query for the pages that have an event which passes a filter.
     pub fn candidates_query(&self, filter: &v1::Filter) -> v1::Query {
-        self.views_by_url(&self.range(Days::All), vec![filter.clone()])
+        self.views_by_url(&self.all_time(), vec![filter.clone()])
     }
 
     /// Returns the query for all pages of a range, and perhaps their values of a fact.
@@ -154,99 +195,58 @@ impl FactSource {
         with_all_rows(query)
     }
 
+    /// Returns the query for the views of the whole site.
+    pub fn total_query(&self, range: &Range<EventTime>) -> v1::Query {
+        v1::Query { group_by: Vec::new(), ..self.views_by_url(range, Vec::new()) }
+    }
+
     /// Returns the wanted fact if it is the only one, and the summaries of history list it for each page.
     pub fn summarized_fact(&self) -> Option<Fact> {
         matches!(self.facts[..], [Fact::Author | Fact::Section]).then(|| self.facts[0])
     }
 
-    /// Returns the query of a question for data and nodes that know no kinds; `None` if it is the same.
-    pub fn without_kinds(&self, query: v1::Query) -> Option<v1::Query> {
-        if query.order_by != VIEWERS {
-            return None;
-        }
-        let measures = vec![self.views.clone(), self.visitors.clone()];
-        Some(v1::Query { measures, order_by: self.visitors.clone(), ..query })
+    /// Returns the query of a question for the sums of earlier releases, which know no kinds; `None` if it is the same.
+    pub fn without_kinds(&self, mut query: v1::Query) -> Option<v1::Query> {
+        query.measures.iter_mut().find(|measure| *measure == VIEWERS)?.clone_from(&self.visitors);
+        Some(query)
     }
 
-    pub(super) fn step(&self, granularity: Granularity, time: EventTime) -> Range<EventTime> {
-        let bucket = BucketStart::containing(time);
-        self.calendar.step_start(granularity, bucket).time()..self.calendar.step_end(granularity, bucket)
-    }
-
-    /// Returns the start of the day that was some days before today.
-    pub(super) fn days_ago(&self, days: i64) -> EventTime {
-        self.step(Granularity::Day, self.calendar.add_days(self.now, -days)).start.max(FIRST_DAY)
-    }
-
-    pub(super) fn day_before(&self, day: EventTime) -> EventTime {
-        self.step(Granularity::Day, day.minus(Duration::from_secs(1))).start.max(FIRST_DAY)
-    }
-
-    /// Divides a question into several that leave out the views without any fact. Filters have no "or", so each is about the views whose first
-    /// fact is a certain one.
-    pub(super) fn without_blanks(&self, question: &Question) -> Vec<Question> {
-        let mut facts = self.all_facts.clone();
-        // All readers of a value are then in one answer.
-        facts.sort_by_key(|fact| self.grouped_facts(question) != [*fact]);
-        let mut questions = Vec::new();
-        for (at, &fact) in facts.iter().enumerate() {
-            let stated = v1::Filter { r#in: Vec::new(), not_in: vec![String::new()], ..unset(fact) };
-            let filters = facts[..at].iter().copied().map(unset).chain([stated]).collect();
-            questions.push(Question { filters, ..question.clone() });
-        }
-        questions
-    }
-
-    pub(super) fn query(&self, question: &Question, urls: Vec<String>) -> v1::Query {
+    /// Returns the query of a question, and its [sought pages](crate::query::Query::sought_pages). Their rows keep whole lists, which tell
+    /// co-authors from a corrected name.
+    pub(super) fn query(&self, question: Question, urls: Vec<String>) -> (v1::Query, Vec<u64>) {
+        let site = site_name(&self.site);
+        let mut sought = Vec::from_iter(urls.iter().map(|url| counted_hash(&site, url)));
+        sought.sort_unstable();
         let listed = v1::Filter { dimension: "url".to_owned(), r#in: urls, ..v1::Filter::default() };
-        let mut query = self.views_by_url(&question.range, vec![listed]);
-        query.filters.extend_from_slice(&question.filters);
-        if question.topic == Topic::Blanks {
-            query.filters.extend(self.all_facts.iter().copied().map(unset));
-        }
-        query.granularity = question.granularity.name().to_owned();
+        let mut query = self.views_by_url(&question.range(), vec![listed]);
+        query.granularity = question.granularity().name().to_owned();
         query.group_by.extend(self.grouped_facts(question).iter().map(|fact| fact.name().to_owned()));
-        if !matches!(question.topic, Topic::Variants | Topic::Views | Topic::Blanks | Topic::FirstViews(_)) {
-            let reads_events = question.topic != Topic::Readers
-                || question.granularity == Granularity::Hour
-                || question.range.start >= self.today().start;
-            query.order_by =
-                if reads_events && self.has_views { VIEWERS.to_owned() } else { self.visitors.clone() };
-            query.measures.push(query.order_by.clone());
+        if question.counts_readers() {
+            query.measures.push(if self.has_views { VIEWERS } else { &self.visitors }.to_owned());
         }
-        if question.pages.len() > FEW_PAGES { with_all_rows(query) } else { query }
+        (with_all_rows(query), sought)
     }
 
-    /// Returns the rows that have views, the latest step first.
-    pub(super) fn rows<'a>(
-        &'a self,
-        question: &'a Question,
-        answer: &'a v1::Answer,
-    ) -> impl Iterator<Item = Row<'a>> {
-        answer.rows.iter().rev().filter_map(move |row| {
-            let mut cells = row.values.iter();
-            let step = match question.granularity {
-                Granularity::All => question.range.start,
-                _ => EventTime::parse_rfc3339(text(cells.next())).ok()?,
-            };
-            let url = text(cells.next());
-            let mut values = [""; Fact::ALL.len()];
-            for &fact in self.grouped_facts(question) {
-                values[fact as usize] = text(cells.next());
-            }
-            let views = number(cells.next());
-            let tally = Tally::new(views, number(cells.next()));
-            (views > 0).then_some(Row { step, url, values, tally })
-        })
+    /// Returns the steps of a page, the latest first, given its rows in the answer to a question.
+    pub(super) fn steps(&self, question: Question, answer: &Partial, mut rows: Vec<usize>) -> Vec<Step> {
+        let facts = self.grouped_facts(question);
+        if facts == self.all_facts {
+            // A view without any fact has no vote.
+            rows.retain(|&row| (1..=facts.len()).any(|group| !value(answer, group, row).is_empty()));
+        }
+        let wanted =
+            Vec::from_iter((1..).zip(facts.iter().copied()).filter(|(_, fact)| self.facts.contains(fact)));
+        rows.sort_unstable_by_key(|&row| Reverse(answer.time[row]));
+        rows.chunk_by(|&a, &b| answer.time[a] == answer.time[b])
+            .map(|rows| read_step(answer, rows, &wanted))
+            .collect()
     }
 
-    fn grouped_facts<'a>(&'a self, question: &'a Question) -> &'a [Fact] {
-        match &question.topic {
-            Topic::Readers | Topic::Views | Topic::Blanks => &[],
+    fn grouped_facts(&self, question: Question) -> &[Fact] {
+        match question.topic {
+            Topic::Views => &[],
             Topic::Variants => &self.facts,
-            Topic::Votes(fact) | Topic::EarlierVotes(fact) | Topic::FirstViews(fact) => {
-                std::slice::from_ref(fact)
-            }
+            Topic::Days | Topic::Hours | Topic::FiveMinutes => &self.all_facts,
         }
     }
 
@@ -265,8 +265,48 @@ impl FactSource {
     }
 }
 
-fn unset(fact: Fact) -> v1::Filter {
-    v1::Filter { dimension: fact.name().to_owned(), r#in: vec![String::new()], ..v1::Filter::default() }
+fn step(calendar: &Calendar, granularity: Granularity, time: EventTime) -> Range<EventTime> {
+    let bucket = BucketStart::containing(time);
+    calendar.step_start(granularity, bucket).time()..calendar.step_end(granularity, bucket)
+}
+
+/// Turns the variants of one page and step into votes. Each fact comes with its position among the groups.
+fn read_step(answer: &Partial, variants: &[usize], facts: &[(usize, Fact)]) -> Step {
+    let all = tally(answer, variants);
+    let mut votes = Vec::with_capacity(facts.len());
+    for &(group, fact) in facts {
+        let mut by_value: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        let is_list = fact.list().is_some();
+        for &row in variants {
+            for item in value(answer, group, row).split(|letter| is_list && letter == SEPARATOR) {
+                by_value.entry(item).or_default().push(row);
+            }
+        }
+        let weigh = |rows: &[usize]| if rows == variants { all } else { tally(answer, rows) };
+        let mut ranking = Vec::from_iter(by_value.iter().map(|(&value, rows)| (Reverse(weigh(rows)), value)));
+        ranking.sort_unstable();
+        ranking.truncate(MAX_VOTES);
+        votes.extend(ranking.into_iter().map(|(Reverse(tally), value)| Vote {
+            fact,
+            value: value.to_owned(),
+            tally,
+        }));
+    }
+    Step { start: EventTime::from_unix_ms(i64::from(answer.time[variants[0]]) * 1_000), all, votes }
+}
+
+/// A reader of several rows counts once.
+fn tally(answer: &Partial, rows: &[usize]) -> Tally {
+    let mut visitors = Unique::default();
+    if let Some(MeasureColumn::Uniques(sets)) = answer.measures.get(1) {
+        for &row in rows {
+            visitors.merge(&sets[row]);
+        }
+    }
+    Tally::new(
+        rows.iter().map(|&row| answer.measures[0].number(row)).fold(0, u64::saturating_add),
+        visitors.count(),
+    )
 }
 
 /// Returns the measure for the visitors with a view, if the schema counts views.
@@ -283,18 +323,4 @@ fn measure_name(schema: &Schema, definition: &str, sort: &Aggregate) -> String {
 
 fn equivalent_measure(schema: &Schema, definition: &str) -> Option<usize> {
     schema.equivalent_measure(&Measure::from_definition(definition)?)
-}
-
-fn text(cell: Option<&v1::Value>) -> &str {
-    match cell.and_then(|cell| cell.kind.as_ref()) {
-        Some(Kind::Text(text)) => text,
-        _ => "",
-    }
-}
-
-fn number(cell: Option<&v1::Value>) -> u64 {
-    match cell.and_then(|cell| cell.kind.as_ref()) {
-        Some(&Kind::Integer(number)) => number,
-        _ => 0,
-    }
 }

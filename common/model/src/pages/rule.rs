@@ -4,12 +4,10 @@
 //! 2. If no value had two readers on one of these days, the last day on which one had takes their place.
 //! 3. If an hour of these days had ten readers, the last such hour decides alone.
 //! 4. The value with the most readers wins. If no value had two readers on one day, the first one stays.
-//!
-//! The first step needs only totals by URL. So a lookup reads the events of a few days, however long a page has been read.
 
-use super::{Fact, is_name};
+use super::{Fact, PageFacts, is_name};
 use crate::data::events::list::MAX_GROUPED_ITEMS;
-use crate::data::time::{EventTime, Granularity};
+use crate::data::time::EventTime;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -34,7 +32,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Weighs the events of one day or hour. Totals count the visitors of all kinds of events, and some senders name no visitors.
+    /// Weighs the events of one day or hour. Some senders name no visitors.
     pub(super) fn new(views: u64, visitors: u64) -> Self {
         let readers = visitors.max(1).min(views);
         Self {
@@ -45,17 +43,12 @@ impl Tally {
         }
     }
 
-    /// Joins other views of the same step. Their readers may be the same ones.
-    pub(super) fn union(self, other: Self) -> Self {
-        Self { views: self.views.saturating_add(other.views), ..self.max(other) }
-    }
-
     /// Returns false if one stranger can have sent all the views.
     fn is_credible(self) -> bool {
         self.confirmed > 0 || self.unnamed > 0
     }
 
-    fn has_quorum(self) -> bool {
+    pub(super) fn has_quorum(self) -> bool {
         self.confirmed >= QUORUM
     }
 }
@@ -69,194 +62,159 @@ impl AddAssign for Tally {
     }
 }
 
-/// The days or the hour whose views decide the facts of a page.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Period {
-    /// Starts of the days with views, descending, or the start of the hour.
-    steps: Vec<EventTime>,
-    tally: Tally,
-    state: PeriodState,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum PeriodState {
-    /// Earlier days would count.
-    #[default]
-    Open,
-    Days,
-    /// The earliest day has a quorum of its own, so one of its hours may have one.
-    DaysOrHour,
-    Hour,
-}
-
-impl Period {
-    /// Adds the next earlier day with views, unless the period has enough readers.
-    pub(super) fn add_day(&mut self, start: EventTime, day: Tally) {
-        if !self.is_open() {
-            return;
-        }
-        debug_assert!(self.steps.last().is_none_or(|&later| start < later));
-        self.steps.push(start);
-        self.tally += day;
-        let is_rarely_read = self.steps[0].since(start) >= SMALL_QUORUM_AFTER;
-        let has_small_quorum = self.tally.readers >= SMALL_QUORUM && self.tally.is_credible();
-        if day.has_quorum() {
-            self.state = PeriodState::DaysOrHour;
-        } else if self.tally.has_quorum() || (is_rarely_read && has_small_quorum) {
-            self.state = PeriodState::Days;
-        }
-    }
-
-    /// Narrows the period to an hour with a quorum. Later hours must be offered first.
-    pub(super) fn offer_hour(&mut self, start: EventTime, hour: Tally) {
-        let is_inside = self.steps.last().is_none_or(|&earliest| earliest <= start);
-        if self.state != PeriodState::Hour && is_inside && hour.has_quorum() {
-            *self = Self { steps: vec![start], tally: hour, state: PeriodState::Hour };
-        }
-    }
-
-    pub(super) fn is_open(&self) -> bool {
-        self.state == PeriodState::Open
-    }
-
-    pub(super) fn steps(&self) -> &[EventTime] {
-        &self.steps
-    }
-
-    pub(super) fn granularity(&self) -> Granularity {
-        if self.state == PeriodState::Hour { Granularity::Hour } else { Granularity::Day }
-    }
-}
-
-/// Values of the earliest step that has any, with their views.
-#[derive(Debug, Default)]
-struct FirstValues {
-    step: Option<EventTime>,
-    views: BTreeMap<String, u64>,
-}
-
-impl FirstValues {
-    fn offer(&mut self, step: EventTime, value: &str, views: u64) {
-        if !is_name(value) || self.step.is_some_and(|first| first < step) {
-            return;
-        }
-        if self.step.replace(step) != Some(step) {
-            self.views.clear();
-        }
-        self.views.insert(value.to_owned(), views);
-    }
-
-    fn most_viewed(&self) -> impl Iterator<Item = &str> {
-        let most = self.views.values().max();
-        self.views.iter().filter(move |&(_, views)| Some(views) == most).map(|(value, _)| value.as_str())
-    }
-}
-
-/// Vote on a fact whose values differ. It has its own period, so that no other fact changes its result.
+/// Views of a page in a day, an hour, or any other time.
 #[derive(Debug)]
-pub(super) struct Ballot {
-    pub(super) period: Period,
-    /// Empty until the period is counted.
-    votes: BTreeMap<String, Tally>,
-    /// They decide if all votes may be those of one sender.
-    first_day: FirstValues,
-    first_minutes: FirstValues,
+pub(super) struct Step {
+    pub(super) start: EventTime,
+    pub(super) all: Tally,
+    pub(super) votes: Vec<Vote>,
 }
 
-impl Ballot {
-    pub(super) fn new(period: Period) -> Self {
-        Self {
-            period,
-            votes: BTreeMap::new(),
-            first_day: FirstValues::default(),
-            first_minutes: FirstValues::default(),
-        }
+/// Views with one value. A view has a vote for each of its authors and tags, and one for the empty text if it lacks the fact.
+#[derive(Debug)]
+pub(super) struct Vote {
+    pub(super) fact: Fact,
+    pub(super) value: String,
+    pub(super) tally: Tally,
+}
+
+impl Step {
+    fn votes(&self, fact: Fact) -> impl Iterator<Item = &Vote> {
+        self.votes.iter().filter(move |vote| vote.fact == fact)
     }
 
-    pub(super) fn needs_votes(&self) -> bool {
-        self.votes.is_empty()
+    fn has_credible_vote(&self, fact: Fact) -> bool {
+        self.votes(fact).any(|vote| vote.tally.is_credible())
     }
 
-    /// Counts the readers of a value in a step, if the period has that step.
-    pub(super) fn add_votes(&mut self, step: EventTime, value: &str, tally: Tally) {
-        if self.period.steps.contains(&step) {
-            *self.votes.entry(value.to_owned()).or_default() += tally;
-            self.first_day.offer(step, value, tally.views);
-        }
+    fn has_name(&self, fact: Fact) -> bool {
+        self.votes(fact).any(|vote| is_name(&vote.value))
     }
+}
 
-    /// Returns true if one sender would win, and a day from `start` on may prevent that.
-    pub(super) fn needs_day_from(&self, start: EventTime) -> bool {
-        self.is_undecided() && self.period.steps.last().is_some_and(|&earliest| start < earliest)
-    }
+/// Closer looks at the day that has a time. Each returns its steps, the latest first, or says that they have yet to be read.
+pub(super) trait DayDetails {
+    type Unread;
 
-    /// Returns true if the days have enough readers, but no two of a day agree.
-    pub(super) fn is_undecided(&self) -> bool {
-        matches!(self.period.state, PeriodState::Days | PeriodState::DaysOrHour)
-            && !self.needs_votes()
-            && self.votes.values().all(|tally| !tally.is_credible())
-    }
+    fn hours(&self, time: EventTime) -> Result<&[Step], Self::Unread>;
 
-    /// Moves an undecided vote to an earlier day, given the tally of one of its values. Later days must be offered first.
-    pub(super) fn offer_day(&mut self, start: EventTime, value: &str, tally: Tally) {
-        if self.is_undecided() {
-            self.first_day.offer(start, value, tally.views);
-        }
-        // The largest value stands for all readers of the day.
-        let is_larger = self.needs_votes() && self.period.steps == [start] && tally > self.period.tally;
-        if tally.is_credible() && (is_larger || self.needs_day_from(start)) {
-            *self = Self::new(Period { steps: vec![start], tally, state: PeriodState::DaysOrHour });
-        }
-    }
+    fn five_minutes(&self, time: EventTime) -> Result<&[Step], Self::Unread>;
+}
 
-    pub(super) fn may_narrow(&self) -> bool {
-        self.period.state == PeriodState::DaysOrHour && self.votes.len() > 1
+pub(super) fn total(steps: &[&Step]) -> Tally {
+    let mut total = Tally::default();
+    for step in steps {
+        total += step.all;
     }
+    total
+}
 
-    /// See [`Period::offer_hour`].
-    pub(super) fn offer_hour(&mut self, start: EventTime, hour: Tally) {
-        if self.may_narrow() {
-            self.period.offer_hour(start, hour);
-            if self.period.state == PeriodState::Hour {
-                *self = Self::new(self.period.clone());
-            }
-        }
+fn count_votes<'a>(steps: &[&'a Step], fact: Fact) -> BTreeMap<&'a str, Tally> {
+    let mut votes: BTreeMap<&str, Tally> = BTreeMap::new();
+    for vote in steps.iter().flat_map(|step| step.votes(fact)) {
+        *votes.entry(&vote.value).or_default() += vote.tally;
     }
+    votes
+}
 
-    /// Returns the start of the first day, if the first value decides and that day has several.
-    pub(super) fn disputed_first_day(&self) -> Option<EventTime> {
-        self.first_day.step.filter(|_| self.first_day.views.len() > 1 && !self.has_credible_name())
-    }
+fn agree(steps: &[&Step], fact: Fact) -> bool {
+    let views = total(steps).views;
+    count_votes(steps, fact).values().all(|tally| tally.views == views)
+}
 
-    /// Counts the views of a value in five minutes of that day.
-    pub(super) fn add_first_views(&mut self, step: EventTime, value: &str, views: u64) {
-        self.first_minutes.offer(step, value, views);
-    }
+/// Returns the facts if all views state the same. Then it does not matter which of their readers decide.
+pub(super) fn agreed(steps: &[&Step], facts: &[Fact]) -> Option<PageFacts> {
+    let votes = steps.iter().take(1).flat_map(|step| &step.votes);
+    facts
+        .iter()
+        .all(|&fact| agree(steps, fact))
+        .then(|| votes.map(|vote| (vote.fact, vote.value.as_str())).collect())
+}
 
-    fn has_credible_name(&self) -> bool {
-        self.votes.iter().any(|(value, tally)| is_name(value) && tally.is_credible())
-    }
+/// Returns the number of days of step 1, given the latest first; `None` if they have too few readers.
+fn period_len(days: &[&Step]) -> Option<usize> {
+    let mut tally = Tally::default();
+    let earliest = days.iter().position(|day| {
+        tally += day.all;
+        let is_rarely_read = days[0].start.since(day.start) >= SMALL_QUORUM_AFTER;
+        tally.has_quorum() || (is_rarely_read && tally.readers >= SMALL_QUORUM && tally.is_credible())
+    });
+    Some(earliest? + 1)
+}
 
-    pub(super) fn winners(&self, fact: Fact) -> Vec<&str> {
-        let Self { period, votes, first_day, first_minutes } = self;
-        let limit = if fact.list().is_some() { MAX_GROUPED_ITEMS } else { 1 };
-        let named = votes.iter().filter(|(value, _)| is_name(value));
-        let mut ranking: Vec<_> = named.map(|(value, &tally)| (Reverse(tally), value.as_str())).collect();
-        ranking.sort_unstable();
-        let Some(&(Reverse(best), _)) = ranking.first() else { return Vec::new() };
-        // Other trackers state only the title, so views without a value outvote only single readers.
-        if best.confirmed == 0 && votes.get("").is_some_and(|unset| unset.readers > best.readers) {
-            return Vec::new();
-        }
-        if !self.has_credible_name() {
-            // The sums of earlier releases may have only whole days.
-            let first = if first_minutes.step.is_some() { first_minutes } else { first_day };
-            return first.most_viewed().take(limit).collect();
-        }
-        ranking.retain(|&(Reverse(tally), _)| {
-            tally == best || tally.confirmed > period.tally.confirmed / 2 || tally.views == period.tally.views
-        });
-        ranking.truncate(limit);
-        ranking.into_iter().map(|(_, value)| value).collect()
+/// Returns the number of days that steps 1 and 2 look at, whatever later days there are; `None` if they need earlier ones, too.
+pub(super) fn needed_days(days: &[&Step], facts: &[Fact]) -> Option<usize> {
+    facts.iter().try_fold(period_len(days)?, |needed, &fact| {
+        Some(needed.max(days.iter().position(|day| day.has_credible_vote(fact))? + 1))
+    })
+}
+
+/// Applies the rule to the [needed days](needed_days), or to all days of a page.
+pub(super) fn choose<'a, D: DayDetails>(
+    fact: Fact,
+    days: &[&'a Step],
+    details: &'a D,
+) -> Result<Vec<&'a str>, D::Unread> {
+    let len = period_len(days).unwrap_or(days.len());
+    let credible = days.iter().position(|day| day.has_credible_vote(fact));
+    let period = credible.filter(|&at| at >= len).map_or(&days[..len], |at| &days[at..=at]);
+    // A later day with ten readers would have ended the period.
+    if let Some(day) = period.last().filter(|day| day.all.has_quorum() && !agree(period, fact))
+        && let Some(hour) = details.hours(day.start)?.iter().find(|hour| hour.all.has_quorum())
+    {
+        return choose_in_hour(fact, hour, details);
     }
+    most_read(fact, period)
+        .map_or_else(|| first_stated(fact, if credible.is_some() { period } else { days }, details), Ok)
+}
+
+/// Applies step 4 to the hour of step 3.
+pub(super) fn choose_in_hour<'a, D: DayDetails>(
+    fact: Fact,
+    hour: &'a Step,
+    details: &'a D,
+) -> Result<Vec<&'a str>, D::Unread> {
+    most_read(fact, &[hour]).map_or_else(|| first_stated(fact, &[hour], details), Ok)
+}
+
+/// Returns `None` if each value may be that of one sender.
+fn most_read<'a>(fact: Fact, period: &[&'a Step]) -> Option<Vec<&'a str>> {
+    let votes = count_votes(period, fact);
+    let named = votes.iter().filter(|(value, _)| is_name(value));
+    let mut ranking: Vec<_> = named.map(|(&value, &tally)| (Reverse(tally), value)).collect();
+    ranking.sort_unstable();
+    let Some(&(Reverse(best), _)) = ranking.first() else { return Some(Vec::new()) };
+    // Other trackers state only the title, so views without a value outvote only single readers.
+    if best.confirmed == 0 && votes.get("").is_some_and(|unset| unset.readers > best.readers) {
+        return Some(Vec::new());
+    }
+    let all = total(period);
+    ranking.retain(|&(Reverse(tally), _)| {
+        tally == best || tally.confirmed > all.confirmed / 2 || tally.views == all.views
+    });
+    best.is_credible().then(|| ranking.into_iter().take(max_values(fact)).map(|(_, value)| value).collect())
+}
+
+/// Returns the most viewed values of the first five minutes that have any.
+fn first_stated<'a, D: DayDetails>(
+    fact: Fact,
+    steps: &[&'a Step],
+    details: &'a D,
+) -> Result<Vec<&'a str>, D::Unread> {
+    let Some(mut first) = steps.iter().copied().rfind(|step| step.has_name(fact)) else {
+        return Ok(Vec::new());
+    };
+    if !agree(&[first], fact) {
+        // The sums of earlier releases may have only whole days.
+        first = details.five_minutes(first.start)?.iter().rfind(|step| step.has_name(fact)).unwrap_or(first);
+    }
+    let mut votes = count_votes(&[first], fact);
+    votes.retain(|value, _| is_name(value));
+    let most = votes.values().map(|tally| tally.views).max();
+    votes.retain(|_, tally| Some(tally.views) == most);
+    Ok(votes.into_keys().take(max_values(fact)).collect())
+}
+
+fn max_values(fact: Fact) -> usize {
+    if fact.list().is_some() { MAX_GROUPED_ITEMS } else { 1 }
 }

@@ -47,6 +47,9 @@ pub const MAX_PARTIAL_ROWS: usize = 1_000_000;
 /// Remedy for a query that exceeds a limit on groups. Releases up to 0.4.0 search errors for these words, so they must not change.
 pub const ASK_FOR_LESS: &str = "narrow the range, filter, or group by less";
 
+/// Words in the gap for stored days that know no kinds of events. Nodes of 0.5.0 write the same.
+pub const ONLY_SUMS: &str = "only the sums of an earlier release";
+
 /// The query needs more rows than a node may hold for it. Narrow the range, filter, or group by less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the query has more than {MAX_PARTIAL_ROWS} groups: {ASK_FOR_LESS}")]

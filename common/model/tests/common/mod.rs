@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     /// Merges the encoded partials of all nodes.
-    fn partials(&self, query: &Query, reversed: bool) -> Partial {
+    pub fn partials(&self, query: &Query, reversed: bool) -> Partial {
         let context = ScanContext::default();
         let mut merged = Partial::new(query);
         let mut nodes: Vec<usize> = (0..self.nodes).collect();

@@ -1,27 +1,23 @@
 //! Facts of pages, for all readers of a coordinator.
 //!
-//! Owns: the entries, their eviction, and the queues that make searches single-flight.
-//! Does not own: the choice between an entry and a search (`facts`).
-//!
 //! A full cache evicts from its largest site, so no site displaces a smaller one.
 
 use crate::screen::asker::reuse_time;
 use crate::screen::lock;
 use prost::Message as _;
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
-use tidemark_model::pages::{Fact, Finding};
+use tidemark_model::data::time::EventTime;
+use tidemark_model::pages::{Fact, Finding, PageViews};
 use tidemark_proto::v1;
 use tokio::time::Instant;
 
 /// The cache takes up to this fraction of the readers' memory budget.
 const BUDGET_DIVISOR: u64 = 16;
-/// Searches for up to this many pages have a queue of their own, so that a top list does not wait for the stories of a year.
+/// Lookups for up to this many pages have a queue of their own, so that a top list does not wait for the stories of a year.
 pub(super) const FEW_PAGES: usize = 500;
-/// Former pages that a live list renews for each of its present ones.
-const FORMER_PER_PAGE: usize = 2;
 
 /// Some facts, and the views that they come from: those of a site, within the scope of a shared link.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,21 +42,15 @@ impl SiteKey {
     }
 }
 
-/// Versions of a site's events, if they are known.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Stamps {
-    pub(super) older: Option<u64>,
-    pub(super) past: Option<u64>,
-    pub(super) today: Option<u64>,
-}
+/// Ranges that make up all time, each with the version of its events if that is known.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Stamps(pub(super) Arc<[(Range<EventTime>, Option<u64>)]>);
 
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) finding: Finding,
-    /// Finding of the days before today, if it was needed.
-    pub(super) past: Option<Finding>,
-    /// The same for the days before the last week.
-    pub(super) older: Option<Finding>,
+    /// Answers behind the finding.
+    pub(super) views: PageViews,
     pub(super) stamps: Stamps,
     pub(super) gap: Option<Arc<v1::Facts>>,
     /// End of the time in which live answers use the entry without a check.
@@ -68,24 +58,29 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn is_current(&self, stamps: Stamps) -> bool {
-        stamps.past.is_some() && stamps.today.is_some() && self.stamps == stamps
+    pub(super) fn is_current(&self, stamps: &Stamps) -> bool {
+        self.changed_ranges(stamps).next().is_none() && self.views.is_lasting()
     }
 
-    pub(super) fn current_past(&self, stamps: Stamps) -> Option<Finding> {
-        self.past.clone().filter(|_| stamps.past.is_some() && self.stamps.past == stamps.past)
+    pub(super) fn current_views(&self, stamps: &Stamps) -> PageViews {
+        self.views.outside(&Vec::from_iter(self.changed_ranges(stamps)))
     }
 
-    pub(super) fn current_older(&self, stamps: Stamps) -> Option<Finding> {
-        self.older.clone().filter(|_| stamps.older.is_some() && self.stamps.older == stamps.older)
+    fn changed_ranges(&self, now: &Stamps) -> impl Iterator<Item = Range<EventTime>> {
+        self.stamps
+            .0
+            .iter()
+            .filter(|then| then.1.is_none() || !now.0.contains(then))
+            .map(|(range, _)| range.clone())
     }
 
     fn bytes(&self, url: &str) -> u64 {
-        let earlier = self.past.iter().chain(&self.older);
-        let copies = earlier.filter(|earlier| !Arc::ptr_eq(&earlier.facts, &self.finding.facts));
-        let facts: usize = copies.chain([&self.finding]).map(|finding| finding.facts.bytes()).sum();
         // A hash table can be half empty.
-        (2 * size_of::<(String, Slot)>() + url.len() + facts) as u64
+        (2 * size_of::<(String, Slot)>()
+            + size_of::<Self>()
+            + url.len()
+            + self.finding.facts.bytes()
+            + self.views.bytes()) as u64
     }
 }
 
@@ -108,12 +103,12 @@ struct SitePages {
 }
 
 struct Slot {
-    entry: Entry,
+    entry: Arc<Entry>,
     last_use: u64,
 }
 
 impl FactsCache {
-    pub(super) fn get(&self, key: &SiteKey, urls: &[&str]) -> Vec<Option<Entry>> {
+    pub(super) fn get(&self, key: &SiteKey, urls: &[&str]) -> Vec<Option<Arc<Entry>>> {
         match lock(&self.sites).get_mut(key) {
             Some(site) => urls.iter().map(|url| site.get(url)).collect(),
             None => vec![None; urls.len()],
@@ -126,28 +121,6 @@ impl FactsCache {
         let later = sites.range(key.without_facts()..).map(|(other, _)| other);
         let same_views = later.take_while(|other| other.site == key.site && other.scope == key.scope);
         same_views.filter(|other| other.facts.is_superset(&key.facts)).cloned().collect()
-    }
-
-    /// Returns further pages for the search that renews a live list, whose URLs ascend. Pages keep leaving and entering the end of a list,
-    /// and each return would otherwise take a search of its own.
-    pub(super) fn former_pages(&self, key: &SiteKey, urls: &[&str], stamps: Stamps) -> Vec<String> {
-        debug_assert!(urls.is_sorted());
-        let now = Instant::now();
-        let sites = lock(&self.sites);
-        let Some(site) = sites.get(key).filter(|site| site.next_check.is_some_and(|at| at <= now)) else {
-            return Vec::new();
-        };
-        let mut former = Vec::new();
-        for (url, Slot { entry, last_use }) in &site.slots {
-            let needs_only_today = entry.past.is_none() || entry.stamps.past == stamps.past;
-            if needs_only_today && urls.binary_search(&url.as_str()).is_err() {
-                former.push((Reverse(*last_use), url));
-            }
-        }
-        former.sort_unstable();
-        former.truncate((FORMER_PER_PAGE * urls.len()).min(FEW_PAGES.saturating_sub(urls.len())));
-        // The insertion keeps their order of use.
-        former.into_iter().rev().map(|(_, url)| url.clone()).collect()
     }
 
     pub(super) fn insert(&self, key: &SiteKey, urls: &[&str], entries: Vec<Entry>, budget_bytes: u64) {
@@ -164,7 +137,7 @@ impl FactsCache {
         sites.retain(|_, site| !site.slots.is_empty());
     }
 
-    /// Returns the end of the reuse of a short search that took this long. The pages of a site expire together, so that one search renews
+    /// Returns the end of the reuse of a short lookup that took this long. The pages of a site expire together, so that one lookup renews
     /// them. All sites share the time for that.
     pub(super) fn next_check(&self, key: &SiteKey, cost: Duration) -> Instant {
         let now = Instant::now();
@@ -178,7 +151,7 @@ impl FactsCache {
         *next_check.get_or_insert(now + reuse_time(cost * (1 + others as u32)))
     }
 
-    /// Returns the queue for a search of this many pages.
+    /// Returns the queue for a lookup of this many pages.
     pub(super) fn queue(&self, key: &SiteKey, pages: usize) -> Arc<Queue> {
         let mut queues = lock(&self.queues);
         queues.retain(|_, queue| queue.strong_count() > 0);
@@ -199,17 +172,19 @@ fn largest_part(parts: &mut BTreeMap<SiteKey, SitePages>) -> Option<&mut SitePag
 }
 
 impl SitePages {
-    fn get(&mut self, url: &str) -> Option<Entry> {
+    fn get(&mut self, url: &str) -> Option<Arc<Entry>> {
         let slot = self.slots.get_mut(url)?;
         self.uses += 1;
         slot.last_use = self.uses;
-        Some(slot.entry.clone())
+        Some(Arc::clone(&slot.entry))
     }
 
     fn insert(&mut self, url: &str, entry: Entry) {
         self.uses += 1;
         self.bytes += entry.bytes(url);
-        if let Some(replaced) = self.slots.insert(url.to_owned(), Slot { entry, last_use: self.uses }) {
+        if let Some(replaced) =
+            self.slots.insert(url.to_owned(), Slot { entry: Arc::new(entry), last_use: self.uses })
+        {
             self.bytes -= replaced.entry.bytes(url);
         }
     }
@@ -227,19 +202,11 @@ impl SitePages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidemark_model::data::calendar::Calendar;
-    use tidemark_model::data::schema::Schema;
-    use tidemark_model::data::time::EventTime;
-    use tidemark_model::pages::{Days, FactSource, Search};
 
     fn entry(stamps: Stamps) -> Entry {
-        let now = EventTime::from_unix_ms(1_700_000_000_000);
-        let source = FactSource::new("a.example", &Schema::default(), Calendar::default(), now);
-        let finding = Search::new(&source, &["/"], Days::Today).finish().remove(0);
         Entry {
-            older: Some(finding.clone()),
-            past: Some(finding.clone()),
-            finding,
+            finding: Finding::default(),
+            views: PageViews::default(),
             stamps,
             gap: None,
             reused_until: Instant::now(),
@@ -267,22 +234,25 @@ mod tests {
     }
 
     #[test]
-    fn earlier_days_outlast_new_and_late_events_but_not_an_unknown_stamp() {
-        let known = Stamps { older: Some(0), past: Some(1), today: Some(2) };
-        for (then, now, expected) in [
-            (known, known, [true, true, true]),
-            (known, Stamps { today: Some(3), ..known }, [false, true, true]),
-            (known, Stamps { past: Some(3), ..known }, [false, false, true]),
-            (known, Stamps { past: Some(3), older: Some(4), ..known }, [false, false, false]),
-            (Stamps::default(), Stamps::default(), [false, false, false]),
+    fn a_range_has_changed_unless_it_has_the_same_ends_and_a_known_stamp() {
+        let time = EventTime::from_unix_ms;
+        let stamps = |middle, earlier, later| {
+            Stamps([(time(0)..time(middle), earlier), (time(middle)..time(9), later)].into())
+        };
+        let known = stamps(5, Some(1), Some(2));
+        for (then, now, starts) in [
+            (&known, &known, &[][..]),
+            (&known, &stamps(5, Some(1), Some(3)), &[5]),
+            (&known, &stamps(6, Some(1), Some(2)), &[0, 5]),
+            (&known, &Stamps::default(), &[0, 5]),
+            (&stamps(5, None, Some(2)), &stamps(5, None, Some(2)), &[0]),
         ] {
-            let entry = entry(then);
-            let usable = [
-                entry.is_current(now),
-                entry.current_past(now).is_some(),
-                entry.current_older(now).is_some(),
-            ];
-            assert_eq!(usable, expected);
+            let entry = entry(then.clone());
+            assert_eq!(
+                Vec::from_iter(entry.changed_ranges(now).map(|range| range.start.as_unix_ms())),
+                starts
+            );
+            assert_eq!(entry.is_current(now), starts.is_empty());
         }
     }
 
@@ -295,20 +265,6 @@ mod tests {
             assert_eq!((check - start).as_secs(), second);
             tokio::time::advance(Duration::from_secs(1)).await;
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_renewal_includes_the_latest_former_pages_that_need_no_earlier_days() {
-        let cache = FactsCache::default();
-        let key = SiteKey::new("a.example", None, &Fact::ALL);
-        let stamps = Stamps { older: Some(0), past: Some(1), today: Some(2) };
-        cache.insert(&key, &["/a", "/b", "/c", "/d"], vec![entry(stamps); 4], u64::MAX);
-        let check = cache.next_check(&key, Duration::ZERO);
-        assert!(cache.former_pages(&key, &["/d"], stamps).is_empty());
-        tokio::time::sleep_until(check).await;
-        assert_eq!(cache.former_pages(&key, &["/d"], stamps), ["/b", "/c"]);
-        assert_eq!(cache.former_pages(&key, &["/d"; FEW_PAGES - 1], stamps), ["/c"]);
-        assert!(cache.former_pages(&key, &["/d"], Stamps { past: Some(3), ..stamps }).is_empty());
     }
 
     #[test]
@@ -329,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_waits_only_for_those_of_its_site_and_size() {
+    fn a_lookup_waits_only_for_those_of_its_site_and_size() {
         let cache = FactsCache::default();
         let site = SiteKey::new("a.example", None, &Fact::ALL);
         let queue = cache.queue(&site, 1);

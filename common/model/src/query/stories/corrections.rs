@@ -12,6 +12,7 @@ use crate::data::web::canonical::site_name;
 use crate::pages::{Fact, is_name};
 use crate::query::MAX_FILTER_VALUES;
 use crate::query::partial::counted_hash;
+use hashbrown::HashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
 
@@ -44,7 +45,7 @@ impl Corrections {
     pub fn find(rows: PageRows<'_>, facts: &[Fact]) -> Self {
         let mut corrections = Self::default();
         for &fact in facts {
-            for hash in differing_pages(&stated_values(rows, fact)) {
+            for hash in differing_pages(rows, fact) {
                 corrections.disputed.entry(hash).or_default().push(fact);
             }
         }
@@ -111,43 +112,25 @@ pub fn find_names(rows: PageRows<'_>, hashes: &[u64]) -> PageNames {
     names
 }
 
-/// Value that some views of a page have.
-#[derive(PartialEq)]
-struct StatedValue {
-    page: u64,
-    /// A story is new in one step and old in the next, so times are compared within a step. It is 0 for other facts.
-    step: u32,
-    value: u32,
-}
-
-/// Returns the values by page and step. Times differ only if they change a count.
-fn stated_values(rows: PageRows<'_>, fact: Fact) -> Vec<StatedValue> {
-    let mut values = Vec::new();
-    let Some(group) = rows.group(fact.name()) else { return values };
+/// Returns the pages whose views differ in a fact. Times differ only if they change a count.
+fn differing_pages(rows: PageRows<'_>, fact: Fact) -> BTreeSet<u64> {
+    let mut differing = BTreeSet::new();
+    let Some(group) = rows.group(fact.name()) else { return differing };
+    let mut first_values = HashMap::new();
+    let mut state = |page: CountedPage, step: u32, value: u32| {
+        if *first_values.entry((page.hash(), step)).or_insert(value) != value {
+            differing.insert(page.hash());
+        }
+    };
     for row in 0..rows.partial.len() {
         if fact == Fact::PublishedAt {
-            let step = rows.partial.time[row];
             for page in rows.counted_pages(row) {
-                values.extend(page.story_counts().map(|count| StatedValue {
-                    page: page.hash(),
-                    step,
-                    value: count as u32,
-                }));
+                // A story is new in one step and old in the next.
+                page.story_counts().for_each(|count| state(page, rows.partial.time[row], count as u32));
             }
         } else if is_name(value(rows.partial, group, row)) {
-            let value = rows.partial.groups[group].ids[row];
-            values.extend(rows.counted_pages(row).map(|page| StatedValue {
-                page: page.hash(),
-                step: 0,
-                value,
-            }));
+            rows.counted_pages(row).for_each(|page| state(page, 0, rows.partial.groups[group].ids[row]));
         }
     }
-    values.sort_unstable_by_key(|stated| (stated.page, stated.step));
-    values
-}
-
-fn differing_pages(values: &[StatedValue]) -> BTreeSet<u64> {
-    let steps = values.chunk_by(|a, b| (a.page, a.step) == (b.page, b.step));
-    steps.filter(|step| step.iter().any(|stated| *stated != step[0])).map(|step| step[0].page).collect()
+    differing
 }

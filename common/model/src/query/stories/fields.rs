@@ -49,8 +49,8 @@ impl FactField {
     }
 
     /// Returns the rows in which a page counts. Pages beyond the limit on values have lost their names, and so their facts.
-    pub(super) fn values<'a>(self, facts: &'a KnownPages, site: &str, url: &str) -> Items<'a> {
-        match facts.get(site, url).values(self.fact) {
+    pub(super) fn values<'a>(self, facts: &'a PageFacts, url: &str) -> Items<'a> {
+        match facts.values(self.fact) {
             [] => smallvec![if url == OTHER { OTHER } else { "" }],
             values => values.iter().map(String::as_str).collect(),
         }

@@ -7,11 +7,14 @@
 
 use super::fields::{FactField, KnownPages, WantedPages, join_items};
 use super::{SITE, first_group, position, text};
-use crate::pages::Fact;
+use crate::pages::{Fact, PageFacts};
 use crate::query::SiteSelection;
 use crate::query::answer::size::VALUE_BYTES;
 use tidemark_proto::v1;
 use v1::value::Kind;
+
+/// Rows between two reservations of memory.
+const ROWS_PER_CHECK: usize = 64;
 
 /// Query whose rows get labels.
 #[derive(Debug)]
@@ -64,14 +67,14 @@ impl Labels {
         let mut pages = WantedPages::default();
         pages.facts.extend(self.labels.iter().map(|label| label.field.fact));
         for row in &answer.rows {
-            for label in &self.labels {
-                pages.add(self.site(row), text(row, label.page_column));
+            for labels in self.by_page() {
+                pages.add(self.site(row), text(row, labels[0].page_column));
             }
         }
         pages
     }
 
-    /// Inserts the labels into that answer. Calls `reserve` with the bytes of each row's labels.
+    /// Inserts the labels into that answer. Calls `reserve` with the bytes of the labels.
     ///
     /// # Errors
     /// The first error of `reserve`.
@@ -84,15 +87,29 @@ impl Labels {
         for Label { field, column, .. } in &self.labels {
             answer.columns.insert(*column, field.name());
         }
-        for row in &mut answer.rows {
-            let texts: Vec<String> =
-                self.labels.iter().map(|label| label.text(facts, self.site(row), row)).collect();
-            reserve(texts.iter().map(|text| text.len() + VALUE_BYTES).sum())?;
-            for (label, text) in self.labels.iter().zip(texts) {
-                row.values.insert(label.column, v1::Value { kind: Some(Kind::Text(text)) });
+        let mut texts = Vec::new();
+        for rows in answer.rows.chunks_mut(ROWS_PER_CHECK) {
+            let mut bytes = 0;
+            for row in rows {
+                for labels in self.by_page() {
+                    let url = text(row, labels[0].page_column);
+                    let facts = facts.get(self.site(row), url);
+                    texts.extend(labels.iter().map(|label| label.text(facts, url)));
+                }
+                row.values.reserve_exact(texts.len());
+                for (label, text) in self.labels.iter().zip(texts.drain(..)) {
+                    bytes += text.len() + VALUE_BYTES;
+                    row.values.insert(label.column, v1::Value { kind: Some(Kind::Text(text)) });
+                }
             }
+            reserve(bytes)?;
         }
         Ok(())
+    }
+
+    /// Returns the runs of labels that describe the same page.
+    fn by_page(&self) -> impl Iterator<Item = &[Label]> {
+        self.labels.chunk_by(|a, b| a.page_column == b.page_column)
     }
 
     fn site<'a>(&'a self, row: &'a v1::Row) -> &'a str {
@@ -101,8 +118,8 @@ impl Labels {
 }
 
 impl Label {
-    fn text(&self, facts: &KnownPages, site: &str, row: &v1::Row) -> String {
-        let values = self.field.values(facts, site, text(row, self.page_column));
+    fn text(&self, facts: &PageFacts, url: &str) -> String {
+        let values = self.field.values(facts, url);
         match self.field.fact {
             Fact::Author | Fact::Tag => join_items(&values),
             Fact::Title | Fact::Section | Fact::PublishedAt => values.concat(),

@@ -274,7 +274,7 @@ impl Regrouping {
         let Some(field) = group.fact else {
             return if group.is_list { value.split(SEPARATOR).collect() } else { smallvec![value] };
         };
-        let mut items = field.values(facts, site, value);
+        let mut items = field.values(facts.get(site, value), value);
         for (_, condition) in self.conditions.iter().filter(|(_, condition)| condition.field == field) {
             keep_part(&mut items, &condition.predicate);
         }
@@ -305,7 +305,7 @@ fn avoid_totals(query: &mut v1::Query, schema: &Schema) {
     }
 }
 
-pub(super) fn value(rows: &Partial, group: usize, row: usize) -> &str {
+pub(crate) fn value(rows: &Partial, group: usize, row: usize) -> &str {
     let group = &rows.groups[group];
     group.values.get(group.ids[row])
 }
@@ -405,7 +405,7 @@ impl<'a> Merger<'a> {
                 let step = source.query.step_range(source.partial.time[row]);
                 page = CountedPage::new(page.hash(), PageCount::narrowest(published, &step));
             }
-            let mut items = FactField { page: URL, fact }.values(known, site, url);
+            let mut items = FactField { page: URL, fact }.values(facts, url);
             for filter in source.query.filters.iter().filter(|filter| filter.field.name() == fact.name()) {
                 if !facts.passes(site, fact, &filter.predicate) {
                     return Ok(());

@@ -265,10 +265,12 @@ pub fn may_have_sales(goal: &v1::Goal) -> bool {
 /// The first one mostly settles it, and its answer lasts for a day.
 pub fn sales_queries(query: &Query, goal: &v1::Goal, schema: &Schema) -> [v1::Query; 3] {
     let source = FactSource::new(query.site.name(), schema, query.calendar.clone(), query.as_of);
-    [Days::Week, Days::Today, Days::Older].map(|days| v1::Query {
+    let week = source.range(Days::Week);
+    let today = week.end..source.all_time().end;
+    [week, today, source.range(Days::Older)].map(|range| v1::Query {
         site: query.site.name().to_owned(),
-        from: source.range(days).start.to_string(),
-        to: source.range(days).end.to_string(),
+        from: range.start.to_string(),
+        to: range.end.to_string(),
         measures: vec![AMOUNTS.to_owned()],
         filters: sales_filters(goal, schema),
         ..v1::Query::default()
