@@ -7,6 +7,7 @@ pub(crate) mod months;
 mod old_days;
 mod page_facts;
 mod parts;
+mod random_screens;
 mod runner;
 mod shared_pass;
 mod stories;
