@@ -54,12 +54,16 @@ def separate_queries(site: int) -> list[dict]:
     return [{"site": site_name(site), "from": "-24h", "to": "now", "granularity": "all", "measures": ["views"], **part} for part in parts]
 
 
-def screen_queries(view: str, site: str) -> list[dict]:
+def view_queries(view: str) -> list[dict]:
     """Returns the queries of a view of today's dashboard. A test keeps the manual's page equal to its requests."""
     text = (ROOT / "docs" / "views.md").read_text().split(f"\n## {view}\n")[1].split("```json")[1].split("```")[0]
     today = datetime.datetime.now(datetime.UTC).date()
     text = re.sub(r'"from":"[\d-]{10}","to":"[\d-]{10}"', f'"from":"{today}","to":"{today + datetime.timedelta(1)}"', text)
-    return [query | {"site": site} for query in json.loads(text)["queries"] if "goal.conversions" not in query["measures"]]
+    return json.loads(text)["queries"]
+
+
+def screen_queries(view: str, site: str) -> list[dict]:
+    return [query | {"site": site} for query in view_queries(view) if "goal.conversions" not in query["measures"]]
 
 
 def is_total(query: dict) -> bool:
