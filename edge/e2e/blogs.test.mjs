@@ -260,9 +260,11 @@ const glance = () =>
 
 async function assertDepth(path, depth) {
   await glance();
-  // This share is in the post with the depth.
-  await page.evaluate(() => tidemark("share"));
-  await flush();
+  // In one task, so that no timer of the tracker posts the share ahead of the depth.
+  await page.evaluate(() => {
+    tidemark("share");
+    dispatchEvent(new Event("pagehide"));
+  });
   await until("the last post", () => world.sum(path, "shares"));
   assert.deepEqual(await world.rows(path, ["depth_gains", "depth_views"], []), [[depth, depth === UNMEASURED ? 0 : 1]]);
 }
