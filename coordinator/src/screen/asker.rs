@@ -3,7 +3,7 @@
 //! Owns: the one time and job of the evaluation, asking equal queries once, and the choice among the caches.
 //! Does not own: the caches (`past`, `repeats`), putting the queries of a job into one call (`crate::query`).
 
-use super::past::{self, AnyValue, Key, Loaded, Owner};
+use super::past::{self, AnyValue, Key, Loaded};
 use super::repeats::Repeats;
 use super::stamps::{PAST_AGE, PastStamps, Stamps};
 use super::{ScreenService, is_lasting, lock};
@@ -438,7 +438,7 @@ impl Asker {
         load: BoxFuture<'_, Result<Loaded<T>, AnswerError>>,
     ) -> Result<Arc<T>, AnswerError> {
         let key = Key {
-            owner: Owner { site: site_key(site), is_link: self.job().is_for_link() },
+            owner: cache_owner(site, self.job().is_for_link()),
             range,
             scope: self.scope().map(v1::Filter::encode_to_vec).unwrap_or_default(),
             kind: TypeId::of::<T>(),
@@ -468,6 +468,11 @@ fn result_name(query: &v1::Query, parsed: &Query) -> Vec<u8> {
     let mut name = query.encode_to_vec();
     name.push(parsed.packs_pages.into());
     name
+}
+
+/// Shared links have a part of each cache to themselves, so that they do not displace the editors of their site.
+pub(super) fn cache_owner(site: &str, is_link: bool) -> String {
+    if is_link { format!("links of {}", site_key(site)) } else { site_key(site) }
 }
 
 /// Returns the same name for all spellings of a site, and `*` as it is.

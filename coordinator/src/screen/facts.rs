@@ -127,7 +127,7 @@ pub(super) async fn matching(
 struct FactFinder<'a> {
     asker: &'a Asker,
     cache: &'a FactsCache,
-    key: SiteKey,
+    key: Arc<SiteKey>,
     source: FactSource,
 }
 
@@ -138,7 +138,7 @@ impl<'a> FactFinder<'a> {
         Self {
             asker,
             cache: &asker.screens().page_facts,
-            key: SiteKey::new(site, asker.scope(), facts),
+            key: Arc::new(SiteKey::new(site, asker.scope(), facts)),
             source: FactSource::new(site, asker.schema(), asker.calendar(site), asker.now()).only(facts),
         }
     }
@@ -162,11 +162,7 @@ impl<'a> FactFinder<'a> {
         // A live list with a new page has new events, so the stamp of its last hours would be outdated before it is of use.
         let is_busy = self.asker.is_live()
             && urls.len() <= FEW_PAGES
-            && self
-                .cache
-                .keys_including(&self.key)
-                .iter()
-                .all(|key| self.cache.get(key, &urls).iter().any(Option::is_none));
+            && self.cache.get(&self.key, &urls, |_| true).iter().any(Option::is_none);
         let (stamps, ()) = tokio::join!(self.stamps(!is_busy), tokio::task::yield_now());
         self.move_cached(&mut urls, &stamps, pages);
         if urls.is_empty() {
@@ -187,12 +183,8 @@ impl<'a> FactFinder<'a> {
         let all = [&urls[..], &others].concat();
         let entries = self.look_up(&all, &stamps).await?;
         pages.add_all(&urls, &entries);
-        self.keep(&all, entries);
+        self.cache.insert(&all, entries);
         Ok(())
-    }
-
-    fn keep(&self, urls: &[&str], entries: Vec<Entry>) {
-        self.cache.insert(&self.key, urls, entries, self.asker.service().memory().total());
     }
 
     async fn stamps(&self, with_last_hours: bool) -> Stamps {
@@ -211,18 +203,16 @@ impl<'a> FactFinder<'a> {
     /// Moves the pages with usable entries from `urls` to `pages`.
     fn move_cached(&self, urls: &mut Vec<&str>, stamps: &Stamps, pages: &mut Pages) {
         let now = Instant::now();
-        // Verdicts need a part of the facts that their list shows.
-        for key in self.cache.keys_including(&self.key) {
-            let entries = self.cache.get(&key, urls);
-            for (url, entry) in std::mem::take(urls).into_iter().zip(entries) {
-                match entry {
-                    Some(entry) if entry.is_current(stamps) => pages.add(url, &entry),
-                    Some(entry) if self.asker.is_live() && now < entry.reused_until => {
-                        self.asker.repeat_soon();
-                        pages.add(url, &entry);
-                    }
-                    _ => urls.push(url),
-                }
+        let is_usable =
+            |entry: &Entry| (self.asker.is_live() && now < entry.reused_until) || entry.is_current(stamps);
+        let entries = self.cache.get(&self.key, urls, is_usable);
+        if entries.iter().flatten().any(|entry| !entry.is_current(stamps)) {
+            self.asker.repeat_soon();
+        }
+        for (url, entry) in std::mem::take(urls).into_iter().zip(entries) {
+            match entry {
+                Some(entry) => pages.add(url, &entry),
+                None => urls.push(url),
             }
         }
     }
@@ -252,6 +242,7 @@ impl<'a> FactFinder<'a> {
             let finding = PageFacts::from_iter(items.into_iter().map(|item| (fact, item))).into();
             agreed.push(url);
             entries.push(Entry {
+                key: Arc::clone(&self.key),
                 finding,
                 views: PageViews::default(),
                 stamps: stamps.clone(),
@@ -260,14 +251,14 @@ impl<'a> FactFinder<'a> {
             });
         }
         pages.add_all(&agreed, &entries);
-        self.keep(&agreed, entries);
+        self.cache.insert(&agreed, entries);
         Ok(())
     }
 
     /// Returns a new entry for each URL. The stamps must be older than the lookup.
     async fn look_up(&self, urls: &[&str], stamps: &Stamps) -> Result<Vec<Entry>, AnswerError> {
         let started = Instant::now();
-        let cached = self.cache.get(&self.key, urls).into_iter();
+        let cached = self.cache.get(&self.key, urls, |entry| entry.key == self.key).into_iter();
         let known = cached.map(|entry| entry.map(|entry| entry.current_views(stamps)).unwrap_or_default());
         let mut lookup = Lookup::new(&self.source, urls, known.collect());
         let gap = asking::run(self.asker, &self.source, &mut lookup).await?.map(Arc::new);
@@ -284,7 +275,7 @@ impl<'a> FactFinder<'a> {
         };
         let entries = found.into_iter().map(|(finding, views)| {
             let gap = gap.clone().filter(|_| !views.is_lasting());
-            Entry { finding, views, stamps: stamps.clone(), gap, reused_until }
+            Entry { key: Arc::clone(&self.key), finding, views, stamps: stamps.clone(), gap, reused_until }
         });
         Ok(entries.collect())
     }

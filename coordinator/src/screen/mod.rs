@@ -51,8 +51,8 @@ pub(crate) struct ScreenService {
 
 impl ScreenService {
     pub(crate) fn new(queries: Arc<QueryService>) -> Self {
-        let past = PastCache::new((queries.memory().total() / 8) as usize);
-        Self { queries, past, page_facts: FactsCache::default() }
+        let budget = queries.memory().total();
+        Self { queries, past: PastCache::new(budget / 8), page_facts: FactsCache::new(budget / 16) }
     }
 
     /// Lets all rounds of a job read one snapshot, so that the answers of its queries add up.

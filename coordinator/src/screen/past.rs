@@ -1,24 +1,18 @@
 //! Cache of values that follow from ranges that have ended, for all readers.
 //!
-//! Owns: loading each value once, also for concurrent readers, and eviction.
-//! Does not own: the stamps, which tell if the events of a range have changed (`crate::cluster::stamps`).
-//!
-//! Invariants:
-//! * A value is returned only for the stamp that was taken before it was loaded.
-//! * A full cache evicts from the owner that has most, so no site or link displaces a more modest one.
+//! Invariant: a value is returned only for the stamp that was taken before it was loaded.
 
 use super::lock;
 use crate::admission::FairQueue;
 use crate::query::AnswerError;
 use futures::future::BoxFuture;
 use std::any::{Any, TypeId};
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_proto::v1::{self, Cause};
 use tidemark_server::explain::Step;
-use tokio::sync::OnceCell;
+use tidemark_server::work::cache::{Cache, SingleFlight};
 
 /// Memory of an entry without its value and name.
 const ENTRY_BYTES: usize = 1 << 10;
@@ -51,7 +45,7 @@ pub(super) fn range(query: &Query) -> Option<(EventTime, EventTime)> {
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Key {
-    pub(super) owner: Owner,
+    pub(super) owner: String,
     pub(super) range: (EventTime, EventTime),
     /// Encoded filter of a link.
     pub(super) scope: Vec<u8>,
@@ -59,44 +53,20 @@ pub(super) struct Key {
     pub(super) name: Vec<u8>,
 }
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Owner {
-    pub(super) site: String,
-    pub(super) is_link: bool,
-}
-
 pub(crate) struct PastCache {
     pub(super) reads: FairQueue,
-    max_bytes: usize,
-    state: Mutex<State>,
-}
-
-#[derive(Default)]
-struct State {
-    entries: HashMap<Arc<Key>, Entry>,
-    shares: BTreeMap<Owner, Share>,
-    /// Loads in progress, by key and stamp.
-    loads: HashMap<(Arc<Key>, u64), Weak<OnceCell<AnyValue>>>,
-    bytes: usize,
-    uses: u64,
-}
-
-struct Entry {
-    value: AnyValue,
-    stamp: u64,
-    bytes: usize,
-    last_use: u64,
-}
-
-#[derive(Default)]
-struct Share {
-    bytes: usize,
-    by_last_use: BTreeMap<u64, Arc<Key>>,
+    /// Each with its stamp.
+    values: Mutex<Cache<Key, (u64, AnyValue)>>,
+    loads: SingleFlight<(Key, u64), AnyValue>,
 }
 
 impl PastCache {
-    pub(crate) fn new(max_bytes: usize) -> Self {
-        Self { reads: FairQueue::new(MAX_READS, MAX_LINK_READS), max_bytes, state: Mutex::default() }
+    pub(crate) fn new(max_bytes: u64) -> Self {
+        Self {
+            reads: FairQueue::new(MAX_READS, MAX_LINK_READS),
+            values: Mutex::new(Cache::new(max_bytes, 2)),
+            loads: SingleFlight::default(),
+        }
     }
 
     /// Returns the value for this stamp. If a reader's load fails or is cancelled, the next reader runs its own.
@@ -106,76 +76,22 @@ impl PastCache {
         stamp: u64,
         load: BoxFuture<'_, Result<Loaded<AnyValue>, AnswerError>>,
     ) -> Result<AnyValue, AnswerError> {
-        let key = Arc::new(key);
-        let cell = {
-            let mut state = lock(&self.state);
-            if let Some(value) = state.find(&key, stamp) {
-                Step::current().count("cached results", 1);
-                return Ok(value);
-            }
-            state.join_load(&key, stamp)
-        };
-        let loading = cell.get_or_try_init(|| async move {
-            let Loaded { value, bytes, is_lasting } = load.await?;
-            let bytes = ENTRY_BYTES + key.name.len() + bytes;
-            let mut state = lock(&self.state);
-            state.loads.remove(&(Arc::clone(&key), stamp));
-            if is_lasting && bytes <= self.max_bytes / 2 {
-                state.insert(key, Entry { value: Arc::clone(&value), stamp, bytes, last_use: 0 });
-                state.evict_to(self.max_bytes);
-            }
-            Ok::<_, AnswerError>(value)
-        });
-        loading.await.cloned()
-    }
-}
-
-impl State {
-    fn find(&mut self, key: &Arc<Key>, stamp: u64) -> Option<AnyValue> {
-        let entry = self.remove(key).filter(|entry| entry.stamp == stamp)?;
-        let value = Arc::clone(&entry.value);
-        self.insert(Arc::clone(key), entry);
-        Some(value)
-    }
-
-    fn join_load(&mut self, key: &Arc<Key>, stamp: u64) -> Arc<OnceCell<AnyValue>> {
-        self.loads.retain(|_, load| load.strong_count() > 0);
-        let load = self.loads.entry((Arc::clone(key), stamp)).or_default();
-        let cell = load.upgrade().unwrap_or_default();
-        *load = Arc::downgrade(&cell);
-        cell
-    }
-
-    /// Inserts an entry as the most recently used one.
-    fn insert(&mut self, key: Arc<Key>, entry: Entry) {
-        self.remove(&key);
-        self.uses += 1;
-        self.bytes += entry.bytes;
-        let share = self.shares.entry(key.owner.clone()).or_default();
-        share.bytes += entry.bytes;
-        share.by_last_use.insert(self.uses, Arc::clone(&key));
-        self.entries.insert(key, Entry { last_use: self.uses, ..entry });
-    }
-
-    fn remove(&mut self, key: &Key) -> Option<Entry> {
-        let entry = self.entries.remove(key)?;
-        self.bytes -= entry.bytes;
-        let share = self.shares.get_mut(&key.owner)?;
-        share.bytes -= entry.bytes;
-        share.by_last_use.remove(&entry.last_use);
-        if share.by_last_use.is_empty() {
-            self.shares.remove(&key.owner);
-        }
-        Some(entry)
-    }
-
-    fn evict_to(&mut self, max_bytes: usize) {
-        while self.bytes > max_bytes
-            && let Some(largest) = self.shares.values().max_by_key(|share| share.bytes)
-            && let Some(oldest) = largest.by_last_use.values().next().cloned()
+        if let Some((_, value)) =
+            lock(&self.values).get(&key.owner, &key).filter(|(known, _)| *known == stamp)
         {
-            self.remove(&oldest);
+            Step::current().count("cached results", 1);
+            return Ok(Arc::clone(value));
         }
+        let loading = async {
+            let Loaded { value, bytes, is_lasting } = load.await?;
+            if is_lasting {
+                let bytes = (ENTRY_BYTES + key.name.len() + bytes) as u64;
+                let _evicted =
+                    lock(&self.values).insert(&key.owner, key.clone(), (stamp, Arc::clone(&value)), bytes);
+            }
+            Ok(value)
+        };
+        self.loads.try_join((key.clone(), stamp), loading).await
     }
 }
 
@@ -187,7 +103,7 @@ mod tests {
 
     fn key(site: &str, name: u8) -> Key {
         Key {
-            owner: Owner { site: site.to_owned(), is_link: false },
+            owner: site.to_owned(),
             range: (EventTime::EPOCH, EventTime::MAX),
             scope: Vec::new(),
             kind: TypeId::of::<()>(),
@@ -226,7 +142,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_cache_evicts_the_least_recently_used_entry_of_the_largest_site() {
-        let cache = PastCache::new(3 * (ENTRY_BYTES + 1));
+        let cache = PastCache::new(3 * (ENTRY_BYTES as u64 + 1));
         for (site, name) in [("modest", 0), ("greedy", 0), ("greedy", 1), ("greedy", 0), ("greedy", 2)] {
             loads(&cache, key(site, name), 1).await;
         }

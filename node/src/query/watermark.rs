@@ -10,12 +10,13 @@ use super::job::Job;
 use super::{QueryExecutor, QueryRefused};
 use crate::replication::routing::ShardRouting;
 use crate::shard::ShardReader;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tidemark_model::data::frame::{Frame, FramePosition};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_server::work::cache::Cache;
 use tokio::time::Instant;
 
 /// Time for which further calls can read a snapshot.
@@ -27,7 +28,7 @@ const MAX_KEPT_MARKS: usize = 16_384;
 pub(crate) type ShardMark = BTreeMap<BucketStart, Option<FramePosition>>;
 
 /// The default hides nothing.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Watermark {
     /// Shards that are released or being rebuilt have no mark.
     pub(super) shards: BTreeMap<ShardId, Arc<ShardMark>>,
@@ -67,23 +68,20 @@ pub(crate) struct SnapshotName {
     pub(crate) routing: Arc<ShardRouting>,
 }
 
-/// Watermarks of named snapshots, the oldest first.
+/// Watermarks of named snapshots.
 #[derive(Default)]
 pub(super) struct KeptWatermarks(Mutex<KeptList>);
 
-#[derive(Default)]
 struct KeptList {
     routing: Option<Arc<ShardRouting>>,
-    entries: VecDeque<KeptWatermark>,
-    marks_by_site: BTreeMap<String, usize>,
+    /// By site and number, each with the time of its first call.
+    snapshots: Cache<u64, (Instant, Watermark)>,
 }
 
-struct KeptWatermark {
-    number: u64,
-    site: String,
-    since: Instant,
-    watermark: Watermark,
-    marks: usize,
+impl Default for KeptList {
+    fn default() -> Self {
+        Self { routing: None, snapshots: Cache::new(MAX_KEPT_MARKS as u64, 1) }
+    }
 }
 
 impl KeptWatermarks {
@@ -106,53 +104,19 @@ impl KeptWatermarks {
 }
 
 impl KeptList {
-    /// Drops the snapshots that have ended, and returns the position of this one.
-    fn find(&mut self, number: u64, site: &str) -> Option<usize> {
-        let now = Instant::now();
-        while self.entries.front().is_some_and(|kept| now >= kept.since + KEPT_FOR) {
-            self.remove(0);
-        }
-        self.entries.iter().rposition(|kept| kept.number == number && kept.site == site)
+    fn find(&mut self, number: u64, site: &str) -> Option<&(Instant, Watermark)> {
+        self.snapshots.get(site, &number).filter(|(since, _)| since.elapsed() < KEPT_FOR)
     }
 
     fn first_marks(&mut self, number: u64, site: &str, mut watermark: Watermark) -> Watermark {
-        let at = self.find(number, site).unwrap_or(self.entries.len());
-        if at == self.entries.len() {
-            self.entries.push_back(KeptWatermark {
-                number,
-                site: site.to_owned(),
-                since: Instant::now(),
-                watermark: Watermark::default(),
-                marks: 0,
-            });
-        }
-        let kept = &mut self.entries[at];
+        let (since, mut kept) =
+            self.find(number, site).cloned().unwrap_or((Instant::now(), Watermark::default()));
         for (shard, mark) in &mut watermark.shards {
-            *mark = Arc::clone(kept.watermark.shards.entry(*shard).or_insert_with(|| Arc::clone(mark)));
+            *mark = Arc::clone(kept.shards.entry(*shard).or_insert_with(|| Arc::clone(mark)));
         }
-        let marks = kept.watermark.shards.values().map(|mark| 1 + mark.len()).sum::<usize>().max(1);
-        *self.marks_by_site.entry(site.to_owned()).or_default() += marks - kept.marks;
-        kept.marks = marks;
-        while let Some(at) = self.next_to_evict() {
-            self.remove(at);
-        }
+        let marks = kept.shards.values().map(|mark| 1 + mark.len()).sum::<usize>().max(1);
+        self.snapshots.insert(site, number, (since, kept), marks as u64);
         watermark
-    }
-
-    /// Returns the oldest watermark of the site with the most marks, so that a busy site does not end the snapshots of others.
-    fn next_to_evict(&self) -> Option<usize> {
-        if self.marks_by_site.values().sum::<usize>() <= MAX_KEPT_MARKS {
-            return None;
-        }
-        let most = *self.marks_by_site.values().max()?;
-        self.entries.iter().position(|kept| self.marks_by_site[&kept.site] == most)
-    }
-
-    fn remove(&mut self, at: usize) {
-        let Some(KeptWatermark { site, marks, .. }) = self.entries.remove(at) else { return };
-        if let Some(all) = self.marks_by_site.remove(&site).filter(|&all| all > marks) {
-            self.marks_by_site.insert(site, all - marks);
-        }
     }
 }
 
@@ -169,8 +133,7 @@ impl QueryExecutor {
         if !list.routing.as_ref()?.is_as_complete_as(&name.routing) {
             return None;
         }
-        let at = list.find(name.number, site)?;
-        let kept = &list.entries[at].watermark.shards;
+        let kept = &list.find(name.number, site)?.1.shards;
         let marks = shards.iter().map(|shard| Some((shard.id(), Arc::clone(kept.get(&shard.id())?))));
         Some(Watermark { shards: marks.collect::<Option<_>>()? })
     }
@@ -223,10 +186,11 @@ mod tests {
         offer(&mut list, 1, 1);
         offer(&mut list, 2, MAX_KEPT_MARKS - 4);
         assert_eq!(offer(&mut list, 1, 2), 1);
+        offer(&mut list, 2, 0);
         offer(&mut list, 3, 0);
         assert_eq!(offer(&mut list, 1, 2), 2);
         assert_eq!(offer(&mut list, 1, 3), 2);
-        assert_eq!(list.entries[0].site, "quiet.example");
+        assert!(list.find(9, "quiet.example").is_some());
         tokio::time::advance(KEPT_FOR).await;
         assert_eq!(offer(&mut list, 1, 3), 3);
     }

@@ -4,6 +4,8 @@
 //! Does not own: their number and their memory (its callers, with a [`budget`]).
 
 pub mod budget;
+#[cfg(feature = "cache")]
+pub mod cache;
 pub mod lanes;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

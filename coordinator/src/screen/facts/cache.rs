@@ -1,21 +1,22 @@
 //! Facts of pages, for all readers of a coordinator.
 //!
-//! A full cache evicts from its largest site, so no site displaces a smaller one.
+//! A page has an entry for each scope and each set of facts that were looked up. An entry also serves those who need a part of its facts.
 
-use crate::screen::asker::reuse_time;
+use crate::screen::asker::{cache_owner, reuse_time};
 use crate::screen::lock;
 use prost::Message as _;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::pages::{Fact, Finding, PageViews};
 use tidemark_proto::v1;
+use tidemark_server::work::cache::Cache;
 use tokio::time::Instant;
 
-/// The cache takes up to this fraction of the readers' memory budget.
-const BUDGET_DIVISOR: u64 = 16;
+/// Memory of a page in the cache, without its URL and entries.
+const PAGE_BYTES: usize = 192;
 /// Lookups for up to this many pages have a queue of their own, so that a top list does not wait for the stories of a year.
 pub(super) const FEW_PAGES: usize = 500;
 
@@ -36,9 +37,12 @@ impl SiteKey {
         }
     }
 
-    /// Returns the first of all keys for the same views.
-    fn without_facts(&self) -> Self {
-        Self { site: self.site.clone(), scope: self.scope.clone(), facts: BTreeSet::new() }
+    fn owner(&self) -> String {
+        cache_owner(&self.site, !self.scope.is_empty())
+    }
+
+    fn includes(&self, other: &Self) -> bool {
+        self.site == other.site && self.scope == other.scope && self.facts.is_superset(&other.facts)
     }
 }
 
@@ -48,6 +52,7 @@ pub(super) struct Stamps(pub(super) Arc<[(Range<EventTime>, Option<u64>)]>);
 
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
+    pub(super) key: Arc<SiteKey>,
     pub(super) finding: Finding,
     /// Answers behind the finding.
     pub(super) views: PageViews,
@@ -74,128 +79,80 @@ impl Entry {
             .map(|(range, _)| range.clone())
     }
 
-    fn bytes(&self, url: &str) -> u64 {
-        // A hash table can be half empty.
-        (2 * size_of::<(String, Slot)>()
-            + size_of::<Self>()
-            + url.len()
-            + self.finding.facts.bytes()
-            + self.views.bytes()) as u64
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.finding.facts.bytes() + self.views.bytes()
     }
 }
 
 type Queue = tokio::sync::Mutex<()>;
 
-#[derive(Default)]
 pub(crate) struct FactsCache {
-    sites: Mutex<BTreeMap<SiteKey, SitePages>>,
+    by_url: Mutex<Cache<String, Vec<Arc<Entry>>>>,
+    /// Times that lie ahead, by site.
+    next_checks: Mutex<BTreeMap<String, Instant>>,
     /// The flag marks the queue for many pages.
     queues: Mutex<BTreeMap<(SiteKey, bool), Weak<Queue>>>,
 }
 
-#[derive(Default)]
-struct SitePages {
-    slots: HashMap<String, Slot>,
-    bytes: u64,
-    /// Number of reads and writes, which orders the slots by their last use.
-    uses: u64,
-    next_check: Option<Instant>,
-}
-
-struct Slot {
-    entry: Arc<Entry>,
-    last_use: u64,
-}
-
 impl FactsCache {
-    pub(super) fn get(&self, key: &SiteKey, urls: &[&str]) -> Vec<Option<Arc<Entry>>> {
-        match lock(&self.sites).get_mut(key) {
-            Some(site) => urls.iter().map(|url| site.get(url)).collect(),
-            None => vec![None; urls.len()],
+    pub(crate) fn new(max_bytes: u64) -> Self {
+        Self {
+            by_url: Mutex::new(Cache::new(max_bytes, 1)),
+            next_checks: Mutex::default(),
+            queues: Mutex::default(),
         }
     }
 
-    /// Returns the keys whose entries have all facts of this one, from the same views.
-    pub(super) fn keys_including(&self, key: &SiteKey) -> Vec<SiteKey> {
-        let sites = lock(&self.sites);
-        let later = sites.range(key.without_facts()..).map(|(other, _)| other);
-        let same_views = later.take_while(|other| other.site == key.site && other.scope == key.scope);
-        same_views.filter(|other| other.facts.is_superset(&key.facts)).cloned().collect()
+    /// Returns for each URL the newest entry that has the facts of the key, and passes a test.
+    pub(super) fn get(
+        &self,
+        key: &SiteKey,
+        urls: &[&str],
+        passes: impl Fn(&Entry) -> bool,
+    ) -> Vec<Option<Arc<Entry>>> {
+        let owner = key.owner();
+        let mut by_url = lock(&self.by_url);
+        let find = |&url: &&str| {
+            by_url.get(&owner, url)?.iter().rfind(|entry| entry.key.includes(key) && passes(entry)).cloned()
+        };
+        urls.iter().map(find).collect()
     }
 
-    pub(super) fn insert(&self, key: &SiteKey, urls: &[&str], entries: Vec<Entry>, budget_bytes: u64) {
-        let mut sites = lock(&self.sites);
-        let site = sites.entry(key.clone()).or_default();
-        for (url, entry) in urls.iter().zip(entries) {
-            site.insert(url, entry);
+    pub(super) fn insert(&self, urls: &[&str], entries: Vec<Entry>) {
+        let Some(owner) = entries.first().map(|entry| entry.key.owner()) else { return };
+        let mut by_url = lock(&self.by_url);
+        for (&url, entry) in urls.iter().zip(entries) {
+            let mut all = by_url.get(&owner, url).cloned().unwrap_or_default();
+            all.retain(|other| other.key != entry.key);
+            all.push(Arc::new(entry));
+            let bytes = PAGE_BYTES + url.len() + all.iter().map(|entry| entry.bytes()).sum::<usize>();
+            by_url.insert(&owner, url.to_owned(), all, bytes as u64);
         }
-        while sites.values().map(|site| site.bytes).sum::<u64>() > budget_bytes / BUDGET_DIVISOR
-            && let Some(largest) = largest_part(&mut sites)
-        {
-            largest.evict_oldest_quarter();
-        }
-        sites.retain(|_, site| !site.slots.is_empty());
     }
 
     /// Returns the end of the reuse of a short lookup that took this long. The pages of a site expire together, so that one lookup renews
     /// them. All sites share the time for that.
     pub(super) fn next_check(&self, key: &SiteKey, cost: Duration) -> Instant {
         let now = Instant::now();
-        let mut sites = lock(&self.sites);
-        let others = sites
-            .iter()
-            .filter(|(other, pages)| other.site != key.site && pages.next_check > Some(now))
-            .count();
-        let next_check = &mut sites.entry(key.clone()).or_default().next_check;
-        next_check.take_if(|at| *at <= now);
-        *next_check.get_or_insert(now + reuse_time(cost * (1 + others as u32)))
+        let mut checks = lock(&self.next_checks);
+        if let Some(&at) = checks.get(&key.site).filter(|&&at| now < at) {
+            return at;
+        }
+        checks.retain(|_, at| now < *at);
+        let at = now + reuse_time(cost * (1 + checks.len() as u32));
+        checks.insert(key.site.clone(), at);
+        at
     }
 
     /// Returns the queue for a lookup of this many pages.
     pub(super) fn queue(&self, key: &SiteKey, pages: usize) -> Arc<Queue> {
         let mut queues = lock(&self.queues);
         queues.retain(|_, queue| queue.strong_count() > 0);
-        let shared = queues.entry((key.without_facts(), pages > FEW_PAGES)).or_default();
+        let views = SiteKey { facts: BTreeSet::new(), ..key.clone() };
+        let shared = queues.entry((views, pages > FEW_PAGES)).or_default();
         let queue = shared.upgrade().unwrap_or_default();
         *shared = Arc::downgrade(&queue);
         queue
-    }
-}
-
-/// Returns the largest part of the largest site, which has one for each scope and set of facts.
-fn largest_part(parts: &mut BTreeMap<SiteKey, SitePages>) -> Option<&mut SitePages> {
-    let mut by_site: BTreeMap<String, u64> = BTreeMap::new();
-    for (key, part) in &*parts {
-        *by_site.entry(key.site.clone()).or_default() += part.bytes;
-    }
-    parts.iter_mut().max_by_key(|(key, part)| (by_site[&key.site], part.bytes)).map(|(_, part)| part)
-}
-
-impl SitePages {
-    fn get(&mut self, url: &str) -> Option<Arc<Entry>> {
-        let slot = self.slots.get_mut(url)?;
-        self.uses += 1;
-        slot.last_use = self.uses;
-        Some(Arc::clone(&slot.entry))
-    }
-
-    fn insert(&mut self, url: &str, entry: Entry) {
-        self.uses += 1;
-        self.bytes += entry.bytes(url);
-        if let Some(replaced) =
-            self.slots.insert(url.to_owned(), Slot { entry: Arc::new(entry), last_use: self.uses })
-        {
-            self.bytes -= replaced.entry.bytes(url);
-        }
-    }
-
-    fn evict_oldest_quarter(&mut self) {
-        let mut uses: Vec<u64> = self.slots.values().map(|slot| slot.last_use).collect();
-        let (_, &mut newest_evicted, _) = uses.select_nth_unstable(self.slots.len() / 4);
-        for (url, slot) in self.slots.extract_if(|_, slot| slot.last_use <= newest_evicted) {
-            self.bytes -= slot.entry.bytes(&url);
-        }
-        self.slots.shrink_to_fit();
     }
 }
 
@@ -205,6 +162,7 @@ mod tests {
 
     fn entry(stamps: Stamps) -> Entry {
         Entry {
+            key: SiteKey::new("a.example", None, &Fact::ALL).into(),
             finding: Finding::default(),
             views: PageViews::default(),
             stamps,
@@ -213,24 +171,26 @@ mod tests {
         }
     }
 
+    fn insert(cache: &FactsCache, key: &SiteKey, url: &str) {
+        cache.insert(&[url], vec![Entry { key: key.clone().into(), ..entry(Stamps::default()) }]);
+    }
+
+    fn has(cache: &FactsCache, key: &SiteKey, url: &str) -> bool {
+        cache.get(key, &[url], |_| true)[0].is_some()
+    }
+
     #[test]
     fn one_page_too_many_evicts_the_least_used_page_of_the_largest_site() {
-        let cache = FactsCache::default();
-        let entry = entry(Stamps::default());
-        let budget = 3 * entry.bytes("/a") * BUDGET_DIVISOR;
+        let cache = FactsCache::new(3 * (PAGE_BYTES + "/a".len() + entry(Stamps::default()).bytes()) as u64);
         let [small, large] =
             ["small.example", "large.example"].map(|site| SiteKey::new(site, None, &Fact::ALL));
         for (site, url) in [(&small, "/a"), (&large, "/a"), (&large, "/b"), (&large, "/b")] {
-            cache.insert(site, &[url], vec![entry.clone()], budget);
+            insert(&cache, site, url);
         }
-        assert!(cache.get(&large, &["/b", "/a"]).iter().all(Option::is_some));
-        cache.insert(&large, &["/c"], vec![entry], budget);
-        assert_eq!(["/a", "/b", "/c"].map(|url| cache.get(&large, &[url])[0].is_some()), [true, false, true]);
-        assert!(cache.get(&small, &["/a"])[0].is_some());
-
-        let scope = v1::Filter { dimension: "author".to_owned(), ..v1::Filter::default() };
-        assert!(cache.get(&SiteKey::new("small.example", Some(&scope), &Fact::ALL), &["/a"])[0].is_none());
-        assert!(cache.get(&SiteKey::new("small.example", None, &[Fact::Tag]), &["/a"])[0].is_none());
+        assert!(has(&cache, &large, "/b") && has(&cache, &large, "/a"));
+        insert(&cache, &large, "/c");
+        assert_eq!(["/a", "/b", "/c"].map(|url| has(&cache, &large, url)), [true, false, true]);
+        assert!(has(&cache, &small, "/a"));
     }
 
     #[test]
@@ -258,7 +218,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_pages_of_a_site_expire_together_and_later_beside_other_sites() {
-        let cache = FactsCache::default();
+        let cache = FactsCache::new(u64::MAX);
         let start = Instant::now();
         for (site, second) in [("a.example", 3), ("a.example", 3), ("b.example", 8), ("a.example", 9)] {
             let check = cache.next_check(&SiteKey::new(site, None, &Fact::ALL), Duration::from_millis(60));
@@ -269,24 +229,24 @@ mod tests {
 
     #[test]
     fn further_facts_serve_only_lookups_in_the_same_views() {
-        let cache = FactsCache::default();
-        let scope = v1::Filter { dimension: "author".to_owned(), ..v1::Filter::default() };
-        let keys = [
-            SiteKey::new("a.example", None, &Fact::ALL),
-            SiteKey::new("a.example", Some(&scope), &Fact::ALL),
-            SiteKey::new("a.example", None, &[Fact::Title]),
-            SiteKey::new("b.example", None, &Fact::ALL),
-        ];
-        for key in &keys {
-            cache.insert(key, &["/a"], vec![entry(Stamps::default())], u64::MAX);
+        let cache = FactsCache::new(u64::MAX);
+        let [scope, other] = ["author", "section"]
+            .map(|name| v1::Filter { dimension: name.to_owned(), ..v1::Filter::default() });
+        insert(&cache, &SiteKey::new("a.example", Some(&scope), &[Fact::Author, Fact::Tag]), "/a");
+        for (site, scope, fact, is_served) in [
+            ("a.example", Some(&scope), Fact::Tag, true),
+            ("a.example", Some(&scope), Fact::Title, false),
+            ("a.example", Some(&other), Fact::Tag, false),
+            ("a.example", None, Fact::Tag, false),
+            ("b.example", Some(&scope), Fact::Tag, false),
+        ] {
+            assert_eq!(has(&cache, &SiteKey::new(site, scope, &[fact]), "/a"), is_served);
         }
-        assert_eq!(cache.keys_including(&SiteKey::new("a.example", None, &[Fact::Tag])), keys[..1]);
-        assert_eq!(cache.keys_including(&keys[1]), keys[1..2]);
     }
 
     #[test]
     fn a_lookup_waits_only_for_those_of_its_site_and_size() {
-        let cache = FactsCache::default();
+        let cache = FactsCache::new(u64::MAX);
         let site = SiteKey::new("a.example", None, &Fact::ALL);
         let queue = cache.queue(&site, 1);
         let _turn = queue.try_lock().unwrap();

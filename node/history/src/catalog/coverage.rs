@@ -10,14 +10,13 @@ use crate::day::DayStart;
 use crate::format::record::{RecordError, RecordFault};
 use crate::store::retry::{RetryError, RetryPolicy, retry};
 use crate::store::{Store, StoreError};
-use lru::LruCache;
 use std::future::pending;
-use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tidemark_server::work::cache::{Cache, EVERYONE};
 
 /// Maximum number of days whose coverage is cached. Late events and rebuilds read the coverage of the same few days
 /// repeatedly. A day takes 30 bytes per bucket, shard and producer: 16 MB if 30 producers reach 64 shards all day.
-pub const DAY_COVERAGES: NonZeroUsize = NonZeroUsize::new(16).unwrap();
+pub const DAY_COVERAGES: u64 = 16;
 
 /// Coverage of a day that cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -45,14 +44,14 @@ impl CoverageError {
 }
 
 /// The last coverage of each day, with its path. A busy day gets a new one every hour.
-type CoverageByDay = LruCache<DayStart, (String, Arc<DayCoverage>)>;
+type CoverageByDay = Cache<DayStart, (String, Arc<DayCoverage>)>;
 
 #[derive(Debug)]
 pub(super) struct CoverageCache(Mutex<CoverageByDay>);
 
 impl CoverageCache {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(LruCache::new(DAY_COVERAGES)))
+        Self(Mutex::new(Cache::new(DAY_COVERAGES, 1)))
     }
 
     pub(super) async fn read(
@@ -75,13 +74,13 @@ impl CoverageCache {
                 Err(fault.at(replacement.path()).into())
             };
         };
-        if let Some((_, cached)) = self.lock().get(&day).filter(|(path, _)| *path == segment.path) {
+        if let Some((_, cached)) = self.lock().get(EVERYONE, &day).filter(|(path, _)| *path == segment.path) {
             return Ok(Some(Arc::clone(cached)));
         }
         let bytes = retry(&again, pending(), || store.get(&segment.path)).await?;
         let coverage = DayCoverage::decode(replacement.shard_count, segment, &bytes);
         let coverage = Arc::new(coverage.map_err(|fault| fault.at(&segment.path))?);
-        self.lock().put(day, (segment.path.clone(), Arc::clone(&coverage)));
+        self.lock().insert(EVERYONE, day, (segment.path.clone(), Arc::clone(&coverage)), 1);
         Ok(Some(coverage))
     }
 

@@ -6,14 +6,15 @@
 use super::error::ReadError;
 use super::fetch::{ByteSource, take_parts, with_second_try};
 use super::memory_cache::{ColdKey, SegmentKey};
-use super::single_flight::SingleFlight;
 use super::{Inner, ReadBudget, Reader, is_worth_reading_first, total, unreadable};
 use crate::format::cold::{BatchRows, ColdBatch, ColdFooter, ColdRequest, ColdRows};
+use futures::FutureExt as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 use tidemark_server::work;
+use tidemark_server::work::cache::SingleFlight;
 
 type Requests = Vec<Arc<ColdRequest>>;
 type LoadedBatch = Result<Vec<Arc<ColdRows>>, ReadError>;
@@ -113,7 +114,10 @@ impl Reader {
             }
             Ok(loaded)
         };
-        inner.cold_loads.join_stoppable((SegmentKey::of(segment), requests.to_vec()), load).await
+        inner
+            .cold_loads
+            .try_join((SegmentKey::of(segment), requests.to_vec()), load.map(super::shared_unless_stopped))
+            .await?
     }
 
     /// Returns the footer of a cold table.

@@ -8,7 +8,6 @@
 //! * A full or failing disk disables the cache and causes no other error.
 //! * The cache ignores files with other names, because a user may have configured the wrong folder.
 
-use super::lru::Lru;
 use super::piece::Piece;
 use bytes::Bytes;
 use std::collections::HashMap;
@@ -19,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tidemark_server::work::cache::{Cache, EVERYONE};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -43,7 +43,7 @@ pub(super) struct DiskCache {
 
 #[derive(Debug)]
 struct DiskIndex {
-    files: Lru<Piece, ()>,
+    files: Cache<Piece, ()>,
     by_object: HashMap<u128, Vec<Piece>>,
     paused_until: Option<Instant>,
 }
@@ -55,7 +55,11 @@ impl DiskCache {
         let pieces = pieces.inspect_err(|error| {
             tracing::warn!(%error, folder = %folder.display(), "cannot use the disk cache");
         });
-        let mut index = DiskIndex { files: Lru::new(limit), by_object: HashMap::new(), paused_until: None };
+        let mut index = DiskIndex {
+            files: Cache::new(limit, super::MIN_CACHED),
+            by_object: HashMap::new(),
+            paused_until: None,
+        };
         for piece in pieces.ok()? {
             let evicted =
                 if index.files.admits(piece.file_bytes()) { index.insert(piece) } else { vec![piece] };
@@ -74,7 +78,7 @@ impl DiskCache {
 
     /// Returns the size of all files.
     pub(super) fn bytes(&self) -> u64 {
-        self.index().files.bytes()
+        self.index().files.size()
     }
 
     /// Returns the number of ranges that were read from this cache.
@@ -88,7 +92,7 @@ impl DiskCache {
         let most = (range.end - range.start).saturating_mul(4).saturating_add(MAX_SURPLUS_BYTES);
         let fits = |piece: &&Piece| piece.covers(range) && piece.len() <= most;
         let smallest = *index.by_object.get(&object)?.iter().filter(fits).min_by_key(|piece| piece.len())?;
-        index.files.get(&smallest)?;
+        index.files.get(EVERYONE, &smallest)?;
         Some(smallest)
     }
 
@@ -148,9 +152,12 @@ impl DiskCache {
     }
 
     fn wants(&self, piece: &Piece) -> bool {
-        let index = self.index();
+        let mut index = self.index();
         let paused = index.paused_until.is_some_and(|until| Instant::now() < until);
-        !paused && piece.len() > 0 && index.files.admits(piece.file_bytes()) && !index.files.contains(piece)
+        !paused
+            && piece.len() > 0
+            && index.files.admits(piece.file_bytes())
+            && index.files.get(EVERYONE, piece).is_none()
     }
 
     fn write(&self, piece: &Piece, content: &[u8]) {
@@ -189,7 +196,7 @@ impl DiskIndex {
     fn insert(&mut self, piece: Piece) -> Vec<Piece> {
         let evicted = self.make_room(piece.file_bytes());
         self.remove(&piece);
-        self.files.insert(piece, (), piece.file_bytes());
+        self.files.insert(EVERYONE, piece, (), piece.file_bytes());
         self.by_object.entry(piece.object).or_default().push(piece);
         evicted
     }
@@ -203,7 +210,7 @@ impl DiskIndex {
     }
 
     fn remove(&mut self, piece: &Piece) {
-        self.files.remove(piece);
+        self.files.remove(EVERYONE, piece);
         self.unlist(piece);
     }
 

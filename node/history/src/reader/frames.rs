@@ -12,6 +12,7 @@ use super::{
 use crate::format::scan::ReadPlan;
 use crate::format::{FetchedRanges, SegmentError, merge_ranges};
 use bytes::Bytes;
+use futures::FutureExt as _;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -65,7 +66,10 @@ impl Reader {
         let loaded = if keys.is_empty() {
             Vec::new()
         } else {
-            self.0.frame_loads.join_stoppable(keys, Box::pin(load.run())).await?
+            self.0
+                .frame_loads
+                .try_join(keys, Box::pin(load.run()).map(super::shared_unless_stopped))
+                .await??
         };
         let mut by_request = vec![Vec::new(); requests.len()];
         for ((at, _, filter), lookup) in with_rows.iter().zip(lookups) {

@@ -4,7 +4,6 @@
 //! Does not own: decoding (`decode`).
 
 use super::decode::{LoadedFrames, OpenSegment};
-use super::lru::Lru;
 use super::scan_request::ScanRequest;
 use super::shard_filter::RowShardFilter;
 use crate::format::cold::{ColdFooter, ColdRequest, ColdRows};
@@ -13,6 +12,7 @@ use std::hash::{BuildHasher as _, Hash, Hasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
+use tidemark_server::work::cache::{Cache, EVERYONE};
 
 /// Approximate overhead of an entry beside its key and value: entries in two maps.
 const ENTRY_BYTES: usize = 256;
@@ -93,7 +93,7 @@ impl FramesKey {
 /// Footers and decoded frames, by the hash of their keys. If two keys collide, which is very rare, the cache keeps one.
 #[derive(Debug)]
 pub(super) struct MemoryCache {
-    held: Mutex<Lru<u64, CacheEntry>>,
+    held: Mutex<Cache<u64, CacheEntry>>,
     hasher: RandomState,
 }
 
@@ -107,11 +107,11 @@ enum CacheEntry {
 
 impl MemoryCache {
     pub(super) fn new(limit: u64) -> Self {
-        Self { held: Mutex::new(Lru::new(limit)), hasher: RandomState::new() }
+        Self { held: Mutex::new(Cache::new(limit, super::MIN_CACHED)), hasher: RandomState::new() }
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.held().bytes()
+        self.held().size()
     }
 
     pub(super) fn set_limit(&self, limit: u64) {
@@ -120,7 +120,7 @@ impl MemoryCache {
     }
 
     pub(super) fn opened(&self, segment: &v1::Segment) -> Option<Arc<OpenSegment>> {
-        match self.held().get(&self.hash_of(segment))? {
+        match self.held().get(EVERYONE, &self.hash_of(segment))? {
             CacheEntry::Segment(key, opened) if key.is(segment) => Some(Arc::clone(opened)),
             _ => None,
         }
@@ -133,7 +133,7 @@ impl MemoryCache {
     }
 
     pub(super) fn frames(&self, lookup: &FramesKeyRef<'_>) -> Option<LoadedFrames> {
-        match self.held().get(&self.hasher.hash_one(lookup))? {
+        match self.held().get(EVERYONE, &self.hasher.hash_one(lookup))? {
             CacheEntry::Frames(key, frames) if lookup.is(key) => Some(LoadedFrames::clone(frames)),
             _ => None,
         }
@@ -151,7 +151,7 @@ impl MemoryCache {
     }
 
     pub(super) fn cold_footer(&self, segment: &v1::Segment) -> Option<ColdFooter> {
-        match self.held().get(&self.hash_of(segment))? {
+        match self.held().get(EVERYONE, &self.hash_of(segment))? {
             CacheEntry::ColdFooter(key, footer) if key.is(segment) => Some(footer.clone()),
             _ => None,
         }
@@ -164,7 +164,7 @@ impl MemoryCache {
 
     pub(super) fn cold_rows(&self, key: &ColdKey) -> Option<Arc<ColdRows>> {
         let hash = self.hasher.hash_one(key);
-        match self.held().get(&hash)? {
+        match self.held().get(EVERYONE, &hash)? {
             CacheEntry::ColdRows(cached, rows) if cached == key => Some(Arc::clone(rows)),
             _ => None,
         }
@@ -176,7 +176,7 @@ impl MemoryCache {
     }
 
     fn hold(&self, hash: u64, held: CacheEntry, bytes: usize) {
-        let evicted = self.held().insert(hash, held, bytes as u64);
+        let evicted = self.held().insert(EVERYONE, hash, held, bytes as u64);
         // Large values are freed after the lock is released.
         drop(evicted);
     }
@@ -185,7 +185,7 @@ impl MemoryCache {
         self.hasher.hash_one((&segment.path, segment.checksum))
     }
 
-    fn held(&self) -> MutexGuard<'_, Lru<u64, CacheEntry>> {
+    fn held(&self) -> MutexGuard<'_, Cache<u64, CacheEntry>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,7 +7,7 @@
 //! ```text
 //! frames(segment, ScanRequest, ShardFilter) ──> footer ──> frames ───> without the buckets that memory answers for
 //!                                               cached     cached        memory_cache.rs
-//!                                               one caller loads         single_flight.rs
+//!                                               one caller loads
 //!                                               disk cache, store        fetch.rs, disk_cache.rs
 //!                                               parse, decode            decode.rs
 //! ```
@@ -29,14 +29,12 @@ mod disk_cache;
 mod error;
 mod fetch;
 mod frames;
-mod lru;
 mod memory_cache;
 mod piece;
 pub mod raw;
 mod scan_request;
 mod shard_filter;
 mod shard_set;
-mod single_flight;
 
 pub use budget::ReadBudget;
 pub use error::ReadError;
@@ -53,7 +51,6 @@ use decode::{LoadedFrames, OpenSegment};
 use disk_cache::DiskCache;
 use fetch::{ByteSource, Fetcher, with_second_try};
 use memory_cache::{FramesKey, MemoryCache, SegmentKey};
-use single_flight::SingleFlight;
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -64,6 +61,7 @@ use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
+use tidemark_server::work::cache::SingleFlight;
 use tidemark_server::work::lanes::FairPool;
 
 /// Maximum size of a segment that is fetched whole. Transferring this many bytes takes as long as a request to an object
@@ -71,6 +69,8 @@ use tidemark_server::work::lanes::FairPool;
 const SMALL_BYTES: u64 = 256 << 10;
 /// Minimum number of bytes that a bloom filter or a list of pages may save to be worth reading first.
 const MIN_SAVING_BYTES: u64 = 512 << 10;
+/// Entries for which each cache has room.
+const MIN_CACHED: u64 = 4;
 /// Minimum of the limit on bytes in flight.
 const MIN_ROOM_BYTES: u64 = 32 << 20;
 
@@ -146,10 +146,10 @@ impl Reader {
         let inner = Inner {
             fetcher: Fetcher::new(store, config.retry, disk),
             memory: MemoryCache::new(config.memory_bytes),
-            footer_loads: SingleFlight::new(),
-            frame_loads: SingleFlight::new(),
-            cold_footer_loads: SingleFlight::new(),
-            cold_loads: SingleFlight::new(),
+            footer_loads: SingleFlight::default(),
+            frame_loads: SingleFlight::default(),
+            cold_footer_loads: SingleFlight::default(),
+            cold_loads: SingleFlight::default(),
             common: common.clone(),
             shards: config.shards,
             hits: AtomicU64::new(0),
@@ -270,6 +270,11 @@ impl Inner {
         self.fetcher.cache(&mut fetched);
         Ok((Arc::new(opened), is_small(segment).then_some(bytes)))
     }
+}
+
+/// Lets all callers of a load have its error, unless the budget of this one has stopped it.
+fn shared_unless_stopped<T>(result: Result<T, ReadError>) -> Result<Result<T, ReadError>, ReadError> {
+    if matches!(result, Err(ReadError::Stopped(_))) { result.map(Ok) } else { Ok(result) }
 }
 
 fn is_small(segment: &v1::Segment) -> bool {

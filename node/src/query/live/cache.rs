@@ -8,22 +8,21 @@
 use super::kept::KeptQuery;
 use crate::query::job::JobOwner;
 use crate::shard::ShardReader;
-use std::collections::{BTreeMap, HashMap};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::data::dictionary::mix;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_server::work::budget::{Budget, OverBudget, Reservation, Share};
+use tidemark_server::work::cache::Cache;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Kept queries. The dashboard of one site has about twenty.
 const MAX_QUERIES: usize = 16_384;
-/// Entries that go at once beyond that limit, because finding them visits all.
-const EVICTED_AT_ONCE: usize = 64;
 /// Time after which an unused entry gives way to one of its site, and to any other. Entries in use would evict each other in a circle.
 const IN_USE: Duration = Duration::from_secs(3);
 const IDLE: Duration = Duration::from_secs(90);
@@ -75,7 +74,7 @@ impl CacheKey {
 }
 
 pub(in crate::query) struct LiveCache {
-    entries: Mutex<HashMap<CacheKey, Arc<CacheEntry>>>,
+    entries: Mutex<Cache<CacheKey, Arc<CacheEntry>>>,
     /// Next version. Versions are unique, even across restarts of this node.
     versions: AtomicU64,
     budget: Budget,
@@ -107,16 +106,16 @@ pub(in crate::query) struct LockedEntry {
 
 impl CacheEntry {
     fn is_paused(&self) -> bool {
-        *self.paused_until.lock().unwrap_or_else(PoisonError::into_inner) > Instant::now()
+        *self.paused_until.lock() > Instant::now()
     }
 
     fn unused_for(&self) -> Duration {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
+        self.used.lock().elapsed()
     }
 
     /// Lets the query be answered like any other for some time. If the entry is locked, its holder drops the state.
     pub(super) fn pause(&self, time: Duration) {
-        *self.paused_until.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now() + time;
+        *self.paused_until.lock() = Instant::now() + time;
         if let Ok(mut state) = self.state.try_lock() {
             *state = EntryState::default();
         }
@@ -151,7 +150,7 @@ impl LockedEntry {
             && let Err(over) = memory.resize(bytes)
         {
             // A large entry is freed here, after the lock is released.
-            if over != OverBudget::Busy || cache.evict_beside(entry).is_empty() {
+            if over != OverBudget::Busy || cache.evict_beside(entry).is_none() {
                 // Otherwise each update would evict the site's other entries again.
                 entry.pause(if over == OverBudget::Busy { NO_ROOM } else { TOO_LARGE });
                 return false;
@@ -174,7 +173,11 @@ impl LiveCache {
     pub(in crate::query) fn new(now: EventTime, budget: Budget) -> Arc<Self> {
         // Milliseconds since the epoch, with a million versions in each.
         let first = (now.as_unix_ms().max(1) as u64) << 20;
-        Arc::new(Self { entries: Mutex::default(), versions: AtomicU64::new(first), budget })
+        Arc::new(Self {
+            entries: Mutex::new(Cache::new(MAX_QUERIES as u64, 1)),
+            versions: AtomicU64::new(first),
+            budget,
+        })
     }
 
     pub(in crate::query) fn next_version(&self) -> u64 {
@@ -204,14 +207,14 @@ impl LiveCache {
     ) -> Vec<Option<LockedEntry>> {
         let shards = hash_shards(shards);
         let now = Instant::now();
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         let lock = |&(follower, known_version): &(u64, u64)| {
-            let entry = Arc::clone(entries.get(&CacheKey::of_follower(follower, shards))?);
+            let entry = Arc::clone(entries.get(&owner.name, &CacheKey::of_follower(follower, shards))?);
             let state = Arc::clone(&entry.state).try_lock_owned().ok()?;
-            if entry.owner.name != owner.name || !state.kept.as_ref()?.has_version(known_version) {
+            if !state.kept.as_ref()?.has_version(known_version) {
                 return None;
             }
-            *entry.used.lock().unwrap_or_else(PoisonError::into_inner) = now;
+            *entry.used.lock() = now;
             let repetition =
                 Repetition { follower, known_version, shape: entry.shape, query_bytes: state.query_bytes };
             Some(LockedEntry { cache: Arc::clone(self), entry, state, repetition })
@@ -231,9 +234,10 @@ impl LiveCache {
         }
         let shards = hash_shards(shards);
         let equal: Vec<Arc<CacheEntry>> = {
-            let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+            let entries = self.entries.lock();
             let equal = entries
-                .iter()
+                .by_owner()
+                .flatten()
                 .filter(|(other, entry)| entry.shape == new.entry.shape && other.shards == shards);
             equal.map(|(_, entry)| Arc::clone(entry)).collect()
         };
@@ -243,13 +247,13 @@ impl LiveCache {
 
     /// Returns the entry of a query. Creates it if there is none, or one of another shape.
     fn entry(self: &Arc<Self>, key: CacheKey, shape: u128, owner: &JobOwner) -> Arc<CacheEntry> {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         let now = Instant::now();
-        if let Some(entry) = entries.get(&key).filter(|entry| entry.shape == shape) {
-            *entry.used.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        if let Some(entry) = entries.get(&owner.name, &key).filter(|entry| entry.shape == shape) {
+            *entry.used.lock() = now;
             return Arc::clone(entry);
         }
-        if entries.is_empty() {
+        if entries.size() == 0 {
             tokio::spawn(drop_unused(Arc::downgrade(self)));
         }
         let entry = Arc::new(CacheEntry {
@@ -259,21 +263,23 @@ impl LiveCache {
             paused_until: Mutex::new(now),
             used: Mutex::new(now),
         });
-        entries.insert(key, Arc::clone(&entry));
-        if entries.len() > MAX_QUERIES {
-            let site = site_with_most(&entries);
-            evict_oldest(&mut entries, EVICTED_AT_ONCE, |other| other.owner.name == site);
-        }
+        entries.insert(&owner.name, key, Arc::clone(&entry), 1);
         entry
     }
 
     /// Removes the oldest other entry that may hold memory, and is no longer used.
-    fn evict_beside(&self, current: &CacheEntry) -> Vec<Arc<CacheEntry>> {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        evict_oldest(&mut entries, 1, |other| {
-            let patience = if other.owner.name == current.owner.name { IN_USE } else { IDLE };
-            other.unused_for() >= patience && !std::ptr::eq(other, current) && !other.is_paused()
-        })
+    fn evict_beside(&self, current: &CacheEntry) -> Option<Arc<CacheEntry>> {
+        let mut entries = self.entries.lock();
+        let oldest = entries.by_owner().filter_map(|mut own| {
+            own.find(|&(_, other)| !std::ptr::eq(&**other, current) && !other.is_paused())
+        });
+        let unused = oldest.filter(|(_, other)| {
+            other.unused_for() >= if other.owner.name == current.owner.name { IN_USE } else { IDLE }
+        });
+        let (key, entry) = unused
+            .min_by_key(|(_, other)| *other.used.lock())
+            .map(|(key, entry)| (key.clone(), Arc::clone(entry)))?;
+        entries.remove(&entry.owner.name, &key)
     }
 }
 
@@ -281,37 +287,17 @@ fn hash_shards(shards: &[ShardReader]) -> u128 {
     xxh3_128(&shards.iter().flat_map(|shard| shard.id().get().to_le_bytes()).collect::<Vec<u8>>())
 }
 
-fn site_with_most(entries: &HashMap<CacheKey, Arc<CacheEntry>>) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for entry in entries.values() {
-        *counts.entry(&entry.owner.name).or_default() += 1;
-    }
-    counts.into_iter().max_by_key(|&(_, count)| count).unwrap_or_default().0.to_owned()
-}
-
-/// Removes the least recently used of some entries.
-fn evict_oldest(
-    entries: &mut HashMap<CacheKey, Arc<CacheEntry>>,
-    count: usize,
-    is_candidate: impl Fn(&CacheEntry) -> bool,
-) -> Vec<Arc<CacheEntry>> {
-    let candidates = entries.iter().filter(|(_, entry)| is_candidate(entry));
-    let mut by_use: Vec<(Instant, &CacheKey)> = candidates
-        .map(|(key, entry)| (*entry.used.lock().unwrap_or_else(PoisonError::into_inner), key))
-        .collect();
-    by_use.sort_unstable();
-    let oldest: Vec<CacheKey> = by_use.into_iter().take(count).map(|(_, key)| key.clone()).collect();
-    oldest.iter().filter_map(|key| entries.remove(key)).collect()
-}
-
 /// Drops unused entries until the cache is empty.
 async fn drop_unused(cache: Weak<LiveCache>) {
     loop {
         sleep(IDLE / 3).await;
         let Some(cache) = cache.upgrade() else { return };
-        let mut entries = cache.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        entries.retain(|_, entry| entry.unused_for() < UNUSED);
-        if entries.is_empty() {
+        let mut entries = cache.entries.lock();
+        let unused = entries.by_owner().flatten().filter(|(_, entry)| entry.unused_for() >= UNUSED);
+        for (key, entry) in Vec::from_iter(unused.map(|(key, entry)| (key.clone(), Arc::clone(entry)))) {
+            entries.remove(&entry.owner.name, &key);
+        }
+        if entries.size() == 0 {
             return;
         }
     }
@@ -327,11 +313,11 @@ mod tests {
     }
 
     fn has(cache: &LiveCache, query: usize) -> bool {
-        cache.entries.lock().unwrap().contains_key(&key(query))
+        cache.entries.lock().by_owner().flatten().any(|(kept, _)| *kept == key(query))
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_query_past_the_limit_evicts_the_oldest_entries_of_the_site_with_the_most() {
+    async fn one_query_past_the_limit_evicts_the_oldest_entry_of_the_site_with_the_most() {
         let cache = LiveCache::new(EventTime::EPOCH, Budget::new(0));
         for query in 0..=MAX_QUERIES {
             cache.entry(
@@ -341,10 +327,7 @@ mod tests {
             );
             tokio::time::advance(Duration::from_millis(1)).await;
         }
-        assert_eq!(
-            [0, 1, EVICTED_AT_ONCE, EVICTED_AT_ONCE + 1].map(|query| has(&cache, query)),
-            [true, false, false, true]
-        );
+        assert_eq!([0, 1, 2].map(|query| has(&cache, query)), [true, false, true]);
     }
 
     /// Reserves kilobytes for a query. Returns `None` if it is paused.

@@ -1,41 +1,41 @@
 //! Single-flight execution: concurrent callers with the same key share one execution.
 //!
-//! Owns: choosing the caller that works, and passing its result to the others.
-//! Does not own: caching the result afterwards (`memory_cache`).
-//!
 //! Invariants:
 //! * Of all concurrent callers with one key, one works. If it is cancelled or stopped, the next one takes over.
 //! * After the last caller has left, nothing remains.
 
-use super::error::ReadError;
+use crate::explain::Step;
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::fmt;
 use std::hash::Hash;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use tidemark_server::explain::Step;
 use tokio::sync::OnceCell;
 
 /// A key can list thousands of URLs, so its hash must be fast.
 type Cells<K, V> = HashMap<K, Weak<OnceCell<V>>, foldhash::fast::RandomState>;
 
 /// Executions in progress, by key.
-pub(super) struct SingleFlight<K, V> {
+pub struct SingleFlight<K, V> {
     cells: Mutex<Cells<K, V>>,
 }
 
 impl<K: Clone + Eq + Hash, V: Clone> SingleFlight<K, V> {
-    pub(super) fn new() -> Self {
-        Self { cells: Mutex::default() }
+    /// Returns the result of `work`, or that of another caller that already works on the key.
+    pub async fn join(&self, key: K, work: impl Future<Output = V>) -> V {
+        let Ok(value) = self.try_join(key, async { Ok::<V, Infallible>(work.await) }).await;
+        value
     }
 
-    /// Returns the result of `work`, or that of another caller that already works on the key.
-    pub(super) async fn join(&self, key: K, work: impl Future<Output = V>) -> V {
+    /// Like [`join`](Self::join), for work that can fail because of its caller.
+    ///
+    /// # Errors
+    /// That of the own work. The next caller then tries its own.
+    pub async fn try_join<E>(&self, key: K, work: impl Future<Output = Result<V, E>>) -> Result<V, E> {
         let seat = self.board(key);
-        match &seat.cell {
-            Some(cell) => cell.get_or_init(|| work).await.clone(),
-            // Only a guard that is being dropped has no cell.
-            None => work.await,
-        }
+        // Only a guard that is being dropped has no cell.
+        let Some(cell) = &seat.cell else { return work.await };
+        cell.get_or_try_init(|| work).await.cloned()
     }
 
     fn board(&self, key: K) -> FlightGuard<'_, K, V> {
@@ -51,22 +51,9 @@ impl<K: Clone + Eq + Hash, V: Clone> SingleFlight<K, V> {
     }
 }
 
-impl<K: Clone + Eq + Hash, T: Clone> SingleFlight<K, Result<T, ReadError>> {
-    /// Like [`join`](Self::join), for work that the budget of its caller can stop.
-    pub(super) async fn join_stoppable(
-        &self,
-        key: K,
-        work: impl Future<Output = Result<T, ReadError>>,
-    ) -> Result<T, ReadError> {
-        let seat = self.board(key);
-        let Some(cell) = &seat.cell else { return work.await };
-        let shared = cell.get_or_try_init(|| async {
-            match work.await {
-                Err(ReadError::Stopped(stopped)) => Err(stopped),
-                result => Ok(result),
-            }
-        });
-        shared.await?.clone()
+impl<K, V> Default for SingleFlight<K, V> {
+    fn default() -> Self {
+        Self { cells: Mutex::default() }
     }
 }
 
@@ -108,7 +95,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_of_many_concurrent_callers_works_and_all_get_its_result() {
-        let flights = SingleFlight::new();
+        let flights = SingleFlight::default();
         let worked = AtomicU32::new(0);
         let go = Notify::new();
         let work = async || {
@@ -125,7 +112,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_next_caller_takes_over_from_a_cancelled_one() {
-        let flights: SingleFlight<&str, u32> = SingleFlight::new();
+        let flights: SingleFlight<&str, u32> = SingleFlight::default();
         let mut first = Box::pin(flights.join("key", std::future::pending()));
         assert!(futures::poll!(&mut first).is_pending());
         let mut second = Box::pin(flights.join("key", async { 7 }));
