@@ -1,7 +1,7 @@
 //! Data model, query engine and ownership rules of Tidemark, as pure functions of their arguments.
 //!
 //! Owns: events, blocks and their counts ([`data`]); queries and partial results ([`query`]); facts of [`pages`]; the [`usual`];
-//! members and shard placement ([`cluster`]).
+//! the [`plan`] that joins these; members and shard placement ([`cluster`]).
 //! Does not own: sockets, files, threads, the clock, randomness. `Cargo.toml` proves it: it has no runtime.
 //!
 //! Path of an event through this crate:
@@ -14,6 +14,7 @@
 pub mod cluster;
 pub mod data;
 pub mod pages;
+pub mod plan;
 pub mod query;
 mod released;
 pub mod usual;

@@ -86,9 +86,9 @@ impl CoordinatorApi {
     ) -> BoxFuture<'a, Result<Option<v1::Answer>, AnswerError>> {
         Box::pin(async move {
             let queries = &self.0.queries;
-            let parsed = Arc::new(queries.parse(query)?);
-            let job = queries.job(&Reader::new(parsed.site.name(), &Caller::Member));
-            Ok(queries.refresh::<v1::Answer>(&job, query, parsed, cache).await?.map(|answer| answer.value))
+            let plan = queries.plan(query, queries.now())?;
+            let job = queries.job(&Reader::new(plan.query.site.name(), &Caller::Member));
+            Ok(queries.refresh::<v1::Answer>(&job, &plan, cache).await?.map(|answer| answer.value))
         })
     }
 

@@ -84,7 +84,7 @@ pub(super) struct Card {
 
 impl Card {
     pub(super) fn new(at: usize, query: CheckedQuery, fallback_for: Option<usize>) -> Self {
-        let fingerprint = QueryFingerprint::of(&query.wire);
+        let fingerprint = QueryFingerprint::of(query.wire());
         Self {
             at,
             changes: 0,

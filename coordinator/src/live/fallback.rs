@@ -13,7 +13,7 @@ pub(super) fn check(
 ) -> Result<(), AnswerError> {
     let Some(position) = subscription.fallback_for else { return Ok(()) };
     match earlier.get(position as usize) {
-        Some(Ok(query)) if !query.wire.group_by.is_empty() => Ok(()),
+        Some(Ok(query)) if !query.wire().group_by.is_empty() => Ok(()),
         _ => {
             let message = format!(
                 "{position} is not an earlier, valid query with groups: send both as a screen, and count from 0"

@@ -70,7 +70,7 @@ impl Source {
 impl Group {
     /// Adds a query, unless the group has an equal one. Returns its position.
     pub(super) fn add(&mut self, query: CheckedQuery) -> usize {
-        self.queries.iter().position(|other| other.wire == query.wire).unwrap_or_else(|| {
+        self.queries.iter().position(|other| other.wire() == query.wire()).unwrap_or_else(|| {
             self.queries.push(query);
             self.queries.len() - 1
         })
@@ -83,7 +83,7 @@ impl Group {
             references.push((self.sources[&position].identity(), reference));
         }
         GroupKey {
-            queries: self.queries.iter().map(|query| query.wire.encode_to_vec()).collect(),
+            queries: self.queries.iter().map(|query| query.wire().encode_to_vec()).collect(),
             references,
             fallback_for: self.fallback_for.map(|position| self.sources[&position].identity()),
             interval: self.interval,

@@ -216,7 +216,7 @@ impl Subscriptions {
                 .map_err(|error| SubscriptionError::Invalid { at, error })?;
             let bytes = subscription.resume.len() + if at == 0 { STREAM_BYTES } else { 0 };
             let reader = match &query {
-                Ok(query) => Reader::new(query.site.name(), caller),
+                Ok(query) => Reader::new(query.site().name(), caller),
                 Err(_) => Reader::without_site(caller),
             };
             let seat = if request.screen && at >= MAX_PERMITS_PER_SCREEN {
@@ -311,8 +311,9 @@ impl Subscriptions {
                 return Ok(Arc::clone(upstream));
             }
         }
-        let reader = Reader::new(group.queries[0].site.name(), caller).subscribing();
-        let bytes = group.queries.iter().map(|query| request_bytes(&query.wire, &query.wire.filters)).sum();
+        let reader = Reader::new(group.queries[0].site().name(), caller).subscribing();
+        let bytes =
+            group.queries.iter().map(|query| request_bytes(query.wire(), &query.wire().filters)).sum();
         let memory = self.context.queries.job(&reader).lease(bytes)?;
         let registration = UpstreamRegistration { key, registry: Arc::clone(&self.upstreams) };
         let ticker = lock(&self.tickers).for_group(&group, caller, &self.context);

@@ -57,7 +57,7 @@ impl Tickers {
         caller: &Caller,
         context: &UpstreamContext,
     ) -> Arc<Ticker> {
-        let site = &group.queries[0].site;
+        let site = group.queries[0].site();
         let key = TickerKey {
             site: site.name().to_owned(),
             interval: group.interval,

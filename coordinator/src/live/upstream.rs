@@ -105,9 +105,9 @@ impl Upstream {
             version: None,
         });
         let task = UpstreamTask {
-            reader: Reader::new(queries[0].site.name(), caller),
+            reader: Reader::new(queries[0].site().name(), caller),
             scope: link_scope::filter(caller),
-            period_seconds: queries.iter().map(|query| period_seconds(&query.wire)).fold(u64::MAX, u64::min),
+            period_seconds: queries.iter().map(|query| period_seconds(query.wire())).fold(u64::MAX, u64::min),
             idle: queries
                 .into_iter()
                 .enumerate()

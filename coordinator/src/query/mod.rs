@@ -61,12 +61,9 @@ use tidemark_model::data::calendar::{Calendar, SiteCalendars};
 use tidemark_model::data::dictionary::mix;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::plan::Plan;
 use tidemark_model::query::answer::size;
-use tidemark_model::query::derived::DerivedQuery;
-use tidemark_model::query::stories::fields;
-use tidemark_model::query::stories::goal::GoalQuery;
-use tidemark_model::query::{Query, QueryError, with_site_calendar};
-use tidemark_model::usual;
+use tidemark_model::query::{Query, QueryError};
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Access, Caller, Forbidden};
@@ -143,29 +140,20 @@ impl QueryService {
         }
     }
 
-    /// Answers a plain query, from another region if its answer is more complete. `query` is the parsed form of `wire`.
+    /// Answers a plain query, from another region if its answer is more complete.
     pub(crate) fn answer_plain<'a, F: Form>(
         &'a self,
         job: &'a Job,
-        wire: &'a v1::Query,
-        query: Arc<Query>,
+        plan: &'a Plan,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Held<F>, AnswerError>> {
         Box::pin(async move {
             let _turn = job.turn().await;
+            let query = &plan.query;
             let own =
-                self.answer_from(&self.peers, &query, self.own_timeout(&query.site, timeout), job).await?;
-            self.derive(wire, self.most_complete(own, &query, timeout).await).await
+                self.answer_from(&self.peers, query, self.own_timeout(&query.site, timeout), job).await?;
+            derive(plan, self.most_complete(own, query, timeout).await).await
         })
-    }
-
-    /// Computes the derived measures of `query` from the answer to their inputs.
-    async fn derive<F: Form>(&self, query: &v1::Query, answer: Held<F>) -> Result<Held<F>, AnswerError> {
-        let Some(derived) = DerivedQuery::of(query, &self.settings.schema) else { return Ok(answer) };
-        let ranges = if query.versus.is_empty() { 1 } else { 2 };
-        let added_columns = ranges * query.measures.len().saturating_sub(derived.inputs.measures.len());
-        answer.lease.grow(answer.value.row_count() * added_columns * size::VALUE_BYTES)?;
-        Ok(answer.map(move |answer| answer.with_derived(derived)).await)
     }
 
     /// Counts the outcome of a caller's query.
@@ -299,21 +287,15 @@ impl QueryService {
         Ok(query)
     }
 
-    /// Checks a query against the schema, and resolves its relative times. Derived measures are replaced by their inputs, and a
-    /// query that is not plain by its [`stand_in`].
+    /// Checks a query, for callers that need only its site and its times.
     pub(crate) fn parse(&self, query: &v1::Query) -> Result<Query, QueryError> {
-        self.parse_at(query, self.clock.now())
+        Ok(Arc::unwrap_or_clone(self.plan(query, self.now())?.query))
     }
 
-    pub(crate) fn parse_at(&self, query: &v1::Query, now: EventTime) -> Result<Query, QueryError> {
-        let stand_in = stand_in(query, &self.settings.schema)?;
-        let query = with_site_calendar(stand_in.as_ref().unwrap_or(query), &self.settings.calendars);
-        let derived = DerivedQuery::of(&query, &self.settings.schema);
-        let inputs = derived.as_ref().map_or(&query, |derived| &derived.inputs);
-        let mut query = Query::parse(inputs, &self.settings.schema, now)?;
-        query.derived_order = derived.and_then(|derived| derived.order);
-        self.regions.check_site(&query.site)?;
-        Ok(query)
+    pub(crate) fn plan(&self, query: &v1::Query, now: EventTime) -> Result<Plan, QueryError> {
+        let plan = Plan::new(query, self.schema(), self.calendars(), now)?;
+        self.regions.check_site(&plan.query.site)?;
+        Ok(plan)
     }
 
     /// Checks that the caller may query these sites and names. Every query passes here before it can share an answer.
@@ -419,22 +401,13 @@ impl QueryService {
     }
 }
 
-/// Checks the syntax of usual ranges, goals and facts of pages. Returns the plain query that stands for this one when it is parsed and
-/// authorized; `None` if it is plain itself.
-pub(crate) fn stand_in(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>, QueryError> {
-    if !Query::is_within_limits(query) {
-        // The parser refuses it.
-        return Ok(None);
-    }
-    let mut plain = None;
-    for simplify in [usual::stand_in, without_goal, fields::stand_in] {
-        plain = simplify(plain.as_ref().unwrap_or(query), schema)?.or(plain);
-    }
-    Ok(plain)
-}
-
-fn without_goal(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>, QueryError> {
-    Ok(GoalQuery::parse(query, schema)?.map(|asked| asked.stand_in(schema)))
+/// Computes the derived measures of a plan from the answer to their inputs.
+async fn derive<F: Form>(Plan { wire, stages, .. }: &Plan, answer: Held<F>) -> Result<Held<F>, AnswerError> {
+    let Some(derived) = stages.derived.clone() else { return Ok(answer) };
+    let ranges = if wire.versus.is_empty() { 1 } else { 2 };
+    let added_columns = ranges * wire.measures.len().saturating_sub(derived.inputs.measures.len());
+    answer.lease.grow(answer.value.row_count() * added_columns * size::VALUE_BYTES)?;
+    Ok(answer.map(move |answer| answer.with_derived(derived)).await)
 }
 
 /// Estimates the memory of a query or search itself: its task, its parsed forms, and its copies for the nodes.

@@ -13,12 +13,13 @@ use super::collector::{contents, has_spread_urls};
 use super::partial_cache::{PartialCache, RefreshCache};
 use super::probe::collect_probe;
 use super::shortlist::{RankedList, needs_ranking};
-use super::{AnswerError, Form, LONG_TIMEOUT, QueryService, missing};
+use super::{AnswerError, Form, LONG_TIMEOUT, QueryService, derive, missing};
 use crate::admission::{Held, Job};
 use crate::cluster::fanout::Deadline;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::plan::Plan;
 use tidemark_model::query::Query;
 use tidemark_proto::v1;
 use tokio::time::Instant;
@@ -128,19 +129,15 @@ impl QueryService {
     pub(crate) fn refresh<'a, F: Form>(
         &'a self,
         job: &'a Job,
-        wire: &'a v1::Query,
-        query: Arc<Query>,
+        plan: &'a Plan,
         cache: &'a mut RefreshCache,
     ) -> BoxFuture<'a, Result<Option<Held<F>>, AnswerError>> {
         Box::pin(async move {
             let may_offer = cache.list.is_none();
-            let mut result =
-                self.try_refresh(job, wire, Arc::clone(&query), self.settings.timeout, cache).await;
+            let mut result = self.try_refresh(job, plan, self.settings.timeout, cache).await;
             if may_offer && cache.list.is_some() {
                 // Both stages read all their events, perhaps just when all ranges move.
-                result = self
-                    .try_refresh(job, wire, query, self.settings.timeout.max(MOVING_TIMEOUT), cache)
-                    .await;
+                result = self.try_refresh(job, plan, self.settings.timeout.max(MOVING_TIMEOUT), cache).await;
             }
             // The cache may already have the partials of an answer that then fails.
             result.inspect_err(|_| cache.clear())
@@ -150,11 +147,11 @@ impl QueryService {
     async fn try_refresh<F: Form>(
         &self,
         job: &Job,
-        wire: &v1::Query,
-        asked: Arc<Query>,
+        plan: &Plan,
         timeout: Duration,
         cache: &mut RefreshCache,
     ) -> Result<Option<Held<F>>, AnswerError> {
+        let asked = Arc::clone(&plan.query);
         let reads_sums =
             cache.list.as_ref().is_some_and(|list| !list.is_kept() || cache.answer.has_moved(&asked));
         let ranking_turn = if reads_sums { job.turn().await } else { None };
@@ -178,7 +175,7 @@ impl QueryService {
             None => cache.probe.clear(),
         }
         if unknown_urls.is_none()
-            && let Some(mut followed) = self.take_followed(job, wire, (&query, probe.as_ref()), cache).await
+            && let Some(mut followed) = self.take_followed(job, plan, (&query, probe.as_ref()), cache).await
         {
             self.follow(&mut followed, job.snapshot()).await;
             if !followed.is_lost() {
@@ -204,7 +201,7 @@ impl QueryService {
         let Some(answer) = Box::pin(self.refresh_in_full(job, attempt, cache)).await? else {
             return Ok(None);
         };
-        Ok(Some(self.derive(wire, answer).await?))
+        Ok(Some(derive(plan, answer).await?))
     }
 
     /// Asks for whole partials. Nodes leave out those that the cache has. If they ask for a ranking, only the cache changes.

@@ -27,6 +27,7 @@ use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::canonical;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::plan::Plan;
 use tidemark_model::query::{Query, QueryError};
 use tidemark_proto::v1;
 use tokio::sync::OnceCell;
@@ -158,9 +159,14 @@ impl Asker {
         self.service().timeout().max(LONG_TIMEOUT).min(self.evaluation.time_limit.saturating_sub(elapsed))
     }
 
-    /// Like [`QueryService::parse`], at the time of the evaluation.
-    pub(crate) fn parse(&self, query: &v1::Query) -> Result<Query, QueryError> {
-        self.service().parse_at(query, self.now())
+    /// Plans a query at the time of the evaluation.
+    pub(super) fn plan(&self, query: &v1::Query) -> Result<Plan, QueryError> {
+        self.service().plan(query, self.now())
+    }
+
+    /// Brings an earlier plan to that time.
+    pub(super) fn renew(&self, plan: &Plan) -> Result<Plan, QueryError> {
+        plan.at(self.now()).map_or_else(|| self.plan(&plan.wire), Ok)
     }
 
     /// Reserves memory until the evaluation ends.
@@ -188,8 +194,12 @@ impl Asker {
 
     /// Answers a plain query.
     pub(crate) async fn ask(&self, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
-        let query = self.within_scope(query);
-        let answered = self.plain::<v1::Answer>(&query, Arc::new(self.parse(&query)?)).await?;
+        self.answer(&self.plan(query)?).await
+    }
+
+    /// Does the same for one that is planned already.
+    pub(super) async fn answer(&self, plan: &Plan) -> Result<v1::Answer, AnswerError> {
+        let answered = self.plain::<v1::Answer>(&self.within_scope(plan.clone())?).await?;
         let bytes = rows_bytes(&answered.value.rows);
         self.reserve(bytes)?;
         let mut answer = run_in_place(bytes, || v1::Answer::clone(&answered.value));
@@ -206,12 +216,7 @@ impl Asker {
         query: &v1::Query,
         packs_pages: bool,
     ) -> Result<Arc<Merged>, AnswerError> {
-        let query = self.within_scope(query);
-        let mut parsed = self.parse(&query)?;
-        // Otherwise nodes send only the first URLs.
-        parsed.has_spread_urls = true;
-        parsed.packs_pages = packs_pages;
-        let answered = self.plain::<Merged>(&query, Arc::new(parsed)).await?;
+        let answered = self.plain::<Merged>(&self.plan_all_rows(query, packs_pages)?).await?;
         self.poll_unless_lasting(Some(&answered.value.facts));
         Ok(Arc::clone(&answered.value))
     }
@@ -222,13 +227,10 @@ impl Asker {
         query: &v1::Query,
         sought_pages: Vec<u64>,
     ) -> Result<Held<Merged>, AnswerError> {
-        let query = self.within_scope(query);
-        let _request = self.job().lease(request_bytes(&query, &query.filters))?;
-        let mut parsed = self.parse(&query)?;
-        parsed.has_spread_urls = true;
-        parsed.packs_pages = true;
-        parsed.sought_pages = sought_pages;
-        self.ask_nodes(&query, Arc::new(parsed)).await
+        let _request = self.job().lease(request_bytes(query, &query.filters))?;
+        let mut plan = self.plan_all_rows(query, true)?;
+        Arc::make_mut(&mut plan.query).sought_pages = sought_pages;
+        self.ask_nodes(&plan).await
     }
 
     /// Computes the value of a name once per evaluation.
@@ -314,47 +316,52 @@ impl Asker {
         _ = self.evaluation.past_stamps.set(Arc::clone(stamps));
     }
 
-    fn within_scope(&self, query: &v1::Query) -> v1::Query {
-        let mut scoped = query.clone();
-        scoped.filters.extend(self.scope().filter(|scope| !query.filters.contains(scope)).cloned());
-        scoped
+    fn within_scope(&self, plan: Plan) -> Result<Plan, QueryError> {
+        let Some(scope) = self.scope().filter(|scope| !plan.wire.filters.contains(scope)) else {
+            return Ok(plan);
+        };
+        let mut scoped = Arc::unwrap_or_clone(plan.wire);
+        scoped.filters.push(scope.clone());
+        self.plan(&scoped)
     }
 
-    async fn plain<F: Form>(
-        &self,
-        query: &v1::Query,
-        parsed: Arc<Query>,
-    ) -> Result<Arc<Answered<F>>, AnswerError> {
-        self.memoized(result_name(query, &parsed), Box::pin(self.fetch(query, parsed))).await
+    fn plan_all_rows(&self, query: &v1::Query, packs_pages: bool) -> Result<Plan, QueryError> {
+        let mut plan = self.within_scope(self.plan(query)?)?;
+        let query = Arc::make_mut(&mut plan.query);
+        // Otherwise nodes send only the first URLs.
+        query.has_spread_urls = true;
+        query.packs_pages = packs_pages;
+        Ok(plan)
     }
 
-    async fn fetch<F: Form>(
-        &self,
-        query: &v1::Query,
-        parsed: Arc<Query>,
-    ) -> Result<Arc<Answered<F>>, AnswerError> {
+    async fn plain<F: Form>(&self, plan: &Plan) -> Result<Arc<Answered<F>>, AnswerError> {
+        self.memoized(result_name(&plan.wire, &plan.query), Box::pin(self.fetch(plan))).await
+    }
+
+    async fn fetch<F: Form>(&self, plan: &Plan) -> Result<Arc<Answered<F>>, AnswerError> {
+        let query = &*plan.wire;
         let request = self.job().lease(request_bytes(query, &query.filters))?;
-        if let Some((from, to)) = past::range(&parsed)
+        if let Some((from, to)) = past::range(&plan.query)
             && let Some(stamp) = self.stamp(&query.site, from, to).await
         {
-            let range = parsed.range();
+            let range = plan.query.range();
             let absolute =
                 v1::Query { from: range.start.to_string(), to: range.end.to_string(), ..query.clone() };
-            let name = result_name(&absolute, &parsed);
-            let load = Box::pin(self.load_past(query, parsed));
+            let name = result_name(&absolute, &plan.query);
+            let load = Box::pin(self.load_past(plan));
             return self.cached(name, &query.site, (from, to), stamp, load).await;
         }
-        let _turn = self.turn_if_past(&parsed).await;
+        let _turn = self.turn_if_past(&plan.query).await;
         let Some(repeats) = &self.repeats else {
-            return Ok(self.keep(self.ask_nodes(query, parsed).await?));
+            return Ok(self.keep(self.ask_nodes(plan).await?));
         };
-        let name = result_name(query, &parsed);
+        let name = result_name(query, &plan.query);
         let mut repeat: Repeat<F> = repeats.take(name.clone()).unwrap_or_else(|| Repeat {
             cache: RefreshCache::default(),
             last: None,
             _request: request,
         });
-        if let Some(result) = self.service().refresh(self.job(), query, parsed, &mut repeat.cache).await? {
+        if let Some(result) = self.service().refresh(self.job(), plan, &mut repeat.cache).await? {
             repeat.last = Some(self.keep(result));
         }
         let answered = repeat.last.clone().ok_or(AnswerError::Failed);
@@ -362,28 +369,20 @@ impl Asker {
         answered
     }
 
-    async fn ask_nodes<F: Form>(
-        &self,
-        query: &v1::Query,
-        parsed: Arc<Query>,
-    ) -> Result<Held<F>, AnswerError> {
-        let timeout = if is_export_page(&parsed) || has_long_range(&parsed) {
+    async fn ask_nodes<F: Form>(&self, plan: &Plan) -> Result<Held<F>, AnswerError> {
+        let timeout = if is_export_page(&plan.query) || has_long_range(&plan.query) {
             self.long_timeout()
         } else {
             self.timeout()
         };
-        self.service().answer_plain(self.job(), query, parsed, timeout).await
+        self.service().answer_plain(self.job(), plan, timeout).await
     }
 
-    async fn load_past<F: Form>(
-        &self,
-        query: &v1::Query,
-        parsed: Arc<Query>,
-    ) -> Result<Loaded<Answered<F>>, AnswerError> {
-        let _turn = self.turn_if_past(&parsed).await;
+    async fn load_past<F: Form>(&self, plan: &Plan) -> Result<Loaded<Answered<F>>, AnswerError> {
+        let _turn = self.turn_if_past(&plan.query).await;
         // All nodes have just sent their stamps, and giving up early would only make the next reader repeat the work.
         let Held { mut value, lease, .. } =
-            self.service().answer_plain::<F>(self.job(), query, parsed, self.long_timeout()).await?;
+            self.service().answer_plain::<F>(self.job(), plan, self.long_timeout()).await?;
         let bytes = value.kept_bytes(&lease);
         // The cache may refuse the value.
         lease.shrink_to(bytes);

@@ -11,19 +11,20 @@ use super::{Asker, ScreenService, add_gaps, goals, is_lasting, pages, revenue, u
 use crate::admission::{Held, rows_bytes, run_in_place};
 use crate::cluster::routing::ReadRouting;
 use crate::query::link_scope::{LinkQuery, LinkScope, redact_error};
-use crate::query::{AnswerError, FollowedQuery, RefreshCache, has_long_range, request_bytes, stand_in};
+use crate::query::{AnswerError, FollowedQuery, RefreshCache, has_long_range, request_bytes};
 use futures::future::BoxFuture;
 use prost::Message as _;
+use std::borrow::Cow;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::plan::Plan;
 use tidemark_model::query::SiteSelection;
 use tidemark_model::query::change::EncodedAnswer;
 use tidemark_model::query::stories::codes::{has_codes, has_odd_codes};
 use tidemark_model::query::stories::hints::may_have_hints;
 use tidemark_model::query::stories::revenue::NetRevenue;
-use tidemark_model::usual::USUAL;
 use tidemark_model::usual::counted::ComparedCount;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -32,9 +33,8 @@ use tidemark_server::access::Caller;
 #[derive(Clone)]
 pub(crate) struct CheckedQuery {
     /// With the filters of a link, and without references.
-    pub(crate) wire: v1::Query,
+    pub(crate) plan: Plan,
     pub(crate) references: Vec<Reference>,
-    pub(crate) site: SiteSelection,
     /// True if the first answer may take seconds.
     pub(crate) is_long: bool,
     /// True if the answer comes straight from the nodes, so that no copy of it is needed.
@@ -56,53 +56,65 @@ impl ScreenService {
     ) -> Result<CheckedQuery, AnswerError> {
         let mut query = query.clone();
         let references = references::take(&mut query, earlier.unwrap_or_default())?;
-        let wire = self.queries.restrict(&query, caller)?.into_owned();
-        let parsed = self.queries.parse(&wire)?;
-        self.queries.authorize(&parsed, caller)?;
-        let is_plain = stand_in(&wire, self.queries.schema())?.is_none();
-        let is_direct = is_plain && references.is_empty();
+        let plan = self.queries.plan(&*self.queries.restrict(&query, caller)?, self.queries.now())?;
+        self.queries.authorize(&plan.query, caller)?;
+        let is_direct = plan.is_plain() && references.is_empty();
         let link_scope = LinkScope::for_caller(caller);
         let schema = self.queries.schema();
         let is_bare = is_direct
             && link_scope.is_none()
-            && !has_codes(&wire)
-            && NetRevenue::for_query(&wire, schema).is_none()
-            && !may_have_hints(&wire, schema);
+            && !has_codes(&plan.wire)
+            && NetRevenue::for_query(&plan.wire, schema).is_none()
+            && !may_have_hints(&plan.wire, schema);
         Ok(CheckedQuery {
-            is_long: has_long_range(&parsed),
+            is_long: has_long_range(&plan.query),
             is_direct,
             is_bare,
-            compared: is_bare.then(|| ComparedCount::new(&wire, &parsed, schema)).flatten(),
+            compared: is_bare.then(|| ComparedCount::new(&plan.wire, &plan.query, schema)).flatten(),
             is_in_screen: earlier.is_some(),
             link_scope,
-            site: parsed.site,
-            wire,
+            plan,
             references,
         })
     }
 }
 
 impl CheckedQuery {
+    pub(crate) fn site(&self) -> &SiteSelection {
+        &self.plan.query.site
+    }
+
+    pub(crate) fn wire(&self) -> &v1::Query {
+        &self.plan.wire
+    }
+
     /// Answers once. `sources` has an answer for each reference.
     pub(super) async fn answer(
         &self,
         asker: &Asker,
         sources: &[&v1::Answer],
     ) -> Result<Held<v1::Answer>, AnswerError> {
-        let answer = if self.is_direct {
-            self.answer_directly(asker).await
-        } else {
-            self.compose(asker, sources).await
+        let answering = async {
+            let current = self.renewed(asker)?;
+            if self.is_direct {
+                current.answer_directly(asker).await
+            } else {
+                current.compose(asker, sources).await
+            }
         };
-        answer.map_err(|error| self.redact(error))
+        answering.await.map_err(|error| self.redact(error))
+    }
+
+    /// Returns the query at the time of an evaluation, as all further steps need it.
+    fn renewed(&self, asker: &Asker) -> Result<Self, AnswerError> {
+        Ok(Self { plan: asker.renew(&self.plan)?, ..self.clone() })
     }
 
     async fn answer_directly(&self, asker: &Asker) -> Result<Held<v1::Answer>, AnswerError> {
-        let _request = asker.job().lease(request_bytes(&self.wire, &self.wire.filters))?;
-        let parsed = Arc::new(asker.parse(&self.wire)?);
-        let is_long = parsed.is_part() || (self.is_in_screen && self.is_long);
+        let _request = asker.job().lease(request_bytes(self.wire(), &self.wire().filters))?;
+        let is_long = self.plan.query.is_part() || (self.is_in_screen && self.is_long);
         let timeout = if is_long { asker.long_timeout() } else { asker.timeout() };
-        let answer = asker.service().answer_plain(asker.job(), &self.wire, parsed, timeout).await?;
+        let answer = asker.service().answer_plain(asker.job(), &self.plan, timeout).await?;
         self.finish_direct(asker, answer).await
     }
 
@@ -112,27 +124,28 @@ impl CheckedQuery {
         asker: &Asker,
         mut answer: Held<v1::Answer>,
     ) -> Result<Held<v1::Answer>, AnswerError> {
-        if (self.is_in_screen && has_odd_codes(&self.wire, &answer.value))
-            || pages::splits_codes(asker, &self.wire, &answer.value).await?
-            || revenue::may_have_refunds(asker, &self.wire, &mut answer.value).await?
+        if (self.is_in_screen && has_odd_codes(self.wire(), &answer.value))
+            || pages::splits_codes(asker, self.wire(), &answer.value).await?
+            || revenue::may_have_refunds(asker, self.wire(), &mut answer.value).await?
         {
             drop(answer);
             return Box::pin(self.compose(asker, &[])).await;
         }
-        self.finish(asker, &self.wire, answer).await
+        self.finish(asker, &self.plan, answer).await
     }
 
     /// Resolves the references, and asks the layers.
     async fn compose(&self, asker: &Asker, sources: &[&v1::Answer]) -> Result<Held<v1::Answer>, AnswerError> {
         debug_assert_eq!(self.references.len(), sources.len());
-        let mut query = self.wire.clone();
+        let mut query = Cow::Borrowed(self.wire());
         for (reference, source) in self.references.iter().zip(sources) {
-            reference.resolve(&mut query, source);
+            reference.resolve(query.to_mut(), source);
         }
-        let _request = asker.job().lease(request_bytes(&query, &query.filters))?;
-        let answer = ask_layers(asker, &query).await?;
+        let _request = asker.job().lease(request_bytes(&*query, &query.filters))?;
+        let plan = if sources.is_empty() { &self.plan } else { &asker.plan(&query)? };
+        let answer = ask_layers(asker, plan).await?;
         let lease = asker.job().lease(rows_bytes(&answer.rows) + 2 * answer.encoded_len())?;
-        let mut answer = self.finish(asker, &query, asker.job().hold(answer, lease)).await?;
+        let mut answer = self.finish(asker, plan, asker.job().hold(answer, lease)).await?;
         for facts in sources.iter().filter_map(|source| source.facts.as_ref()) {
             add_gaps(&mut answer.value, facts);
         }
@@ -142,14 +155,14 @@ impl CheckedQuery {
     async fn finish(
         &self,
         asker: &Asker,
-        query: &v1::Query,
+        plan: &Plan,
         mut answer: Held<v1::Answer>,
     ) -> Result<Held<v1::Answer>, AnswerError> {
         if self.link_scope.is_some() {
-            answer = keep_viewed(asker, query, answer).await?;
+            answer = keep_viewed(asker, plan, answer).await?;
         }
-        if !query.versus.is_empty() {
-            let checking = Box::pin(usual::check_basis(asker, query, &mut answer.value));
+        if !plan.wire.versus.is_empty() {
+            let checking = Box::pin(usual::check_basis(asker, plan, &mut answer.value));
             if self.is_in_screen {
                 checking.await;
             } else {
@@ -157,7 +170,7 @@ impl CheckedQuery {
                 _ = tokio::time::timeout(asker.timeout(), checking).await;
             }
         }
-        goals::add_hints(query, asker.schema(), &mut answer.value);
+        goals::add_hints(&plan.wire, asker.schema(), &mut answer.value);
         // Before the redaction, which hides the causes of gaps.
         asker.poll_unless_lasting(answer.value.facts.as_ref());
         if let Some(scope) = self.link_scope {
@@ -186,7 +199,7 @@ pub(crate) struct LiveQuery {
 
 impl LiveQuery {
     pub(crate) fn new(checked: CheckedQuery) -> Self {
-        let is_cold = checked.wire.versus.starts_with(USUAL);
+        let is_cold = checked.plan.stages.usual.is_some();
         Self { checked, is_cold, was_bare: false, cache: RefreshCache::default(), repeats: Arc::default() }
     }
 
@@ -196,6 +209,7 @@ impl LiveQuery {
         asker: &Asker,
         sources: &[&v1::Answer],
     ) -> Result<Option<Held<v1::Answer>>, AnswerError> {
+        self.checked = self.checked.renewed(asker).map_err(|error| self.checked.redact(error))?;
         let asker = asker.repeating(&self.repeats);
         let answer = if self.checked.is_direct {
             Box::pin(self.refresh_directly(&asker)).await
@@ -208,16 +222,14 @@ impl LiveQuery {
     }
 
     async fn refresh_directly(&mut self, asker: &Asker) -> Result<Option<Held<v1::Answer>>, AnswerError> {
-        let query = &self.checked.wire;
-        let parsed = Arc::new(asker.parse(query)?);
-        let refreshed =
-            asker.service().refresh::<v1::Answer>(asker.job(), query, parsed, &mut self.cache).await?;
+        let plan = &self.checked.plan;
+        let refreshed = asker.service().refresh::<v1::Answer>(asker.job(), plan, &mut self.cache).await?;
         let Some(answer) = refreshed else { return Ok(None) };
         asker.poll_unless_lasting(answer.value.facts.as_ref());
         let was_lasting = answer.value.facts.as_ref().is_some_and(is_lasting);
         let answer = self.checked.finish_direct(asker, answer).await?;
         let has_further_queries =
-            was_lasting || self.checked.link_scope.is_some() || !query.versus.is_empty();
+            was_lasting || self.checked.link_scope.is_some() || !plan.wire.versus.is_empty();
         if has_further_queries && self.repeats.needs_polling.load(Ordering::Relaxed) {
             // The next attempt can give more rows or facts from the same partials.
             self.cache.forget_answer();
@@ -237,7 +249,7 @@ impl LiveQuery {
         routing: &Arc<ReadRouting>,
     ) -> Option<&mut FollowedQuery> {
         self.followed()?;
-        self.cache.followed()?.advance_to(&self.checked.wire, now, routing);
+        self.cache.followed()?.advance_to(&self.checked.plan.wire, now, routing);
         self.followed()
     }
 
@@ -276,35 +288,34 @@ impl LiveQuery {
 }
 
 /// Boxed, so that direct queries need no space for the layers.
-fn ask_layers<'a>(asker: &'a Asker, query: &'a v1::Query) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
-    Box::pin(usual::answer(asker, query))
+fn ask_layers<'a>(asker: &'a Asker, plan: &'a Plan) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
+    Box::pin(usual::answer(asker, plan))
 }
 
 /// See [`LinkQuery::keep_viewed`].
 async fn keep_viewed(
     asker: &Asker,
-    query: &v1::Query,
+    plan: &Plan,
     answer: Held<v1::Answer>,
 ) -> Result<Held<v1::Answer>, AnswerError> {
     let Held { value, lease, job } = answer;
     let ask = |further: v1::Query| {
         let lease = &lease;
         async move {
-            if stand_in(&further, asker.schema())?.is_some() {
+            let further = asker.plan(&further)?;
+            if !further.is_plain() {
                 let answer = ask_layers(asker, &further).await?;
                 lease.grow(rows_bytes(&answer.rows))?;
                 return Ok(answer);
             }
-            let parsed = Arc::new(asker.parse(&further)?);
             let mut cache = RefreshCache::unnamed();
-            let answer =
-                asker.service().refresh::<v1::Answer>(asker.job(), &further, parsed, &mut cache).await?;
+            let answer = asker.service().refresh::<v1::Answer>(asker.job(), &further, &mut cache).await?;
             let answer = answer.ok_or(AnswerError::Failed)?;
             lease.absorb(&answer.lease);
             Ok(answer.value)
         }
     };
-    let link_query = LinkQuery { wire: query, parsed: &asker.parse(query)?, schema: asker.schema(), ask };
+    let link_query = LinkQuery { wire: &plan.wire, parsed: &plan.query, schema: asker.schema(), ask };
     let viewed = {
         let mut keeping = Box::pin(link_query.keep_viewed(value));
         poll_fn(|context| run_in_place(lease.bytes(), || keeping.as_mut().poll(context))).await?

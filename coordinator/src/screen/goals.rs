@@ -11,12 +11,12 @@ use futures::future::OptionFuture;
 use prost::Message as _;
 use std::sync::Arc;
 use tidemark_model::data::schema::Schema;
+use tidemark_model::plan::Plan;
 use tidemark_model::query::MAX_PART_LIMIT;
 use tidemark_model::query::answer::size::VALUE_BYTES;
 use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_model::query::stories::bylines::Bylines;
 use tidemark_model::query::stories::conversions::Conversions;
-use tidemark_model::query::stories::goal::GoalQuery;
 use tidemark_model::query::stories::hints::hints;
 use tidemark_model::query::stories::page_pattern::{self, ParameterPattern};
 use tidemark_model::query::stories::reach::Reach;
@@ -26,11 +26,11 @@ use tokio::time::timeout_at;
 use tonic::Code;
 
 /// Answers a query that may name a goal.
-pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
-    let Some(asked) = GoalQuery::parse(query, asker.schema())? else {
-        return revenue::answer(asker, query, NetRevenue::for_query(query, asker.schema()), &[]).await;
+pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, AnswerError> {
+    let Some(asked) = plan.stages.goal.clone() else {
+        return revenue::answer(asker, plan, NetRevenue::for_query(&plan.wire, asker.schema()), &[]).await;
     };
-    let site = asker.parse(query)?.site;
+    let site = &plan.query.site;
     let goals = site_goals(asker, site.name()).await?;
     let goal = asked.choose(&goals)?;
     let (url, probes) = Box::pin(stored_pattern(asker, site.name(), &goal.url)).await?;
@@ -42,7 +42,8 @@ pub(super) async fn answer(asker: &Asker, query: &v1::Query) -> Result<v1::Answe
         plan.reach.as_ref().and_then(|reach| Some(ask_visitors(asker, reach, reach.all_groups()?)));
     // Later goals are never looked at, so a new one changes no other.
     let up_to_goal = goals.split_inclusive(|other| other == goal).next().unwrap_or_default();
-    let converting = revenue::answer(asker, &plan.events, plan.net_revenue(goal, asker.schema()), up_to_goal);
+    let events = asker.plan(&plan.events)?;
+    let converting = revenue::answer(asker, &events, plan.net_revenue(goal, asker.schema()), up_to_goal);
     let (answer, all_groups) = tokio::join!(converting, OptionFuture::from(reaching));
     let mut answer = answer?;
     if plan.needs_all_rows() && is_truncated(&answer) {
@@ -103,7 +104,7 @@ pub(super) async fn stored_pattern(
     let mut stored = Vec::new();
     let mut probes = Vec::new();
     for &parameter in &pattern.parameters {
-        let probe = pages::answer(asker, &pattern.probe(site, parameter)).await?;
+        let probe = pages::ask(asker, &pattern.probe(site, parameter)).await?;
         if probe.rows.is_empty() {
             probes.push(probe);
         } else {
@@ -116,7 +117,7 @@ pub(super) async fn stored_pattern(
 /// Answers a query for all visitors. If their pages are too many, the caller still gets the conversions, with a gap.
 async fn ask_visitors(asker: &Asker, reach: &Reach, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
     let Some(bylines) = Bylines::plan(query).filter(|_| reach.is_by_story) else {
-        return pages::answer(asker, query).await;
+        return pages::ask(asker, query).await;
     };
     match Box::pin(pages::answer_by_bylines(asker, query, &bylines)).await {
         Err(error) if error.is_too_large() => {

@@ -152,7 +152,7 @@ impl ScreenService {
         let mut askers = Askers::new();
         for query in queries.iter().flatten() {
             askers
-                .entry(query.site.name().to_owned())
+                .entry(query.site().name().to_owned())
                 .or_insert_with(|| self.asker(query, caller, caller_timeout));
         }
         if askers.values().all(Result::is_err)
@@ -172,7 +172,7 @@ impl ScreenService {
         caller: &Caller,
         caller_timeout: Option<Duration>,
     ) -> Result<Asker, AnswerError> {
-        let job = self.queries.admit_for(&Reader::new(query.site.name(), caller))?;
+        let job = self.queries.admit_for(&Reader::new(query.site().name(), caller))?;
         Ok(Asker::new(self, job, link_scope::filter(caller), caller_timeout))
     }
 }
@@ -183,7 +183,7 @@ async fn answer_after_sources(
     outcomes: &[SetOnce<Outcome>],
 ) -> Outcome {
     let query = query.as_ref().map_err(Clone::clone)?;
-    let asker = askers[query.site.name()].clone()?;
+    let asker = askers[query.site().name()].clone()?;
     let mut sources = Vec::new();
     for reference in &query.references {
         let source = outcomes[reference.source].wait().await;

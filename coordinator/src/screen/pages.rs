@@ -9,10 +9,10 @@ use futures::future::{BoxFuture, try_join_all};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::calendar::SiteCalendars;
+use tidemark_model::plan::Plan;
 use tidemark_model::query::Query;
 use tidemark_model::query::stories::bylines::Bylines;
 use tidemark_model::query::stories::codes::{all_codes, has_codes, has_odd_codes, has_split_codes};
-use tidemark_model::query::stories::fields::stand_in;
 use tidemark_model::query::stories::fields::{KnownPages, WantedPages};
 use tidemark_model::query::stories::labels::Labels;
 use tidemark_model::query::stories::regroup::{PageRows, Regrouped, Regrouping};
@@ -25,19 +25,20 @@ const ROW_BYTES: usize = 256;
 const SITES_AT_ONCE: usize = 4;
 
 /// Answers a query that may name facts of pages.
-pub(super) fn answer<'a>(
-    asker: &'a Asker,
-    query: &'a v1::Query,
-) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
+pub(super) async fn ask(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
+    answer(asker, &asker.plan(query)?).await
+}
+
+/// Does the same for one that is planned already.
+pub(super) fn answer<'a>(asker: &'a Asker, plan: &'a Plan) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
     Box::pin(async move {
-        if stand_in(query, asker.schema())?.is_none() {
-            return ask_plain(asker, query).await;
+        if plan.stages.facts.is_none() {
+            return answer_plain(asker, plan).await;
         }
-        let parsed = asker.parse(query)?;
-        let Some(labels) = Labels::split(query, &parsed.site) else {
-            return select_and_regroup(asker, query.clone(), &parsed).await;
+        let Some(labels) = Labels::split(&plan.wire, &plan.query.site) else {
+            return select_and_regroup(asker, (*plan.wire).clone(), &plan.query).await;
         };
-        let mut answer = select_and_regroup(asker, labels.rows.clone(), &parsed).await?;
+        let mut answer = select_and_regroup(asker, labels.rows.clone(), &plan.query).await?;
         let lookup = Lookup::run(asker, labels.pages(&answer)).await?;
         labels.insert(&mut answer, &lookup.pages, &|bytes| asker.reserve(bytes))?;
         for gap in &lookup.gaps {
@@ -53,16 +54,18 @@ pub(super) async fn answer_by_bylines(
     query: &v1::Query,
     bylines: &Bylines<'_>,
 ) -> Result<v1::Answer, AnswerError> {
-    let parsed = asker.parse(query)?;
+    let plan = asker.plan(query)?;
     let mut corrected = BTreeSet::new();
     let mut gaps = Vec::new();
     for &fact in &bylines.facts {
-        let found = corrections::in_days(asker, parsed.site.name(), Bylines::days(&parsed), fact).await?;
-        let Some(found) = &*found else { return answer(asker, query).await };
+        let found =
+            corrections::in_days(asker, plan.query.site.name(), Bylines::days(&plan.query), fact).await?;
+        let Some(found) = &*found else { return answer(asker, &plan).await };
         corrected.extend(found.corrections.names.values().map(|page| page.url.clone()));
         gaps.extend_from_slice(&found.gaps);
     }
-    let mut all = match bylines.parts(corrected).as_slice() {
+    let parts: Result<Vec<Plan>, _> = bylines.parts(corrected).iter().map(|part| asker.plan(part)).collect();
+    let mut all = match parts?.as_slice() {
         [only] => answer(asker, only).await?,
         parts => regroup(asker, parts).await?,
     };
@@ -73,10 +76,10 @@ pub(super) async fn answer_by_bylines(
 }
 
 /// Answers a plain query, with one row for all spellings of a code.
-async fn ask_plain(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
-    let answer = asker.ask(query).await?;
-    if has_odd_codes(query, &answer) || splits_codes(asker, query, &answer).await? {
-        return regroup(asker, std::slice::from_ref(query)).await;
+async fn answer_plain(asker: &Asker, plan: &Plan) -> Result<v1::Answer, AnswerError> {
+    let answer = asker.answer(plan).await?;
+    if has_odd_codes(&plan.wire, &answer) || splits_codes(asker, &plan.wire, &answer).await? {
+        return regroup(asker, std::slice::from_ref(plan)).await;
     }
     Ok(answer)
 }
@@ -101,10 +104,9 @@ async fn select_and_regroup(
     parsed: &Query,
 ) -> Result<v1::Answer, AnswerError> {
     let gaps = select(asker, &mut query, parsed).await?;
-    let mut answer = match stand_in(&query, asker.schema())? {
-        Some(_) => regroup(asker, std::slice::from_ref(&query)).await?,
-        None => ask_plain(asker, &query).await?,
-    };
+    let plan = asker.plan(&query)?;
+    let mut answer =
+        if plan.is_plain() { answer_plain(asker, &plan).await? } else { regroup(asker, &[plan]).await? };
     for gap in &gaps {
         add_gaps(&mut answer, gap);
     }
@@ -134,8 +136,8 @@ async fn select(asker: &Asker, query: &mut v1::Query, parsed: &Query) -> Result<
 }
 
 /// Returns one answer for the events of some queries, which have the same rows and columns.
-async fn regroup(asker: &Asker, queries: &[v1::Query]) -> Result<v1::Answer, AnswerError> {
-    let asking: Vec<_> = queries.iter().map(|query| RowsByPage::ask(asker, query)).collect();
+async fn regroup(asker: &Asker, plans: &[Plan]) -> Result<v1::Answer, AnswerError> {
+    let asking: Vec<_> = plans.iter().map(|plan| RowsByPage::ask(asker, plan)).collect();
     let parts = try_join_all(asking).await?;
     let bytes = parts.iter().map(|part| regrouped_bytes(&part.merged)).sum();
     let merging = asker.job().compute(bytes, move |job| {
@@ -178,10 +180,13 @@ struct RowsByPage {
 }
 
 impl RowsByPage {
-    async fn ask(asker: &Asker, query: &v1::Query) -> Result<Self, AnswerError> {
-        let plain = stand_in(query, asker.schema())?;
-        let plain = plain.as_ref().unwrap_or(query);
-        let mut plan = Regrouping::plan(query, plain, asker.parse(plain)?, asker.schema());
+    async fn ask(asker: &Asker, Plan { wire, stages, query }: &Plan) -> Result<Self, AnswerError> {
+        let mut plan = Regrouping::plan(
+            wire,
+            stages.facts.as_ref().unwrap_or(wire),
+            Query::clone(query),
+            asker.schema(),
+        );
         let calendars = Arc::clone(asker.service().calendars());
         let merged = asker.partial(&plan.by_page, plan.packs_pages(&calendars)).await?;
         let found = corrections::in_rows(asker, &plan.by_page, &merged, &plan.counted_facts()).await?;

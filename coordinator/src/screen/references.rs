@@ -78,7 +78,7 @@ impl Reference {
             );
             return Err(QueryError::new(format!("{field}.query"), message).into());
         };
-        if source.as_ref().map_err(source_failed)?.wire.group_by.contains(&self.column) {
+        if source.as_ref().map_err(source_failed)?.wire().group_by.contains(&self.column) {
             return Ok(());
         }
         let message = format!(

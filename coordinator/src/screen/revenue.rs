@@ -8,6 +8,7 @@ use super::{Asker, add_gaps, is_lasting, pages};
 use crate::admission::{rows_bytes, run_in_place};
 use crate::query::AnswerError;
 use futures::future::{try_join, try_join_all, try_join3};
+use tidemark_model::plan::Plan;
 use tidemark_model::query::MAX_PART_LIMIT;
 use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_model::query::stories::revenue::{NetRevenue, has_numbers, may_have_sales, sales_queries};
@@ -16,24 +17,24 @@ use tidemark_proto::v1;
 /// Answers a query, less the refunds of `net`. For a goal, `goals` are those of the site up to that one.
 pub(super) async fn answer(
     asker: &Asker,
-    query: &v1::Query,
+    plan: &Plan,
     net: Option<NetRevenue>,
     goals: &[v1::Goal],
 ) -> Result<v1::Answer, AnswerError> {
-    let Some(mut net) = net else { return pages::answer(asker, query).await };
+    let Some(mut net) = net else { return pages::answer(asker, plan).await };
     let late = async {
         match net.late_probe() {
-            Some(late) => pages::answer(asker, &late).await,
+            Some(late) => pages::ask(asker, &late).await,
             None => Ok(v1::Answer::default()),
         }
     };
     let (mut answer, mut probed, late) =
-        try_join3(pages::answer(asker, query), probe(asker, &net), Box::pin(late)).await?;
+        try_join3(pages::answer(asker, plan), probe(asker, &net), Box::pin(late)).await?;
     add_temporary_gaps(&mut probed, &late);
     net.late_amounts.take_if(|_| !has_numbers(&late));
     if has_numbers(&probed) || has_numbers(&late) {
         if let Some(unnamed) = net.unnamed_refunds.take()
-            && Box::pin(first_with_sales(asker, query, goals, &mut probed)).await? == goals.last()
+            && Box::pin(first_with_sales(asker, plan, goals, &mut probed)).await? == goals.last()
         {
             net.refunds.push(unnamed);
         }
@@ -46,11 +47,11 @@ pub(super) async fn answer(
 /// Returns the first goal that has ever had revenue. Adds the gaps of the search to `probed`.
 async fn first_with_sales<'a>(
     asker: &Asker,
-    query: &v1::Query,
+    plan: &Plan,
     goals: &'a [v1::Goal],
     probed: &mut v1::Answer,
 ) -> Result<Option<&'a v1::Goal>, AnswerError> {
-    let mut query = asker.parse(query)?;
+    let mut query = (*plan.query).clone();
     query.calendar = asker.calendar(query.site.name());
     for goal in goals {
         if !may_have_sales(goal) {
@@ -88,20 +89,20 @@ pub(super) async fn may_have_refunds(
 /// Returns the rows and the gaps of both probes as one answer.
 async fn probe(asker: &Asker, net: &NetRevenue) -> Result<v1::Answer, AnswerError> {
     let [lower, upper] = net.probes(asker.schema());
-    let (mut both, capitals) = try_join(pages::answer(asker, &lower), pages::answer(asker, &upper)).await?;
+    let (mut both, capitals) = try_join(pages::ask(asker, &lower), pages::ask(asker, &upper)).await?;
     add_temporary_gaps(&mut both, &capitals);
     both.rows.extend(capitals.rows);
     Ok(both)
 }
 
 async fn subtract(asker: &Asker, net: &NetRevenue) -> Result<v1::Answer, AnswerError> {
-    let asking: Vec<_> = net.queries().map(|query| pages::answer(asker, query)).collect();
+    let asking: Vec<_> = net.queries().map(|query| pages::ask(asker, query)).collect();
     let refunds = try_join_all(asking).await?;
     if refunds.iter().any(|answer| answer.facts.as_ref().is_some_and(|facts| facts.truncated)) {
         let message = format!("over {MAX_PART_LIMIT} rows have refunds: {ASK_FOR_LESS}");
         return Err(AnswerError::OverLimit { message });
     }
-    let mut gross = pages::answer(asker, &net.gross(&refunds)).await?;
+    let mut gross = pages::ask(asker, &net.gross(&refunds)).await?;
     let mut bytes = rows_bytes(&gross.rows);
     for refunded in &refunds {
         if let Some(facts) = &refunded.facts {

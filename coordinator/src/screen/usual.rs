@@ -9,41 +9,41 @@ use super::{Asker, add_gaps, goals};
 use crate::admission::{Lease, rows_bytes, run_in_place};
 use crate::query::AnswerError;
 use futures::future::{BoxFuture, join_all, try_join, try_join_all};
+use tidemark_model::plan::Plan;
 use tidemark_model::query::answer::size::VALUE_BYTES;
 use tidemark_model::query::{MAX_PARTS, Query};
 use tidemark_model::usual::ages::{Ages, lists_pages};
 use tidemark_model::usual::counted::Doubt;
-use tidemark_model::usual::period::{Period, Plan};
+use tidemark_model::usual::period::{self, Period};
 use tidemark_model::usual::shares::Shares;
 use tidemark_model::usual::{Completeness, EarlierWeeks, Mode, Part};
 use tidemark_proto::v1;
 
-pub(super) async fn answer(asker: &Asker, wire: &v1::Query) -> Result<v1::Answer, AnswerError> {
-    let Some(mode) = Mode::parse(&wire.versus)? else { return ask(asker, wire).await };
-    let query = asker.parse(wire)?;
+pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, AnswerError> {
+    let Some(mode) = plan.stages.usual else { return Box::pin(goals::answer(asker, plan)).await };
+    let Plan { wire, query, .. } = plan;
     match mode {
         Mode::Weeks | Mode::Sum => {
-            let period = Period::new(mode, wire, &query, asker.schema())?;
+            let period = Period::new(mode, wire, query, asker.schema())?;
             let answer = Box::pin(compare_weeks(asker, period)).await?;
             if !lists_pages(wire) {
                 return Ok(answer);
             }
-            stories::judge(asker, &Ages::new(mode, wire, &query, asker.schema()), answer).await
+            stories::judge(asker, &Ages::new(mode, wire, query, asker.schema()), answer).await
         }
         Mode::Age => {
-            let ages = Ages::new(mode, wire, &query, asker.schema());
+            let ages = Ages::new(mode, wire, query, asker.schema());
             let own = ask(asker, &ages.own_query()).await?;
             reserve_columns(asker, &own, own.rows.len())?;
             stories::judge(asker, &ages, own).await
         }
-        Mode::Share(_) | Mode::Previous => compare_shares(asker, mode, wire, &query).await,
+        Mode::Share(_) | Mode::Previous => compare_shares(asker, mode, wire, query).await,
     }
 }
 
 /// Notes in the facts of a plain `versus` if the earlier range was hardly counted. The numbers are right anyway, so no error is passed on.
-pub(super) async fn check_basis(asker: &Asker, wire: &v1::Query, answer: &mut v1::Answer) {
-    let Ok(query) = asker.parse(wire) else { return };
-    let Some(doubt) = Doubt::raise(wire, &query, asker.schema(), answer) else { return };
+pub(super) async fn check_basis(asker: &Asker, plan: &Plan, answer: &mut v1::Answer) {
+    let Some(doubt) = Doubt::raise(&plan.wire, &plan.query, asker.schema(), answer) else { return };
     match asker.ask(&doubt.days_query).await {
         Ok(days) if Completeness::from(&days) != Completeness::Unavailable => {
             answer.facts.get_or_insert_default().versus_hardly_counted = doubt.is_confirmed_by(&days);
@@ -71,7 +71,7 @@ async fn total_lumps(
     sums: &Period<'_>,
 ) -> Result<Option<(Vec<f64>, v1::Answer)>, AnswerError> {
     let Some(wire) = sums.total_query() else { return Ok(None) };
-    let query = asker.parse(&wire)?;
+    let query = asker.plan(&wire)?.query;
     let total = Period::new(Mode::Weeks, &wire, &query, asker.schema())?;
     let weeks = Weeks::load(asker, &total).await?;
     Ok(Some((total.lumps(&weeks.own, &weeks.earlier), weeks.own)))
@@ -80,7 +80,7 @@ async fn total_lumps(
 /// Both sides of a comparison with earlier weeks.
 struct Weeks {
     own: v1::Answer,
-    plan: Plan,
+    plan: period::Plan,
     earlier: EarlierWeeks,
     memory: Lease,
 }
@@ -95,7 +95,7 @@ impl Weeks {
         add_temporary_gaps(&mut own, &days);
         let plan = match days.first() {
             Some(days) if Completeness::from(&own) == Completeness::Complete => period.plan(&own, days),
-            _ => Plan::default(),
+            _ => period::Plan::default(),
         };
         let answers = ask_all_with(asker, &plan.queries(), &lumps).await?;
         add_temporary_gaps(&mut own, &answers);
@@ -158,7 +158,7 @@ async fn compare_shares(
 }
 
 fn ask<'a>(asker: &'a Asker, query: &'a v1::Query) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
-    Box::pin(goals::answer(asker, query))
+    Box::pin(async move { goals::answer(asker, &asker.plan(query)?).await })
 }
 
 /// Asks a query with further measures. It does without those that exceed a limit, or that days with only totals lack.

@@ -14,6 +14,7 @@ use crate::query::partial_cache::{PartialCache, RefreshCache};
 use crate::query::{AnswerError, FACTS_BYTES, Form, Merged, QueryService};
 use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::plan::Plan;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::{Finish, RunningAnswer, size};
 use tidemark_model::query::change::EncodedAnswer;
@@ -62,7 +63,7 @@ impl QueryService {
     pub(super) async fn take_followed(
         &self,
         job: &Job,
-        wire: &v1::Query,
+        plan: &Plan,
         (query, probe): (&Arc<Query>, Option<&Arc<Query>>),
         cache: &mut RefreshCache,
     ) -> Option<Box<FollowedQuery>> {
@@ -91,7 +92,7 @@ impl QueryService {
         let has_news = !cache.answer.has_answer();
         cache.answer.drop_partials();
         cache.probe.drop_partials();
-        let derived = DerivedQuery::of(wire, self.schema()).map(Box::new);
+        let derived = plan.stages.derived.clone().map(Box::new);
         Some(Box::new(FollowedQuery { own, probe, derived, routing, has_news, is_lost: false, job, memory }))
     }
 

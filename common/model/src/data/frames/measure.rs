@@ -42,7 +42,9 @@ pub fn add_by_key(amounts: &[(usize, u64)], keys: &[impl Copy + Into<u32>], sums
         add(first);
         add(second);
     }
-    second[first.len()..].iter().for_each(add);
+    for last in &second[first.len()..] {
+        add(last);
+    }
 }
 
 impl MeasureColumn {

@@ -126,10 +126,14 @@ fn differing_pages(rows: PageRows<'_>, fact: Fact) -> BTreeSet<u64> {
         if fact == Fact::PublishedAt {
             for page in rows.counted_pages(row) {
                 // A story is new in one step and old in the next.
-                page.story_counts().for_each(|count| state(page, rows.partial.time[row], count as u32));
+                for count in page.story_counts() {
+                    state(page, rows.partial.time[row], count as u32);
+                }
             }
         } else if is_name(value(rows.partial, group, row)) {
-            rows.counted_pages(row).for_each(|page| state(page, 0, rows.partial.groups[group].ids[row]));
+            for page in rows.counted_pages(row) {
+                state(page, 0, rows.partial.groups[group].ids[row]);
+            }
         }
     }
     differing

@@ -97,7 +97,7 @@ pub(super) fn goal_measures(name: &str, schema: &Schema) -> impl Iterator<Item =
 }
 
 /// Query whose parts about a goal are valid.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct GoalQuery {
     /// As it was written, with the default measure.
     pub(super) wire: v1::Query,

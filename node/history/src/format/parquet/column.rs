@@ -56,7 +56,11 @@ impl<F: FnMut(Option<u64>)> PageSink for IntegerSink<F> {
         const MISSING: &str = "a row has no value";
         for rows in picks.iter().cloned() {
             match page.values {
-                _ if page.present == 0 => rows.for_each(|_| (self.each)(None)),
+                _ if page.present == 0 => {
+                    for _ in rows {
+                        (self.each)(None);
+                    }
+                }
                 PageValues::Integers(values) if !page.has_nulls() => {
                     for &value in values.get(rows).ok_or(MISSING)? {
                         (self.each)(Some(value));
