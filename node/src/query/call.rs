@@ -3,14 +3,14 @@
 //! Owns: the order of the steps that they share, and that no query fails because of another.
 //! Does not own: their snapshot (`watermark`), their reads (`shared_reads`), the plan of each (`query`, `live`).
 
+use super::cursor::Tick;
+use super::cursor::watermark::{SnapshotName, Watermark};
 use super::job::Job;
-use super::live::Tick;
 use super::live::cache::{CacheKey, LockedEntry, Repetition};
 use super::live::spans::ALL_TIME;
 use super::part_readers::{PartReaders, RANKED_FROM_EVENTS};
 use super::query_context::QueryContext;
 use super::shared_reads::SharedReads;
-use super::watermark::{SnapshotName, Watermark};
 use super::{NodePartial, QueryExecutor, QueryRefused};
 use crate::shard::ShardReader;
 use futures::future::join_all;

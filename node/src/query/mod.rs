@@ -10,6 +10,7 @@
 
 pub(crate) mod call;
 pub(crate) mod change_notifier;
+pub(crate) mod cursor;
 mod day_merger;
 pub(crate) mod job;
 pub(crate) mod live;
@@ -23,13 +24,12 @@ mod receipts;
 mod refusal;
 pub(crate) mod segment_selection;
 pub(crate) mod shared_reads;
-mod stamps;
 pub(crate) mod stored_events;
-pub(crate) mod watermark;
 
 use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::shard::{ShardReader, ShardResources};
+use cursor::watermark::KeptWatermarks;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use job::{Job, QueryBudgets, SiteTurns};
@@ -56,7 +56,6 @@ use tidemark_model::query::{ListStage, Query};
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use watermark::KeptWatermarks;
 
 /// Tries of a pass. Each change of the commits during a read requires another one.
 const TRIES: usize = 5;

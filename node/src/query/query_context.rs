@@ -3,11 +3,11 @@
 //! Owns: the query with the commits and days that its answer is based on.
 //! Does not own: the passes (`plan`), scanning and merging (`read`).
 
+use super::cursor::watermark::Watermark;
 use super::job::Job;
 use super::live::spans::Span;
 use super::part_readers::PartReaders;
 use super::shared_reads::Seat;
-use super::watermark::Watermark;
 use crate::committed::closed_tables::BucketTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use std::collections::{BTreeMap, BTreeSet};

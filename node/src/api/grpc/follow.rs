@@ -4,9 +4,9 @@
 //! Does not own: the changes (`query::live`), first answers (`partials`).
 
 use super::Inner;
+use crate::query::cursor::watermark::SnapshotName;
 use crate::query::job::JobOwner;
 use crate::query::live::follow::{FollowedSite, Progress};
-use crate::query::watermark::SnapshotName;
 use crate::replication::routing::ShardRouting;
 use crate::shard::ShardReader;
 use futures::StreamExt as _;

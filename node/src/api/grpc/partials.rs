@@ -6,10 +6,10 @@
 use super::reads::reserved;
 use super::{Inner, schema_mismatch};
 use crate::query::call::{NodeAnswer, NodeQuery};
+use crate::query::cursor::watermark::SnapshotName;
 use crate::query::job::{Job, JobGuard, JobOwner};
 use crate::query::live::cache::Repetition;
 use crate::query::part_readers::PartReaders;
-use crate::query::watermark::SnapshotName;
 use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardHandle, ShardReader};
 use prost::Message as _;

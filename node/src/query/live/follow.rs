@@ -6,10 +6,10 @@
 use super::batches::Batches;
 use super::cache::LockedEntry;
 use super::kept::KeptQuery;
-use super::moment::{Sources, Tick, Visit, visit_shards};
 use crate::query::QueryExecutor;
+use crate::query::cursor::watermark::{KeptWatermarks, SnapshotName, Watermark};
+use crate::query::cursor::{Sources, Tick, Visit, visit_shards};
 use crate::query::job::{Job, JobGuard};
-use crate::query::watermark::{KeptWatermarks, SnapshotName, Watermark};
 use crate::shard::ShardReader;
 use std::pin::pin;
 use std::sync::Arc;
@@ -160,12 +160,12 @@ impl LockedSite {
         let marks = match (&self.marks, self.site.as_deref().filter(|_| self.snapshot.number != 0)) {
             (Some(known), _) => Arc::clone(known),
             (None, Some(site)) => {
-                let earlier = self.kept().next().map(|kept| &*kept.moment.watermark);
+                let earlier = self.kept().next().map(|kept| &*kept.cursor.watermark);
                 Arc::new(watermarks.snapshot(self.snapshot.clone(), site, &common.shards, earlier))
             }
             (None, None) => Arc::default(),
         };
-        let readers: Vec<_> = self.kept().map(|kept| (&kept.query, &kept.moment)).collect();
+        let readers: Vec<_> = self.kept().map(|kept| (&kept.query, &kept.cursor)).collect();
         let changes = common.wanted_changes(&readers, &self.job.allowance);
         Sources { site: self.site.clone(), ..common.clone() }.begin_visit(marks, changes)
     }

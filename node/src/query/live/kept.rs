@@ -1,14 +1,14 @@
 //! The state of a live query between its updates.
 //!
 //! Owns: applying new events and moves of the range, and the list of what must be read after that.
-//! Does not own: reading (`live`), finding changes (`moment`), increments (`tidemark_model::query::partial`).
+//! Does not own: reading (`live`), finding changes (`cursor`), increments (`tidemark_model::query::partial`).
 //!
-//! Invariant: the total and its unread spans, and each piece, are the result of the query at the moment. So an update can be cancelled anywhere.
+//! Invariant: the total and its unread spans, and each piece, are the result of the query at the cursor. So an update can be cancelled anywhere.
 
-use super::moment::{Changes, Moment, Tick};
 use super::spans::{
     ALL_TIME, Span, active_span, moved_spans, overlap, reads, span_of_bucket, span_of_day, with_days_beside,
 };
+use crate::query::cursor::{Changes, Cursor, Tick};
 use crate::query::segment_selection::whole_days;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(super) struct KeptQuery {
     context: ScanContext,
     /// Start of the window of `active` in the total.
     window: EventTime,
-    pub(super) moment: Arc<Moment>,
+    pub(super) cursor: Arc<Cursor>,
     /// Days that can only be read whole.
     pub(super) days: BTreeSet<DayStart>,
     pub(super) total: Option<Total>,
@@ -71,13 +71,13 @@ impl Total {
 }
 
 impl KeptQuery {
-    pub(super) fn new(query: &Query, context: &ScanContext, moment: Arc<Moment>) -> Self {
-        let days = whole_days(query, &moment.history);
+    pub(super) fn new(query: &Query, context: &ScanContext, cursor: Arc<Cursor>) -> Self {
+        let days = whole_days(query, &cursor.history);
         Self {
             query: query.clone(),
             context: context.clone(),
             window: window_start(query.as_of),
-            moment,
+            cursor,
             days,
             total: None,
             pieces: Vec::new(),
@@ -95,7 +95,7 @@ impl KeptQuery {
             query: self.query.clone(),
             context: self.context.clone(),
             window: self.window,
-            moment: Arc::clone(&self.moment),
+            cursor: Arc::clone(&self.cursor),
             days: self.days.clone(),
             total: Some(Total {
                 partial: KeptPartial::new(total.partial.rows().clone()),
@@ -108,7 +108,7 @@ impl KeptQuery {
     }
 
     pub(super) fn shards(&self) -> u32 {
-        self.moment.watermark.shards.len() as u32
+        self.cursor.watermark.shards.len() as u32
     }
 
     pub(super) fn row_bytes(&self) -> usize {
@@ -158,12 +158,12 @@ impl KeptQuery {
         self.query = query.clone();
     }
 
-    /// Goes on to the moment of a tick. If the work is stopped meanwhile, the total is dropped.
+    /// Goes on to the cursor of a tick. If the work is stopped meanwhile, the total is dropped.
     pub(super) fn advance(&mut self, tick: &Tick, allowance: &Allowance) -> Result<Growth, TooManyRows> {
-        let Some(changes) = tick.changes_since(&self.moment) else { return Ok(Growth::default()) };
+        let Some(changes) = tick.changes_since(&self.cursor) else { return Ok(Growth::default()) };
         self.drop_unknown(tick);
-        let then = std::mem::replace(&mut self.moment, Arc::clone(&tick.moment));
-        let history = &tick.moment.history;
+        let then = std::mem::replace(&mut self.cursor, Arc::clone(&tick.cursor));
+        let history = &tick.cursor.history;
         if !Arc::ptr_eq(&then.history, history) && whole_days(&self.query, history) != self.days {
             *self = self.restarted(&self.query);
         }
@@ -179,11 +179,11 @@ impl KeptQuery {
     }
 
     fn restarted(&self, query: &Query) -> Self {
-        Self::new(query, &self.context, Arc::clone(&self.moment))
+        Self::new(query, &self.context, Arc::clone(&self.cursor))
     }
 
     fn drop_unknown(&mut self, tick: &Tick) {
-        let Some(changes) = tick.changes_since(&self.moment) else { return };
+        let Some(changes) = tick.changes_since(&self.cursor) else { return };
         for span in &changes.unknown {
             if reads(&self.query, span) {
                 self.drop_pieces(span);
@@ -202,7 +202,7 @@ impl KeptQuery {
     }
 
     fn move_range(&mut self, query: &Query) {
-        if whole_days(query, &self.moment.history) != self.days {
+        if whole_days(query, &self.cursor.history) != self.days {
             *self = self.restarted(query);
             return;
         }
@@ -210,12 +210,12 @@ impl KeptQuery {
         // Spans of a cancelled update could overlap the new ones.
         self.total.take_if(|total| !total.unread.is_empty());
         for span in moved_spans(&self.query, query) {
-            if span == ALL_TIME || has_rows_near(&self.moment.history, &span) {
+            if span == ALL_TIME || has_rows_near(&self.cursor.history, &span) {
                 *self = self.restarted(query);
                 return;
             }
             self.drop_pieces(&span);
-            if self.moment.may_have_events(&span, query.site.only()) {
+            if self.cursor.may_have_events(&span, query.site.only()) {
                 let is_gained = self.reads_pieces && !reads(&self.query, &span) && self.can_read_alone(&span);
                 match &mut self.total {
                     Some(total) if is_gained => total.unread.push(span),
@@ -248,7 +248,7 @@ impl KeptQuery {
     fn can_read_alone(&self, span: &Span) -> bool {
         let mut days = self.days.iter().filter(|&&day| overlap(&span_of_day(day), span));
         days.all(|&day| {
-            self.moment.history.day(day).is_some_and(|day| matches!(day.form(), DayForm::Compacted { .. }))
+            self.cursor.history.day(day).is_some_and(|day| matches!(day.form(), DayForm::Compacted { .. }))
         })
     }
 

@@ -1,10 +1,10 @@
 //! Answers repeated queries at the cost of what has changed.
 //!
 //! Owns: the steps of an update that replies with the whole partial.
-//! Does not own: increments (`follow`), finding changes (`moment`), applying them (`kept`), reading what they leave open (`refill`), limits (`cache`).
+//! Does not own: increments (`follow`), finding changes (`cursor`), applying them (`kept`), reading what they leave open (`refill`), limits (`cache`).
 //!
 //! ```text
-//! once for a site:  visit each shard --> moment, and the changes since the moments of its queries
+//! once for a site:  visit each shard --> cursor, and the changes since the cursors of its queries
 //! usually:          apply the changes --> increment
 //! otherwise:        move the range --> apply the changes --> read what is missing --> whole
 //! ```
@@ -15,20 +15,18 @@ pub(super) mod batches;
 pub(crate) mod cache;
 pub(crate) mod follow;
 mod kept;
-mod moment;
 mod refill;
 pub(crate) mod spans;
 
 use super::call::{NodeAnswer, NodeQuery};
+use super::cursor::Tick;
+use super::cursor::watermark::Watermark;
 use super::job::Job;
 use super::query_context::QueryContext;
-use super::watermark::Watermark;
 use super::{QueryExecutor, QueryRefused};
 use crate::shard::ShardReader;
 use cache::LockedEntry;
 use kept::KeptQuery;
-pub(super) use moment::Tick;
-use moment::{Sources, visit_shards};
 use refill::Refill;
 use std::sync::Arc;
 use tidemark_model::data::frame::Frame;
@@ -84,31 +82,10 @@ impl QueryExecutor {
         let mut readers = Vec::new();
         for (asked, entry) in queries.iter().zip(entries) {
             if let Some(kept) = entry.as_ref().and_then(|entry| entry.state.kept.as_ref()) {
-                readers.push((&asked.query, &kept.moment));
+                readers.push((&asked.query, &kept.cursor));
             }
         }
-        // If the copies exceed its memory, the call goes on.
-        let copying = self.budgets.start_within(call, call.owner().clone());
-        for is_retry in [false, true] {
-            let _pause = if is_retry { Some(self.history.hand_over.pause().await) } else { None };
-            let _turn = if is_retry { None } else { self.tick_turns.acquire().await.ok() };
-            let sources = self.sources(&first.shards, first.query.site.only());
-            let changes = sources.wanted_changes(&readers, &copying.allowance);
-            let visit = sources.begin_visit(Arc::clone(&marks), changes)?;
-            if let Some(tick) = call.run(move || visit_shards(vec![visit])?.pop()).await.ok()? {
-                return Some(Arc::new(tick));
-            }
-        }
-        None
-    }
-
-    fn sources(&self, shards: &Arc<[ShardReader]>, site: Option<&str>) -> Sources {
-        Sources {
-            shards: Arc::clone(shards),
-            committed: self.history.committed(),
-            resources: Arc::clone(&self.resources),
-            site: site.map(str::to_owned),
-        }
+        self.visit(call, &first.shards, first.query.site.only(), marks, &readers).await.map(Arc::new)
     }
 
     /// Answers a repeated query. Returns `None` if it must be answered like any other.
@@ -122,7 +99,7 @@ impl QueryExecutor {
         entry
             .state
             .kept
-            .get_or_insert_with(|| KeptQuery::new(&ctx.query, &ctx.scan_context, Arc::clone(&tick.moment)));
+            .get_or_insert_with(|| KeptQuery::new(&ctx.query, &ctx.scan_context, Arc::clone(&tick.cursor)));
         let shared = Arc::clone(&entry.entry);
         let update = Update { entry, ctx: Arc::clone(ctx), shards: Arc::clone(shards) };
         let can_be_cut = ctx.query.has_shard_local_groups();
@@ -180,7 +157,7 @@ impl QueryExecutor {
 
 async fn advance(update: Update, tick: &Arc<Tick>) -> Result<Update, QueryRefused> {
     let kept = update.kept();
-    let Some(changes) = tick.changes_since(&kept.moment) else { return Ok(update) };
+    let Some(changes) = tick.changes_since(&kept.cursor) else { return Ok(update) };
     let query = &update.ctx.query;
     let events: usize = changes.frames.iter().map(Frame::row_count).sum();
     // An event with several lists has a row for each combination of their items.

@@ -74,12 +74,12 @@ impl QueryExecutor {
     /// Makes a new total of the kept pieces and the others, unless one of these cannot be read alone.
     async fn join_pieces(&self, mut update: Update) -> Result<Update, QueryRefused> {
         let ctx = Arc::clone(&update.ctx);
-        let moment = Arc::clone(&update.kept().moment);
+        let cursor = Arc::clone(&update.kept().cursor);
         let planning = QueryContext { days: update.kept().days.clone(), ..self.renewed(&ctx) };
-        let mut spans = pieces(&planning, &moment.history, update.entry.repetition.shape as u32);
+        let mut spans = pieces(&planning, &cursor.history, update.entry.repetition.shape as u32);
         let window = active_span(&ctx.query);
         let is_active = |span: &Span| window.as_ref().is_some_and(|window| overlap(window, span));
-        spans.retain(|span| is_active(span) || moment.may_have_events(span, ctx.query.site.only()));
+        spans.retain(|span| is_active(span) || cursor.may_have_events(span, ctx.query.site.only()));
         let mut all;
         (update, (all, spans)) =
             update.change(usize::MAX, move |kept, ctx| merge_kept(kept, spans, ctx)).await?;

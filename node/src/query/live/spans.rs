@@ -23,7 +23,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);
 const BUCKETS_PER_HOUR: u32 = 3_600 / BUCKET_SECONDS;
 
-pub(super) fn span_of_bucket(start: BucketStart) -> Span {
+pub(in crate::query) fn span_of_bucket(start: BucketStart) -> Span {
     start.time()..start.end()
 }
 
@@ -46,7 +46,7 @@ pub(super) fn active_span(query: &Query) -> Option<Span> {
 }
 
 /// Returns all times that a query reads.
-pub(super) fn needed_spans(query: &Query) -> impl Iterator<Item = Span> {
+pub(in crate::query) fn needed_spans(query: &Query) -> impl Iterator<Item = Span> {
     ranges_of(query).map(|(from, to)| from..to).chain(active_span(query))
 }
 
@@ -95,7 +95,11 @@ fn keeps_other_rows(old: &Query, new: &Query) -> bool {
 }
 
 /// Returns the times that replacements may have changed for a site. The merge of an hour leaves the rest of its day alone.
-pub(super) fn replaced_spans(then: Option<&DayHistory>, now: &DayHistory, site: Option<&str>) -> Vec<Span> {
+pub(in crate::query) fn replaced_spans(
+    then: Option<&DayHistory>,
+    now: &DayHistory,
+    site: Option<&str>,
+) -> Vec<Span> {
     let number = |day: &DayHistory| day.replacement().map(|replacement| replacement.number);
     if then.and_then(number) == number(now) {
         return Vec::new();
@@ -125,7 +129,7 @@ pub(super) fn replaced_spans(then: Option<&DayHistory>, now: &DayHistory, site: 
     spans
 }
 
-pub(super) fn buckets(span: Span) -> impl Iterator<Item = BucketStart> {
+pub(in crate::query) fn buckets(span: Span) -> impl Iterator<Item = BucketStart> {
     let times = (span.start.as_unix_ms()..span.end.as_unix_ms()).step_by(BUCKET_SECONDS as usize * 1000);
     times.map(|ms| BucketStart::containing(EventTime::from_unix_ms(ms)))
 }

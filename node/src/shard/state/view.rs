@@ -5,8 +5,8 @@
 
 use super::ShardState;
 use super::commits::PartlyCommitted;
+use crate::query::cursor::watermark::ShardMark;
 use crate::query::query_context::QueryContext;
-use crate::query::watermark::ShardMark;
 use crate::shard::message::{ShardFrames, ShardView};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

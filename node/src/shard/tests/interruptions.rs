@@ -3,8 +3,8 @@
 use super::test_cluster::{FixedClock, NOW_MS, PATIENCE, TestCluster, batch, event, pages};
 use crate::query::QueryExecutor;
 use crate::query::call::{NodeAnswer, NodeQuery};
+use crate::query::cursor::watermark::SnapshotName;
 use crate::query::part_readers::PartReaders;
-use crate::query::watermark::SnapshotName;
 use crate::shard::{ShardError, ShardHandle};
 use crate::upkeep::TaskContext;
 use std::future::poll_fn;

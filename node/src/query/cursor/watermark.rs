@@ -1,13 +1,13 @@
-//! One moment of the shards, which all queries of a screen read.
+//! The positions of a cursor, up to which all queries of a screen read.
 //!
-//! Owns: the position of each bucket at that moment, hiding later events, and keeping the positions for further calls.
+//! Owns: the position of each bucket in a snapshot, hiding later events, and keeping the positions for further calls.
 //! Does not own: the choice of buckets for a query (`crate::shard`), rewinding one (`tidemark_model::data::frame`).
 //!
 //! A watermark holds no bucket, so shards go on counting without a copy. Later events show only if their bucket is committed, evicted or
 //! rebuilt before the last query has read it.
 
-use super::job::Job;
-use super::{QueryExecutor, QueryRefused};
+use crate::query::job::Job;
+use crate::query::{QueryExecutor, QueryRefused};
 use crate::replication::routing::ShardRouting;
 use crate::shard::ShardReader;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ pub(crate) type ShardMark = BTreeMap<BucketStart, Option<FramePosition>>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watermark {
     /// Shards that are released or being rebuilt have no mark.
-    pub(super) shards: BTreeMap<ShardId, Arc<ShardMark>>,
+    pub(in crate::query) shards: BTreeMap<ShardId, Arc<ShardMark>>,
 }
 
 impl Watermark {
@@ -70,23 +70,37 @@ pub(crate) struct SnapshotName {
 
 /// Watermarks of named snapshots.
 #[derive(Default)]
-pub(super) struct KeptWatermarks(Mutex<KeptList>);
+pub(in crate::query) struct KeptWatermarks(Mutex<KeptList>);
 
 struct KeptList {
     routing: Option<Arc<ShardRouting>>,
-    /// By site and number, each with the time of its first call.
-    snapshots: Cache<u64, (Instant, Watermark)>,
+    /// By site and number.
+    snapshots: Cache<u64, Snapshot>,
+    swept_at: Instant,
+}
+
+#[derive(Clone)]
+struct Snapshot {
+    site: String,
+    since: Instant,
+    watermark: Watermark,
+}
+
+impl Snapshot {
+    fn has_ended(&self) -> bool {
+        self.since.elapsed() >= KEPT_FOR
+    }
 }
 
 impl Default for KeptList {
     fn default() -> Self {
-        Self { routing: None, snapshots: Cache::new(MAX_KEPT_MARKS as u64, 1) }
+        Self { routing: None, snapshots: Cache::new(MAX_KEPT_MARKS as u64, 1), swept_at: Instant::now() }
     }
 }
 
 impl KeptWatermarks {
     /// Returns the marks of earlier calls, or else the current ones, which it keeps for later calls.
-    pub(super) fn snapshot(
+    pub(in crate::query) fn snapshot(
         &self,
         name: SnapshotName,
         site: &str,
@@ -104,18 +118,34 @@ impl KeptWatermarks {
 }
 
 impl KeptList {
-    fn find(&mut self, number: u64, site: &str) -> Option<&(Instant, Watermark)> {
-        self.snapshots.get(site, &number).filter(|(since, _)| since.elapsed() < KEPT_FOR)
+    fn find(&mut self, number: u64, site: &str) -> Option<&Snapshot> {
+        self.snapshots.get(site, &number).filter(|kept| !kept.has_ended())
+    }
+
+    /// Each site that was ever asked for would otherwise keep a snapshot, and a larger new one would give way to these.
+    fn drop_ended(&mut self) {
+        if self.swept_at.elapsed() < KEPT_FOR / 10 {
+            return;
+        }
+        self.swept_at = Instant::now();
+        let ended = self.snapshots.by_owner().flatten().filter(|(_, kept)| kept.has_ended());
+        for (site, number) in Vec::from_iter(ended.map(|(&number, kept)| (kept.site.clone(), number))) {
+            self.snapshots.remove(&site, &number);
+        }
     }
 
     fn first_marks(&mut self, number: u64, site: &str, mut watermark: Watermark) -> Watermark {
-        let (since, mut kept) =
-            self.find(number, site).cloned().unwrap_or((Instant::now(), Watermark::default()));
+        self.drop_ended();
+        let mut kept = self.find(number, site).cloned().unwrap_or_else(|| Snapshot {
+            site: site.to_owned(),
+            since: Instant::now(),
+            watermark: Watermark::default(),
+        });
         for (shard, mark) in &mut watermark.shards {
-            *mark = Arc::clone(kept.shards.entry(*shard).or_insert_with(|| Arc::clone(mark)));
+            *mark = Arc::clone(kept.watermark.shards.entry(*shard).or_insert_with(|| Arc::clone(mark)));
         }
-        let marks = kept.shards.values().map(|mark| 1 + mark.len()).sum::<usize>().max(1);
-        self.snapshots.insert(site, number, (since, kept), marks as u64);
+        let marks = kept.watermark.shards.values().map(|mark| 1 + mark.len()).sum::<usize>().max(1);
+        self.snapshots.insert(site, number, kept, marks as u64);
         watermark
     }
 }
@@ -133,13 +163,13 @@ impl QueryExecutor {
         if !list.routing.as_ref()?.is_as_complete_as(&name.routing) {
             return None;
         }
-        let kept = &list.find(name.number, site)?.1.shards;
+        let kept = &list.find(name.number, site)?.watermark.shards;
         let marks = shards.iter().map(|shard| Some((shard.id(), Arc::clone(kept.get(&shard.id())?))));
         Some(Watermark { shards: marks.collect::<Option<_>>()? })
     }
 
     /// Returns the marks of a snapshot. New ones include all acknowledged blocks. Those of all sites are too large to keep, so they hold for one call.
-    pub(super) async fn watermark(
+    pub(in crate::query) async fn watermark(
         &self,
         job: &Job,
         name: SnapshotName,
@@ -193,5 +223,6 @@ mod tests {
         assert!(list.find(9, "quiet.example").is_some());
         tokio::time::advance(KEPT_FOR).await;
         assert_eq!(offer(&mut list, 1, 3), 3);
+        assert_eq!(list.snapshots.size(), 1 + 3, "ended snapshots take no room");
     }
 }

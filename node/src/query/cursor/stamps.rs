@@ -1,15 +1,12 @@
-//! Stamps: numbers that change with the events of a site in a range of time.
-//!
-//! Owns: deriving them from the records of the catalog and the sizes of uncommitted buckets. No file is read.
-//! Does not own: the caches that rely on them (`tidemark-coordinator`).
+//! Stamps: digests of the commits and positions within a range of time. They change with its events, and need no file.
 //!
 //! A stamp also changes if the same events take another form, by a commit or a compaction.
 
-use super::job::Job;
-use super::segment_selection::may_have_site;
 use super::watermark::{SnapshotName, Watermark};
-use super::{QueryExecutor, QueryRefused};
 use crate::committed::history::HistoryError;
+use crate::query::job::Job;
+use crate::query::segment_selection::may_have_site;
+use crate::query::{QueryExecutor, QueryRefused};
 use crate::shard::ShardReader;
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,19 +1,27 @@
-//! The events of a site on this node at one moment, and their changes since earlier moments.
+//! The cursor: how far a node has come in the events of a site.
 //!
-//! Owns: the one visit to each shard for all live queries of a call, and proving that a commit has only moved events.
-//! Does not own: copying events (`tidemark_model::data::frame`), their effect on a query (`kept`).
+//! Events only arrive, and then move from the shards into commits. So two things name all of them: the commits, and the number of events in each
+//! uncommitted bucket. Readers use them in three ways:
 //!
-//! Invariant: between two moments, each bucket has gained exactly its new events, or it is reported as unknown.
+//! * The queries of a screen read up to the same positions, the [`watermark`], so that their numbers add up.
+//! * A live query keeps its cursor. One visit to each shard gives the next one, and the events in between, for all queries of a call.
+//! * A coordinator keeps an answer while both have the same digest for its range: see [`stamps`].
 //!
-//! A read at a moment sees further events if a bucket is committed or rebuilt meanwhile. That bucket is unknown at the next moment, so
+//! Invariant: between two cursors, each bucket has gained exactly its new events, or it is reported as unknown.
+//!
+//! A read at a cursor sees further events if a bucket is committed or rebuilt meanwhile. That bucket is unknown at the next cursor, so
 //! these events are not added twice.
 
-use super::spans::{
+mod stamps;
+pub(crate) mod watermark;
+
+use super::QueryExecutor;
+use super::job::Job;
+use super::live::spans::{
     ALL_TIME, Span, buckets, needed_spans, overlap, replaced_spans, span_of_bucket, span_of_day,
 };
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::segment_selection::may_have_site;
-use crate::query::watermark::{ShardMark, Watermark};
 use crate::shard::{ShardFrames, ShardReader, ShardResources};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,9 +34,10 @@ use tidemark_model::data::frame::{Frame, FramePosition, NewEvents};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::Query;
+use watermark::{ShardMark, Watermark};
 
 /// It holds no events.
-pub(super) struct Moment {
+pub(super) struct Cursor {
     pub(super) history: Arc<History>,
     pub(super) watermark: Arc<Watermark>,
     /// Buckets of which the shards may have events of the site.
@@ -41,9 +50,9 @@ pub(super) struct Moment {
     unreadable: BTreeMap<(ShardId, BucketStart), Option<usize>>,
 }
 
-/// Difference between an earlier moment and the current one.
+/// Difference between an earlier cursor and the current one.
 pub(super) struct Changes {
-    since: Arc<Moment>,
+    since: Arc<Cursor>,
     /// Times that the queries read. Other events are left out.
     wanted: Vec<Span>,
     pub(super) events: NewEvents,
@@ -63,10 +72,10 @@ pub(super) struct Sources {
     pub(super) site: Option<String>,
 }
 
-/// The moment of a call, and the changes since each moment that one of its queries has reached.
-pub(in crate::query) struct Tick {
+/// The cursor of a call, and the changes since each cursor that one of its queries has reached.
+pub(super) struct Tick {
     pub(super) sources: Sources,
-    pub(super) moment: Arc<Moment>,
+    pub(super) cursor: Arc<Cursor>,
     changes: Vec<Changes>,
 }
 
@@ -75,8 +84,43 @@ pub(super) struct Visit {
     sources: Sources,
     marks: Arc<Watermark>,
     changes: Vec<Changes>,
-    now: Moment,
+    now: Cursor,
     reached: Watermark,
+}
+
+impl QueryExecutor {
+    /// Returns the cursor at `marks`, and the changes for queries at earlier ones; `None` if the shards cannot be read now.
+    pub(super) async fn visit(
+        &self,
+        call: &Job,
+        shards: &Arc<[ShardReader]>,
+        site: Option<&str>,
+        marks: Arc<Watermark>,
+        readers: &[(&Query, &Arc<Cursor>)],
+    ) -> Option<Tick> {
+        // If the copies exceed its memory, the call goes on.
+        let copying = self.budgets.start_within(call, call.owner().clone());
+        for is_retry in [false, true] {
+            let _pause = if is_retry { Some(self.history.hand_over.pause().await) } else { None };
+            let _turn = if is_retry { None } else { self.tick_turns.acquire().await.ok() };
+            let sources = self.sources(shards, site);
+            let changes = sources.wanted_changes(readers, &copying.allowance);
+            let visit = sources.begin_visit(Arc::clone(&marks), changes)?;
+            if let Some(tick) = call.run(move || visit_shards(vec![visit])?.pop()).await.ok()? {
+                return Some(tick);
+            }
+        }
+        None
+    }
+
+    pub(super) fn sources(&self, shards: &Arc<[ShardReader]>, site: Option<&str>) -> Sources {
+        Sources {
+            shards: Arc::clone(shards),
+            committed: self.history.committed(),
+            resources: Arc::clone(&self.resources),
+            site: site.map(str::to_owned),
+        }
+    }
 }
 
 /// Visits each shard once for several sites, which have the same shards and commits. Returns `None` if an actor must do work first.
@@ -117,7 +161,7 @@ impl Visit {
                 }
             }
         }
-        Tick { sources, moment: Arc::new(now), changes }
+        Tick { sources, cursor: Arc::new(now), changes }
     }
 }
 
@@ -126,23 +170,23 @@ impl Tick {
         self.changes.iter().flat_map(|changes| &changes.frames).map(Frame::row_count).sum()
     }
 
-    pub(in crate::query) fn watermark(&self) -> Arc<Watermark> {
-        Arc::clone(&self.moment.watermark)
+    pub(super) fn watermark(&self) -> Arc<Watermark> {
+        Arc::clone(&self.cursor.watermark)
     }
 
-    /// Returns `None` for a query that has begun at this moment.
-    pub(super) fn changes_since(&self, moment: &Arc<Moment>) -> Option<&Changes> {
-        self.changes.iter().find(|changes| Arc::ptr_eq(&changes.since, moment))
+    /// Returns `None` for a query that has begun at this cursor.
+    pub(super) fn changes_since(&self, cursor: &Arc<Cursor>) -> Option<&Changes> {
+        self.changes.iter().find(|changes| Arc::ptr_eq(&changes.since, cursor))
     }
 
     /// Reads the frames of a query's `active`. Returns `None` if memory lacks some.
     pub(super) fn read_window(&self, query: &Query, mut read: impl FnMut(&Frame)) -> Option<()> {
         let first = query.active_from()?;
         let mut starts: BTreeSet<BucketStart> = buckets(first.time()..query.as_of.plus(MAX_AHEAD)).collect();
-        starts.extend(self.moment.uncommitted.iter().copied());
+        starts.extend(self.cursor.uncommitted.iter().copied());
         starts.extend(self.sources.committed.tables().iter().map(|(start, _)| start));
         for &start in starts.range(first..) {
-            self.sources.read_bucket(start, self.sources.site(), &self.moment.watermark, &mut read)?;
+            self.sources.read_bucket(start, self.sources.site(), &self.cursor.watermark, &mut read)?;
         }
         Some(())
     }
@@ -153,10 +197,10 @@ impl Sources {
         self.site.as_deref()
     }
 
-    /// Returns empty changes for each moment that some of the queries have reached.
+    /// Returns empty changes for each cursor that some of the queries have reached.
     pub(super) fn wanted_changes(
         &self,
-        readers: &[(&Query, &Arc<Moment>)],
+        readers: &[(&Query, &Arc<Cursor>)],
         allowance: &Allowance,
     ) -> Vec<Changes> {
         let mut all: Vec<Changes> = Vec::new();
@@ -165,7 +209,7 @@ impl Sources {
                 continue;
             }
             let queries =
-                readers.iter().filter(|(_, moment)| Arc::ptr_eq(moment, since)).map(|&(query, _)| query);
+                readers.iter().filter(|(_, cursor)| Arc::ptr_eq(cursor, since)).map(|&(query, _)| query);
             let dimensions = queries.clone().flat_map(Query::dimension_names);
             all.push(Changes {
                 since: Arc::clone(since),
@@ -178,9 +222,9 @@ impl Sources {
         all
     }
 
-    /// Prepares the way to the current moment, or to that of the marks. Returns `None` until the commits are known.
+    /// Prepares the way to the current cursor, or to that of the marks. Returns `None` until the commits are known.
     pub(super) fn begin_visit(self, marks: Arc<Watermark>, changes: Vec<Changes>) -> Option<Visit> {
-        let now = Moment {
+        let now = Cursor {
             history: Arc::clone(self.committed.history()?),
             watermark: Arc::default(),
             uncommitted: BTreeSet::new(),
@@ -191,14 +235,14 @@ impl Sources {
         Some(Visit { sources: self, marks, changes, now, reached: Watermark::default() })
     }
 
-    /// Returns the positions of a shard's frames, and notes its other state in the moment.
+    /// Returns the positions of a shard's frames, and notes its other state in the cursor.
     fn mark(
         &self,
         id: ShardId,
         shard: &ShardFrames,
         earlier: Option<&ShardMark>,
-        last: Option<&Moment>,
-        now: &mut Moment,
+        last: Option<&Cursor>,
+        now: &mut Cursor,
     ) -> ShardMark {
         let mut mark = ShardMark::new();
         for &(start, blocks) in &shard.unreadable {
@@ -262,7 +306,7 @@ impl Sources {
     }
 
     /// Checks that new records have no events but those that the shards had.
-    fn compare_commits(&self, now: &Moment, Changes { since, unknown, .. }: &mut Changes) {
+    fn compare_commits(&self, now: &Cursor, Changes { since, unknown, .. }: &mut Changes) {
         let then = &since.history;
         if Arc::ptr_eq(then, &now.history) {
             return;
@@ -282,7 +326,7 @@ impl Sources {
         }
     }
 
-    fn has_unseen_commit(&self, then: &Moment, now: &Moment, start: BucketStart) -> bool {
+    fn has_unseen_commit(&self, then: &Cursor, now: &Cursor, start: BucketStart) -> bool {
         let known = then.history.bucket(start).commits;
         let commits = now.history.bucket(start).commits;
         if commits.len() == known.len() {
@@ -340,7 +384,7 @@ impl Sources {
     }
 }
 
-impl Moment {
+impl Cursor {
     /// Returns false if a read of this time would find nothing.
     pub(super) fn may_have_events(&self, span: &Span, site: Option<&str>) -> bool {
         let is_within = |start: &BucketStart| span.contains(&start.time());
@@ -377,7 +421,7 @@ impl Moment {
             .is_some_and(|(then, later)| !later.shares_frame(then) && later.events() > 0)
     }
 
-    /// Returns true if later commits have just the events of this moment. Tables lose none, so equal numbers in them mean equal events.
+    /// Returns true if later commits have just the events of this cursor. Tables lose none, so equal numbers in them mean equal events.
     fn explains(
         &self,
         id: ShardId,
