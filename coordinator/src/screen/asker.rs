@@ -174,6 +174,10 @@ impl Asker {
         Ok(self.evaluation.memory.grow(bytes)?)
     }
 
+    pub(super) fn repeats(&self) -> Option<&Repeats> {
+        self.repeats.as_deref()
+    }
+
     pub(crate) fn is_live(&self) -> bool {
         self.repeats.is_some()
     }

@@ -5,18 +5,21 @@
 
 mod asking;
 mod cache;
+mod shown;
 
 pub(crate) use cache::FactsCache;
+pub(super) use shown::for_list;
 
 use super::asker::reuse_time;
 use super::{Asker, add_gaps, agreement, lock};
 use crate::query::AnswerError;
 use cache::{Entry, FEW_PAGES, SiteKey, Stamps};
 use futures::future::join_all;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_model::pages::{Days, Fact, FactSource, Lookup, PageFacts, PageViews, is_name};
+use tidemark_model::query::stories::fields::FactsByUrl;
 use tidemark_model::query::{Field, Predicate, QueryError};
 use tidemark_proto::v1::{self, Cause};
 use tokio::time::{Instant, timeout};
@@ -27,11 +30,13 @@ const PAGES_AT_ONCE: usize = 19_000;
 /// Facts of some pages of a site.
 #[derive(Default)]
 pub(super) struct Pages {
-    pub(super) by_url: HashMap<String, Arc<PageFacts>>,
+    pub(super) by_url: FactsByUrl,
     /// Facts of the incomplete answers that the lookup rests on.
     pub(super) gaps: Vec<v1::Facts>,
     /// Set if only totals are left of some page. That changes no number unless facts group or filter.
     pub(super) lost: Option<v1::Facts>,
+    /// End of the time in which live answers use all of these without a check.
+    reused_until: Option<Instant>,
     unreserved_bytes: usize,
 }
 
@@ -53,8 +58,9 @@ impl Pages {
     }
 
     fn add(&mut self, url: &str, entry: &Entry) {
-        self.by_url.insert(url.to_owned(), Arc::clone(&entry.finding.facts));
-        self.unreserved_bytes += url.len() + entry.finding.facts.bytes();
+        Arc::make_mut(&mut self.by_url).insert(url.to_owned(), Arc::clone(&entry.finding.facts));
+        self.unreserved_bytes += page_bytes(url, &entry.finding.facts);
+        self.reused_until = self.reused_until.into_iter().chain([entry.reused_until]).min();
         if self.gaps.is_empty() {
             self.gaps.extend(entry.gap.as_deref().cloned());
         }
@@ -71,17 +77,11 @@ pub(super) async fn lookup(
     urls: &[&str],
     facts: &[Fact],
 ) -> Result<Pages, AnswerError> {
-    let mut urls = urls.to_vec();
-    urls.retain(|url| is_name(url));
-    urls.sort_unstable();
-    urls.dedup();
-    let finder = FactFinder::new(asker, site, facts);
-    let mut pages = Pages { by_url: HashMap::with_capacity(urls.len()), ..Pages::default() };
-    for batch in urls.chunks(PAGES_AT_ONCE) {
-        Box::pin(finder.add_pages(batch.to_vec(), &mut pages)).await?;
-        asker.reserve(std::mem::take(&mut pages.unreserved_bytes))?;
-    }
-    Ok(pages)
+    FactFinder::new(asker, site, facts).find(urls.to_vec()).await
+}
+
+fn page_bytes(url: &str, facts: &PageFacts) -> usize {
+    url.len() + facts.bytes()
 }
 
 /// Returns the pages of a site that pass filters on facts, like `author`. It looks up only those with a view that passes one of them.
@@ -118,8 +118,7 @@ pub(super) async fn matching(
         }
     }
     let mut pages = lookup(asker, site, &urls, &wanted).await?;
-    pages
-        .by_url
+    Arc::make_mut(&mut pages.by_url)
         .retain(|_, facts| conditions.iter().all(|(fact, predicate)| facts.passes(site, *fact, predicate)));
     Ok(Some(pages))
 }
@@ -129,6 +128,8 @@ struct FactFinder<'a> {
     cache: &'a FactsCache,
     key: Arc<SiteKey>,
     source: FactSource,
+    /// True if a live list has gained a page. The stamp of its last hours would be outdated before it is of use.
+    has_new_events: bool,
 }
 
 impl<'a> FactFinder<'a> {
@@ -140,7 +141,20 @@ impl<'a> FactFinder<'a> {
             cache: &asker.screens().page_facts,
             key: Arc::new(SiteKey::new(site, asker.scope(), facts)),
             source: FactSource::new(site, asker.schema(), asker.calendar(site), asker.now()).only(facts),
+            has_new_events: false,
         }
+    }
+
+    async fn find(&self, mut urls: Vec<&str>) -> Result<Pages, AnswerError> {
+        urls.retain(|url| is_name(url));
+        urls.sort_unstable();
+        urls.dedup();
+        let mut pages = Pages::default();
+        for batch in urls.chunks(PAGES_AT_ONCE) {
+            Box::pin(self.add_pages(batch.to_vec(), &mut pages)).await?;
+            self.asker.reserve(std::mem::take(&mut pages.unreserved_bytes))?;
+        }
+        Ok(pages)
     }
 
     async fn add_pages(&self, mut urls: Vec<&str>, pages: &mut Pages) -> Result<(), AnswerError> {
@@ -159,11 +173,7 @@ impl<'a> FactFinder<'a> {
         if urls.len() <= FEW_PAGES {
             lock(&announced).extend(urls.iter().map(|&url| url.to_owned()));
         }
-        // A live list with a new page has new events, so the stamp of its last hours would be outdated before it is of use.
-        let is_busy = self.asker.is_live()
-            && urls.len() <= FEW_PAGES
-            && self.cache.get(&self.key, &urls, |_| true).iter().any(Option::is_none);
-        let (stamps, ()) = tokio::join!(self.stamps(!is_busy), tokio::task::yield_now());
+        let (stamps, ()) = tokio::join!(self.stamps(), tokio::task::yield_now());
         self.move_cached(&mut urls, &stamps, pages);
         if urls.is_empty() {
             return Ok(());
@@ -187,11 +197,11 @@ impl<'a> FactFinder<'a> {
         Ok(())
     }
 
-    async fn stamps(&self, with_last_hours: bool) -> Stamps {
+    async fn stamps(&self) -> Stamps {
         let asking = Days::ALL.map(|days| async move {
             let range = self.source.range(days);
             let stamp = match days {
-                Days::LastHours if !with_last_hours => None,
+                Days::LastHours if self.has_new_events => None,
                 _ if range.is_empty() => Some(0),
                 _ => self.asker.stamp(&self.key.site, range.start, range.end).await,
             };

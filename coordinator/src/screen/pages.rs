@@ -39,7 +39,13 @@ pub(super) fn answer<'a>(asker: &'a Asker, plan: &'a Plan) -> BoxFuture<'a, Resu
             return select_and_regroup(asker, (*plan.wire).clone(), &plan.query).await;
         };
         let mut answer = select_and_regroup(asker, labels.rows.clone(), &plan.query).await?;
-        let lookup = Lookup::run(asker, labels.pages(&answer)).await?;
+        let lookup = match plan.query.site.only() {
+            Some(site) => Lookup::default().with(
+                site.to_owned(),
+                facts::for_list(asker, site, &labels.urls(&answer), &labels.facts()).await?,
+            ),
+            None => Lookup::run(asker, labels.pages(&answer)).await?,
+        };
         labels.insert(&mut answer, &lookup.pages, &|bytes| asker.reserve(bytes))?;
         for gap in &lookup.gaps {
             add_gaps(&mut answer, gap);

@@ -260,6 +260,40 @@ async fn a_list_with_titles_also_says_that_it_is_delayed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_page_returns_to_a_list_without_a_lookup_and_gets_its_new_headline_with_the_next_check() {
+    let cluster = PausedCluster::of(1).await;
+    let read = |url: &str, title: &str, readers: u32| {
+        cluster.ingest(
+            (0..readers)
+                .map(|reader| event("s.de", url, &format!("v{reader}"), &[("title", title)]))
+                .collect(),
+        );
+    };
+    // Checks are 50 times as far apart as a lookup takes.
+    cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_millis(200)));
+    read("/a", "Ferry", 10);
+    let query = v1::Query { group_by: vec!["url".into(), "url.title".into()], ..by_url(1) };
+    let mut subscriber = Subscriber::of(&cluster, query).await;
+    subscriber.settle().await;
+    read("/b", "Storm", 11);
+    tokio::time::sleep(60 * EVERY).await;
+    read("/b", "Storm", 1);
+    subscriber.settle().await;
+    assert_eq!(subscriber.json()["rows"], json!([["/b", "Storm", 12]]));
+
+    read("/a", "Ferry is late", 20);
+    subscriber.settle().await;
+    assert_eq!(subscriber.json()["rows"], json!([["/a", "Ferry", 30]]));
+    tokio::time::sleep(30 * EVERY).await;
+    subscriber.settle().await;
+    assert_eq!(subscriber.json()["rows"], json!([["/a", "Ferry is late", 30]]));
+
+    cluster.nodes[0].take_calls();
+    tokio::time::sleep(30 * EVERY).await;
+    assert_eq!(cluster.nodes[0].take_calls(), [], "a list without new events asks nothing");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_subscriber_that_reconnects_to_another_coordinator_gets_only_the_changes() {
     let cluster = PausedCluster::of(2).await;
     cluster.ingest(views(0..100));

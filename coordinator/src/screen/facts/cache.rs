@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 /// Memory of a page in the cache, without its URL and entries.
 const PAGE_BYTES: usize = 192;
+const MAX_CHECK_DISTANCE: Duration = Duration::from_millis(500);
 /// Lookups for up to this many pages have a queue of their own, so that a top list does not wait for the stories of a year.
 pub(super) const FEW_PAGES: usize = 500;
 
@@ -88,8 +89,8 @@ type Queue = tokio::sync::Mutex<()>;
 
 pub(crate) struct FactsCache {
     by_url: Mutex<Cache<String, Vec<Arc<Entry>>>>,
-    /// Times that lie ahead, by site.
-    next_checks: Mutex<BTreeMap<String, Instant>>,
+    /// Times that lie ahead.
+    next_checks: Mutex<BTreeMap<SiteKey, Instant>>,
     /// The flag marks the queue for many pages.
     queues: Mutex<BTreeMap<(SiteKey, bool), Weak<Queue>>>,
 }
@@ -135,12 +136,20 @@ impl FactsCache {
     pub(super) fn next_check(&self, key: &SiteKey, cost: Duration) -> Instant {
         let now = Instant::now();
         let mut checks = lock(&self.next_checks);
-        if let Some(&at) = checks.get(&key.site).filter(|&&at| now < at) {
+        if let Some(&at) = checks.get(key).filter(|&&at| now < at) {
             return at;
         }
         checks.retain(|_, at| now < *at);
-        let at = now + reuse_time(cost * (1 + checks.len() as u32));
-        checks.insert(key.site.clone(), at);
+        let sites = 1 + checks.keys().filter(|other| other.site != key.site).count() as u32;
+        let mut at = now + reuse_time(cost * sites);
+        // After a restart, all screens open at once. Their checks would then delay the same update, again and again.
+        let distance = MAX_CHECK_DISTANCE.min((at - now) / (2 * sites));
+        for other in BTreeSet::from_iter(checks.values().copied()).into_iter().rev() {
+            if other < at + distance && at < other + distance {
+                at = (other - distance).max(now + distance);
+            }
+        }
+        checks.insert(key.clone(), at);
         at
     }
 
@@ -225,6 +234,14 @@ mod tests {
             assert_eq!((check - start).as_secs(), second);
             tokio::time::advance(Duration::from_secs(1)).await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn sites_that_open_at_once_have_their_checks_one_after_another() {
+        let cache = FactsCache::new(u64::MAX);
+        let checks = ["a", "b", "c"]
+            .map(|site| cache.next_check(&SiteKey::new(site, None, &Fact::ALL), Duration::from_secs(1)));
+        assert_eq!(checks.map(|at| (at - Instant::now()).as_millis()), [30_000, 29_500, 29_000]);
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(super) async fn judge(
     }
     let urls = ages.pages(&own);
     let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
-    let pages = facts::lookup(asker, ages.site(), &urls, &Story::FACTS).await?;
+    let pages = facts::for_list(asker, ages.site(), &urls, &Story::FACTS).await?;
     pages.add_gaps_to(&mut own);
     let is_complete = Completeness::from(&own) == Completeness::Complete;
     let zone = asker.calendar(ages.site()).timezone;

@@ -71,7 +71,10 @@ pub fn fact_fields(schema: &Schema) -> Vec<String> {
 
 /// Facts that were looked up, by site and URL.
 #[derive(Debug, Default)]
-pub struct KnownPages(pub BTreeMap<String, HashMap<String, Arc<PageFacts>>>);
+pub struct KnownPages(pub BTreeMap<String, FactsByUrl>);
+
+/// Facts of some pages of one site.
+pub type FactsByUrl = Arc<HashMap<String, Arc<PageFacts>>>;
 
 impl KnownPages {
     pub(super) fn get(&self, site: &str, url: &str) -> &PageFacts {
@@ -132,7 +135,7 @@ pub(super) fn plain_filters(query: &v1::Query) -> Vec<v1::Filter> {
 
 /// Writes several authors or tags as one text, like the list of a filter.
 pub(super) fn join_items(items: &[&str]) -> String {
-    items.iter().map(|item| format_value(item)).collect::<Vec<_>>().join(", ")
+    items.iter().map(|item| format_value(item)).reduce(|list, item| list + ", " + &item).unwrap_or_default()
 }
 
 /// Splits the authors or tags that stand beside their page in an answer.

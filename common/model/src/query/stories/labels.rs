@@ -65,13 +65,27 @@ impl Labels {
     /// Returns the pages in the answer to [`rows`](Self::rows).
     pub fn pages(&self, answer: &v1::Answer) -> WantedPages {
         let mut pages = WantedPages::default();
-        pages.facts.extend(self.labels.iter().map(|label| label.field.fact));
+        pages.facts.extend(self.facts());
         for row in &answer.rows {
             for labels in self.by_page() {
                 pages.add(self.site(row), text(row, labels[0].page_column));
             }
         }
         pages
+    }
+
+    /// Returns their URLs, which may repeat.
+    pub fn urls<'a>(&self, answer: &'a v1::Answer) -> Vec<&'a str> {
+        answer
+            .rows
+            .iter()
+            .flat_map(|row| self.by_page().map(|labels| text(row, labels[0].page_column)))
+            .collect()
+    }
+
+    /// Returns the facts that the labels show.
+    pub fn facts(&self) -> Vec<Fact> {
+        self.labels.iter().map(|label| label.field.fact).collect()
     }
 
     /// Inserts the labels into that answer. Calls `reserve` with the bytes of the labels.
