@@ -28,7 +28,7 @@ pub struct Plan {
     pub wire: Arc<v1::Query>,
     /// Work beyond that of the nodes.
     pub stages: Arc<Stages>,
-    /// What the nodes are asked. Unless the plan [is plain](Self::is_plain), it only stands in: it has the same site, times and permissions.
+    /// Query for the nodes. Unless the plan [is plain](Self::is_plain), it only stands in: it has the same site, times and permissions.
     pub query: Arc<Query>,
 }
 
