@@ -25,7 +25,7 @@ use crate::data::web::story::date::Publication;
 use crate::pages::{Fact, PageFacts};
 use crate::query::stories::goal::has_goal;
 use crate::query::{MAX_LIMIT, Query};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::time::Duration;
 use tidemark_proto::v1;
@@ -168,10 +168,14 @@ impl<'a> Ages<'a> {
 
     /// Returns the page of each row of a list, or the single page.
     pub fn pages(&self, own: &v1::Answer) -> Vec<String> {
-        match self.wire.group_by.iter().position(|field| field == "url") {
+        match self.url_column() {
             Some(column) => own.rows.iter().map(|row| text(row, column).to_owned()).collect(),
             None => self.single_page().into_iter().collect(),
         }
+    }
+
+    fn url_column(&self) -> Option<usize> {
+        self.wire.group_by.iter().position(|field| field == "url")
     }
 
     /// Returns the single page as rows spell it. People paste whole addresses.
@@ -393,15 +397,15 @@ impl<'a> Ages<'a> {
     }
 
     /// Adds the standings of its pages to an answer. With [`Mode::Weeks`], the other rows keep the comparison that they have.
-    pub fn finish(&self, mut own: v1::Answer, standings: &BTreeMap<String, Vec<Standing>>) -> v1::Answer {
+    pub fn finish(&self, mut own: v1::Answer, standings: &HashMap<String, Vec<Standing>>) -> v1::Answer {
         let keys = usize::from(has_steps(self.wire)) + self.wire.group_by.len();
         let no_story = [Standing::from(self.obstacle.unwrap_or(Reason::NotAStory))];
         if let Some(url) = self.single_page() {
             let standings = standings.get(&url).map_or(&no_story[..], Vec::as_slice);
             own.rows = standings.iter().map(|standing| self.single_row(standing)).collect();
-        } else {
-            for (url, row) in self.pages(&own).iter().zip(&mut own.rows) {
-                match standings.get(url).and_then(|standings| standings.first()) {
+        } else if let Some(column) = self.url_column() {
+            for row in &mut own.rows {
+                match standings.get(text(row, column)).and_then(|standings| standings.first()) {
                     Some(standing) => self.set_cells(row, keys, standing),
                     None if self.mode == Mode::Age => self.set_cells(row, keys, &no_story[0]),
                     None => row.values.extend(STORY_COLUMNS.map(|_| v1::Value::default())),

@@ -171,6 +171,7 @@ impl JudgedMeasures {
         judgements: impl IntoIterator<Item = Judgement>,
     ) {
         row.values.truncate(keys + self.0.len());
+        row.values.reserve_exact(self.0.len() * Part::ALL.len() + STORY_COLUMNS.len());
         for (measure, judgement) in self.0.iter().zip(judgements) {
             row.values.extend(measure.cells(judgement));
         }

@@ -10,7 +10,7 @@
 //! Invariant: each peer was counted from its publication until the end of the comparison, so all ages have the same peers.
 
 use super::rule::{against_stories, median};
-use super::{BUCKET, Curve, HOUR, Judgement, Reason, floor};
+use super::{BUCKET, Curve, DAY, HOUR, Judgement, Reason, floor};
 use crate::data::time::EventTime;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,6 +24,8 @@ const SLICE: Duration = Duration::from_secs(1_800);
 const SLICES: u32 = (MAX_AGE.as_secs() / SLICE.as_secs()) as u32;
 /// Share of the mean traffic that each hour has at least. An hour without views would make any view remarkable.
 const QUIETEST_HOUR: f64 = 0.03;
+/// A day without any view is an outage if the hours before and after it have this many. No weekend begins and ends so suddenly.
+const BUSY_HOUR: f64 = 100.0;
 
 /// Page with a time of publication.
 #[derive(Clone, Debug)]
@@ -61,6 +63,8 @@ pub struct Sample {
     counted_from: Option<EventTime>,
     /// Time until which the views of the peers are known.
     known_until: EventTime,
+    /// Times in which nothing was counted, ascending.
+    outages: Vec<Range<EventTime>>,
     /// Ordinary views of each hour of UTC.
     rhythm: [f64; 24],
     /// Views of a story per unit of traffic, for each slice of ages.
@@ -69,14 +73,21 @@ pub struct Sample {
 
 impl Sample {
     /// Makes a sample of stories whose views are known until a time. `traffic` has the site's views by bucket.
-    pub fn new(mut stories: Vec<Story>, traffic: &BTreeMap<EventTime, f64>, known_until: EventTime) -> Self {
+    pub fn new(
+        mut stories: Vec<Story>,
+        traffic: &BTreeMap<EventTime, f64>,
+        outages: Vec<Range<EventTime>>,
+        known_until: EventTime,
+    ) -> Self {
         let counted_from = traffic.keys().next().map(|first| first.plus(BUCKET));
         stories.retain(|story| Some(story.published.min(story.stated.start)) >= counted_from);
+
         let mut sample = Self {
             peers: Vec::new(),
             counted_from,
             known_until,
-            rhythm: rhythm(traffic),
+            rhythm: rhythm(traffic, &outages),
+            outages,
             interest: Vec::new(),
         };
         sample.interest = (0..SLICES).map(|slice| sample.interest_at(&stories, slice * SLICE)).collect();
@@ -95,6 +106,18 @@ impl Sample {
         size_of::<Self>() + size_of_val(self.interest.as_slice()) + peers.sum::<usize>()
     }
 
+    /// Returns the start of the first outage in a story's life.
+    fn counted_until(&self, story: &Story) -> EventTime {
+        self.outages
+            .iter()
+            .find(|outage| story.published.min(story.stated.start) < outage.end)
+            .map_or(EventTime::MAX, |outage| outage.start)
+    }
+
+    fn known_until(&self, peer: &Story) -> EventTime {
+        self.known_until.min(self.counted_until(peer))
+    }
+
     fn traffic_in_slice(&self, start: EventTime) -> f64 {
         let in_first_hour = floor(start, HOUR).plus(HOUR).since(start).min(SLICE).div_duration_f64(SLICE);
         let hour = hour_of_day(start);
@@ -104,7 +127,7 @@ impl Sample {
     fn interest_at(&self, stories: &[Story], age: Duration) -> f64 {
         let mut views = 0.0;
         let mut traffic = 0.0;
-        for story in stories.iter().filter(|story| story.published.plus(age) < self.known_until) {
+        for story in stories.iter().filter(|story| story.published.plus(age) < self.known_until(story)) {
             views += story.views_at(age + SLICE) - story.views_at(age);
             traffic += self.traffic_in_slice(story.published.plus(age));
         }
@@ -127,7 +150,8 @@ impl Sample {
         let mut yardstick = Yardstick {
             story,
             exposure: self.exposure(story.published),
-            is_counted: Some(story.published.min(story.stated.start)) >= self.counted_from,
+            is_counted: Some(story.published.min(story.stated.start)) >= self.counted_from
+                && story.published.plus(age) <= self.counted_until(story),
             peers: Vec::new(),
             section: "",
             until: horizon(age),
@@ -135,7 +159,7 @@ impl Sample {
         for section in [story.section.as_str(), ""] {
             for until in [horizon(age), age] {
                 let peers = self.peers.iter().filter(|Peer { story: other, .. }| {
-                    other.published.plus(until) <= self.known_until
+                    other.published.plus(until) <= self.known_until(other)
                         && (section.is_empty() || other.section == section)
                         && other.url != story.url
                 });
@@ -193,13 +217,30 @@ fn hour_of_day(time: EventTime) -> usize {
     time.as_unix_ms().div_euclid(HOUR.as_millis() as i64).rem_euclid(24) as usize
 }
 
+/// Returns the times in which a site was not counted, given all its views by bucket. With a filter, a paused campaign would look the same.
+pub fn outages(traffic: &BTreeMap<EventTime, f64>) -> Vec<Range<EventTime>> {
+    let is_busy = |start: EventTime| views_in_hour(traffic, start) >= BUSY_HOUR;
+    let silences = traffic.keys().zip(traffic.keys().skip(1)).map(|(last, &next)| last.plus(BUCKET)..next);
+    silences
+        .filter(|Range { start, end }| {
+            end.since(*start) >= DAY && is_busy(start.minus(HOUR)) && is_busy(*end)
+        })
+        .collect()
+}
+
+fn views_in_hour(traffic: &BTreeMap<EventTime, f64>, start: EventTime) -> f64 {
+    traffic.range(start..start.plus(HOUR)).map(|(_, views)| views).sum()
+}
+
 /// Returns the median views of each hour of the day, which one viral story does not move. Without a whole day of traffic, all hours are equal.
-fn rhythm(traffic: &BTreeMap<EventTime, f64>) -> [f64; 24] {
+fn rhythm(traffic: &BTreeMap<EventTime, f64>, outages: &[Range<EventTime>]) -> [f64; 24] {
     let mut by_hour: [Vec<f64>; 24] = Default::default();
     let first = traffic.keys().next().map(|&first| floor(first, HOUR));
     let hours = std::iter::successors(first, |hour| Some(hour.plus(HOUR)));
     for hour in hours.take_while(|hour| Some(hour) <= traffic.keys().next_back()) {
-        by_hour[hour_of_day(hour)].push(traffic.range(hour..hour.plus(HOUR)).map(|(_, views)| views).sum());
+        if !outages.iter().any(|outage| outage.contains(&hour)) {
+            by_hour[hour_of_day(hour)].push(views_in_hour(traffic, hour));
+        }
     }
     if by_hour.iter().any(Vec::is_empty) {
         return [1.0; 24];
@@ -208,4 +249,48 @@ fn rhythm(traffic: &BTreeMap<EventTime, f64>) -> [f64; 24] {
     let medians = by_hour.map(|days| median(days.into_iter()) + 0.5);
     let quietest = QUIETEST_HOUR * medians.iter().sum::<f64>() / 24.0;
     medians.map(|views| views.max(quietest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(hour: u32) -> EventTime {
+        EventTime::EPOCH.plus(hour * HOUR)
+    }
+
+    fn traffic(silent: &Range<u32>, views: f64) -> BTreeMap<EventTime, f64> {
+        let hours = (0..192).filter(|hour| !silent.contains(hour));
+        hours.flat_map(|hour| [(at(hour), 1.0), (at(hour + 1).minus(BUCKET), views - 1.0)]).collect()
+    }
+
+    #[test]
+    fn an_outage_is_a_silent_day_between_busy_hours() {
+        assert_eq!(outages(&traffic(&(30..54), BUSY_HOUR)), Vec::from_iter(Some(at(30)..at(54))));
+        assert_eq!(outages(&traffic(&(30..53), BUSY_HOUR)), []);
+        assert_eq!(outages(&traffic(&(30..54), BUSY_HOUR - 1.0)), []);
+    }
+
+    #[test]
+    fn stories_of_an_outage_are_neither_peers_nor_judged() {
+        let silent = 30..160;
+        let story = |hour: u32| {
+            let mut views = Curve::default();
+            for later in (hour..hour + 48).filter(|later| !silent.contains(later)) {
+                views.push(at(later)..at(later + 1), 50.0);
+            }
+            Story {
+                url: format!("/{hour}"),
+                stated: at(hour)..at(hour),
+                published: at(hour),
+                section: String::new(),
+                views,
+            }
+        };
+        let traffic = traffic(&silent, 1_000.0);
+        let sample = Sample::new((1..190).map(story).collect(), &traffic, outages(&traffic), at(192));
+        let judge = |hour| sample.yardstick(&story(hour), 2 * HOUR).judge(2 * HOUR);
+        assert_eq!(judge(190).range.map(|range| range.median.round()), Some(100.0));
+        assert_eq!([29, 159].map(|hour| judge(hour).verdict), [Err(Reason::BeforeCounting); 2]);
+    }
 }

@@ -5,12 +5,12 @@
 use super::{ask_all, ask_basis};
 use crate::query::AnswerError;
 use crate::screen::{Asker, Loaded, add_gaps, facts, is_lasting};
-use futures::future::{try_join, try_join_all};
-use std::collections::BTreeMap;
+use futures::future::{try_join_all, try_join3};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::usual::ages::{self, Ages, MAX_STORIES, Standing, ViewsQuery};
-use tidemark_model::usual::sample::{Sample, Story};
+use tidemark_model::usual::sample::{Sample, Story, outages};
 use tidemark_model::usual::{Completeness, Reason};
 use tidemark_proto::v1;
 
@@ -21,7 +21,7 @@ struct WithGaps<T> {
     gaps: Vec<v1::Facts>,
 }
 
-type Standings = BTreeMap<String, Vec<Standing>>;
+type Standings = HashMap<String, Vec<Standing>>;
 
 /// Judges the stories among the pages of an answer.
 pub(super) async fn judge(
@@ -29,7 +29,7 @@ pub(super) async fn judge(
     ages: &Ages<'_>,
     mut own: v1::Answer,
 ) -> Result<v1::Answer, AnswerError> {
-    let mut standings = Standings::new();
+    let mut standings = Standings::with_capacity(own.rows.len());
     if ages.obstacle.is_some() {
         return Ok(ages.finish(own, &standings));
     }
@@ -140,8 +140,13 @@ async fn load_sample(
     end: EventTime,
 ) -> Result<Loaded<WithGaps<Sample>>, AnswerError> {
     let traffic_queries: Vec<v1::Query> = days.iter().map(|&day| ages.traffic_query(day)).collect();
+    let unfiltered = Vec::from_iter(
+        traffic_queries.iter().map(|query| v1::Query { filters: Vec::new(), ..query.clone() }),
+    );
     let listing: Vec<_> = days.iter().skip(1).map(|&day| list_candidates(asker, ages, day)).collect();
-    let (traffic, candidates) = try_join(ask_all(asker, &traffic_queries), try_join_all(listing)).await?;
+    let (traffic, all_traffic, candidates) =
+        try_join3(ask_all(asker, &traffic_queries), ask_all(asker, &unfiltered), try_join_all(listing))
+            .await?;
     // A lookup reads the same recent days for any stories, so the whole week has one.
     let mut urls: Vec<&str> = Vec::new();
     for listed in &candidates {
@@ -151,7 +156,7 @@ async fn load_sample(
     urls.dedup();
     let pages = facts::lookup(asker, ages.site(), &urls, &Story::FACTS).await?;
 
-    let mut gaps = [incomplete_facts(&traffic), pages.gaps.clone()].concat();
+    let mut gaps = [incomplete_facts(&traffic), incomplete_facts(&all_traffic), pages.gaps.clone()].concat();
     gaps.extend(candidates.iter().flat_map(|listed| listed.gaps.clone()));
     let zone = asker.calendar(ages.site()).timezone;
     let stated = urls.iter().filter_map(|url| Story::from_facts(url, pages.get(url), &zone));
@@ -164,7 +169,8 @@ async fn load_sample(
         let queries = ages.peer_queries(day, &stories);
         loading.push(load_views(asker, ages, stories, queries));
     }
-    let buckets = traffic.iter().flat_map(ages::traffic).collect();
+    let [buckets, all_buckets] =
+        [traffic, all_traffic].map(|days| days.iter().flat_map(ages::traffic).collect());
     let mut stories = Vec::new();
     for peers in try_join_all(loading).await? {
         if peers.gaps.is_empty() {
@@ -174,7 +180,7 @@ async fn load_sample(
     }
     // The sample does without the days that are no longer stored.
     gaps.retain(|facts| !is_lasting(facts));
-    let sample = Sample::new(stories, &buckets, end);
+    let sample = Sample::new(stories, &buckets, outages(&all_buckets), end);
     Ok(Loaded { bytes: sample.bytes(), is_lasting: gaps.is_empty(), value: WithGaps { value: sample, gaps } })
 }
 

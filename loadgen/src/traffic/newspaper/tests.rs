@@ -305,7 +305,7 @@ fn stories_and_traffic(from: EventTime, now: EventTime) -> (Vec<Story>, BTreeMap
 #[test]
 fn the_top_story_is_better_than_usual_at_whatever_hour_the_demo_starts() {
     let (stories, traffic) = stories_and_traffic(NOW.minus(7 * DAY), NOW);
-    let sample = Sample::new(stories, &traffic, NOW);
+    let sample = Sample::new(stories, &traffic, Vec::new(), NOW);
     let hour = DAY / 24;
     let mut others = Vec::new();
     for hours in 0..24_u32 {
