@@ -81,7 +81,6 @@ struct KeptList {
 
 #[derive(Clone)]
 struct Snapshot {
-    site: String,
     since: Instant,
     watermark: Watermark,
 }
@@ -128,19 +127,15 @@ impl KeptList {
             return;
         }
         self.swept_at = Instant::now();
-        let ended = self.snapshots.by_owner().flatten().filter(|(_, kept)| kept.has_ended());
-        for (site, number) in Vec::from_iter(ended.map(|(&number, kept)| (kept.site.clone(), number))) {
-            self.snapshots.remove(&site, &number);
-        }
+        self.snapshots.retain(|kept| !kept.has_ended());
     }
 
     fn first_marks(&mut self, number: u64, site: &str, mut watermark: Watermark) -> Watermark {
         self.drop_ended();
-        let mut kept = self.find(number, site).cloned().unwrap_or_else(|| Snapshot {
-            site: site.to_owned(),
-            since: Instant::now(),
-            watermark: Watermark::default(),
-        });
+        let mut kept = self
+            .find(number, site)
+            .cloned()
+            .unwrap_or_else(|| Snapshot { since: Instant::now(), watermark: Watermark::default() });
         for (shard, mark) in &mut watermark.shards {
             *mark = Arc::clone(kept.watermark.shards.entry(*shard).or_insert_with(|| Arc::clone(mark)));
         }

@@ -293,10 +293,7 @@ async fn drop_unused(cache: Weak<LiveCache>) {
         sleep(IDLE / 3).await;
         let Some(cache) = cache.upgrade() else { return };
         let mut entries = cache.entries.lock();
-        let unused = entries.by_owner().flatten().filter(|(_, entry)| entry.unused_for() >= UNUSED);
-        for (key, entry) in Vec::from_iter(unused.map(|(key, entry)| (key.clone(), Arc::clone(entry)))) {
-            entries.remove(&entry.owner.name, &key);
-        }
+        entries.retain(|entry| entry.unused_for() < UNUSED);
         if entries.size() == 0 {
             return;
         }

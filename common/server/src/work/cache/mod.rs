@@ -90,6 +90,21 @@ impl<K: Eq + Hash, V> Cache<K, V> {
         Some(value)
     }
 
+    /// Removes the values that fail a test.
+    pub fn retain(&mut self, stays: impl Fn(&V) -> bool)
+    where
+        K: Clone,
+    {
+        let mut leaving = Vec::new();
+        for (_, owner) in &self.owners_by_size {
+            let failing = self.shares[owner].entries.iter().filter(|(_, (value, _))| !stays(value));
+            leaving.extend(failing.map(|(key, _)| (Arc::clone(owner), key.clone())));
+        }
+        for (owner, key) in leaving {
+            self.remove(&owner, &key);
+        }
+    }
+
     /// Evicts entries until there is room for this size. Returns them.
     pub fn make_room(&mut self, size: u64) -> Vec<(K, V)> {
         let mut evicted = Vec::new();
@@ -136,10 +151,16 @@ mod tests {
         Get,
         Insert(u64),
         Remove,
+        RetainOdd,
     }
 
     fn step() -> impl Strategy<Value = (&'static str, u8, Step)> {
-        let step = prop_oneof![Just(Step::Get), (1_u64..40).prop_map(Step::Insert), Just(Step::Remove)];
+        let step = prop_oneof![
+            Just(Step::Get),
+            (1_u64..40).prop_map(Step::Insert),
+            Just(Step::Remove),
+            Just(Step::RetainOdd)
+        ];
         (prop::sample::select(&OWNERS[..]), 0_u8..8, step)
     }
 
@@ -170,6 +191,11 @@ mod tests {
                         list.extend((size <= LIMIT / 4).then_some((owner, key, size)));
                         let evicted = Vec::from_iter(std::iter::from_fn(|| evict(&mut list)));
                         prop_assert_eq!(cache.insert(owner, key, size, size), evicted);
+                    }
+                    Step::RetainOdd => {
+                        cache.remove(owner, &key);
+                        cache.retain(|size| size % 2 == 1);
+                        list.retain(|entry| entry.2 % 2 == 1);
                     }
                     Step::Remove => prop_assert_eq!(cache.remove(owner, &key), known.map(|entry| entry.2)),
                 }
