@@ -117,7 +117,11 @@ impl Services {
     }
 
     pub(crate) fn notes(&self) -> NoteService {
-        NoteService::new(Arc::clone(&self.0.history), Arc::clone(&self.0.clock))
+        NoteService::new(
+            Arc::clone(&self.0.history),
+            Arc::clone(&self.0.resources.changes),
+            Arc::clone(&self.0.clock),
+        )
     }
 
     pub(crate) fn new(inner: Inner) -> Self {

@@ -4,8 +4,9 @@
 //! Does not own: limits and caches (`site_records`, `sign_outs`), valid texts and rights (coordinators).
 
 use crate::api::sign_outs::SignOutCache;
-use crate::api::site_records::{RecordCache, RecordRequest, RecordRules};
+use crate::api::site_records::{CACHE_TTL, RecordCache, RecordRequest, RecordRules};
 use crate::committed::history::NodeHistory;
+use crate::query::change_notifier::ChangeNotifier;
 use std::sync::Arc;
 use tidemark_model::data::time::Clock;
 use tidemark_proto::v1;
@@ -14,6 +15,7 @@ use v1::notes_request::Change;
 
 pub(crate) struct NoteService {
     history: Arc<NodeHistory>,
+    changes: Arc<ChangeNotifier>,
     sign_outs: Arc<SignOutCache>,
     clock: Arc<dyn Clock>,
     notes: RecordCache<v1::Note>,
@@ -22,9 +24,14 @@ pub(crate) struct NoteService {
 }
 
 impl NoteService {
-    pub(crate) fn new(history: Arc<NodeHistory>, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(
+        history: Arc<NodeHistory>,
+        changes: Arc<ChangeNotifier>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         Self {
             history,
+            changes,
             clock,
             sign_outs: Arc::default(),
             notes: RecordCache::default(),
@@ -46,6 +53,13 @@ impl NoteService {
     }
 }
 
+/// Notifies twice, because another node may still answer with the goals in its cache.
+async fn renew_live_answers(changes: Arc<ChangeNotifier>, site: String) {
+    changes.mark(std::iter::once(site.as_str()), &[]);
+    tokio::time::sleep(CACHE_TTL).await;
+    changes.mark(std::iter::once(site.as_str()), &[]);
+}
+
 #[tonic::async_trait]
 impl v1::note_store_server::NoteStore for NoteService {
     async fn exchange(&self, request: Request<v1::NotesRequest>) -> Result<Response<v1::NotesReply>, Status> {
@@ -64,7 +78,11 @@ impl v1::note_store_server::NoteStore for NoteService {
         request: Request<v1::GoalsRequest>,
     ) -> Result<Response<v1::GoalsReply>, Status> {
         let v1::GoalsRequest { site, add, delete } = request.into_inner();
+        let changed_site = (add.is_some() || delete.is_some()).then(|| site.clone());
         let goals = self.apply(&self.goals, RecordRequest { site, add, delete }).await?;
+        if let Some(site) = changed_site {
+            tokio::spawn(renew_live_answers(Arc::clone(&self.changes), site));
+        }
         Ok(Response::new(v1::GoalsReply { goals }))
     }
 

@@ -18,7 +18,7 @@ use tonic::Status;
 const MAX_PER_FOLDER: usize = 2_000;
 const MAX_CACHED_FOLDERS: usize = 256;
 /// Time after which a change through another node is visible.
-const CACHE_TTL: Duration = Duration::from_secs(5);
+pub(super) const CACHE_TTL: Duration = Duration::from_secs(5);
 
 pub(super) trait RecordRules: SiteRecord {
     const PLURAL: &str;

@@ -120,12 +120,20 @@ impl ChangeNotifier {
         mut routing: watch::Receiver<Arc<ShardRouting>>,
         stop: CancellationToken,
     ) {
+        let mut known = Arc::clone(&routing.borrow());
         loop {
             let changed = tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
                 Ok(()) = committed.changed() => Notification::ALL,
-                Ok(()) = routing.changed() => Notification::ALL,
+                Ok(()) = routing.changed() => {
+                    let before = std::mem::replace(&mut known, Arc::clone(&routing.borrow_and_update()));
+                    // Each round of anti-entropy publishes the routing again. All live answers would then check their past.
+                    if Arc::ptr_eq(&before.view, &known.view) && before.is_as_complete_as(&known) {
+                        continue;
+                    }
+                    Notification::ALL
+                }
                 () = self.dirty.notified() => {
                     tokio::time::sleep(GATHER_FOR).await;
                     self.take()
@@ -164,6 +172,9 @@ impl ChangeNotifier {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tidemark_model::cluster::member::{Member, NodeId, View};
+    use tidemark_model::cluster::placement::Replication;
+    use tidemark_model::data::sharding::ShardCount;
     use tidemark_model::data::time::EventTime;
 
     struct FixedClock(EventTime);
@@ -211,6 +222,30 @@ mod tests {
             assert!(!changes.take().sites.is_empty());
         }
         assert!(tokio::time::timeout(GATHER_FOR, changes.dirty.notified()).await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_routing_that_is_published_again_is_no_change() {
+        let new_view = || {
+            let me = NodeId::new("a").unwrap();
+            let view = View::new(vec![Member::node(me.clone(), "a:1")]).unwrap();
+            Arc::new(ShardRouting::of(
+                me,
+                Arc::new(view),
+                false,
+                ShardCount::new(1).unwrap(),
+                Replication::DEFAULT,
+            ))
+        };
+        let changes = Arc::new(notifier());
+        let mut received = changes.subscribe(CancellationToken::new());
+        let committed = watch::Sender::default();
+        let routing = watch::Sender::new(new_view());
+        tokio::spawn(changes.run(committed.subscribe(), routing.subscribe(), CancellationToken::new()));
+        routing.send_modify(|_| {});
+        assert!(tokio::time::timeout(QUIET_FOR, received.next()).await.is_err());
+        routing.send_replace(new_view());
+        assert!(tokio::time::timeout(QUIET_FOR, received.next()).await.is_ok());
     }
 
     #[tokio::test]

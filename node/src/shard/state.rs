@@ -302,6 +302,7 @@ impl ShardState {
         }
         self.shard = shard;
         self.resources.rebuilds.fetch_add(1, Ordering::Relaxed);
+        self.resources.changes.mark_all();
         self.is_rebuilding = false;
         self.compare_all_with_commits();
         // The rebuilt shard lacks what commits cover, so queries must know these commits.

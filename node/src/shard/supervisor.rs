@@ -121,6 +121,7 @@ impl SupervisorState {
             shard.failures.pop_front();
         }
         self.resources.metrics.shard_restarts.inc();
+        self.resources.changes.mark_all();
         if shard.failures.len() > MAX_RESTARTS {
             tracing::error!(shard = %shard.id, %error, "shard failed too often and stays down");
             shard.actor.send_replace(None);

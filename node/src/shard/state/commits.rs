@@ -174,6 +174,7 @@ impl ShardState {
         }
         if !rebuilt.unreadable.is_empty() {
             self.resources.unreadable.note(rebuilt.unreadable.iter().map(|&id| (bucket, id)));
+            self.resources.changes.mark_all();
         }
         self.catch_up();
         self.compare_with_commits(bucket, None);
