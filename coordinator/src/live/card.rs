@@ -83,13 +83,18 @@ pub(super) struct Card {
 }
 
 impl Card {
-    pub(super) fn new(at: usize, query: CheckedQuery, fallback_for: Option<usize>) -> Self {
+    pub(super) fn new(
+        at: usize,
+        query: CheckedQuery,
+        fallback_for: Option<usize>,
+        queries: &QueryService,
+    ) -> Self {
         let fingerprint = QueryFingerprint::of(query.wire());
         Self {
             at,
             changes: 0,
             fallback_for,
-            query: Box::new(LiveQuery::new(query)),
+            query: Box::new(LiveQuery::new(query, queries)),
             health: Health::Settled,
             fingerprint,
             newest: None,
@@ -172,35 +177,25 @@ impl Card {
         states: &SourceStates,
         delay: &Delay,
     ) -> Result<Progress, AnswerError> {
-        let started = Instant::now();
         if !self.is_needed(states)? {
             self.query.clear();
             self.health = Health::Settled;
             let answer = asker.job().hold(fallback::unneeded().into(), asker.job().empty_lease());
-            return self.advance(answer, QueryFingerprint::of(&v1::Query::default()), started);
-        }
-        if self.health == Health::Settled
-            && let Some(followed) = self.query.advance_to(asker.now(), &asker.peers().routing())
-        {
-            asker.service().follow(followed, asker.job().snapshot()).await;
-            if let Some(progress) = self.answer_followed(asker.service(), delay.current_ms()) {
-                return Ok(progress);
-            }
+            return self.advance(answer, QueryFingerprint::of(&v1::Query::default()));
         }
         let mut sources = Vec::new();
         for reference in &self.query.checked.references {
             sources
                 .push(states[&reference.source].as_ref().map_err(|error| source_failed(error))?.decoded()?);
         }
-        let Some(Held { value, lease, job }) = self.query.refresh(asker, &sources).await? else {
-            return self.renew_delay(asker.job(), delay.current_ms());
+        let progress = match self.query.update(asker, &sources).await? {
+            Some(mut answer) => {
+                answer.value.facts.delay_ms = delay.current_ms();
+                self.advance(answer, self.fingerprint)?
+            }
+            None => self.renew_delay(asker.job(), delay.current_ms())?,
         };
-        let needs_polling = self.query.needs_polling(&value);
-        let mut answer = run_in_place(lease.bytes(), || EncodedAnswer::from(value));
-        answer.facts.delay_ms = delay.current_ms();
-        self.query.note_answer(&answer);
-        let progress = self.advance(job.hold(answer, lease), self.fingerprint, started)?;
-        self.health = if needs_polling { Health::Unsettled } else { Health::Settled };
+        self.health = if self.query.needs_polling() { Health::Unsettled } else { Health::Settled };
         Ok(progress)
     }
 
@@ -213,45 +208,23 @@ impl Card {
         }
     }
 
-    /// Answers from the increments that have just arrived. Returns `None` if that needs a refresh, which also reports any error.
-    fn answer_followed(&mut self, queries: &QueryService, delay_ms: u32) -> Option<Progress> {
-        let followed = self.query.followed()?;
-        let progress = match queries.followed_answer(followed) {
-            Ok(None) => {
-                let job = followed.job().clone();
-                self.renew_delay(&job, delay_ms)
-            }
-            Ok(Some(mut answer)) => {
-                if !self.query.note_answer(&answer.value) {
-                    self.query.forget_answer();
-                    return None;
-                }
-                answer.value.facts.delay_ms = delay_ms;
-                self.advance(answer, self.fingerprint, Instant::now())
-            }
-            Err(error) => Err(error),
-        };
-        progress.inspect_err(|_| self.query.clear()).ok()
-    }
-
     /// Makes a version with the same numbers, if the newest one tells another delay.
     fn renew_delay(&mut self, job: &Job, delay_ms: u32) -> Result<Progress, AnswerError> {
         let outdated = self.newest.as_ref().filter(|newest| newest.answer.facts.delay_ms != delay_ms);
         let Some(newest) = outdated else { return Ok(Progress::Unchanged) };
         let answer =
             EncodedAnswer { facts: v1::Facts { delay_ms, ..newest.facts_now() }, ..newest.answer.clone() };
-        self.advance(job.hold(answer, job.empty_lease()), self.fingerprint, Instant::now())
+        self.advance(job.hold(answer, job.empty_lease()), self.fingerprint)
     }
 
     fn advance(
         &mut self,
         answer: Held<EncodedAnswer>,
         fingerprint: QueryFingerprint,
-        started: Instant,
     ) -> Result<Progress, AnswerError> {
         let bytes = answer.value.rows.heap_bytes();
         let version = run_in_place(bytes, || {
-            AnswerVersion::after(self.newest.as_deref(), answer, fingerprint, started)
+            AnswerVersion::after(self.newest.as_deref(), answer, fingerprint, Instant::now())
         });
         let Some(version) = version? else { return Ok(Progress::Unchanged) };
         self.newest = Some(Arc::new(version));

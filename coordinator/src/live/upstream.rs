@@ -111,7 +111,7 @@ impl Upstream {
             idle: queries
                 .into_iter()
                 .enumerate()
-                .map(|(at, query)| Card::new(at, query, fallback_for))
+                .map(|(at, query)| Card::new(at, query, fallback_for, &context.queries))
                 .collect(),
             late_rounds: JoinSet::new(),
             returns,

@@ -5,25 +5,27 @@
 //!
 //! Invariant: references read finished answers, so a link passes on only the rows that it may see.
 
+mod live;
+
+pub(crate) use live::LiveQuery;
+
+use super::facts::FEW_PAGES;
 use super::references::{self, Reference};
-use super::repeats::Repeats;
-use super::{Asker, ScreenService, add_gaps, goals, is_lasting, pages, revenue, usual};
+use super::{Asker, ScreenService, add_gaps, goals, pages, past, revenue, usual};
 use crate::admission::{Held, rows_bytes, run_in_place};
-use crate::cluster::routing::ReadRouting;
 use crate::query::link_scope::{LinkQuery, LinkScope, redact_error};
-use crate::query::{AnswerError, FollowedQuery, RefreshCache, has_long_range, request_bytes};
+use crate::query::{AnswerError, QueryService, RefreshCache, has_long_range, request_bytes};
 use futures::future::BoxFuture;
 use prost::Message as _;
 use std::borrow::Cow;
 use std::future::poll_fn;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use tidemark_model::data::time::EventTime;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::time::Granularity;
 use tidemark_model::plan::Plan;
 use tidemark_model::query::SiteSelection;
-use tidemark_model::query::change::EncodedAnswer;
 use tidemark_model::query::stories::codes::{has_codes, has_odd_codes};
 use tidemark_model::query::stories::hints::may_have_hints;
+use tidemark_model::query::stories::labels::Labels;
 use tidemark_model::query::stories::revenue::NetRevenue;
 use tidemark_model::usual::counted::ComparedCount;
 use tidemark_proto::v1;
@@ -58,28 +60,57 @@ impl ScreenService {
         let references = references::take(&mut query, earlier.unwrap_or_default())?;
         let plan = self.queries.plan(&*self.queries.restrict(&query, caller)?, self.queries.now())?;
         self.queries.authorize(&plan.query, caller)?;
+        Ok(CheckedQuery::new(
+            plan,
+            references,
+            earlier.is_some(),
+            LinkScope::for_caller(caller),
+            self.queries.schema(),
+        ))
+    }
+}
+
+impl CheckedQuery {
+    fn new(
+        plan: Plan,
+        references: Vec<Reference>,
+        is_in_screen: bool,
+        link_scope: Option<LinkScope>,
+        schema: &Schema,
+    ) -> Self {
         let is_direct = plan.is_plain() && references.is_empty();
-        let link_scope = LinkScope::for_caller(caller);
-        let schema = self.queries.schema();
         let is_bare = is_direct
             && link_scope.is_none()
             && !has_codes(&plan.wire)
             && NetRevenue::for_query(&plan.wire, schema).is_none()
             && !may_have_hints(&plan.wire, schema);
-        Ok(CheckedQuery {
+        Self {
             is_long: has_long_range(&plan.query),
             is_direct,
             is_bare,
             compared: is_bare.then(|| ComparedCount::new(&plan.wire, &plan.query, schema)).flatten(),
-            is_in_screen: earlier.is_some(),
+            is_in_screen,
             link_scope,
             plan,
             references,
-        })
+        }
     }
-}
 
-impl CheckedQuery {
+    /// Divides a short list until now into its labels and its rows, if those need no other layer.
+    fn without_labels(&self, queries: &QueryService) -> Option<(Labels, Self)> {
+        let Plan { wire, query, .. } = &self.plan;
+        let is_short =
+            query.site.only().is_some() && query.granularity == Granularity::All && query.limit <= FEW_PAGES;
+        if !is_short || past::range(query).is_some() || may_have_hints(wire, queries.schema()) {
+            return None;
+        }
+        let labels = Labels::split(wire, &query.site)?;
+        let plan = queries.plan(&labels.rows, query.as_of).ok()?;
+        let rows =
+            Self::new(plan, self.references.clone(), self.is_in_screen, self.link_scope, queries.schema());
+        rows.is_bare.then_some((labels, rows))
+    }
+
     pub(crate) fn site(&self) -> &SiteSelection {
         &self.plan.query.site
     }
@@ -181,109 +212,6 @@ impl CheckedQuery {
 
     fn redact(&self, error: AnswerError) -> AnswerError {
         if self.link_scope.is_some() { redact_error(error) } else { error }
-    }
-}
-
-/// Query that is repeated, with the partials of its last answer.
-pub(crate) struct LiveQuery {
-    pub(crate) checked: CheckedQuery,
-    /// Partials of a direct query.
-    cache: RefreshCache,
-    /// Those of all inner queries.
-    repeats: Arc<Repeats>,
-    /// True until the first answer of a query that needs earlier weeks or other stories.
-    is_cold: bool,
-    /// True if the last answer was that of the nodes.
-    was_bare: bool,
-}
-
-impl LiveQuery {
-    pub(crate) fn new(checked: CheckedQuery) -> Self {
-        let is_cold = checked.plan.stages.usual.is_some();
-        Self { checked, is_cold, was_bare: false, cache: RefreshCache::default(), repeats: Arc::default() }
-    }
-
-    /// Answers again. Returns `None` if the answer is known to be the last one.
-    pub(crate) async fn refresh(
-        &mut self,
-        asker: &Asker,
-        sources: &[&v1::Answer],
-    ) -> Result<Option<Held<v1::Answer>>, AnswerError> {
-        self.checked = self.checked.renewed(asker).map_err(|error| self.checked.redact(error))?;
-        let asker = asker.repeating(&self.repeats);
-        let answer = if self.checked.is_direct {
-            Box::pin(self.refresh_directly(&asker)).await
-        } else {
-            Box::pin(self.checked.compose(&asker, sources)).await.map(Some)
-        };
-        self.repeats.drop_unused();
-        self.is_cold &= answer.is_err();
-        answer.map_err(|error| self.checked.redact(error))
-    }
-
-    async fn refresh_directly(&mut self, asker: &Asker) -> Result<Option<Held<v1::Answer>>, AnswerError> {
-        let plan = &self.checked.plan;
-        let refreshed = asker.service().refresh::<v1::Answer>(asker.job(), plan, &mut self.cache).await?;
-        let Some(answer) = refreshed else { return Ok(None) };
-        asker.poll_unless_lasting(answer.value.facts.as_ref());
-        let was_lasting = answer.value.facts.as_ref().is_some_and(is_lasting);
-        let answer = self.checked.finish_direct(asker, answer).await?;
-        let has_further_queries =
-            was_lasting || self.checked.link_scope.is_some() || !plan.wire.versus.is_empty();
-        if has_further_queries && self.repeats.needs_polling.load(Ordering::Relaxed) {
-            // The next attempt can give more rows or facts from the same partials.
-            self.cache.forget_answer();
-        }
-        Ok(Some(answer))
-    }
-
-    /// Returns the query if increments alone give its next answer, so that it needs no [`refresh`](Self::refresh).
-    pub(crate) fn followed(&mut self) -> Option<&mut FollowedQuery> {
-        if self.was_bare { self.cache.followed() } else { None }
-    }
-
-    /// Does the same for a later time.
-    pub(crate) fn advance_to(
-        &mut self,
-        now: EventTime,
-        routing: &Arc<ReadRouting>,
-    ) -> Option<&mut FollowedQuery> {
-        self.followed()?;
-        self.cache.followed()?.advance_to(&self.checked.plan.wire, now, routing);
-        self.followed()
-    }
-
-    /// Notes the newest answer. Returns true if such an answer needs nothing but the rows of the nodes.
-    pub(crate) fn note_answer(&mut self, answer: &EncodedAnswer) -> bool {
-        let CheckedQuery { is_bare, compared, .. } = &self.checked;
-        self.was_bare = *is_bare && compared.as_ref().is_none_or(|count| !count.is_doubtful(answer));
-        self.was_bare
-    }
-
-    /// Makes the next refresh return an answer.
-    pub(crate) fn forget_answer(&mut self) {
-        self.cache.forget_answer();
-    }
-
-    /// Drops all partials, so that the next refresh returns an answer.
-    pub(crate) fn clear(&mut self) {
-        self.cache.clear();
-        self.repeats = Arc::default();
-    }
-
-    /// Returns true if the answer that was just returned can change without a notification from the own nodes.
-    pub(crate) fn needs_polling(&self, answer: &v1::Answer) -> bool {
-        let is_final = self.checked.is_in_screen || answer.facts.as_ref().is_some_and(|facts| facts.complete);
-        self.repeats.needs_polling.swap(false, Ordering::Relaxed) || !is_final
-    }
-
-    /// Returns true for a direct query that all nodes keep.
-    pub(crate) fn is_kept(&self) -> bool {
-        self.cache.is_kept()
-    }
-
-    pub(crate) fn is_slow(&self) -> bool {
-        self.checked.is_long || self.is_cold || self.cache.is_slow()
     }
 }
 

@@ -7,13 +7,14 @@ mod asking;
 mod cache;
 mod shown;
 
+pub(super) use cache::FEW_PAGES;
 pub(crate) use cache::FactsCache;
-pub(super) use shown::for_list;
+pub(super) use shown::{Shown, for_list};
 
 use super::asker::reuse_time;
 use super::{Asker, add_gaps, agreement, lock};
 use crate::query::AnswerError;
-use cache::{Entry, FEW_PAGES, SiteKey, Stamps};
+use cache::{Entry, SiteKey, Stamps};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -26,6 +27,8 @@ use tokio::time::{Instant, timeout};
 
 /// Pages of one lookup. Each one reads the files of its months again.
 const PAGES_AT_ONCE: usize = 19_000;
+/// Age up to which a page enters a live list with cached facts.
+const ENTERING_AGE: Duration = Duration::from_mins(10);
 
 /// Facts of some pages of a site.
 #[derive(Default)]
@@ -129,7 +132,7 @@ struct FactFinder<'a> {
     key: Arc<SiteKey>,
     source: FactSource,
     /// True if a live list has gained a page. The stamp of its last hours would be outdated before it is of use.
-    has_new_events: bool,
+    is_between_checks: bool,
 }
 
 impl<'a> FactFinder<'a> {
@@ -141,7 +144,7 @@ impl<'a> FactFinder<'a> {
             cache: &asker.screens().page_facts,
             key: Arc::new(SiteKey::new(site, asker.scope(), facts)),
             source: FactSource::new(site, asker.schema(), asker.calendar(site), asker.now()).only(facts),
-            has_new_events: false,
+            is_between_checks: false,
         }
     }
 
@@ -201,7 +204,7 @@ impl<'a> FactFinder<'a> {
         let asking = Days::ALL.map(|days| async move {
             let range = self.source.range(days);
             let stamp = match days {
-                Days::LastHours if self.has_new_events => None,
+                Days::LastHours if self.is_between_checks => None,
                 _ if range.is_empty() => Some(0),
                 _ => self.asker.stamp(&self.key.site, range.start, range.end).await,
             };
@@ -213,8 +216,11 @@ impl<'a> FactFinder<'a> {
     /// Moves the pages with usable entries from `urls` to `pages`.
     fn move_cached(&self, urls: &mut Vec<&str>, stamps: &Stamps, pages: &mut Pages) {
         let now = Instant::now();
-        let is_usable =
-            |entry: &Entry| (self.asker.is_live() && now < entry.reused_until) || entry.is_current(stamps);
+        let is_usable = |entry: &Entry| {
+            let may_be_old = self.is_between_checks && entry.gap.is_none();
+            let until = entry.reused_until + if may_be_old { ENTERING_AGE } else { Duration::ZERO };
+            (self.asker.is_live() && now < until) || entry.is_current(stamps)
+        };
         let entries = self.cache.get(&self.key, urls, is_usable);
         if entries.iter().flatten().any(|entry| !entry.is_current(stamps)) {
             self.asker.repeat_soon();

@@ -196,11 +196,6 @@ impl FollowedQuery {
         self.is_lost
     }
 
-    /// Returns the job that pays for its answers.
-    pub(crate) fn job(&self) -> &Job {
-        &self.job
-    }
-
     pub(in crate::query) fn answer(
         &mut self,
         now: EventTime,

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 const PAGE_BYTES: usize = 192;
 const MAX_CHECK_DISTANCE: Duration = Duration::from_millis(500);
 /// Lookups for up to this many pages have a queue of their own, so that a top list does not wait for the stories of a year.
-pub(super) const FEW_PAGES: usize = 500;
+pub(in crate::screen) const FEW_PAGES: usize = 500;
 
 /// Some facts, and the views that they come from: those of a site, within the scope of a shared link.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

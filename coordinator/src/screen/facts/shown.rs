@@ -1,7 +1,7 @@
-//! The facts that a live list has shown.
+//! The facts that a live list has shown since its last check.
 //!
 //! At the end of a list of 200 pages, some leave and return every second. A lookup for each would ask all nodes with nearly every update. So a
-//! list keeps the facts of its pages, also of those that have left. Between two checks of the whole list, it looks up only new pages.
+//! list checks all its pages now and then. In between, a page that enters takes what the cache has, even if that is some minutes old.
 
 use super::cache::FEW_PAGES;
 use super::{FactFinder, Pages, lookup, page_bytes};
@@ -9,23 +9,17 @@ use crate::admission::Lease;
 use crate::query::AnswerError;
 use crate::screen::Asker;
 use std::sync::Arc;
-use std::time::Duration;
 use tidemark_model::pages::Fact;
 use tidemark_model::query::stories::fields::FactsByUrl;
 use tidemark_model::usual::sample::Story;
 use tokio::time::Instant;
 
-/// Pages that a list keeps for each of its rows.
-const PAGES_PER_ROW: usize = 5;
-/// Time after which a list starts again. A page may be absent from all checks until then.
-const KEPT_FOR: Duration = Duration::from_mins(10);
-
-struct Shown {
+#[derive(Default)]
+pub(in crate::screen) struct Shown {
     by_url: FactsByUrl,
-    since: Instant,
-    next_check: Instant,
-    bytes: usize,
-    memory: Lease,
+    /// `None` if the check is due.
+    next_check: Option<Instant>,
+    memory: Option<Lease>,
 }
 
 /// Like [`lookup`], for the pages in the rows of an answer. The result may have further pages, and does not tell of lost ones.
@@ -35,50 +29,52 @@ pub(in crate::screen) async fn for_list(
     urls: &[&str],
     facts: &[Fact],
 ) -> Result<Pages, AnswerError> {
-    let Some(repeats) = asker.repeats().filter(|_| (1..=FEW_PAGES).contains(&urls.len())) else {
+    let Some(repeats) = asker.repeats().filter(|_| urls.len() <= FEW_PAGES) else {
         return lookup(asker, site, urls, facts).await;
     };
     let name = format!("{site} {facts:?}").into_bytes();
     // Verdicts stand beside headlines, so one lookup serves both lists.
     let facts = if facts == Story::FACTS { &Fact::ALL } else { facts };
-    let now = Instant::now();
-    let last = repeats.take::<Shown>(name.clone());
-    let last =
-        last.filter(|last| now < last.since + KEPT_FOR && last.by_url.len() <= PAGES_PER_ROW * urls.len());
-    let mut shown = last.unwrap_or_else(|| Shown {
-        by_url: Arc::default(),
-        since: now,
-        next_check: now,
-        bytes: 0,
-        memory: asker.job().sibling().empty_lease(),
-    });
-    let mut found = Pages::default();
-    if shown.next_check <= now {
-        found = lookup(asker, site, urls, facts).await?;
-        shown.next_check = found.reused_until.unwrap_or(now);
-    } else {
-        asker.repeat_soon();
-        let new = Vec::from_iter(urls.iter().copied().filter(|&url| !shown.by_url.contains_key(url)));
-        if !new.is_empty() {
-            found =
-                FactFinder { has_new_events: true, ..FactFinder::new(asker, site, facts) }.find(new).await?;
-        }
-    }
-    shown.add(found.by_url);
-    let pages = Pages { by_url: Arc::clone(&shown.by_url), gaps: found.gaps, ..Pages::default() };
-    // Each update must report a gap again.
-    if pages.gaps.is_empty() && shown.memory.grow_to(shown.bytes).is_ok() {
-        repeats.keep(name, shown);
-    }
+    let mut shown = repeats.take::<Shown>(name.clone()).filter(|shown| !shown.is_due()).unwrap_or_default();
+    let pages = shown.find(asker, site, urls, facts).await?;
+    repeats.keep(name, shown);
     Ok(pages)
 }
 
 impl Shown {
-    fn add(&mut self, found: FactsByUrl) {
-        for (url, facts) in Arc::unwrap_or_clone(found) {
-            self.bytes += page_bytes(&url, &facts);
-            self.bytes -= self.by_url.get(&url).map_or(0, |earlier| page_bytes(&url, earlier));
-            Arc::make_mut(&mut self.by_url).insert(url, facts);
+    /// Returns true if the list must start again with all its pages.
+    pub(in crate::screen) fn is_due(&self) -> bool {
+        self.next_check.is_none_or(|at| at <= Instant::now())
+    }
+
+    /// Returns the facts of these pages, and of those of earlier calls. The first call is the check.
+    pub(in crate::screen) async fn find(
+        &mut self,
+        asker: &Asker,
+        site: &str,
+        urls: &[&str],
+        facts: &[Fact],
+    ) -> Result<Pages, AnswerError> {
+        let mut found = Pages::default();
+        if self.next_check.is_none() {
+            found = lookup(asker, site, urls, facts).await?;
+            self.next_check = found.reused_until;
+        } else {
+            asker.repeat_soon();
+            let new = Vec::from_iter(urls.iter().copied().filter(|&url| !self.by_url.contains_key(url)));
+            if !new.is_empty() {
+                found = FactFinder { is_between_checks: true, ..FactFinder::new(asker, site, facts) }
+                    .find(new)
+                    .await?;
+            }
         }
+        let bytes = found.by_url.iter().map(|(url, facts)| page_bytes(url, facts)).sum();
+        let memory = self.memory.get_or_insert_with(|| asker.job().sibling().empty_lease());
+        // Each update must report a gap again.
+        if !found.gaps.is_empty() || memory.grow(bytes).is_err() {
+            self.next_check = None;
+        }
+        Arc::make_mut(&mut self.by_url).extend(Arc::unwrap_or_clone(found.by_url));
+        Ok(Pages { by_url: Arc::clone(&self.by_url), gaps: found.gaps, ..Pages::default() })
     }
 }

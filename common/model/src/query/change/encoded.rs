@@ -50,7 +50,11 @@ impl From<v1::Answer> for EncodedAnswer {
 impl EncodedAnswer {
     /// Returns the answer with decoded rows.
     pub fn decode(&self) -> v1::Answer {
-        let rows = self.rows.heads.iter().map(|head| {
+        self.decode_rows(0..self.rows.count())
+    }
+
+    pub(crate) fn decode_rows(&self, positions: impl Iterator<Item = usize>) -> v1::Answer {
+        let rows = positions.map(|at| &self.rows.heads[at]).map(|head| {
             decode_into(v1::Row { values: Vec::with_capacity(self.columns.len()) }, self.rows.row(head))
         });
         v1::Answer { columns: self.columns.to_vec(), rows: rows.collect(), facts: Some(self.facts.clone()) }
@@ -135,7 +139,34 @@ impl EncodedRows {
         self.bytes.extend_from_slice(other.row(head));
     }
 
-    pub(super) fn count(&self) -> usize {
+    /// Appends a row with the key of one row and the numbers of another.
+    pub(crate) fn splice(&mut self, (keys, key_at): (&Self, usize), (numbers, numbers_at): (&Self, usize)) {
+        let key = &keys.heads[key_at];
+        let row = &numbers.heads[numbers_at];
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(keys.key(key));
+        self.bytes.extend_from_slice(&numbers.row(row)[row.key_len as usize..]);
+        let bytes = &self.bytes[start..];
+        self.heads.push(RowHead { start, len: bytes.len() as u32, digest: xxh3_64(bytes), ..*key });
+    }
+
+    /// Returns for each row the position of its key in `old`.
+    pub(crate) fn positions_in(&self, old: &Self) -> impl Iterator<Item = Option<usize>> {
+        let by_key = old.positions_by_key(0);
+        self.heads.iter().map(move |head| {
+            by_key.find(head.key_hash, |&was| old.key(&old.heads[was]) == self.key(head)).copied()
+        })
+    }
+
+    fn positions_by_key(&self, first: usize) -> HashTable<usize> {
+        let mut positions = HashTable::with_capacity(self.heads.len() - first);
+        for (at, head) in self.heads.iter().enumerate().skip(first) {
+            positions.insert_unique(head.key_hash, at, |&at| self.heads[at].key_hash);
+        }
+        positions
+    }
+
+    pub(crate) fn count(&self) -> usize {
         self.heads.len()
     }
 
@@ -155,10 +186,7 @@ impl EncodedRows {
             |new: &RowHead, was: &RowHead| new.digest == was.digest && self.row(new) == old.row(was);
         // A series changes at its end.
         let same = self.heads.iter().zip(&old.heads).take_while(|(new, was)| is_equal(new, was)).count();
-        let mut unmatched: HashTable<usize> = HashTable::with_capacity(old.heads.len() - same);
-        for (at, head) in old.heads.iter().enumerate().skip(same) {
-            unmatched.insert_unique(head.key_hash, at, |&at| old.heads[at].key_hash);
-        }
+        let mut unmatched = old.positions_by_key(same);
         let mut placed = Vec::with_capacity(self.heads.len() - same);
         // Receivers keep the order of the rows that stay.
         let mut last_staying = 0;

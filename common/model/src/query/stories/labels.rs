@@ -10,6 +10,8 @@ use super::{SITE, first_group, position, text};
 use crate::pages::{Fact, PageFacts};
 use crate::query::SiteSelection;
 use crate::query::answer::size::VALUE_BYTES;
+use crate::query::change::{EncodedAnswer, EncodedRows};
+use std::sync::Arc;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -141,7 +143,77 @@ impl Label {
     }
 }
 
+/// The last rows of a live list, without and with their labels. A row that stays keeps its encoded texts, which are most of its bytes.
+#[derive(Debug, Default)]
+pub struct LabelledRows {
+    plain: Arc<EncodedRows>,
+    labelled: Arc<EncodedRows>,
+}
+
+impl LabelledRows {
+    /// Returns an answer with only the rows that need labels.
+    pub fn entering(&self, answer: &EncodedAnswer) -> v1::Answer {
+        let positions = answer.rows.positions_in(&self.plain).enumerate();
+        answer.decode_rows(positions.filter_map(|(at, was)| was.is_none().then_some(at)))
+    }
+
+    /// Returns the answer with all labels, given its [`entering`](Self::entering) rows with theirs.
+    pub fn advance(&mut self, answer: &EncodedAnswer, entering: v1::Answer) -> EncodedAnswer {
+        let mut rows = EncodedRows::with_capacity(answer.rows.count(), self.labelled.message_bytes());
+        let mut entered = 0;
+        for (at, was) in answer.rows.positions_in(&self.plain).enumerate() {
+            if let Some(was) = was {
+                rows.splice((&self.labelled, was), (&answer.rows, at));
+            } else {
+                rows.push(&entering.rows[entered]);
+                entered += 1;
+            }
+        }
+        *self = Self { plain: Arc::clone(&answer.rows), labelled: Arc::new(rows) };
+        EncodedAnswer {
+            columns: entering.columns.into(),
+            rows: Arc::clone(&self.labelled),
+            facts: entering.facts.unwrap_or_default(),
+        }
+    }
+}
+
 /// Returns the fact of this name if the query groups by its page.
 pub(super) fn as_label(name: &str, query: &v1::Query) -> Option<FactField> {
     FactField::parse(name).filter(|field| position(&query.group_by, field.page).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(rows: &[(&str, u64)], title: Option<&str>) -> v1::Answer {
+        let row = |&(url, views): &(&str, u64)| {
+            let texts = [url.to_owned()].into_iter().chain(title.map(|title| format!("{title} of {url}")));
+            v1::Row {
+                values: texts
+                    .map(Kind::Text)
+                    .chain([Kind::Integer(views)])
+                    .map(|kind| v1::Value { kind: Some(kind) })
+                    .collect(),
+            }
+        };
+        v1::Answer { rows: rows.iter().map(row).collect(), ..v1::Answer::default() }
+    }
+
+    #[test]
+    fn only_entering_rows_need_labels_and_the_others_have_the_same_bytes_as_with_new_ones() {
+        let mut labelled = LabelledRows::default();
+        for (rows, entering) in [
+            (&[("/a", 2), ("/b", 1)][..], 0..2),
+            (&[("/b", 300), ("/c", 3), ("/a", 2)], 1..2),
+            (&[("/c", 400)], 0..0),
+            (&[("/a", 500), ("/c", 400)], 0..1),
+        ] {
+            let plain = list(rows, None).into();
+            assert_eq!(labelled.entering(&plain).rows, list(&rows[entering.clone()], None).rows);
+            let answer = labelled.advance(&plain, list(&rows[entering], Some("Title")));
+            assert_eq!(answer.rows, EncodedAnswer::from(list(rows, Some("Title"))).rows);
+        }
+    }
 }
