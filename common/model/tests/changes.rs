@@ -225,7 +225,12 @@ impl Followed {
         let site = query.site.only();
         let before = positions(shard, site);
         shard.apply(block).unwrap();
-        let mut new = NewEvents::new(&Schema::default(), query.dimension_names(), &Allowance::default());
+        let mut new = NewEvents::new(
+            &Schema::default(),
+            query.dimension_names(),
+            query.definitions(),
+            &Allowance::default(),
+        );
         for bucket in shard.buckets() {
             let from = before.get(&bucket.start());
             new.add(bucket, from, &bucket.position_after(from, site)).unwrap();

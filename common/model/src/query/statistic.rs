@@ -33,6 +33,11 @@ pub(crate) fn order_key(number: Option<Kind>) -> u64 {
     }
 }
 
+/// Reverses [`order_key`] for an integer.
+pub(crate) fn integer_of_key(key: u64) -> u64 {
+    key.saturating_sub(1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -211,10 +211,11 @@ impl Sources {
             let queries =
                 readers.iter().filter(|(_, cursor)| Arc::ptr_eq(cursor, since)).map(|&(query, _)| query);
             let dimensions = queries.clone().flat_map(Query::dimension_names);
+            let measures = queries.clone().flat_map(Query::definitions);
             all.push(Changes {
                 since: Arc::clone(since),
                 wanted: queries.flat_map(needed_spans).collect(),
-                events: NewEvents::new(&self.resources.rules.schema, dimensions, allowance),
+                events: NewEvents::new(&self.resources.rules.schema, dimensions, measures, allowance),
                 frames: Vec::new(),
                 unknown: Vec::new(),
             });

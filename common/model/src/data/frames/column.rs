@@ -215,7 +215,8 @@ impl Column {
             Self::Zeros(len) if value == 0 => (first as u32..(first + len - from) as u32).collect(),
             Self::Zeros(_) => Vec::new(),
             Self::U8(values) => {
-                u8::try_from(value).map_or_else(|_| Vec::new(), |value| find(&values[from..], value, first))
+                let Ok(value) = u8::try_from(value) else { return Vec::new() };
+                memchr::memchr_iter(value, &values[from..]).map(|at| (first + at) as u32).collect()
             }
             Self::U16(values) => {
                 u16::try_from(value).map_or_else(|_| Vec::new(), |value| find(&values[from..], value, first))

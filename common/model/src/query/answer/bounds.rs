@@ -28,7 +28,7 @@ enum Bound {
 pub(super) fn apply(partial: &mut Partial, query: &Query) {
     let bounds = Bounds::new(partial, query);
     for row in 0..partial.len() {
-        for (at, number) in bounds.estimates(partial, row).0 {
+        for (at, number) in bounds.estimates(partial, row, None).0 {
             replace(&mut partial.measures[at], row, number);
         }
     }
@@ -63,12 +63,16 @@ impl Bounds {
         Self(columns)
     }
 
-    pub(super) fn estimates(&self, partial: &Partial, row: usize) -> Estimates {
+    /// `known` has a column and its number. An estimate reads 16 KiB.
+    pub(super) fn estimates(&self, partial: &Partial, row: usize, known: Option<(usize, u64)>) -> Estimates {
         let mut replaced = Estimates::default();
         // These stay apart until the end, because an estimate is no bound for another one.
         let mut within_bounds = Vec::new();
         for (at, bounds) in self.0.iter().filter(|(at, _)| is_estimated(&partial.measures[*at], row)) {
-            let estimate = partial.measures[*at].number(row);
+            let estimate = match known {
+                Some((column, number)) if column == *at => number,
+                _ => partial.measures[*at].number(row),
+            };
             let exact = |other: usize| {
                 let column = &partial.measures[other];
                 if is_estimated(column, row) { replaced.get(other) } else { Some(column.number(row)) }

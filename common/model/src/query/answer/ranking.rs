@@ -3,7 +3,7 @@
 //! Owns: their order from one answer to the next.
 //! Does not own: their numbers (`running`).
 //!
-//! A row that has not changed cannot pass another one, unless that one falls. Only then are all rows compared again.
+//! A row that has not changed cannot enter the list, unless another one falls to its end. Only then are all rows compared again.
 
 use super::compare_rows;
 use crate::query::Query;
@@ -57,7 +57,8 @@ impl Ranking {
             ranked.shown_at = None;
             let key = key_of(partial, query, row);
             let before = std::mem::replace(&mut self.keys[row], key);
-            has_fallen |= key < before;
+            has_fallen |=
+                key < before && floor.is_none_or(|(step, least)| key <= least || step != partial.time[row]);
             moved.extend((key != before).then_some(ranked.row));
             key == before
         });

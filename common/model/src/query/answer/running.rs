@@ -13,7 +13,7 @@ use crate::query::Query;
 use crate::query::change::{EncodedAnswer, EncodedRows};
 use crate::query::derived::DerivedQuery;
 use crate::query::partial::{ChangedRows, Partial};
-use crate::query::statistic::order_key;
+use crate::query::statistic::{integer_of_key, order_key};
 use crate::query::versus::add_open_bucket;
 use std::sync::Arc;
 use tidemark_proto::v1;
@@ -156,7 +156,9 @@ impl RunningAnswer {
         let mut rows = Vec::with_capacity(lacking.len());
         for ranked in first.iter_mut().filter(|ranked| ranked.shown_at.is_none()) {
             let row = ranked.row as usize;
-            let estimates = bounds.estimates(partial, row);
+            let known =
+                query.derived_order.is_none().then(|| (query.order_column(), integer_of_key(keys[row])));
+            let estimates = bounds.estimates(partial, row, known);
             ranked.shown_key = match (&query.derived_order, estimates.get(query.order_column())) {
                 (Some(derived), _) => derived.order_key_with(query, |column| {
                     estimates.get(column).unwrap_or_else(|| partial.measures[column].number(row))

@@ -155,6 +155,7 @@ impl Partial {
     ) -> Option<ChangedRows> {
         let mut changed = Vec::new();
         let mut window = None;
+        let readers = self.readers.column.map(|at| (at, self.measures[at].clone(), self.len() as u32));
         for (at, (followed, mut input)) in nodes.into_iter().enumerate() {
             let own_window = if input.is_empty() { None } else { self.read_head(&mut input)? };
             if let (0, Some(start)) = (at, own_window) {
@@ -167,8 +168,17 @@ impl Partial {
             self.read_entries(input, followed, &mut changed, query)?;
         }
         // A reader who moves also changes a row that no increment names.
-        let is_all = window.is_some() || self.readers.column.is_some();
-        (!self.is_over_limit()).then_some(if is_all { ChangedRows::All } else { ChangedRows::Some(changed) })
+        if let Some((at, before, rows)) = readers {
+            changed.extend(
+                (0..rows)
+                    .filter(|&row| before.number(row as usize) != self.measures[at].number(row as usize)),
+            );
+        }
+        (!self.is_over_limit()).then_some(if window.is_some() {
+            ChangedRows::All
+        } else {
+            ChangedRows::Some(changed)
+        })
     }
 
     /// Adds the facts, and returns the start of the window if that has moved.

@@ -73,8 +73,10 @@ impl RecentVisitors {
         self.hash_bytes = self.sets.values().map(Unique::heap_bytes).sum();
         let mut pending = partial.pending_hashes();
         if let MeasureColumn::Uniques(sets) = &mut partial.measures[column] {
-            for (cell, set) in &self.sets {
-                pending[column].merge(sets, cell.row, set);
+            let mut by_row = Vec::from_iter(&self.sets);
+            by_row.sort_by_key(|(cell, _)| cell.row);
+            for same in by_row.chunk_by(|a, b| a.0.row == b.0.row) {
+                pending[column].merge_into_one(sets, same[0].0.row, same.iter().map(|&(_, set)| set));
             }
         }
         partial.finish(pending);

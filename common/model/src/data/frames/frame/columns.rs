@@ -148,6 +148,10 @@ impl FrameColumns {
             is_wanted.resize(is_wanted.len().max(url as usize + 1), false);
             is_wanted[url as usize] = true;
         }
+        // A URL is in one shard, so this is the case in all others.
+        if is_wanted.is_empty() {
+            return RowSet::default();
+        }
         let ids = self.url.ids(rows);
         let wanted =
             rows.positions().zip(&*ids).filter(|&(_, &url)| is_wanted.get(url as usize) == Some(&true));

@@ -1,6 +1,6 @@
 //! New events of many shards, copied into one small frame for each bucket.
 //!
-//! Owns: the copy, with only the dimensions that its readers need.
+//! Owns: the copy, with only the dimensions and values that its readers need.
 //! Does not own: positions (`changes`), the choice of shards and buckets (`tidemark-node`).
 //!
 //! A scan of a frame costs about as much as that of a hundred events, and a shard gains only a few events of a site in a second.
@@ -11,7 +11,7 @@ use crate::data::frames::cardinality::OTHER;
 use crate::data::frames::column::{Column, RowSet};
 use crate::data::frames::dictionary::Dictionary;
 use crate::data::frames::pages::Pages;
-use crate::data::schema::{DimensionSource, Schema};
+use crate::data::schema::{DimensionSource, Measure, Schema};
 use crate::data::time::BucketStart;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,19 +29,23 @@ const USUAL_TEXT_BYTES: usize = 6 << 10;
 pub struct NewEvents {
     /// Positions in the schema. The other dimensions are not set in the copies.
     dimensions: BTreeSet<usize>,
+    /// The same for values.
+    values: BTreeSet<usize>,
     copies: BTreeMap<BucketStart, Box<BucketCopy>>,
     memory: MemoryMeter,
 }
 
 impl NewEvents {
-    /// Starts a copy for queries of these dimensions.
+    /// Starts a copy for queries of these dimensions and measures.
     pub fn new<'a>(
         schema: &Schema,
         dimensions: impl Iterator<Item = &'a str>,
+        measures: impl Iterator<Item = &'a Measure>,
         allowance: &Allowance,
     ) -> Self {
         Self {
             dimensions: dimensions.filter_map(|name| find_column(schema, name)).collect(),
+            values: measures.filter_map(|measure| schema.value_index(measure.aggregate.value()?)).collect(),
             copies: BTreeMap::new(),
             memory: allowance.meter(),
         }
@@ -54,7 +58,7 @@ impl NewEvents {
             let frame_bytes = if self.copies.contains_key(&frame.start) { 0 } else { FRAME_BYTES };
             self.memory.add(frame_bytes + rows.len() * EVENT_BYTES).ok()?;
             let room = usize::from(self.copies.is_empty());
-            let empty = || Box::new(BucketCopy::new(frame, &self.dimensions, room));
+            let empty = || Box::new(BucketCopy::new(frame, &self.dimensions, &self.values, room));
             let copy = self.copies.entry(frame.start).or_insert_with(empty);
             let site = SiteRows::new(frame, id, RowSet::default());
             let own_id = copy.frame.site(site.name);
@@ -94,7 +98,9 @@ struct BucketCopy {
     /// The kinds, and the copied dimensions.
     texts: Vec<TextColumn>,
     /// In the order of [`number_columns`].
-    numbers: Vec<Vec<u64>>,
+    numbers: [Vec<u64>; 3],
+    /// Each with its position in the schema.
+    values: Vec<(usize, Vec<u64>)>,
     more: Column,
 }
 
@@ -108,7 +114,7 @@ struct TextColumn {
 
 impl BucketCopy {
     /// `room` is the multiple of the usual sizes to allocate.
-    fn new(source: &Frame, dimensions: &BTreeSet<usize>, room: usize) -> Self {
+    fn new(source: &Frame, dimensions: &BTreeSet<usize>, values: &BTreeSet<usize>, room: usize) -> Self {
         let [events, count, bytes] = [USUAL_EVENTS, USUAL_TEXTS, USUAL_TEXT_BYTES].map(|size| room * size);
         let mut texts = Vec::with_capacity(1 + dimensions.len());
         texts.push(TextColumn {
@@ -129,7 +135,8 @@ impl BucketCopy {
             pages: Pages::with_capacity(count, bytes),
             urls: Vec::with_capacity(events),
             texts,
-            numbers: number_columns(events_of(source)).map(|_| Vec::with_capacity(events)).collect(),
+            numbers: number_columns(events_of(source)).map(|_| Vec::with_capacity(events)),
+            values: values.iter().map(|&at| (at, Vec::with_capacity(events))).collect(),
             more: Column::default(),
         }
     }
@@ -140,6 +147,9 @@ impl BucketCopy {
         let events = events_of(source);
         for (to, from) in self.numbers.iter_mut().zip(number_columns(events)) {
             to.extend(read(from, rows));
+        }
+        for (at, to) in &mut self.values {
+            to.extend(read(&events.values[*at], rows));
         }
         let urls = site.urls();
         let mut texts: Vec<(&str, u64)> = Vec::with_capacity(rows.len() * (1 + self.texts.len()));
@@ -172,16 +182,13 @@ impl BucketCopy {
         let mut frame = self.frame;
         frame.pages = Arc::new(self.pages);
         let zeros = Column::Zeros(self.urls.len());
-        let mut numbers = self.numbers.into_iter().map(Column::U64);
-        let [interval, millis, visitor] = std::array::from_fn(|_| numbers.next().unwrap_or_default());
-        let mut events = EventColumns {
-            kind: Column::default(),
-            interval,
-            millis,
-            visitor,
-            values: numbers.collect(),
-            more: self.more,
-        };
+        let [interval, millis, visitor] = self.numbers.map(Column::U64);
+        let mut values = vec![zeros.clone(); frame.schema.values().len()];
+        for (at, copied) in self.values {
+            values[at] = Column::U64(copied);
+        }
+        let mut events =
+            EventColumns { kind: Column::default(), interval, millis, visitor, values, more: self.more };
         let columns = Arc::make_mut(&mut frame.columns);
         columns.dimensions.fill(zeros);
         for TextColumn { dimension, texts, ids } in self.texts {
@@ -206,8 +213,8 @@ fn events_of(frame: &Frame) -> &EventColumns {
     events
 }
 
-fn number_columns(events: &EventColumns) -> impl Iterator<Item = &Column> {
-    [&events.interval, &events.millis, &events.visitor].into_iter().chain(&events.values)
+fn number_columns(events: &EventColumns) -> [&Column; 3] {
+    [&events.interval, &events.millis, &events.visitor]
 }
 
 fn read(column: &Column, rows: &[u32]) -> impl Iterator<Item = u64> {

@@ -53,14 +53,20 @@ impl PendingHashes {
     }
 
     /// Adds all hashes of `others` to the set of this row, now or later.
-    pub(crate) fn merge_into_one(&mut self, sets: &mut [Unique], row: u32, others: &[Unique]) {
+    pub(crate) fn merge_into_one<'a>(
+        &mut self,
+        sets: &mut [Unique],
+        row: u32,
+        others: impl IntoIterator<Item = &'a Unique>,
+    ) {
         let mut hashes = Vec::new();
         for other in others {
             match other {
                 Unique::One(hash) => hashes.push(*hash),
+                Unique::Exact(several) => hashes.extend_from_slice(several),
                 other => self.merge(sets, row, other),
             }
-            if hashes.len() == MAX_DEFERRED {
+            if hashes.len() >= MAX_DEFERRED {
                 self.memory
                     .track(&mut sets[row as usize], Unique::heap_bytes, |set| set.insert_all(&mut hashes));
             }
