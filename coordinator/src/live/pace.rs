@@ -32,16 +32,18 @@ impl Pace {
         self.rounds = [self.rounds[1], length];
     }
 
-    /// Returns the pause before the next round; `None` if rounds keep up.
+    /// Returns the pause before the next round; `None` if rounds keep up. The shortest rest misses a tick, which would double their delay.
     pub(super) fn rest(&self) -> Option<Duration> {
-        Some(self.slow_round()?.min(MAX_REST))
+        self.slow_round()
+            .filter(|&round| round > self.interval.max(DEFAULT_INTERVAL))
+            .map(|round| round.min(MAX_REST))
     }
 
     /// Returns the value of `Facts::delay_ms`. It is in whole seconds, so that it seldom changes.
     pub(super) fn delay_ms(&self) -> u32 {
-        let Some((round, rest)) = self.slow_round().zip(self.rest()) else { return 0 };
+        let Some(round) = self.slow_round() else { return 0 };
         // An event that just misses a round waits for its end, the rest, a tick, and the next round.
-        whole_seconds_ms(2 * round + rest + self.interval)
+        whole_seconds_ms(2 * round + self.rest().unwrap_or_default() + self.interval)
     }
 
     fn slow_round(&self) -> Option<Duration> {
@@ -83,9 +85,14 @@ mod tests {
     #[test]
     fn two_slow_rounds_begin_a_bounded_rest_and_one_quick_round_ends_it() {
         let mut pace = Pace::new(DEFAULT_INTERVAL);
-        for (round_ms, rest_ms, delay_ms) in
-            [(501, 0, 0), (11_000, 501, 3_000), (11_000, 10_000, 33_000), (500, 0, 0)]
-        {
+        for (round_ms, rest_ms, delay_ms) in [
+            (501, 0, 0),
+            (1_000, 0, 3_000),
+            (1_001, 0, 3_000),
+            (11_000, 1_001, 5_000),
+            (11_000, 10_000, 33_000),
+            (500, 0, 0),
+        ] {
             pace.note_round(Duration::from_millis(round_ms), true);
             assert_eq!((pace.rest().unwrap_or_default().as_millis(), pace.delay_ms()), (rest_ms, delay_ms));
         }

@@ -28,6 +28,8 @@ use tokio::time::Instant;
 const LONG_RANGE: Duration = Duration::from_secs(14 * 86_400);
 /// Time limit when the range of a kept query moves. That happens to all of them at once, and is no outage.
 const MOVING_TIMEOUT: Duration = Duration::from_secs(8);
+/// Limit up to which each attempt at a first answer gets twice the time of the last one.
+const LONGEST_TIMEOUT: Duration = Duration::from_mins(5);
 const MISSES_PER_LONG_ATTEMPT: u64 = 32;
 
 pub(crate) fn has_long_range(query: &Query) -> bool {
@@ -43,6 +45,8 @@ pub(super) struct RefreshTimes {
     misses: u64,
     /// True if no shard has replied in time for the first answer.
     began_empty: bool,
+    /// Time limit of the last attempt, if none so far has had any numbers within its limit.
+    too_short: Option<Duration>,
 }
 
 /// One refresh, after the lookup of its URLs.
@@ -110,10 +114,13 @@ impl RefreshTimes {
     /// Returns the time that a long range may need. One that has proved to be fast shows an outage as early as others. During an outage few
     /// attempts wait long, so that the other shards stay up to date.
     fn needed(self) -> Duration {
+        if let Some(limit) = self.too_short {
+            return limit.saturating_mul(2).clamp(LONG_TIMEOUT, LONGEST_TIMEOUT);
+        }
         match self.slowest {
             _ if self.misses % MISSES_PER_LONG_ATTEMPT == 1 => LONG_TIMEOUT,
             None if self.misses == 0 => LONG_TIMEOUT,
-            slowest => LONG_TIMEOUT.min(2 * slowest.unwrap_or_default()),
+            slowest => LONGEST_TIMEOUT.min(2 * slowest.unwrap_or_default()),
         }
     }
 
@@ -223,6 +230,7 @@ impl QueryService {
             cache.list = Some(Box::new(RankedList::new(Some(cache.answer.sibling()))));
             return Ok(None);
         }
+        let was_too_short = cache.times.too_short.take().is_some();
         cache.times.note(started.elapsed(), collected.missing.is_empty());
         cache.has_spread_urls = has_spread_urls(&asked, &contents(&collected));
         let can_differ = cache.answer.update(&collected, &routing);
@@ -242,8 +250,12 @@ impl QueryService {
         let own = self.with_probe(&self.peers, own, &query, probe.zip(probed)).await?;
         let mut answer = self.most_complete(own, &asked, timeout).await;
         let is_first = cache.times.slowest.is_none() && cache.times.misses == 1;
-        if is_first && started.elapsed() >= timeout {
-            cache.times.began_empty = answer.value.facts().shards_answered == 0;
+        if (is_first || was_too_short)
+            && started.elapsed() >= timeout
+            && answer.value.facts().shards_answered == 0
+        {
+            cache.times.began_empty = true;
+            cache.times.too_short = Some(timeout);
         }
         if !answer.value.facts().instead_of.is_empty() {
             // Unchanged partials of the own nodes say nothing about this answer.

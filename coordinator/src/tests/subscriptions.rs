@@ -141,6 +141,21 @@ async fn a_short_range_gets_more_time_if_its_first_answer_has_no_numbers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_attempt_at_a_first_answer_gets_more_time_up_to_five_minutes() {
+    for (node_seconds, is_complete) in [(299, true), (301, false)] {
+        let cluster = PausedCluster::of(1).await;
+        cluster.ingest(views([1]));
+        cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_secs(node_seconds)));
+        let mut subscriber = Subscriber::of(&cluster, by_url(10)).await;
+        let start = Instant::now();
+        while start.elapsed() < Duration::from_mins(20) {
+            subscriber.next().await;
+        }
+        assert_eq!(subscriber.json()["facts"]["complete"], is_complete);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_long_range_that_was_fast_shows_an_outage_at_the_usual_time() {
     let cluster = PausedCluster::of(1).await;
     let mut subscriber = Subscriber::of(&cluster, v1::Query { from: "-365d".into(), ..by_url(10) }).await;
@@ -226,18 +241,18 @@ async fn on_a_busy_node_updates_slow_down_and_say_so_until_they_have_caught_up()
     let cluster = PausedCluster::of(1).await;
     let mut subscriber = Subscriber::of(&cluster, by_url(10)).await;
     subscriber.settle().await;
-    cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_millis(900)));
+    cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_millis(1_200)));
     cluster.nodes[0].take_calls();
     for _ in 0..90 {
         cluster.ingest(views([1]));
         tokio::time::sleep(EVERY / 5).await;
     }
     let rounds = cluster.nodes[0].take_calls().into_iter().filter(|call| *call == NodeCall::Partial).count();
-    assert!((8..=11).contains(&rounds), "{rounds} of the 20 rounds that fit into 18 s");
+    assert!((6..=8).contains(&rounds), "{rounds} of the 15 rounds that fit into 18 s");
     subscriber.next().await;
-    assert_eq!(subscriber.json()["facts"]["delayMs"], 4_000);
+    assert_eq!(subscriber.json()["facts"]["delayMs"], 5_000);
 
-    tokio::time::sleep(4 * EVERY).await;
+    tokio::time::sleep(6 * EVERY).await;
     subscriber.settle().await;
     assert_eq!(subscriber.json()["rows"], json!([["/1", 90]]));
     assert_eq!(subscriber.json()["facts"]["delayMs"], Value::Null);
@@ -247,7 +262,7 @@ async fn on_a_busy_node_updates_slow_down_and_say_so_until_they_have_caught_up()
 async fn a_list_with_titles_also_says_that_it_is_delayed() {
     let cluster = PausedCluster::of(1).await;
     cluster.ingest(views([1]));
-    cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_millis(900)));
+    cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_millis(1_200)));
     let query = v1::Query { group_by: vec!["url".into(), "url.title".into()], ..by_url(10) };
     let mut subscriber = Subscriber::of(&cluster, query).await;
     subscriber.next().await;
@@ -256,7 +271,7 @@ async fn a_list_with_titles_also_says_that_it_is_delayed() {
         tokio::time::sleep(EVERY / 5).await;
     }
     subscriber.next().await;
-    assert_eq!(subscriber.json()["facts"]["delayMs"], 4_000);
+    assert_eq!(subscriber.json()["facts"]["delayMs"], 5_000);
 }
 
 #[tokio::test(start_paused = true)]
@@ -291,6 +306,14 @@ async fn a_page_returns_to_a_list_without_a_lookup_and_gets_its_new_headline_wit
     cluster.nodes[0].take_calls();
     tokio::time::sleep(30 * EVERY).await;
     assert_eq!(cluster.nodes[0].take_calls(), [], "a list without new events asks nothing");
+
+    // The cached headline of the other page is too old by now.
+    tokio::time::sleep(600 * EVERY).await;
+    read("/a", "Ferry is late", 1);
+    subscriber.settle().await;
+    read("/b", "Storm is over", 40);
+    subscriber.settle().await;
+    assert_eq!(subscriber.json()["rows"], json!([["/b", "Storm is over", 52]]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -92,7 +92,7 @@ async fn answers_equal_single_ones_while_nodes_hang_die_and_have_an_old_release(
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_increments_are_asked_for_less_often_and_answers_say_so() {
+async fn slow_increments_keep_their_pace_within_the_interval_and_answers_tell_their_delay() {
     let (cluster, mut subscribers) = following(1, &[by_url(1)]).await;
     let subscriber = &mut subscribers[0];
     subscriber.settle().await;
@@ -103,9 +103,9 @@ async fn slow_increments_are_asked_for_less_often_and_answers_say_so() {
     }
     let rounds =
         cluster.nodes[0].take_calls().into_iter().filter(|call| *call == NodeCall::Follow(1)).count();
-    assert!((8..=11).contains(&rounds), "{rounds} of the 19 rounds that fit into 18 s");
+    assert!((18..=20).contains(&rounds), "{rounds} of the 19 rounds that fit into 18 s");
     subscriber.next().await;
-    assert_eq!(subscriber.json()["facts"]["delayMs"], 4_000);
+    assert_eq!(subscriber.json()["facts"]["delayMs"], 3_000);
 
     sleep(4 * EVERY).await;
     subscriber.settle().await;

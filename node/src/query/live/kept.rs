@@ -39,7 +39,7 @@ pub(super) struct KeptQuery {
     pub(super) total: Option<Total>,
     /// Visitors cannot be taken out of a total. If it must lose events, it is put together from pieces.
     pub(super) pieces: Vec<Piece>,
-    /// False for the first answer, which is faster in one read.
+    /// False for the first attempt, which is faster in one read.
     pub(super) reads_pieces: bool,
     /// Version of the last reply; 0 if the total has changed since.
     pub(super) version: u64,

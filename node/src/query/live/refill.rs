@@ -44,6 +44,8 @@ impl QueryExecutor {
                 return Ok(Refill::Done(update, extent));
             }
         }
+        // If the caller gives up on this read, each further attempt keeps what it has finished.
+        (update, ()) = update.change(0, |kept, _| kept.reads_pieces = true).await?;
         let (mut part, lasts) = self.read_span(&update, ALL_TIME).await?;
         if lasts {
             let all = ScanResult { partial: part.partial };

@@ -2,7 +2,12 @@
 
 use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event, manual_merges};
 use crate::NodeConfig;
+use object_store::memory::InMemory;
+use std::sync::Arc;
 use std::time::Duration;
+use tidemark_history::store::Store;
+use tidemark_history::store::faults::{Action, FaultyStore};
+use tidemark_model::cluster::site_mask::SiteMask;
 use tidemark_model::data::dictionary::mix;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -11,7 +16,9 @@ use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::{FollowedRows, Partial};
 use tidemark_proto::v1::cluster_client::ClusterClient;
 use tidemark_proto::v1::event::DimensionsEntry;
+use tidemark_proto::v1::note_store_client::NoteStoreClient;
 use tidemark_proto::{MAX_FOLLOWED_SITES, MAX_QUERIES_PER_CALL, v1};
+use tokio::sync::Notify;
 use tonic::transport::Channel;
 
 const MINUTE_MS: i64 = 60_000;
@@ -76,7 +83,10 @@ impl Follower {
     }
 
     async fn with_config(queries: Vec<v1::Query>, change: impl Fn(&mut NodeConfig)) -> Self {
-        let cluster = TestCluster::of(&["a"], change).await;
+        Self::on(TestCluster::of(&["a"], change).await, queries).await
+    }
+
+    async fn on(cluster: TestCluster, queries: Vec<v1::Query>) -> Self {
         let client = ClusterClient::connect(cluster.url(0)).await.unwrap();
         let follower = Self {
             cluster,
@@ -401,4 +411,60 @@ async fn a_new_caller_goes_on_from_the_rows_of_an_equal_large_query() {
         }
     }
     assert_eq!(follower.full_reads(), 1);
+}
+
+#[tokio::test]
+async fn a_query_whose_caller_gives_up_goes_on_from_the_hours_that_it_has_read() {
+    let faulty = FaultyStore::new(Arc::new(InMemory::new()), 0);
+    let store = Store::of(Arc::new(faulty.clone()));
+    let cluster = TestCluster::start(&["a"], Vec::new(), Some(store), |config| {
+        config.settle = Duration::from_hours(1);
+        config.compact_after = Duration::from_hours(100);
+    });
+    let mut follower = Follower::on(cluster.await, vec![query("-5h", "all", "country", "visitors")]).await;
+    for minutes_ago in [240, 30] {
+        follower.send(minutes_ago, 5).await;
+        follower.commit_and_evict(minutes_ago).await;
+    }
+    let committed = follower.cluster.nodes[0].context.history.committed();
+    let last_commit = &committed.history().unwrap().bucket(bucket_before(30)).commits[0];
+    let query =
+        Query::parse(&follower.queries[0], &Schema::default(), EventTime::from_unix_ms(NOW_MS)).unwrap();
+    for _ in 0..2 {
+        let reached = Arc::new(Notify::new());
+        let bell = Arc::clone(&reached);
+        let slow_file = last_commit.message().raw.as_ref().unwrap().path.clone();
+        faulty.set_hook(move |_, path| {
+            if path != slow_file {
+                return Action::Pass;
+            }
+            bell.notify_one();
+            Action::Hang
+        });
+        let request = v1::PartialRequest { live: true, follower: follower.name, ..once(&query) };
+        tokio::select! {
+            biased;
+            () = reached.notified() => {}
+            reply = follower.client.query_partial(request) => panic!("the slow file was not needed: {reply:?}"),
+        }
+    }
+    faulty.set_hook(|_, _| Action::Pass);
+    follower.check(NOW_MS).await;
+    assert_eq!(follower.cluster.metric(r#"tidemark_live_queries_total{node="a",read="since"}"#), Some(1));
+}
+
+#[tokio::test]
+async fn a_new_goal_is_a_change_of_its_site() {
+    let mut follower = Follower::new(Vec::new(), 100).await;
+    let mut changes = follower.client.watch_changes(v1::ChangesRequest {}).await.unwrap().into_inner();
+    let goal = v1::Goal { name: "Sales".into(), kind: "purchase".into(), ..Default::default() };
+    let request = v1::GoalsRequest { site: "example.com".into(), add: Some(goal), delete: None };
+    NoteStoreClient::connect(follower.cluster.url(0)).await.unwrap().exchange_goals(request).await.unwrap();
+    // The start of the node may still change all sites.
+    let mut sites = SiteMask::ALL;
+    while sites == SiteMask::ALL {
+        let change = tokio::time::timeout(PATIENCE, changes.message()).await.unwrap().unwrap().unwrap();
+        sites = SiteMask::from_wire(&change.sites);
+    }
+    assert!(sites.may_hold("example.com"));
 }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_history::day::DayStart;
 use tidemark_history::jobs::compact;
+use tidemark_history::store::Store;
 use tidemark_history::store::StoreLocation;
 use tidemark_membership::Membership;
 use tidemark_model::cluster::member::{Member, NodeId, View};
@@ -57,6 +58,16 @@ impl TestCluster {
         others: Vec<Member>,
         change: impl Fn(&mut NodeConfig),
     ) -> Self {
+        Self::start(names, others, None, change).await
+    }
+
+    /// Without a store, the nodes share a folder.
+    pub(super) async fn start(
+        names: &[&str],
+        others: Vec<Member>,
+        store: Option<Store>,
+        change: impl Fn(&mut NodeConfig),
+    ) -> Self {
         let registry = Arc::new(Mutex::new(Registry::default()));
         let metrics = NodeMetrics::new(&mut registry.lock().unwrap());
         let stop = CancellationToken::new();
@@ -89,7 +100,7 @@ impl TestCluster {
                 membership: Membership::fixed(me.id.clone(), view.clone()),
                 connect: Arc::new(Dialer::default()),
                 journal: None,
-                store: None,
+                store: store.clone(),
                 seed: nodes.len() as u64,
             };
             nodes.push(Node::start(config, parts, stop.clone()).await.unwrap());
