@@ -307,7 +307,7 @@ async fn a_page_returns_to_a_list_without_a_lookup_and_gets_its_new_headline_wit
     tokio::time::sleep(30 * EVERY).await;
     assert_eq!(cluster.nodes[0].take_calls(), [], "a list without new events asks nothing");
 
-    // The cached headline of the other page is too old by now.
+    // After ten minutes, an entering page needs a lookup.
     tokio::time::sleep(600 * EVERY).await;
     read("/a", "Ferry is late", 1);
     subscriber.settle().await;
