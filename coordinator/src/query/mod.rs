@@ -76,6 +76,9 @@ use tokio::time::Instant;
 /// again anyway, so giving up early only repeats the work.
 pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Most time of a live query that has no complete answer to show.
+pub(crate) const LONGEST_TIMEOUT: Duration = Duration::from_mins(5);
+
 /// Memory of an answer without rows.
 const FACTS_BYTES: usize = 2 << 10;
 

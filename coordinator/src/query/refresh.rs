@@ -13,7 +13,7 @@ use super::collector::{contents, has_spread_urls};
 use super::partial_cache::{PartialCache, RefreshCache};
 use super::probe::collect_probe;
 use super::shortlist::{RankedList, needs_ranking};
-use super::{AnswerError, Form, LONG_TIMEOUT, QueryService, derive, missing};
+use super::{AnswerError, Form, LONG_TIMEOUT, LONGEST_TIMEOUT, QueryService, derive, missing};
 use crate::admission::{Held, Job};
 use crate::cluster::fanout::Deadline;
 use futures::future::BoxFuture;
@@ -28,8 +28,6 @@ use tokio::time::Instant;
 const LONG_RANGE: Duration = Duration::from_secs(14 * 86_400);
 /// Time limit when the range of a kept query moves. That happens to all of them at once, and is no outage.
 const MOVING_TIMEOUT: Duration = Duration::from_secs(8);
-/// Limit up to which each attempt at a first answer gets twice the time of the last one.
-const LONGEST_TIMEOUT: Duration = Duration::from_mins(5);
 const MISSES_PER_LONG_ATTEMPT: u64 = 32;
 
 pub(crate) fn has_long_range(query: &Query) -> bool {

@@ -11,8 +11,8 @@ use crate::admission::{Held, Job, Lease, Turn, rows_bytes, run_in_place};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::query::{
-    AnswerError, Form, LONG_TIMEOUT, Merged, QueryService, RefreshCache, has_long_range, is_export_page,
-    request_bytes,
+    AnswerError, Form, LONG_TIMEOUT, LONGEST_TIMEOUT, Merged, QueryService, RefreshCache, has_long_range,
+    is_export_page, request_bytes,
 };
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
@@ -44,6 +44,8 @@ pub(crate) struct Asker {
     evaluation: Arc<Evaluation>,
     /// Set for a live query.
     repeats: Option<Arc<Repeats>>,
+    /// True if that shows no complete answer, so that a long wait cannot pass an old one off as current.
+    is_loading: bool,
 }
 
 struct Evaluation {
@@ -105,11 +107,11 @@ impl Asker {
             past_stamps: OnceLock::new(),
             turns: Mutex::default(),
         };
-        Self { evaluation: Arc::new(evaluation), repeats: None }
+        Self { evaluation: Arc::new(evaluation), repeats: None, is_loading: false }
     }
 
-    pub(super) fn repeating(&self, repeats: &Arc<Repeats>) -> Self {
-        Self { evaluation: Arc::clone(&self.evaluation), repeats: Some(Arc::clone(repeats)) }
+    pub(super) fn repeating(&self, repeats: &Arc<Repeats>, is_loading: bool) -> Self {
+        Self { evaluation: Arc::clone(&self.evaluation), repeats: Some(Arc::clone(repeats)), is_loading }
     }
 
     pub(crate) fn service(&self) -> &QueryService {
@@ -154,9 +156,7 @@ impl Asker {
     }
 
     pub(super) fn long_timeout(&self) -> Duration {
-        // In whole milliseconds, because the facts of an answer may quote the limit.
-        let elapsed = Duration::from_millis(self.evaluation.started.elapsed().as_millis() as u64);
-        self.service().timeout().max(LONG_TIMEOUT).min(self.evaluation.time_limit.saturating_sub(elapsed))
+        self.service().timeout().max(LONG_TIMEOUT).min(self.remaining())
     }
 
     /// Plans a query at the time of the evaluation.
@@ -385,8 +385,8 @@ impl Asker {
     async fn load_past<F: Form>(&self, plan: &Plan) -> Result<Loaded<Answered<F>>, AnswerError> {
         let _turn = self.turn_if_past(&plan.query).await;
         // All nodes have just sent their stamps, and giving up early would only make the next reader repeat the work.
-        let Held { mut value, lease, .. } =
-            self.service().answer_plain::<F>(self.job(), plan, self.long_timeout()).await?;
+        let time = if self.is_loading { self.remaining() } else { self.long_timeout() };
+        let Held { mut value, lease, .. } = self.service().answer_plain::<F>(self.job(), plan, time).await?;
         let bytes = value.kept_bytes(&lease);
         // The cache may refuse the value.
         lease.shrink_to(bytes);
@@ -414,7 +414,10 @@ impl Asker {
     }
 
     fn remaining(&self) -> Duration {
-        self.evaluation.time_limit.saturating_sub(self.evaluation.started.elapsed())
+        let Evaluation { time_limit, started, .. } = *self.evaluation;
+        let limit = if self.is_loading { time_limit.max(LONGEST_TIMEOUT) } else { time_limit };
+        // In whole milliseconds, because the facts of an answer may quote the limit.
+        limit.saturating_sub(Duration::from_millis(started.elapsed().as_millis() as u64))
     }
 
     fn keep<F: Form>(&self, Held { value, lease, .. }: Held<F>) -> Arc<Answered<F>> {

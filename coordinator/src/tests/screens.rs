@@ -88,6 +88,10 @@ impl Tab {
         while timeout(Duration::from_secs(2), self.next()).await.is_ok() {}
     }
 
+    fn is_complete(&self, at: usize) -> bool {
+        self.cards[at].as_ref().unwrap().facts.as_ref().unwrap().complete
+    }
+
     fn rows(&self, at: usize) -> Value {
         answer_to_json(self.cards[at].as_ref().unwrap())["rows"].take()
     }
@@ -299,5 +303,41 @@ async fn a_site_reads_16_past_ranges_at_a_time() {
         let start = Instant::now();
         assert_eq!(ask(&cluster, &queries).await[ranges]["facts"]["complete"], true);
         assert_eq!(start.elapsed().as_secs(), seconds);
+    }
+}
+
+fn earlier_headlines() -> Value {
+    json!({
+        "site": "s.de", "from": "2026-11-22", "to": "2026-11-22T12:00:00Z",
+        "groupBy": ["url", "url.title"], "filters": [{"dimension": "url", "in": ["/a"]}],
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loading_card_waits_five_minutes_for_one_read_of_the_past() {
+    for (node_seconds, is_complete) in [(299, true), (301, false)] {
+        let cluster = PausedCluster::of(1).await;
+        cluster.nodes[0].set_behavior(Behavior::SlowWithDigest(Duration::from_secs(node_seconds), 0));
+        let start = Instant::now();
+        let mut tab = Tab::open(&cluster, request(&[earlier_headlines()])).await;
+        tab.next().await;
+        assert_eq!(start.elapsed().as_secs(), node_seconds.min(300));
+        assert_eq!((tab.is_complete(0), take_queries(&cluster)), (is_complete, 1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_complete_card_shows_a_gap_before_it_waits_that_long() {
+    let cluster = PausedCluster::of(1).await;
+    let mut tab = Tab::open(&cluster, request(&[earlier_headlines()])).await;
+    tab.settle().await;
+    cluster.nodes[0].set_behavior(Behavior::SlowWithDigest(Duration::from_secs(100), 0));
+    cluster.ingest(views(&["/late"]));
+    for (seconds, is_complete) in [(20, false), (100, true)] {
+        let start = Instant::now();
+        while tab.is_complete(0) != is_complete && start.elapsed().as_secs() < 2 * seconds {
+            tab.next().await;
+        }
+        assert!((seconds..seconds + 5).contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
     }
 }

@@ -32,6 +32,8 @@ pub(crate) struct LiveQuery {
     repeats: Arc<Repeats>,
     /// True until the first answer of a query that needs earlier weeks or other stories.
     is_cold: bool,
+    /// True while subscribers have no answer, or one with a gap that may close.
+    is_loading: bool,
     /// True if the last answer was that of the nodes.
     was_bare: bool,
     needs_polling: bool,
@@ -44,6 +46,7 @@ impl LiveQuery {
             is_cold: checked.plan.stages.usual.is_some(),
             checked: rows.unwrap_or(checked),
             labels: labels.map(LiveLabels::new),
+            is_loading: true,
             was_bare: false,
             needs_polling: false,
             cache: RefreshCache::default(),
@@ -57,7 +60,7 @@ impl LiveQuery {
         asker: &Asker,
         sources: &[&v1::Answer],
     ) -> Result<NextAnswer, AnswerError> {
-        let asker = asker.repeating(&self.repeats);
+        let asker = asker.repeating(&self.repeats, self.is_loading);
         if let Some(labels) = self.labels.as_mut().filter(|labels| labels.shown.is_due()) {
             labels.clear();
             self.cache.forget_answer();
@@ -146,6 +149,7 @@ impl LiveQuery {
     /// Notes the newest answer. Returns true if such an answer needs nothing but the rows of the nodes.
     fn note_answer(&mut self, answer: &EncodedAnswer) -> bool {
         let CheckedQuery { is_bare, compared, .. } = &self.checked;
+        self.is_loading = !is_lasting(&answer.facts);
         self.was_bare = *is_bare && compared.as_ref().is_none_or(|count| !count.is_doubtful(answer));
         self.was_bare
     }
