@@ -5,6 +5,7 @@ use crate::common::{Cluster, NOW_MS, TestEvent, fill, now};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::hot_keys::HotKeySplitting;
@@ -181,6 +182,20 @@ fn a_lookup_goes_back_only_as_far_as_it_must() {
             steps,
             "{age} {readers}"
         );
+    }
+}
+
+#[test]
+fn a_quiet_neighbour_takes_a_busy_page_into_the_older_days_only_if_that_is_new() {
+    for (days_old, urls) in [(35, &["/busy", "/quiet"][..]), (36, &["/quiet"])] {
+        let published = now().minus(Duration::from_hours(days_old * 24)).to_string();
+        let busy = events("/busy", Fact::PublishedAt, &[(DAY, 0..10, &published)]);
+        let mut site = Site::new(&[busy, events("/quiet", Fact::Title, &[(DAY, 0..1, "Ferry")])].concat());
+        assert_eq!(site.look_up(&["/busy", "/quiet"])[0].0.facts.value(Fact::PublishedAt), published);
+        let mut older = site.asked.pop().unwrap();
+        assert!(older.from.starts_with("1970"), "{older:?}");
+        older.filters[0].r#in.sort();
+        assert_eq!(older.filters[0].r#in, urls);
     }
 }
 

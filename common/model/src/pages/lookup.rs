@@ -10,7 +10,7 @@
 
 use super::question::{Days, FactSource, Question, Topic};
 use super::rule::{self, DayDetails, QUORUM, Step};
-use super::{Fact, PageFacts};
+use super::{Fact, PageFacts, publication_time};
 use crate::data::time::EventTime;
 use crate::query::MAX_FILTER_VALUES;
 use crate::query::partial::Partial;
@@ -18,11 +18,14 @@ use crate::query::stories::regroup::value;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 use tidemark_proto::v1;
 
 /// Limits on the URLs of a query. A shared link adds a value of its own.
 const MAX_URLS: usize = MAX_FILTER_VALUES - 1;
 const MAX_URL_BYTES: usize = 1 << 20;
+/// Part of the older days within which a story counts as new.
+const FEW_DAYS: Duration = Duration::from_hours(28 * 24);
 
 /// Result for a page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,7 +101,7 @@ impl Answered {
 struct Decision<'a> {
     source: &'a FactSource,
     views: &'a PageViews,
-    /// True if another page needs the variants of the older days, so that counting readers would spare no file.
+    /// True if another page needs the variants of the older days.
     reads_older: bool,
 }
 
@@ -117,7 +120,7 @@ impl Decision<'_> {
             if days == Days::Older && facts != *PageFacts::none() {
                 match self.has_recent_quorum() {
                     Ok(true) => break,
-                    Err(question) if !self.reads_older && self.variants(days).is_err() => {
+                    Err(question) if self.counts_readers_first(&facts) && self.variants(days).is_err() => {
                         return Err(question);
                     }
                     _ => {}
@@ -133,6 +136,14 @@ impl Decision<'_> {
             && (stated.is_empty()
                 || self.latest_days(self.source.all_time(), |days| !days.is_empty())?.is_empty());
         Ok(Finding { is_lost, ..facts.into() })
+    }
+
+    /// Returns false if the older days are read anyway, and the page adds little to that. An old page that is still read has events on all of them.
+    fn counts_readers_first(&self, facts: &PageFacts) -> bool {
+        let new_since = self.source.range(Days::Older).end.minus(FEW_DAYS);
+        let is_old = self.source.facts.contains(&Fact::PublishedAt)
+            && publication_time(facts.value(Fact::PublishedAt)).is_none_or(|time| time < new_since);
+        is_old || !self.reads_older
     }
 
     fn variants(&self, days: Days) -> Result<&[Step], Question> {
