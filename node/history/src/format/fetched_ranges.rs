@@ -11,15 +11,19 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Maximum gap between ranges that are fetched as one. A request to an object store takes as long as transferring some
 /// hundred kilobytes.
-const MAX_GAP_BYTES: u64 = 128 << 10;
+pub(super) const MAX_GAP_BYTES: u64 = 128 << 10;
 
 /// Sorts ranges, and merges those that are close to each other.
-pub(crate) fn merge_ranges(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+pub(crate) fn merge_ranges(ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    merge_across(MAX_GAP_BYTES, ranges)
+}
+
+pub(super) fn merge_across(max_gap: u64, mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
     ranges.sort_unstable_by_key(|range| range.start);
     let mut merged: Vec<Range<u64>> = Vec::new();
     for range in ranges {
         match merged.last_mut() {
-            Some(last) if range.start <= last.end.saturating_add(MAX_GAP_BYTES) => {
+            Some(last) if range.start <= last.end.saturating_add(max_gap) => {
                 last.end = last.end.max(range.end);
             }
             _ => merged.push(range),

@@ -16,6 +16,9 @@ use tidemark_server::explain::Step;
 use tidemark_server::work;
 use tidemark_server::work::cache::SingleFlight;
 
+/// In a folder, a further range is only a further system call.
+const MAX_FOLDER_GAP_BYTES: u64 = 8 << 10;
+
 type Requests = Vec<Arc<ColdRequest>>;
 type LoadedBatch = Result<Vec<Arc<ColdRows>>, ReadError>;
 pub(super) type BatchLoads = SingleFlight<(SegmentKey, Requests), LoadedBatch>;
@@ -96,7 +99,8 @@ impl Reader {
 
     async fn load_batch(&self, segment: &v1::Segment, requests: &[Arc<ColdRequest>]) -> LoadedBatch {
         let inner = &self.0;
-        let load = async {
+        // Boxed, because each future around it would hold a copy, for each file of each query.
+        let load = Box::pin(async {
             let footer = self.cold_footer(segment).await?;
             let SizedBatch { batch, sizes } =
                 with_second_try(|source| inner.scan_cold(segment, &footer, requests, source, &self.1))
@@ -113,7 +117,7 @@ impl Reader {
                 inner.memory.insert_cold_rows(&key, rows, bytes);
             }
             Ok(loaded)
-        };
+        });
         inner
             .cold_loads
             .try_join((SegmentKey::of(segment), requests.to_vec()), load.map(super::shared_unless_stopped))
@@ -128,7 +132,7 @@ impl Reader {
         if let Some(footer) = self.0.memory.cold_footer(segment) {
             return Ok(footer);
         }
-        let load = with_second_try(|source| self.0.load_cold_footer(segment, source));
+        let load = with_second_try(|source| Box::pin(self.0.load_cold_footer(segment, source)));
         self.0.cold_footer_loads.join(SegmentKey::of(segment), load).await
     }
 }
@@ -164,6 +168,8 @@ impl Inner {
         // The semaphore is never closed.
         let _turn = if self.fetcher.reads_folder() { budget.folder_turns.acquire().await.ok() } else { None };
         let batch = ColdBatch::new(footer, requests, &budget.allowance);
+        let batch =
+            if self.fetcher.reads_folder() { batch.with_max_gap(MAX_FOLDER_GAP_BYTES) } else { batch };
         // Not among the scans: fetches would wait for them.
         let (ranges, locating, mut batch) =
             work::run(move || (batch.ranges(), batch.locating_ranges(), batch)).await;

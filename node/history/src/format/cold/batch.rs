@@ -7,11 +7,13 @@ use super::footer::{Chunk, ColdFooter, SectionIndex};
 use super::plan::ColdPlan;
 use super::request::ColdRequest;
 use super::scan::{ColdRows, ScanOutput, ScanState, SharedSection};
-use crate::format::{FetchedRanges, SegmentError, merge_ranges};
+use super::section::SectionReader;
+use crate::format::fetched_ranges::{MAX_GAP_BYTES, merge_across};
+use crate::format::{FetchedRanges, SegmentError};
 use bytes::Bytes;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tidemark_model::data::allowance::Allowance;
 
 /// Plans of some requests for one table.
@@ -19,6 +21,9 @@ use tidemark_model::data::allowance::Allowance;
 pub struct ColdBatch {
     footer: ColdFooter,
     plans: Vec<ColdPlan>,
+    /// Positions of the sites of all requests, each with its index from the footer. That of a month lists a thousand chunks.
+    sites: BTreeMap<usize, OnceLock<Arc<SectionIndex>>>,
+    max_gap: u64,
     /// Bytes that have located the pages. The read needs them again.
     located: FetchedRanges,
     allowance: Allowance,
@@ -42,7 +47,21 @@ impl ColdBatch {
 
     fn from_plans(footer: &ColdFooter, plans: Vec<ColdPlan>, allowance: &Allowance) -> Self {
         let located = FetchedRanges::of_parts(footer.path(), []);
-        Self { footer: footer.clone(), plans, located, allowance: allowance.clone() }
+        let sites = plans.iter().flat_map(|plan| &plan.sites).map(|&site| (site, OnceLock::new())).collect();
+        Self {
+            footer: footer.clone(),
+            plans,
+            sites,
+            max_gap: MAX_GAP_BYTES,
+            located,
+            allowance: allowance.clone(),
+        }
+    }
+
+    /// Returns a batch that merges ranges only if at most this many bytes lie between them.
+    #[must_use]
+    pub fn with_max_gap(self, max_gap: u64) -> Self {
+        Self { max_gap, ..self }
     }
 
     /// Returns the byte ranges to fetch, ascending. Merges ranges that are close to each other.
@@ -75,8 +94,8 @@ impl ColdBatch {
     ) -> Result<Self, SegmentError> {
         let parts = FetchedRanges::of_parts(self.footer.path(), parts);
         let mut skipped = Vec::new();
-        for site in self.sites() {
-            let mut section = SharedSection::open(&self.footer, site, &parts, &self.allowance)?;
+        for &site in self.sites.keys() {
+            let mut section = self.open(site, &parts)?;
             let index = section.index();
             let mut states = self.start(site, &index);
             for (position, slice) in index.slices.iter().enumerate() {
@@ -101,8 +120,8 @@ impl ColdBatch {
         let parts = self.located.with_parts(parts);
         let mut outputs: Vec<ScanOutput<'_>> = self.plans.iter().map(ScanOutput::new).collect();
         let mut decoded_bytes = 0;
-        for site in self.sites() {
-            let mut section = SharedSection::open(&self.footer, site, &parts, &self.allowance)?;
+        for &site in self.sites.keys() {
+            let mut section = self.open(site, &parts)?;
             let index = section.index();
             let mut states = self.start(site, &index);
             for (_, state) in &mut states {
@@ -124,9 +143,22 @@ impl ColdBatch {
         Ok(BatchRows { rows, decoded_bytes })
     }
 
-    /// Returns the positions of the sites of all requests.
-    fn sites(&self) -> BTreeSet<usize> {
-        self.plans.iter().flat_map(|plan| plan.sites.iter().copied()).collect()
+    /// Returns `None` for a small site, whose section ends with its index.
+    fn index(&self, site: usize) -> Result<Option<&Arc<SectionIndex>>, SegmentError> {
+        let decoded = &self.sites[&site];
+        if decoded.get().is_some() || !self.footer.has_index(site) {
+            return Ok(decoded.get());
+        }
+        let index = self.footer.decode_index(site, &self.footer.site(site).index)?;
+        Ok(Some(decoded.get_or_init(|| index)))
+    }
+
+    fn open(&self, site: usize, parts: &FetchedRanges) -> Result<SharedSection<'_>, SegmentError> {
+        let reader = match self.index(site)? {
+            Some(index) => SectionReader::with_index(&self.footer, Arc::clone(index), parts.clone())?,
+            None => SectionReader::open(&self.footer, site, parts.clone())?,
+        };
+        Ok(SharedSection::new(&self.footer.site(site).name, reader, &self.allowance))
     }
 
     /// Returns the plans that read a site, each with the position of its request.
@@ -143,20 +175,17 @@ impl ColdBatch {
         chunks: fn(&ColdPlan, usize, &SectionIndex) -> BTreeSet<Chunk>,
     ) -> Result<Vec<Range<u64>>, SegmentError> {
         let mut ranges = Vec::new();
-        for site in self.sites() {
-            let section = self.footer.section(site);
-            if !self.footer.has_index(site) {
-                ranges.push(section);
+        for &site in self.sites.keys() {
+            let Some(index) = self.index(site)? else {
+                ranges.push(self.footer.section(site));
                 continue;
-            }
-            let index = SectionIndex::decode(&self.footer.site(site).index, &section, self.footer.schema());
-            let index = index.map_err(|error| error.unreadable(self.footer.path()))?;
-            for chunk in self.plans_for(site).flat_map(|(_, plan)| chunks(plan, site, &index)) {
+            };
+            for chunk in self.plans_for(site).flat_map(|(_, plan)| chunks(plan, site, index)) {
                 ranges.extend(index.place(chunk).map(|(range, _)| range.clone()));
             }
         }
         ranges.retain(|range| !self.located.has(range));
-        Ok(merge_ranges(ranges))
+        Ok(merge_across(self.max_gap, ranges))
     }
 }
 

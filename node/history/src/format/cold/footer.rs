@@ -629,6 +629,15 @@ impl ColdFooter {
         !self.site(position).index.is_empty()
     }
 
+    pub(super) fn decode_index(
+        &self,
+        position: usize,
+        bytes: &[u8],
+    ) -> Result<Arc<SectionIndex>, SegmentError> {
+        let index = SectionIndex::decode(bytes, &self.section(position), self.schema());
+        index.map(Arc::new).map_err(|error| error.unreadable(self.path()))
+    }
+
     /// Returns the bytes of a site's section in the file.
     pub(crate) fn section(&self, position: usize) -> Range<u64> {
         self.0.sites[position].1.clone()

@@ -12,12 +12,12 @@ mod stories;
 mod texts;
 mod totals;
 
-use super::footer::{ColdFooter, IndexedSlice, SectionIndex};
+use super::footer::{IndexedSlice, SectionIndex};
 use super::plan::{ColdPlan, PageNames, SectionPlan, Source};
 use super::section::SectionReader;
 use super::slice::{DIMENSIONS, URL, Visitors, made_up_hash};
 use crate::day::DayStart;
-use crate::format::{FetchedRanges, SegmentError};
+use crate::format::SegmentError;
 use filters::{PassingTexts, SharedFilters};
 use rows::SiteRows;
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,17 +135,8 @@ pub(super) struct SharedSection<'a> {
 }
 
 impl<'a> SharedSection<'a> {
-    pub(super) fn open(
-        footer: &'a ColdFooter,
-        site: usize,
-        parts: &FetchedRanges,
-        allowance: &Allowance,
-    ) -> Result<Self, SegmentError> {
-        Ok(Self {
-            site: &footer.site(site).name,
-            reader: SectionReader::open(footer, site, parts.clone())?.within(allowance),
-            filters: SharedFilters::new(allowance),
-        })
+    pub(super) fn new(site: &'a str, reader: SectionReader, allowance: &Allowance) -> Self {
+        Self { site, reader: reader.within(allowance), filters: SharedFilters::new(allowance) }
     }
 
     pub(super) fn index(&self) -> Arc<SectionIndex> {

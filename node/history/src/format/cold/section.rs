@@ -93,12 +93,19 @@ impl SectionReader {
         } else {
             site.index.clone()
         };
-        let unreadable = |error: FormatError| error.unreadable(footer.path());
+        Self::with_index(footer, footer.decode_index(position, &index)?, parts)
+    }
+
+    pub(super) fn with_index(
+        footer: &ColdFooter,
+        index: Arc<SectionIndex>,
+        parts: FetchedRanges,
+    ) -> Result<Self, SegmentError> {
         Ok(Self {
-            index: Arc::new(SectionIndex::decode(&index, &section, footer.schema()).map_err(unreadable)?),
+            index,
             footer: footer.clone(),
             parts,
-            decoder: Decoder::new().map_err(unreadable)?,
+            decoder: Decoder::new().map_err(|error| error.unreadable(footer.path()))?,
             texts: HashMap::default(),
             site_totals: HashMap::default(),
             numbers: HashMap::default(),

@@ -64,7 +64,7 @@ impl Month<'_> {
         let queries =
             questions.iter().map(|[group, filter, measures]| question(self.cold, group, filter, measures));
         let requests: Vec<_> = queries.map(|query| Arc::new(Self::request(&query))).collect();
-        ColdBatch::new(&footer, &requests, &Allowance::default())
+        ColdBatch::new(&footer, &requests, &Allowance::default()).with_max_gap(0)
     }
 
     fn fetch(&self, ranges: Vec<Range<u64>>) -> Vec<(u64, Bytes)> {
@@ -133,7 +133,6 @@ fn assert_a_page_reads_only_its_days(month: &Month<'_>) {
         let parts = month.fetch(batch.locating_ranges().unwrap());
         let batch = batch.locate_pages(parts).unwrap();
         assert!(batch.locating_ranges().unwrap().is_empty(), "these bytes are fetched once");
-        // Short gaps between the chunks of the small day are fetched, too.
         assert!(events > 0 || size(&batch) < all_bytes / 10, "{} of {all_bytes}", size(&batch));
         let BatchRows { rows, decoded_bytes } = month.read(&batch);
         assert!(decoded_bytes < EVENTS as u64 / 10, "{decoded_bytes}");

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::SegmentError;
-use tidemark_history::format::cold::{ColdFooter, ColdRequest, ColdRows};
+use tidemark_history::format::cold::{ColdBatch, ColdFooter, ColdRequest, ColdRows};
 use tidemark_history::reader::ShardSet;
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::schema::KIND_FIELD;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
@@ -120,12 +121,14 @@ pub(super) fn read(
     request: ColdRequest,
 ) -> Result<ColdRows, SegmentError> {
     let tail = bytes.slice(bytes.len() - segment.footer_bytes as usize..);
-    let plan = ColdFooter::parse(segment, &tail, world.shards)?.plan(Arc::new(request));
-    plan.read(
-        plan.ranges()?
-            .into_iter()
-            .map(|range| (range.start, bytes.slice(range.start as usize..range.end as usize))),
-    )
+    let footer = ColdFooter::parse(segment, &tail, world.shards)?;
+    // A chunk that the plan has forgotten must not arrive within a gap.
+    let batch = ColdBatch::new(&footer, &[Arc::new(request)], &Allowance::default()).with_max_gap(0);
+    let parts = batch
+        .ranges()?
+        .into_iter()
+        .map(|range| (range.start, bytes.slice(range.start as usize..range.end as usize)));
+    Ok(batch.read(parts)?.rows.remove(0))
 }
 
 /// Answers a question from the cold tables.
