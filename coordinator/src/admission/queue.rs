@@ -5,8 +5,14 @@
 use super::Reader;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
 use tidemark_proto::MAX_QUERIES_PER_CALL;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+/// Time after which the next reader begins beside a slow one. A loading card may wait minutes for the nodes.
+const LONGEST_TURN: Duration = Duration::from_mins(1);
 
 pub(crate) struct FairQueue {
     editors: Lane,
@@ -21,7 +27,23 @@ struct Lane {
 
 /// Right to run, until it is dropped.
 pub(crate) struct Turn {
-    _permits: [Option<OwnedSemaphorePermit>; 2],
+    _permits: Arc<Mutex<Vec<OwnedSemaphorePermit>>>,
+    _expiry: JoinSet<()>,
+}
+
+impl Turn {
+    fn new(permits: Vec<OwnedSemaphorePermit>) -> Self {
+        let permits = Arc::new(Mutex::new(permits));
+        let held = Arc::downgrade(&permits);
+        let mut expiry = JoinSet::new();
+        expiry.spawn(async move {
+            sleep(LONGEST_TURN).await;
+            if let Some(permits) = held.upgrade() {
+                permits.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            }
+        });
+        Self { _permits: permits, _expiry: expiry }
+    }
 }
 
 impl FairQueue {
@@ -36,7 +58,7 @@ impl FairQueue {
         // The semaphores are never closed.
         let own = lane.site_turns(&reader.site).acquire_owned().await.ok();
         let common = Arc::clone(&lane.common).acquire_owned().await.ok();
-        Turn { _permits: [own, common] }
+        Turn::new(own.into_iter().chain(common).collect())
     }
 }
 
@@ -81,5 +103,24 @@ impl Lane {
         let turns = Arc::new(Semaphore::new(self.per_site));
         sites.insert(Arc::clone(site), Arc::downgrade(&turns));
         turns
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidemark_server::access::Caller;
+    use tokio::time::Instant;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_next_reader_waits_until_a_turn_is_dropped_or_expires() {
+        let queue = FairQueue::new(1, 1);
+        let reader = Reader::new("a.example", &Caller::Anyone);
+        let start = Instant::now();
+        drop(queue.turn(&reader).await);
+        let _slow = queue.turn(&reader).await;
+        assert_eq!(start.elapsed(), Duration::ZERO);
+        let _next = queue.turn(&reader).await;
+        assert_eq!(start.elapsed().as_secs(), LONGEST_TURN.as_secs());
     }
 }

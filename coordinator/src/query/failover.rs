@@ -27,7 +27,11 @@ impl QueryService {
     /// Returns the time to wait for the own region: none, if it has no node and another region can answer.
     pub(super) fn own_timeout(&self, sites: &SiteSelection, timeout: Duration) -> Duration {
         let has_nodes = self.peers.routing().view().nodes().next().is_some();
-        if has_nodes || self.regions.reachable_for(sites).is_empty() { timeout } else { Duration::ZERO }
+        if has_nodes || !self.has_other_region(sites) { timeout } else { Duration::ZERO }
+    }
+
+    pub(crate) fn has_other_region(&self, sites: &SiteSelection) -> bool {
+        !self.regions.reachable_for(sites).is_empty()
     }
 
     /// Returns the answer of the nearest region that is complete. Without one, it is the answer that lacks the least.

@@ -339,7 +339,10 @@ impl Asker {
     }
 
     async fn plain<F: Form>(&self, plan: &Plan) -> Result<Arc<Answered<F>>, AnswerError> {
-        self.memoized(result_name(&plan.wire, &plan.query), Box::pin(self.fetch(plan))).await
+        let mut name = result_name(&plan.wire, &plan.query);
+        // A complete card must not inherit the wait of a loading one.
+        name.push((self.is_loading && past::range(&plan.query).is_some()).into());
+        self.memoized(name, Box::pin(self.fetch(plan))).await
     }
 
     async fn fetch<F: Form>(&self, plan: &Plan) -> Result<Arc<Answered<F>>, AnswerError> {
@@ -385,7 +388,8 @@ impl Asker {
     async fn load_past<F: Form>(&self, plan: &Plan) -> Result<Loaded<Answered<F>>, AnswerError> {
         let _turn = self.turn_if_past(&plan.query).await;
         // All nodes have just sent their stamps, and giving up early would only make the next reader repeat the work.
-        let time = if self.is_loading { self.remaining() } else { self.long_timeout() };
+        let waits = self.is_loading && !self.service().has_other_region(&plan.query.site);
+        let time = if waits { self.remaining() } else { self.long_timeout() };
         let Held { mut value, lease, .. } = self.service().answer_plain::<F>(self.job(), plan, time).await?;
         let bytes = value.kept_bytes(&lease);
         // The cache may refuse the value.

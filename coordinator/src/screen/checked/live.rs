@@ -10,10 +10,12 @@ use crate::query::{AnswerError, FollowedQuery, QueryService, RefreshCache};
 use crate::screen::facts::Shown;
 use crate::screen::repeats::Repeats;
 use crate::screen::{Asker, is_lasting};
+use futures::future::OptionFuture;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::change::EncodedAnswer;
+use tidemark_model::query::stories::codes::{all_codes, has_codes};
 use tidemark_model::query::stories::fields::KnownPages;
 use tidemark_model::query::stories::labels::{LabelledRows, Labels};
 use tidemark_proto::v1;
@@ -36,6 +38,8 @@ pub(crate) struct LiveQuery {
     is_loading: bool,
     /// True if the last answer was that of the nodes.
     was_bare: bool,
+    /// True if the last answer left out rows, and had no gap that may close.
+    was_truncated: bool,
     needs_polling: bool,
 }
 
@@ -48,6 +52,7 @@ impl LiveQuery {
             labels: labels.map(LiveLabels::new),
             is_loading: true,
             was_bare: false,
+            was_truncated: false,
             needs_polling: false,
             cache: RefreshCache::default(),
             repeats: Arc::default(),
@@ -116,8 +121,13 @@ impl LiveQuery {
 
     async fn refresh_directly(&mut self, asker: &Asker) -> Result<Option<Held<v1::Answer>>, AnswerError> {
         let plan = &self.checked.plan;
-        let refreshed = asker.service().refresh::<v1::Answer>(asker.job(), plan, &mut self.cache).await?;
-        let Some(answer) = refreshed else { return Ok(None) };
+        // A list that leaves out countries needs their spellings, too. Asked later, they would cost each node a second call in each tick.
+        let codes = (self.was_truncated && has_codes(&plan.wire)).then(|| all_codes(&plan.wire));
+        let (refreshed, _) = tokio::join!(
+            asker.service().refresh::<v1::Answer>(asker.job(), plan, &mut self.cache),
+            OptionFuture::from(codes.as_ref().map(|codes| Box::pin(asker.ask(codes)))),
+        );
+        let Some(answer) = refreshed? else { return Ok(None) };
         asker.poll_unless_lasting(answer.value.facts.as_ref());
         let was_lasting = answer.value.facts.as_ref().is_some_and(is_lasting);
         let answer = self.checked.finish_direct(asker, answer).await?;
@@ -149,7 +159,8 @@ impl LiveQuery {
     /// Notes the newest answer. Returns true if such an answer needs nothing but the rows of the nodes.
     fn note_answer(&mut self, answer: &EncodedAnswer) -> bool {
         let CheckedQuery { is_bare, compared, .. } = &self.checked;
-        self.is_loading = !is_lasting(&answer.facts);
+        self.is_loading = !answer.facts.complete && !is_lasting(&answer.facts);
+        self.was_truncated = answer.facts.truncated && is_lasting(&answer.facts);
         self.was_bare = *is_bare && compared.as_ref().is_none_or(|count| !count.is_doubtful(answer));
         self.was_bare
     }
@@ -158,6 +169,8 @@ impl LiveQuery {
     pub(crate) fn clear(&mut self) {
         self.cache.clear();
         self.repeats = Arc::default();
+        // Subscribers may not have got the last answer.
+        self.is_loading = false;
         if let Some(labels) = &mut self.labels {
             labels.clear();
         }

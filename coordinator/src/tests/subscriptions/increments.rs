@@ -125,3 +125,18 @@ async fn a_query_without_subscribers_frees_its_memory_while_its_site_is_quiet() 
     sleep(EVERY).await;
     assert_eq!(cluster.metric("tidemark_reader_memory_bytes").await, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_first_countries_and_the_spellings_of_all_take_one_call() {
+    let query = v1::Query { group_by: vec!["country".into()], ..by_url(1) };
+    let (cluster, mut subscribers) = following(1, std::slice::from_ref(&query)).await;
+    for _ in 0..4 {
+        cluster.nodes[0].take_calls();
+        cluster.ingest(vec![event(SITES[0], "/", "v", &[("country", "DE")])]);
+        sleep(3 * EVERY).await;
+    }
+    let mut calls = cluster.nodes[0].take_calls();
+    calls.retain(|call| *call != NodeCall::Status);
+    assert_eq!(calls, [NodeCall::Follow(1)]);
+    assert_current(&cluster, &mut subscribers[0], &query).await;
+}
