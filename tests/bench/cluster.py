@@ -6,9 +6,11 @@ import pathlib
 import signal
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from bench.measure import proc_number
 from nodes import Server, fetch, free_port, until
 
 
@@ -20,6 +22,19 @@ class Cluster:
 
     def metric(self, name: str, label: str = "") -> float:
         return sum(node.metric(name, label) for node in self.nodes)
+
+    def read_bytes(self) -> int:
+        return sum(proc_number(f"{node.pid}/io", "rchar") for node in self.nodes)
+
+    def until_quiet(self) -> None:
+        """A node that is ready still reads the blocks of recent days, which would count for the first queries."""
+
+        def is_quiet() -> bool:
+            before = self.read_bytes()
+            time.sleep(5)
+            return self.read_bytes() - before < 100_000
+
+        self.coordinator.until("the nodes read nothing", is_quiet)
 
     def views(self) -> int | None:
         """Returns the views of all sites, or None without a complete answer."""
@@ -47,6 +62,7 @@ def start(
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with tempfile.TemporaryDirectory(prefix="tidemark-bench-") as temporary, contextlib.ExitStack() as stack:
         folder = pathlib.Path(temporary)
+        is_empty = store is None
         store = store or folder / "store"
         ports = [free_port() for _ in programs]
         shared = ["--seeds", ",".join(f"127.0.0.1:{port}" for port in ports), "--shards", shards]
@@ -62,5 +78,8 @@ def start(
         cluster = Cluster(nodes, member(free_port(), programs[-1], "coordinator", *coordinator_flags, "--http"), store)
         for server in [*nodes, cluster.coordinator]:
             server.until_ready()
-        cluster.verify(0)
+        if is_empty:
+            cluster.verify(0)
+        else:
+            cluster.until_quiet()
         yield cluster

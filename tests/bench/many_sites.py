@@ -8,8 +8,7 @@ import pathlib
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
@@ -49,17 +48,6 @@ def ask(coordinator: Server, **query: object) -> list[list[int]]:
     return list(answer["rows"])
 
 
-def read_bytes(nodes: Sequence[Server]) -> int:
-    return sum(proc_number(f"{node.pid}/io", "rchar") for node in nodes)
-
-
-def are_quiet(nodes: Sequence[Server]) -> bool:
-    """A node that is ready still reads the blocks of recent days, which would count for the first queries."""
-    before = read_bytes(nodes)
-    time.sleep(5)
-    return read_bytes(nodes) - before < 100_000
-
-
 def peak_mib(node: Server) -> float:
     return proc_number(f"{node.pid}/status", "VmHWM") / 1024
 
@@ -83,12 +71,11 @@ def store_day(program: pathlib.Path, generator: pathlib.Path, folder: pathlib.Pa
 def query_day(program: pathlib.Path, folder: pathlib.Path, nodes: int) -> Figures:
     figures = {}
     with cluster.start([program] * nodes, coordinator_flags=["--query-timeout", "5min"], store=folder / "store") as members:
-        members.coordinator.until("the nodes read nothing", lambda: are_quiet(members.nodes))
         for name, rank in SITES.items():
             for field in ["url", "country"]:
-                before = read_bytes(members.nodes)
+                before = members.read_bytes()
                 ask(members.coordinator, site=site(rank), groupBy=[field], measures=["views", "visitors"])
-                figures[f"{name} by {field}, KB that {nodes} read"] = (read_bytes(members.nodes) - before) / 1e3
+                figures[f"{name} by {field}, KB that {nodes} read"] = (members.read_bytes() - before) / 1e3
     return figures
 
 

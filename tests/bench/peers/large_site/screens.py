@@ -5,12 +5,14 @@ import json
 import pathlib
 import tempfile
 import time
+import urllib.request
 
+from bench import cluster
 from bench.measure import cpu_seconds, machine, number, print_table, report
 from bench.peers.blocks import BlockMaker, unpack
 from bench.peers.large_site import cards, newspaper
 from bench.peers.large_site.newspaper import HOUR, SITE
-from bench.peers.node import NodeProcess
+from bench.peers.node import TIMEOUT_SECONDS, NodeProcess
 from bench.service.dashboard import view_queries
 
 SCREENS = ["Now", "Traffic", "Traffic of subscribers", "A story", "Goals", "Authors"]
@@ -41,21 +43,19 @@ def catch_up(node: NodeProcess, sent: int, per_day: int) -> int:
     return now
 
 
-def post(node: NodeProcess, path: str, body: dict) -> dict:
-    node.coordinator.request("POST", path, json.dumps(body))
-    return json.loads(node.coordinator.getresponse().read())
+def post(port: int, path: str, body: dict) -> dict:
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", json.dumps(body).encode(), TIMEOUT_SECONDS) as reply:
+        return json.load(reply)
 
 
-def ask(node: NodeProcess, screen: str, story: str) -> float:
+def ask(port: int, screen: str, story: str) -> None:
     view = screen.removesuffix(" of subscribers")
     more = [] if view == screen else [{"dimension": "reader", "in": ["subscriber"]}]
     queries = json.loads(json.dumps(view_queries(view)).replace("/bridge", story))
-    before = cpu_seconds(node.pid)
-    reply = post(node, "/v1/screen", {"queries": [query | {"filters": query.get("filters", []) + more} for query in queries]})
+    reply = post(port, "/v1/screen", {"queries": [query | {"filters": query.get("filters", []) + more} for query in queries]})
     for answer in reply["answers"]:
         if not answer.get("facts", {}).get("complete"):
             raise RuntimeError(f"an answer of {screen} is not complete: {answer.get('facts', answer)}")
-    return cpu_seconds(node.pid) - before
 
 
 def measure(program: pathlib.Path, folder: pathlib.Path, now: int, per_day: int) -> dict[str, float]:
@@ -65,14 +65,40 @@ def measure(program: pathlib.Path, folder: pathlib.Path, now: int, per_day: int)
             send(node, start, start + HOUR, per_day)
         node.settle()
         until_idle(node, MERGE_SECONDS)
-    seconds = {}
+    seconds, story = {}, newspaper.top_story(now)
     with contextlib.closing(NodeProcess(program, folder, ["--query-timeout", "5min", "--settle", "1s"])) as node:
         sent = catch_up(node, now - 25 * HOUR, per_day)
-        post(node, f"/v1/goals?site={SITE}", {"name": "Subscriptions", "kind": "subscribe"})
+        post(node.process.port, f"/v1/goals?site={SITE}", {"name": "Subscriptions", "kind": "subscribe"})
         for screen in SCREENS:
             sent = catch_up(node, sent, per_day)
-            seconds[screen] = ask(node, screen, newspaper.top_story(now))
+            before = cpu_seconds(node.pid)
+            ask(node.process.port, screen, story)
+            seconds[screen] = cpu_seconds(node.pid) - before
     return seconds
+
+
+def read_megabytes(programs: list[pathlib.Path], store: pathlib.Path, story: str) -> dict[str, float]:
+    """Starts a node of each program on a store, and returns what they read from files for each screen."""
+    megabytes = {}
+    with cluster.start(programs, coordinator_flags=["--query-timeout", "5min"], store=store) as members:
+        for screen in SCREENS:
+            before = members.read_bytes()
+            ask(members.coordinator.port, screen, story)
+            megabytes[screen] = (members.read_bytes() - before) / 1e6
+    return megabytes
+
+
+def print_screens(title: str, columns: dict[str, dict[str, float]]) -> None:
+    rows = [[screen, *(number(column[screen]) for column in columns.values())] for screen in SCREENS]
+    print_table(title, ["screen", *columns], rows)
+
+
+def compare_clusters(program: pathlib.Path, folder: pathlib.Path, story: str) -> None:
+    """Merges the ended hours first: the commits of a single node have all shards, so each of three nodes would read them."""
+    with contextlib.closing(NodeProcess(program, folder, ["--compact-after", "0s"])) as node:
+        until_idle(node, MERGE_SECONDS)
+    columns = {f"a cluster of {nodes}": read_megabytes([program] * nodes, folder / "data" / "history", story) for nodes in (1, 3)}
+    print_screens("MB that nodes read from the store after a start", columns)
 
 
 def compare(programs: dict[str, pathlib.Path], parent: pathlib.Path, per_day: int) -> None:
@@ -82,8 +108,9 @@ def compare(programs: dict[str, pathlib.Path], parent: pathlib.Path, per_day: in
         report(f"{name}: storing four days of events")
         with tempfile.TemporaryDirectory(prefix="run-", dir=parent) as folder:
             seconds[name] = measure(program, pathlib.Path(folder), now, per_day)
+            if name == "Tidemark":
+                compare_clusters(program, pathlib.Path(folder), newspaper.top_story(now))
     report("ClickHouse: storing the same hours")
     with tempfile.TemporaryDirectory(prefix="run-", dir=parent) as folder:
         seconds |= cards.measure(pathlib.Path(folder), now, per_day)
-    rows = [[screen, *(number(system[screen]) for system in seconds.values())] for screen in SCREENS]
-    print_table(f"CPU-seconds at {per_day:,} events a day, on {machine()}", ["screen", *seconds], rows)
+    print_screens(f"CPU-seconds at {per_day:,} events a day, on {machine()}", seconds)
