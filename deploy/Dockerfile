@@ -82,4 +82,5 @@ EXPOSE 7100/tcp 7100/udp 8100/tcp 8100/udp 8200/tcp
 # On SIGTERM, a node hands over its uncommitted data.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/tidemark"]
-CMD ["help"]
+# One server, which shows numbers only to invited people. Members of a cluster name their own command.
+CMD ["serve", "--http", "0.0.0.0:8100"]

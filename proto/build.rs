@@ -14,8 +14,8 @@ use std::{env, fs, io};
 const CODEC: &str = "crate::codec::FastCodec";
 /// Folder of the generated servers, in the build's output folder.
 const SERVERS: &str = "servers";
-const QUERY_TYPES: [&str; 4] = ["Query", "Filter", "RowsOf", "Screen"];
-const FILES: [&str; 15] = [
+const QUERY_TYPES: [&str; 5] = ["Query", "Filter", "RowsOf", "Screen", "AppliedCorrection"];
+const FILES: [&str; 16] = [
     "events.proto",
     "query.proto",
     "plan.proto",
@@ -31,6 +31,7 @@ const FILES: [&str; 15] = [
     "regions.proto",
     "acceptance.proto",
     "edges.proto",
+    "owner.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -68,6 +69,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Coordinators up to 0.4.0 refuse the name.
     config = config
         .field_attribute("tidemark.v1.Filter.rows_of", "#[serde(skip_serializing_if = \"Option::is_none\")]");
+    // Those up to 0.5.0 refuse this one.
+    config = config.field_attribute(
+        "tidemark.v1.Query.uncorrected",
+        "#[serde(skip_serializing_if = \"std::ops::Not::not\")]",
+    );
     config.compile_fds(descriptors.clone())?;
     if grpc {
         compile_servers(descriptors, &Path::new(&out_dir).join(SERVERS))?;

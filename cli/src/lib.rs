@@ -47,9 +47,13 @@ async fn run_command(line: CommandLine) -> anyhow::Result<()> {
             process::log::start(&settings.log, settings.form.log_format)?;
             commands::demo::run(&settings, process::shutdown::on_signal()?).await
         }
+        Command::Serve(settings) => {
+            process::log::start(&settings.node.log.log, settings.node.log.form.log_format)?;
+            commands::one_server::run(&settings, process::shutdown::on_signal()?).await
+        }
         Command::Node(settings) => {
             process::log::start(&settings.log.log, settings.log.form.log_format)?;
-            commands::serve::run_node(&settings, process::shutdown::on_signal()?).await
+            commands::serve::run_node(&settings, None, process::shutdown::on_signal()?).await
         }
         Command::Coordinator(settings) => {
             process::log::start(&settings.log.log, settings.log.form.log_format)?;
@@ -60,7 +64,8 @@ async fn run_command(line: CommandLine) -> anyhow::Result<()> {
             commands::edge::run(&settings, process::shutdown::on_signal()?).await
         }
         Command::Certs(options) => commands::certs::run(&options),
-        Command::Token(command) => commands::token::run(&command),
+        Command::Token(command) => commands::token::run(&command).await,
+        Command::Owner(options) => commands::history::owner::run(&options).await,
         Command::MakeSecrets(options) => commands::secrets::run(&options),
         Command::Docs(options) => commands::manual::run(&options),
         Command::Completions(options) => commands::manual::shell::completions(&options),

@@ -16,10 +16,10 @@ After this page you know every command, its flags and their defaults. `tidemark 
 
 <!-- Made by `TIDEMARK_WRITE=1 cargo test -p tidemark --lib settings_page` from the command line's definition. Do not edit. -->
 
-* **Settings**: every flag of `node`, `coordinator`, `edge` and `demo` is also an environment variable, and a key of the `--config` file (TOML). The key
+* **Settings**: every flag of `serve`, `node`, `coordinator`, `edge` and `demo` is also an environment variable, and a key of the `--config` file (TOML). The key
   is the flag with underscores: `--accept-late 2h`, `TIDEMARK_ACCEPT_LATE=2h` and `accept_late = \"2h\"` are the same.
 * **Priority**: a flag overrides the environment, which overrides the file, which overrides the default.
-* `rebuild`, `verify`, `retain`, `forget`, `segments`, `tables`, `backup`, `restore` and `move` accept a node's file and environment
+* `rebuild`, `verify`, `retain`, `forget`, `segments`, `tables`, `backup`, `restore`, `move` and `owner` accept a node's file and environment
   variables, and ignore settings that they do not need.
 ";
 

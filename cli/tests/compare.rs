@@ -207,13 +207,14 @@ fn days_before_the_first_view_are_imported_once_and_apart_from_views() {
     let mut export = String::from("date,page,views,visitors\n2026-12-06,/a,10,4\n2026-12-08,/a,99,9\n");
     // More pages than shards.
     export.extend((0..100).map(|page| format!("2026-12-07,/{page},1,1\n")));
-    std::fs::write(&file, export).unwrap();
+    std::fs::write(&file, export + "2026-12-06,/b,1.2k,\n").unwrap();
     let import = || node.compare(&[file.to_str().unwrap(), "--import"]);
     let text = stdout(&import());
     assert!(text.starts_with("imported from CSV, 2026-12-06 to 2026-12-07: 110 views"), "{text}");
     let none = node.compare(&[file.to_str().unwrap(), "--import", "--to", "2026-12-06"]);
     assert!(stderr(&none).contains("nothing is imported"), "{}", stderr(&none));
     let again = import();
+    assert!(stderr(&again).contains("line 104: views"), "{}", stderr(&again));
     assert!(
         again.status.success() && stderr(&again).contains("101 of 101 pages and days had been"),
         "{}",
@@ -233,7 +234,8 @@ fn days_before_the_first_view_are_imported_once_and_apart_from_views() {
         serde_json::from_str(&stdout(&node.compare(&[file.to_str().unwrap(), "--json"]))).unwrap();
     assert_eq!((&report["views"]["ours"], &report["visitors"]), (&json!(3), &Value::Null));
 
-    let other = Node::start(&OLD).compare(&[file.to_str().unwrap(), "--import"]);
+    let other = Node::start(&[&OLD[..], &["--measures", "views=count(view)"]].concat())
+        .compare(&[file.to_str().unwrap(), "--import"]);
     assert_eq!(other.status.code(), Some(2));
     assert!(stderr(&other).contains("imported_views=sum(imported_views)"), "{}", stderr(&other));
 }

@@ -4,6 +4,7 @@
 //! Does not own: flags that other commands share (`cli`); clock, view and metrics ([`CoordinatorParts`](crate::CoordinatorParts)).
 
 use crate::api::extension::Extension;
+use crate::api::extension::{FixedKind, FixedSetting};
 use crate::api::http::ProxyPath;
 use crate::query::QuerySettings;
 use crate::query::field_access::FieldAccess;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;
+use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
@@ -109,6 +111,16 @@ impl CoordinatorConfig {
     /// Returns the part of the memory budget that is for posts. Readers have the rest.
     pub fn post_budget_bytes(&self) -> u64 {
         self.memory_budget_bytes / 4
+    }
+
+    pub(crate) fn fixed_settings(&self) -> Vec<FixedSetting> {
+        let named = self.calendars.timezones().filter(|&(site, _)| site != ALL_SITES);
+        let timezones = named.map(|(site, zone)| FixedSetting {
+            kind: FixedKind::Timezone,
+            sites: vec![site.to_owned()],
+            text: zone.to_string(),
+        });
+        timezones.chain(self.extensions.iter().flat_map(|extension| extension.fixed_settings())).collect()
     }
 
     pub(crate) fn query_settings(&self) -> QuerySettings {

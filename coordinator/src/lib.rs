@@ -41,7 +41,7 @@ mod screen;
 mod tests;
 
 pub use admission::MemoryError;
-pub use api::extension::{CoordinatorApi, Extension, ExtensionError};
+pub use api::extension::{CoordinatorApi, Extension, ExtensionError, FixedKind, FixedSetting};
 pub use api::http::params::{Pairs, set_once};
 pub use api::http::{ProxyPath, ProxyPathError, read_body_within};
 pub use api::sign_outs::SignOutReplica;
@@ -186,6 +186,9 @@ impl Coordinator {
         let regions = Arc::new(Regions::new(&config.regions, Arc::clone(&peers), config.shards, connect));
         let clock = Arc::clone(&parts.clock);
         let access = parts.access;
+        let following =
+            cluster::settings::follow(Arc::clone(&peers), config.calendars.clone(), access.clone());
+        tokio::spawn(tasks.clone().run_until_cancelled_owned(following));
         let metrics = parts.metrics.clone();
         let queries = QueryService::new(
             config.query_settings(),
@@ -266,6 +269,7 @@ impl Coordinator {
             readiness,
             shared_links,
             node: config.node.clone(),
+            fixed_settings: config.fixed_settings(),
             link_permits: Budget::new(config.max_queries.get() as u64),
             file_permits: Budget::new(api::http::MAX_FILES),
             access: access.clone(),
@@ -279,12 +283,18 @@ impl Coordinator {
             added = added.merge(extension.start(&api, &tasks).map_err(StartError::Extension)?);
         }
         let router = api::http::router(app, added, grpc, &access, config.proxy_path.as_ref())?;
-        let router = telemetry.http(ServerKind::coordinator, router);
+        let mut router = telemetry.http(ServerKind::coordinator, router);
+        for extension in &config.extensions {
+            router = extension.share_port(router);
+        }
         if matches!(port, BoundPort::Listening(_)) {
             tracing::info!(%address, dashboard = format!("{scheme}://{address}/"), "coordinator is listening");
         }
         let closed = match port {
             BoundPort::Listening(listener) => Either::Left(async move {
+                if !access.is_open() {
+                    api.0.peers.settings.wait_until_known().await;
+                }
                 for extension in &config.extensions {
                     shutdown.run_until_cancelled(extension.warm_up()).await;
                 }

@@ -1,4 +1,5 @@
 """Container image: checks that need no container daemon."""
+import json
 import os
 import re
 import shutil
@@ -66,7 +67,7 @@ def context_is_complete():
 
 
 def runs_in_its_tree(program):
-    """Builds the image's file tree with the Dockerfile's own step, and starts a node in it."""
+    """Builds the image's file tree with the Dockerfile's own step, and runs the image's default command in it."""
     if os.geteuid() != 0:
         raise Skipped("it takes root to change the root folder")
     making = [value for name, value in steps() if name == "RUN" and "/root-of-image" in value]
@@ -93,8 +94,11 @@ def runs_in_its_tree(program):
         in_tree = ["chroot", "--userspec=65532:65532", tree]
         address = f"127.0.0.1:{free_port()}"
         settings = {"TIDEMARK_DATA": "/var/lib/tidemark", "TIDEMARK_LISTEN": address}
-        with program.start(["node"], settings, prefix=in_tree, within="/usr/local/bin/tidemark") as node:
+        # Without a container, the port would be open on this machine.
+        command = json.loads(dict(steps())["CMD"].replace("0.0.0.0:8100", "127.0.0.1:0"))
+        with program.start(command, settings, prefix=in_tree, within="/usr/local/bin/tidemark") as node:
             node.until_answers(address, "/readyz")
+            node.is_closed_server()
             user = subprocess.run(["ps", "-o", "uid=", "-p", str(node.pid)], capture_output=True, text=True, check=False)
             expect(user.stdout.strip() in ("65532", ""), f"it runs as {user.stdout}")
             node.stops_well(40)

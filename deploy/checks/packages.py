@@ -72,6 +72,8 @@ def from_tarball(packages, to):
         archive.extractall(to, filter="data")
     prefix = next(to.iterdir())
     run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=prefix)
+    for path in ("serve.toml", "systemd/tidemark.service"):
+        expect((prefix / path).exists(), f"there is no {path}")
     yield Installation(prefix, prefix / "tidemark", [prefix / "tidemark"])
 
 
@@ -86,12 +88,12 @@ def from_debian(packages, to):
     # The install scripts run with another root folder, so this machine is not changed. Its own exclusions of paths are undone.
     options = [f"--root={to}", "--force-script-chrootless", "--force-depends", f"--log={to}/log", "--path-include=*"]
     run(dpkg, *options, "--install", package)
-    expect((to / "etc/tidemark/node.toml").exists(), "there are no settings of a node")
     if shutil.which("systemd-sysusers"):
         expect("tidemark:" in (to / "etc/passwd").read_text(), "the user of the units was not made")
-    for unit in (to / "usr/lib/systemd/system").glob("tidemark-*.service"):
-        start = re.search(r"^ExecStart=(\S+)", unit.read_text(), re.M)[1]
-        expect((to / start.lstrip("/")).exists(), f"{unit.name} starts {start}, which is not there")
+    for unit in DEPLOY.glob("systemd/*.service"):
+        installed = (to / "usr/lib/systemd/system" / unit.name).read_text()
+        for path in re.search(r"^ExecStart=(\S+) \w+ --config (\S+)", installed, re.M).groups():
+            expect((to / path.lstrip("/")).exists(), f"{unit.name} needs {path}, which is not there")
     differences = run(dpkg, *options, "--verify", "tidemark")
     expect(not differences, f"installed files differ from their checksums:\n{differences}")
     yield Installation(to / "usr", to / "usr/bin/tidemark", [to / "usr/bin/tidemark"])

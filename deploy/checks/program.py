@@ -107,6 +107,13 @@ class Member(nodes.Process):
         except Failed as why:
             raise self.failure(str(why)) from why
 
+    def is_closed_server(self):
+        """Checks that `serve` prints a link for its owner, and gives strangers the tracker but no numbers."""
+        address = self.until("it prints a link", lambda: re.search(r"http://(\S+)/#join=", self.log))[1]
+        self.until_answers(address, "/r/s.js")
+        status, text = get(self.program, address, "/v1/query?site=example.com")
+        expect(status == 401, f"a stranger gets {status}: {text}")
+
     def stops_well(self, within_s):
         """Stops the member with SIGTERM. Fails if it is slow or exits with an error."""
         if self.stop(within_s) != 0:

@@ -1,6 +1,7 @@
 """systemd: checks that systemd accepts the units and rates them as secure."""
 import re
 import shutil
+import tomllib
 from pathlib import Path
 
 from .program import temporary
@@ -16,7 +17,7 @@ NEEDED_CALLS = {"setpriority": "lets other threads go first", "prlimit64": "rais
 
 def check(report, program):
     for unit in sorted(FOLDER.glob("*.service")):
-        role = re.fullmatch(r"tidemark-(\w+)", unit.stem)[1]
+        role = unit.stem.partition("-")[2] or "serve"
         with report.check(f"systemd accepts {unit.name}"):
             verified(unit)
         with report.check(f"{unit.name} exposes at most {MOST_EXPOSED / 10} by systemd's measure"):
@@ -29,6 +30,8 @@ def check(report, program):
             if role == "edge":
                 program.needs("edge")
             stops_in_time(unit, role, program)
+    with report.check("serve.toml starts a closed server, in the folder that its unit may write to"):
+        serves_with_its_file(program)
     with report.check("systemd creates the user of the units"):
         user_is_made()
 
@@ -87,6 +90,17 @@ def stops_in_time(unit, role, program):
     if drain:
         stop = int(of["TimeoutStopSec"][0].rstrip("s"))
         expect(stop > int(drain[1]), f"it is killed after {stop} s while it may drain for {drain[1]} s")
+
+
+def serves_with_its_file(program):
+    file = DEPLOY / "serve.toml"
+    data = tomllib.loads(file.read_text())["data"]
+    expect(data == "/var/lib/" + settings(FOLDER / "tidemark.service")["StateDirectory"][0], f"the unit cannot write to {data}")
+    with temporary() as folder:
+        arguments = ["serve", "--config", file, "--data", folder, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]
+        with program.start(arguments, {}) as server:
+            server.is_closed_server()
+            server.stops_well(40)
 
 
 def user_is_made():

@@ -8,7 +8,7 @@ from .contents import COMPLETIONS, MAN_PAGES, MANUAL, NOTICES
 from .program import DEPLOY, ROOT, Files, time_of_sources
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
-ROLES = {"node": "tidemark.toml", "coordinator": "coordinator.toml", "edge": "edge.toml"}
+ROLES = {"serve": "serve.toml", "node": "tidemark.toml", "coordinator": "coordinator.toml", "edge": "edge.toml"}
 
 CONTROL = """\
 Package: tidemark
@@ -24,8 +24,9 @@ Description: real-time web analytics in memory
  An analytics cluster for web content: it counts events per URL, per five
  minutes and by any dimension, and answers in milliseconds.
  .
- The units tidemark-node, tidemark-coordinator and tidemark-edge read their
- settings from /etc/tidemark. None of them starts by itself.
+ The unit tidemark runs everything on one server. A cluster uses tidemark-node,
+ tidemark-coordinator and tidemark-edge. All read their settings from
+ /etc/tidemark. None of them starts by itself.
 """
 
 # `DPKG_ROOT` is set if a package is installed into another folder than /.
@@ -46,7 +47,7 @@ BEFORE_REMOVAL = """\
 #!/bin/sh
 set -e
 if [ "$1" = remove ] && [ -z "$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
-  systemctl disable --now tidemark-edge tidemark-coordinator tidemark-node
+  systemctl disable --now tidemark tidemark-edge tidemark-coordinator tidemark-node
 fi
 """
 # /var/lib/tidemark contains acknowledged events, so the package never deletes it.
@@ -72,9 +73,9 @@ def make(program, contents, to, effort):
     files.add("usr/share/doc/tidemark/README", f"The manual is /usr/{MANUAL}/index.html. In a terminal, run `tidemark docs`.\n")
     files.add("usr/share/doc/tidemark/copyright", (ROOT / "LICENSE").read_bytes() + b"\n" + contents.content(NOTICES))
     files.add("usr/lib/sysusers.d/tidemark.conf", DEPLOY / "systemd/tidemark.sysusers")
+    for unit in sorted(DEPLOY.glob("systemd/*.service")):
+        files.add(f"usr/lib/systemd/system/{unit.name}", unit.read_text().replace("/usr/local/bin/", "/usr/bin/"))
     for role, settings in ROLES.items():
-        unit = (DEPLOY / f"systemd/tidemark-{role}.service").read_text()
-        files.add(f"usr/lib/systemd/system/tidemark-{role}.service", unit.replace("/usr/local/bin/", "/usr/bin/"))
         files.add(f"etc/tidemark/{role}.toml", DEPLOY / settings)
 
     architecture = ARCHITECTURES[program.machine]

@@ -10,7 +10,7 @@ def make(program, contents, to, effort):
     files = Files()
     files.include(contents)
     files.move(PROGRAM, "tidemark")
-    for file in [ROOT / "LICENSE", ROOT / "NOTICE", *(DEPLOY / f"{role}.toml" for role in ("tidemark", "coordinator", "edge"))]:
+    for file in [ROOT / "LICENSE", ROOT / "NOTICE", *(DEPLOY / f"{role}.toml" for role in ("serve", "tidemark", "coordinator", "edge"))]:
         files.add(file.name, file)
     for file in sorted((DEPLOY / "systemd").iterdir()):
         files.add(f"systemd/{file.name}", file)

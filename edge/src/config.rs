@@ -129,9 +129,6 @@ impl EdgeConfig {
         if self.nodes.is_empty() {
             return Err(ConfigError::NoNodes);
         }
-        if self.sites.is_empty() {
-            return Err(ConfigError::NoSites);
-        }
         Ok(())
     }
 
@@ -164,7 +161,4 @@ pub enum ConfigError {
     /// Name a node.
     #[error("an edge needs a node to deliver events to")]
     NoNodes,
-    /// Name a site.
-    #[error("an edge accepts only events of known sites: name at least one, like example.com")]
-    NoSites,
 }

@@ -6,8 +6,8 @@
 use crate::event::place::{PlaceDetail, Places};
 use crate::event::visitor::{VisitorMode, Visitors};
 use crate::event::{EventBuilder, RequestContext};
+use crate::known_sites::KnownSites;
 use crate::post::{self, Post, PostedEvent};
-use crate::sites::Sites;
 use crate::story::{StoryCache, StoryReader};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -42,7 +42,7 @@ impl Default for Collector {
         let mode = VisitorMode::Fixed { key: "sixteen characters".to_owned() };
         let visitors = Arc::new(Visitors::new(mode, Path::new("absent"), Arc::new(|_| Ok(()))));
         Self(EventBuilder {
-            sites: Sites::default(),
+            sites: KnownSites::default(),
             agents: Mutex::default(),
             stories: StoryCache::default(),
             keep_params: KeepParams::default(),
@@ -82,7 +82,7 @@ impl Collector {
         let mut stories = StoryReader::new(&self.0.stories);
         let mut events = Vec::new();
         for mut posted in post.events.into_iter().flatten() {
-            posted.classify_click(&site, &self.0.sites);
+            posted.classify_click(&site, &self.0.sites.get());
             stories.describe(&mut posted, &site);
             let built = self.0.event(&mut posted, &context).ok()?;
             events.push((built.event, built.rejected.is_some()));

@@ -20,6 +20,7 @@ mod forwarding;
 #[doc(hidden)]
 pub mod fuzzing;
 mod intake;
+mod known_sites;
 mod metrics;
 mod post;
 mod sites;
@@ -37,7 +38,7 @@ pub use sites::{SiteError, Sites};
 
 use crate::api::address::TrustedProxies;
 use crate::api::http::AppState;
-use crate::api::tracker::PageScript;
+use crate::api::tracker::{CurrentTracker, PageScript};
 use crate::event::EventBuilder;
 use crate::event::place::Places;
 use crate::event::visitor::Visitors;
@@ -189,7 +190,13 @@ impl Edge {
         let (refused, sending) =
             RefusedEvents::start(parts.producer, config.plain_nodes(), Arc::clone(&parts.connect));
         let new_values = Arc::new(post::new_values::NewValues::new(config.address_rate));
+        let links = tidemark_server::net::link::LinkPool::new(Arc::clone(&parts.connect));
+        let (sites, following) =
+            known_sites::KnownSites::open(config.sites.clone(), &config.spool, config.plain_nodes(), links)
+                .await;
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(following));
         let intake_parts = IntakeParts {
+            sites: sites.clone(),
             new_values: Arc::clone(&new_values),
             clock: Arc::clone(&parts.clock),
             retries: Arc::clone(&memory.retries),
@@ -202,9 +209,8 @@ impl Edge {
         };
         let (intake, delivery) = Intake::new(&config, intake_parts, shutdown.clone());
         let connections = parts.metrics.connections.clone();
-        let tracker = PageScript::tracker(config.ignore_do_not_track, &config.sites);
         let app = AppState {
-            sites: config.sites.clone(),
+            sites: sites.clone(),
             proxies: TrustedProxies {
                 count: config.trusted_proxies,
                 header: config.client,
@@ -213,7 +219,7 @@ impl Edge {
             ignore_do_not_track: config.ignore_do_not_track,
             max_body_bytes: config.max_body_bytes,
             builder: EventBuilder {
-                sites: config.sites,
+                sites,
                 agents: Mutex::default(),
                 stories: StoryCache::default(),
                 keep_params: config.keep_params,
@@ -235,7 +241,7 @@ impl Edge {
             refused,
             reading: Budget::new(api::http::MAX_BODIES * config.max_body_bytes as u64),
             clock: parts.clock,
-            tracker,
+            tracker: CurrentTracker::default(),
             overlay: PageScript::overlay(),
             warnings: api::setting_warnings::SettingWarnings::default(),
             metrics: parts.metrics,

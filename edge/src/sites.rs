@@ -19,6 +19,8 @@ pub struct Sites {
     origins: BTreeMap<String, AllowedOrigins>,
     /// Sites that accept [`SANDBOX_ORIGIN`] too. It names no host, so it does not replace their own pages.
     sandboxed: BTreeSet<String>,
+    /// The only site of the edge's own settings. Posts that name no site go on counting for it when owners add others.
+    fixed_only: Option<String>,
 }
 
 /// Origins whose pages may send events of a site.
@@ -77,7 +79,15 @@ impl Sites {
                 }
             }
         }
-        Ok(Self { origins: sites, sandboxed })
+        Ok(Self { origins: sites, sandboxed, fixed_only: None })
+    }
+
+    /// Returns these sites with those that owners have added. A site that is here already keeps its origins.
+    pub(crate) fn with_added(&self, added: Self) -> Self {
+        let mut all = Self { fixed_only: self.only().map(str::to_owned), ..self.clone() };
+        all.sandboxed.extend(added.sandboxed.into_iter().filter(|site| self.known(site).is_none()));
+        all.origins.extend(added.origins.into_iter().filter(|(site, _)| self.known(site).is_none()));
+        all
     }
 
     /// Reports if there are no sites.
@@ -92,7 +102,7 @@ impl Sites {
 
     /// Returns the site, if there is only one.
     pub(crate) fn only(&self) -> Option<&str> {
-        self.names().next().filter(|_| self.origins.len() == 1)
+        self.fixed_only.as_deref().or(self.names().next().filter(|_| self.origins.len() == 1))
     }
 
     /// Returns the configured name of a site. `www.` and the spelling of letters beyond ASCII do not matter.

@@ -43,6 +43,7 @@ impl Cause {
         "needs_scope_admin",
         "origin_not_allowed",
         "unknown_call",
+        "needs_role",
     ];
 
     /// Name outside the wire format: `timed_out`.

@@ -1,4 +1,4 @@
-"""Puts Caddy before an edge and a dashboard, with the recipes of docs/one-server.md and docs/sign-in.md.
+"""Puts Caddy before `tidemark serve`, with the recipes of docs/one-server.md and docs/sign-in.md.
 
     PYTHONPATH=tests python3 tests/neighbours/caddy.py PROGRAM
 
@@ -12,9 +12,9 @@ import re
 import time
 
 from neighbours.browser import Browser
-from neighbours.tools import TARGET, Neighbour, free_ports, from_debian, main, recipe, replaced, run
+from neighbours.tools import ROOT, TARGET, Neighbour, free_ports, from_debian, main, recipe, replaced, run
 from neighbours.traffic import SITE
-from nodes import TIMEOUT, until
+from nodes import TIMEOUT, free_port, until
 from released.session import Session, request
 
 INSTALLATION = TARGET / "caddy"
@@ -25,15 +25,14 @@ FIREFOX = "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.
 
 def start(session: Session) -> tuple[str, str]:
     """Returns the address of the whole server, and that of the site that has the dashboard under a path."""
-    token = run(session, f"token make --tokens site-tokens --site {SITE} --scope ingest --name edge").strip()
-    for role, words in {"node": "single = true", "edge": "trusted_proxies"}.items():
-        (session.folder / f"{role}.toml").write_text(recipe(PAGE, words).replace("/etc/tidemark", str(session.folder)))
-    node = session.node("--config node.toml")
-    session.environment["TIDEMARK_TOKEN"] = token
-    edge = session.edge(node, "--config edge.toml")
+    (session.folder / "serve.toml").write_text((ROOT / "deploy/serve.toml").read_text() + recipe(PAGE, "public_url"))
+    (session.folder / "edge.toml").write_text(f'sites = ["{SITE}"]')
+    files = "--config serve.toml --edge-config edge.toml --data data --tokens site-tokens"
+    address = f"127.0.0.1:{free_port()}"
+    session.serve(f"serve {files} --listen 127.0.0.1:0 --http {address}")
     server, site = (f"127.0.0.1:{port}" for port in free_ports(["server", "site"]).values())
     sites = f"{recipe(PAGE, 'reverse_proxy')}http://{site} {{\n{recipe('docs/sign-in.md', 'reverse_proxy')}}}\n"
-    local = {"stats.example.com": f"http://{server}", "127.0.0.1:8100": node.http, "127.0.0.1:8200": edge.http}
+    local = {"stats.example.com": f"http://{server}", "127.0.0.1:8100": address}
     (session.folder / "Caddyfile").write_text(OPTIONS + replaced(sites, local))
     caddy = Neighbour(session, "caddy", [f"{INSTALLATION}/usr/bin/caddy", "run", "--config", "Caddyfile"])
     caddy.until("Caddy listens", lambda: request(server, "GET /readyz") and request(site, "GET /stats/readyz"))

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 
 /// Headings of the program's help, with their commands. Everyday commands come first.
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("Run Tidemark", &["demo", "node", "coordinator", "edge"]),
+    ("Run Tidemark", &["demo", "serve", "owner", "node", "coordinator", "edge"]),
     ("See your traffic", &["query", "watch", "events", "check", "receipt", "compare", "alerts", "mcp"]),
     ("Send events", &["import", "consume", "replay", "loadgen"]),
     (
@@ -23,7 +23,8 @@ const GROUPS: [(&str, &[&str]); 6] = [
 ];
 
 /// Commands with too many options for two screens, and the flags that their `-h` shows, in this order.
-const COMMON_FLAGS: [(&str, &str); 14] = [
+const COMMON_FLAGS: [(&str, &str); 15] = [
+    ("serve", "http data public-url store memory-budget mail-server mail-from edge-config config"),
     ("node", "single http listen data store site-timezone id seeds advertise cluster-key tls tokens config"),
     ("coordinator", "seeds http advertise cluster-key tls tokens query-timeout config"),
     ("edge", "sites to listen spool trusted-proxies geo visitor tls tokens ca token-file config"),

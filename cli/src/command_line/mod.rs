@@ -15,6 +15,7 @@ use crate::commands::doctor::DoctorOptions;
 use crate::commands::events::EventsOptions;
 use crate::commands::history::GivenSettings;
 use crate::commands::history::forget::ForgetOptions;
+use crate::commands::history::owner::OwnerOptions;
 use crate::commands::history::rebuild::RebuildOptions;
 use crate::commands::history::receipt::ReceiptOptions;
 use crate::commands::history::retain::RetainOptions;
@@ -29,6 +30,7 @@ use crate::commands::manual::shell::{CompletionsOptions, ManOptions};
 use crate::commands::manual::{self, DocsOptions};
 use crate::commands::mcp::McpOptions;
 use crate::commands::members::MembersOptions;
+use crate::commands::one_server::ServeSettings;
 use crate::commands::query::QueryCommand;
 use crate::commands::secrets::SecretsOptions;
 use crate::commands::status::StatusOptions;
@@ -48,11 +50,11 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 /// Commands that run a server. All their options are settings.
-pub(crate) const SERVER_COMMANDS: [&str; 4] = ["demo", "node", "coordinator", "edge"];
+pub(crate) const SERVER_COMMANDS: [&str; 5] = ["demo", "serve", "node", "coordinator", "edge"];
 
 /// Commands that read a node's store. They accept a node's configuration file, use the settings that they have, and ignore the others.
-const STORE_COMMANDS: [&str; 9] =
-    ["rebuild", "verify", "retain", "forget", "segments", "tables", "backup", "restore", "move"];
+const STORE_COMMANDS: [&str; 10] =
+    ["rebuild", "verify", "retain", "forget", "segments", "tables", "backup", "restore", "move", "owner"];
 
 /// Syntax of values, printed at the end of the help of every server command.
 pub(crate) const VALUE_SYNTAX: &str = "\
@@ -96,6 +98,23 @@ pub(crate) enum Command {
     ///
     /// Three nodes and a coordinator run in one process.
     Demo(DemoSettings),
+    /// Run everything for your sites in one process, behind one port
+    ///
+    /// The port --http has the dashboard and the API, and the tracker below /r. Only invited people and tokens get numbers. The first start
+    /// prints a link for the owner. The port is not encrypted: put Caddy or nginx in front of it, as docs/one-server.md shows.
+    ///
+    /// The settings are those of `node --single`. The file of tokens is by default `tokens` in --data.
+    #[command(
+        after_help = "Examples:\n  tidemark serve\n  tidemark serve --data /var/lib/tidemark --public-url https://stats.example.com"
+    )]
+    Serve(Box<ServeSettings>),
+    /// Print a link that makes one person an owner of all sites
+    ///
+    /// An earlier such link that was not used ends. The coordinators must have tokens, as `serve` always has.
+    #[command(
+        after_help = "Example:\n  tidemark owner --data /var/lib/tidemark --public-url https://stats.example.com"
+    )]
+    Owner(OwnerOptions),
     /// Run a node, which stores and counts events
     ///
     /// With --single, one process is a whole installation, with queries and the dashboard. In a cluster, nodes find each other through
@@ -208,6 +227,7 @@ impl Command {
     pub(crate) fn log_format(&self) -> LogFormat {
         match self {
             Self::Demo(settings) => settings.form.log_format,
+            Self::Serve(settings) => settings.node.log.form.log_format,
             Self::Node(settings) => settings.log.form.log_format,
             Self::Coordinator(settings) => settings.log.form.log_format,
             Self::Edge(settings) => settings.log.form.log_format,
@@ -249,13 +269,34 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<CommandLine, clap::Error> 
     }
     let mut line = CommandLine::from_arg_matches(&matches)?;
     if let (Some(settings), Some((_, matches))) = (line.command.given_settings(), matches.subcommand()) {
-        let ids = matches.ids().map(clap::Id::as_str);
-        given.extend(
-            ids.filter(|id| matches.value_source(id) != Some(ValueSource::DefaultValue)).map(str::to_owned),
-        );
+        given.extend(given_in(matches));
         *settings = given;
     }
     Ok(line)
+}
+
+/// Returns the settings that a flag or a variable has given.
+fn given_in(matches: &ArgMatches) -> impl Iterator<Item = String> {
+    let ids = matches.ids().map(clap::Id::as_str);
+    ids.filter(|id| matches.value_source(id) != Some(ValueSource::DefaultValue)).map(str::to_owned)
+}
+
+/// Reads the settings of the edge in `serve` from its file, and from the variables that are not the node's.
+pub(crate) fn parse_edge(file: Option<&Path>) -> Result<(EdgeSettings, GivenSettings), clap::Error> {
+    let program = command();
+    let keys = node_keys(&program);
+    let own = |arg: Arg| {
+        if keys.contains(arg.get_id().as_str()) || arg.get_id() == "config" { arg.env(None) } else { arg }
+    };
+    let program = program.mut_subcommand("edge", |edge| edge.mut_args(own));
+    let (program, mut given) = match file {
+        Some(file) => with_config_file(program, "edge", file)?,
+        None => (program, GivenSettings::new()),
+    };
+    let (_, matches) =
+        program.try_get_matches_from(["tidemark", "edge"])?.remove_subcommand().unwrap_or_default();
+    given.extend(given_in(&matches));
+    Ok((EdgeSettings::from_arg_matches(&matches)?, given))
 }
 
 /// Returns the definition of all commands, with an environment variable for every setting.
@@ -327,9 +368,9 @@ fn with_trimmed_environment(
     [before, &flags, after].concat()
 }
 
-/// Returns the keys that a node's configuration file may have.
+/// Returns the keys that the configuration file of a node, or of `serve`, may have.
 fn node_keys(command: &clap::Command) -> BTreeSet<String> {
-    let node = command.find_subcommand("node");
+    let node = command.find_subcommand("serve");
     node.into_iter().flat_map(file::settings).map(|arg| arg.get_id().to_string()).collect()
 }
 

@@ -3,12 +3,13 @@
 //! Owns: creating the parts of an edge, and errors that name the flag to change.
 //! Does not own: the edge (`tidemark_edge`), its settings, signals.
 
-use crate::commands::serve::ProcessContext;
+use crate::commands::serve::{ProcessContext, SecurityContext};
 use crate::process::listen::listen;
 use crate::process::random;
 use crate::settings::edge::EdgeSettings;
+use std::path::PathBuf;
 use std::sync::Arc;
-use tidemark_edge::{Edge, EdgeParts, PlaceDatabase};
+use tidemark_edge::{Edge, EdgeConfig, EdgeParts, PlaceDatabase, RunningEdge};
 use tidemark_server::net::open_files;
 use tidemark_server::net::port::Port;
 use tidemark_server::work;
@@ -20,7 +21,26 @@ pub(crate) async fn run(settings: &EdgeSettings, shutdown: CancellationToken) ->
     [config.max_connections] = open_files::fit([config.max_connections]);
     settings.access.check("--listen", settings.listen)?;
     let dial = settings.connection.dial(settings.to.iter().chain(settings.also_to.iter().flatten()))?;
-    let geo = match settings.geo.clone() {
+    let process = ProcessContext::new();
+    let secured = process.secured(&settings.access, true)?;
+    let port = Port::Listener(listen(settings.listen, "--listen").await?);
+    let secured = SecurityContext { connect: Arc::new(dial), ..secured };
+    let edge = start(config, settings.geo.clone(), port, &process, &secured, &shutdown).await?;
+    edge.stopped().await?;
+    anyhow::ensure!(shutdown.is_cancelled(), "the edge stopped by itself; its log may have the reason");
+    tracing::info!("stopped");
+    Ok(())
+}
+
+pub(super) async fn start(
+    config: EdgeConfig,
+    geo: Option<PathBuf>,
+    port: Port,
+    process: &ProcessContext,
+    secured: &SecurityContext,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<RunningEdge> {
+    let geo = match geo {
         Some(file) => Some(work::run(move || PlaceDatabase::open(&file)).await?),
         None => PlaceDatabase::built_in(),
     };
@@ -28,14 +48,12 @@ pub(crate) async fn run(settings: &EdgeSettings, shutdown: CancellationToken) ->
         Some(database) => tracing::info!(%database, "loaded the table of places"),
         None => tracing::warn!(remedy = "give --geo, or build the program with npm", "no table of countries"),
     }
-    let process = ProcessContext::new();
-    let secured = process.secured(&settings.access, true)?;
     let parts = EdgeParts {
-        access: secured.access,
-        tls: secured.tls,
+        access: secured.access.clone(),
+        tls: secured.tls.clone(),
         clock: Arc::clone(&process.clock),
-        port: Port::Listener(listen(settings.listen, "--listen").await?),
-        connect: Arc::new(dial),
+        port,
+        connect: Arc::clone(&secured.connect),
         producer: random::producer_id()?,
         entropy: Arc::new(|bytes| getrandom::fill(bytes).map_err(std::io::Error::other)),
         geo,
@@ -43,9 +61,5 @@ pub(crate) async fn run(settings: &EdgeSettings, shutdown: CancellationToken) ->
         telemetry: process.telemetry(),
         registry: process.registry(),
     };
-    let edge = Edge::start(config, parts, shutdown.clone()).await?;
-    edge.stopped().await?;
-    anyhow::ensure!(shutdown.is_cancelled(), "the edge stopped by itself; its log may have the reason");
-    tracing::info!("stopped");
-    Ok(())
+    Ok(Edge::start(config, parts, shutdown.clone()).await?)
 }

@@ -15,6 +15,7 @@ pub(crate) mod logs;
 pub(crate) mod manual;
 pub(crate) mod mcp;
 pub(crate) mod members;
+pub(crate) mod one_server;
 pub(crate) mod query;
 pub(crate) mod secrets;
 pub(crate) mod serve;

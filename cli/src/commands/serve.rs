@@ -3,6 +3,7 @@
 //! Owns: creating the parts of a process, and errors that name the flag to change.
 //! Does not own: nodes and coordinators, settings, signals.
 
+use super::one_server::BuiltInEdge;
 use crate::failure::UsageError;
 use crate::process::listen::{cannot_listen, listen, listen_gossip};
 use crate::process::random;
@@ -15,7 +16,7 @@ use crate::settings::node::NodeSettings;
 use crate::settings::sign_in::stored_key;
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, Mutex, PoisonError};
-use tidemark_alerts::{AlertConfig, Alerts};
+use tidemark_alerts::Alerts;
 use tidemark_compare::CompareRoute;
 use tidemark_coordinator::{
     Coordinator, CoordinatorConfig, CoordinatorMetrics, Extension, RunningCoordinator, StartError,
@@ -219,8 +220,8 @@ impl ProcessContext {
 }
 
 /// Returns the parts that every coordinator of this program has besides its own.
-pub(crate) fn coordinator_extensions(alerts: Vec<AlertConfig>) -> Vec<Arc<dyn Extension>> {
-    vec![Arc::new(Alerts::new(alerts)), Arc::new(CompareRoute)]
+pub(crate) fn coordinator_extensions(alerts: Alerts) -> Vec<Arc<dyn Extension>> {
+    vec![Arc::new(alerts), Arc::new(CompareRoute)]
 }
 
 /// Access rules, certificates of ports, and connections to other members.
@@ -249,10 +250,15 @@ fn warn_of_missing_defaults(schema: &Schema, lists: &SchemaLists) {
 }
 
 /// Runs a node, and with `single` also a coordinator, until `shutdown` or until the node is drained.
-pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToken) -> anyhow::Result<()> {
+pub(crate) async fn run_node(
+    settings: &NodeSettings,
+    edge: Option<BuiltInEdge>,
+    shutdown: CancellationToken,
+) -> anyhow::Result<()> {
     let mut coordinator_config = settings.coordinator_config()?;
     settings.access.check("--listen", settings.listen)?;
-    if let Some(config) = coordinator_config.as_ref().filter(|_| settings.single) {
+    // `serve` always has tokens, and leaves TLS to a proxy, which may be in another container.
+    if let Some(config) = coordinator_config.as_ref().filter(|_| settings.single && edge.is_none()) {
         settings.access.check("--http", config.http)?;
     }
     settings.gossip.check(settings.listen)?;
@@ -293,12 +299,19 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
     let _stop = gossip_stop.clone().drop_guard();
     let membership = process.join(membership, &process.membership_metrics(), socket, &gossip_stop)?;
     let data = config.data.clone();
+    let edge = edge.map(|edge| edge.beside(&config)).transpose()?;
     // The node outlives the coordinator, whose last requests need it.
     let node_stop = CancellationToken::new();
     let stop_node = node_stop.clone().drop_guard();
     let node = process
         .start_node(config, process.node_metrics(), listener, membership.clone(), &secured, &node_stop)
         .await?;
+    let edge = match edge.zip(coordinator_config.as_mut()) {
+        Some((edge, coordinator)) => {
+            Some(edge.start(settings, coordinator, &process, &secured, &shutdown).await?)
+        }
+        None => None,
+    };
     let coordinator = match coordinator_config {
         Some(config) => {
             if sign_in.key.is_none() && !secured.access.is_open() {
@@ -326,6 +339,9 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
                 Ok(())
             }
         };
+        if let Some(edge) = edge {
+            edge.stopped().await?;
+        }
         drop(stop_node);
         served
     };

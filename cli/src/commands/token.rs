@@ -8,14 +8,19 @@ mod most_read;
 use crate::failure::UsageError;
 use crate::output;
 use crate::process::random;
+use crate::settings::history::history_in;
 use crate::settings::values;
 use crate::show::grid::{Align, Grid};
 use clap::{Args, Subcommand};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tidemark_history::site_records;
+use tidemark_history::store::{Store, StoreLocation};
+use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
+use tidemark_proto::v1::SharedLink;
 use tidemark_server::access::token::{RANDOM_BYTES, Scope, Token, TokenHash};
 use tidemark_server::access::token_file::{TokenEntry, TokenFile};
 
@@ -50,7 +55,9 @@ pub(crate) struct MakeTokenOptions {
     #[arg(long, value_name = "SITE", value_parser = site, value_delimiter = ',', required = true)]
     site: Vec<String>,
 
-    /// Rights of the token, separated by commas: ingest, query, events, admin
+    /// Rights of the token, separated by commas: ingest, view, query, events, admin
+    ///
+    /// view reads all numbers. query also changes goals, notes and shared links. Members of 0.5.0 cannot read a file with the scope view.
     #[arg(long, value_name = "SCOPE", value_delimiter = ',', required = true)]
     scope: Vec<Scope>,
 
@@ -72,18 +79,22 @@ pub(crate) struct RevokeTokenOptions {
     /// Id of the token, as `tidemark token list` prints it
     #[arg(value_name = "ID")]
     id: String,
+
+    /// Store of the cluster, to list the token's shared links [default: `history` beside the file]
+    #[arg(long, value_name = "LOCATION", value_parser = values::location)]
+    store: Option<StoreLocation>,
 }
 
 fn site(text: &str) -> Result<String, String> {
     if text == "*" { Ok(text.to_owned()) } else { values::site_spelling(text) }
 }
 
-pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
+pub(crate) async fn run(command: &TokenCommand) -> anyhow::Result<()> {
     match command {
         TokenCommand::Make(options) => make(options),
         TokenCommand::MostRead(options) => most_read::make(options),
         TokenCommand::List(options) => list(options),
-        TokenCommand::Revoke(options) => revoke(options),
+        TokenCommand::Revoke(options) => revoke(options).await,
     }
 }
 
@@ -175,11 +186,36 @@ fn state(entry: &TokenEntry, now: EventTime) -> String {
     }
 }
 
-fn revoke(options: &RevokeTokenOptions) -> anyhow::Result<()> {
+async fn revoke(options: &RevokeTokenOptions) -> anyhow::Result<()> {
     let file = &options.file.tokens;
     let now = SystemClock.now();
     TokenFile::change(file, |tokens| tokens.revoke(file, &options.id, now))?;
-    Ok(output::print(&format!("revoked {}: running members refuse it within two seconds\n", options.id))?)
+    output::print(&format!("revoked {}: running members refuse it within two seconds\n", options.id))?;
+    match shared_links(options).await {
+        Ok(links) => {
+            for link in links.iter().filter(|link| link.expires_ms > now.as_unix_ms()) {
+                output::note(&format!(
+                    "its shared link {} of {} still works: delete it under Share in the dashboard",
+                    quoted(&link.name),
+                    link.site
+                ));
+            }
+        }
+        Err(error) => output::note(&format!(
+            "its shared links still work. Share in the dashboard lists them, and so does --store ({error})"
+        )),
+    }
+    Ok(())
+}
+
+async fn shared_links(options: &RevokeTokenOptions) -> anyhow::Result<Vec<SharedLink>> {
+    let location =
+        options.store.clone().unwrap_or_else(|| history_in(&options.file.tokens.with_file_name("")));
+    let store = Store::attach(&location)?;
+    anyhow::ensure!(store.identity().await?.is_some(), "there is no store in {location}");
+    let mut links: Vec<SharedLink> = site_records::read(&store, "", &[]).await?;
+    links.retain(|link| link.maker.split(' ').take(2).eq(["token", &options.id]));
+    Ok(links)
 }
 
 #[cfg(test)]

@@ -5,13 +5,15 @@
 
 use super::values;
 use crate::failure::UsageError;
+use clap::builder::NonEmptyStringValueParser;
 use reqwest::Url;
 use serde::Deserialize;
+use std::convert::Infallible;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use tidemark_alerts::{AlertConfig, Destination, EmailDestination, Secret};
+use tidemark_alerts::{AlertConfig, Alerts, Destination, EmailDestination, MailServer, Secret};
 use tidemark_model::data::calendar::ALL_SITES;
-use tidemark_server::settings::Flag;
+use tidemark_server::settings::{Flag, Flatten};
 use toml::{Table, Value};
 
 /// Dimensions that an alert watches by default.
@@ -29,7 +31,32 @@ tidemark_server::settings! {
         /// Each separate coordinator that has it sends them as well.
         pub(crate) alerts: Vec<NamedAlert> => Flag::new("NAME=TABLE", alert).repeated().secret().under("Alerts")
             .example(r#"editors={site="example.com", slack="https://hooks.slack.com/services/..."}"#),
+
+        /// Server for the mails that owners choose in the dashboard
+        ///
+        /// Of the nodes that have it, one sends the mails. Each separate coordinator that has it sends them as well.
+        mail_server: Option<Secret>
+            => Flag::new("URL", mail_server).optional().secret().example("smtps://user:password@mail.example.com").under("Alerts"),
+
+        /// Sender of these mails
+        mail_from: Option<String> => Flag::new("ADDRESS", NonEmptyStringValueParser::new()).optional().example("stats@example.com").under("Alerts"),
+
+        pub(crate) address: PublicAddress => Flatten,
     }
+}
+
+tidemark_server::settings! {
+    /// Address of the dashboard behind a proxy.
+    #[derive(Clone, Debug)]
+    pub(crate) struct PublicAddress {
+        /// Address of the dashboard, for links in mails and for owners [default: that of --http]
+        pub(crate) public_url: Option<Url> => Flag::new("URL", dashboard).optional().example("https://stats.example.com/").under("Access"),
+    }
+}
+
+/// The coordinator checks the URL. An error at this point would show its password.
+fn mail_server(text: &str) -> Result<Secret, Infallible> {
+    Ok(Secret(text.to_owned()))
 }
 
 /// Alert as it is written, with the names of files that hold secrets.
@@ -90,15 +117,35 @@ pub(super) fn of_table(name: &str, fields: Table) -> Result<NamedAlert, String> 
 }
 
 impl AlertSettings {
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.alerts.iter().map(|alert| alert.name.clone()).collect()
+    /// Returns the jobs that only one node does.
+    pub(crate) fn duties(&self) -> Vec<String> {
+        let mails = self.mail_server.as_ref().map(|_| MailServer::DUTY.to_owned());
+        self.alerts.iter().map(|alert| alert.name.clone()).chain(mails).collect()
+    }
+
+    pub(crate) fn extension(&self) -> Result<Alerts, UsageError> {
+        let dashboard = &self.address.public_url;
+        let mail_server = match (self.mail_server.clone(), self.mail_from.clone()) {
+            (Some(smtp), Some(from)) => Some(MailServer { smtp, from, dashboard: dashboard.clone() }),
+            (Some(_), None) => {
+                return Err(UsageError::new(
+                    "mail_server needs a sender: give --mail-from, like stats@example.com",
+                ));
+            }
+            (None, _) => None,
+        };
+        let mut configs = self.configs()?;
+        for config in configs.iter_mut().filter(|config| config.dashboard.is_none()) {
+            config.dashboard.clone_from(dashboard);
+        }
+        Ok(Alerts { mail_server, ..Alerts::new(configs) })
     }
 
     /// Returns the alerts, with secrets from their files.
     ///
     /// # Errors
     /// If a file cannot be read.
-    pub(crate) fn configs(&self) -> Result<Vec<AlertConfig>, UsageError> {
+    fn configs(&self) -> Result<Vec<AlertConfig>, UsageError> {
         let config = |alert: &NamedAlert| {
             let config = alert.config(|file| {
                 let text = std::fs::read_to_string(file);
@@ -182,7 +229,8 @@ mod tests {
     #[test]
     fn an_alert_needs_a_site_and_watches_pages_and_the_site() {
         let alert = alert("editors={site=\"example.com\", slack=\"https://hooks.example/s\"}").unwrap();
-        let config = AlertSettings { alerts: vec![alert] }.configs().unwrap().remove(0);
+        let config =
+            AlertSettings { alerts: vec![alert], ..AlertSettings::default() }.configs().unwrap().remove(0);
         assert_eq!((config.name.as_str(), config.site.as_str()), ("editors", "example.com"));
         assert_eq!(config.watch, ["url", "site"]);
         assert!(
@@ -198,7 +246,7 @@ mod tests {
             ("site=\"a.example\", slack=7", "invalid type"),
             ("site=\"a.example\", slack=\"https://secret", "write name={site="),
             ("site=\"a.example\", quiet=\"night\"", "quiet: \"night\" are not quiet hours"),
-            ("site=\"a.example\", summary=\"monthly\"", "summary: \"monthly\" is not an interval"),
+            ("site=\"a.example\", summary=\"yearly\"", "summary: \"yearly\" is not an interval"),
             ("site=\"a.example\", dashboard=\"stats.a.example\"", "dashboard is not an address"),
             ("site=\"a.example\", email=[\"a@b.example\"]", "email needs a mail server"),
             ("site=\"a.example\", smtp=\"smtps://u:secret@h\"", "smtp is set without receivers"),
@@ -220,7 +268,7 @@ mod tests {
         let load_configs = |path: &Path| {
             let text =
                 format!("editors={{site=\"example.com\", webhook_file={:?}}}", path.display().to_string());
-            AlertSettings { alerts: vec![alert(&text).unwrap()] }.configs()
+            AlertSettings { alerts: vec![alert(&text).unwrap()], ..AlertSettings::default() }.configs()
         };
         let config = load_configs(file.path()).unwrap().remove(0);
         assert!(

@@ -55,7 +55,7 @@ impl CoordinatorSettings {
             schema: self.cluster.schema()?,
             calendars: self.cluster.calendars(),
             site_quotas: SiteQuotas { times: self.site_times.multipliers(), ..quotas },
-            extensions: coordinator_extensions(self.alerts.configs()?),
+            extensions: coordinator_extensions(self.alerts.extension()?),
             ..self.coordinator.clone()
         })
     }

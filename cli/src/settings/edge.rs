@@ -12,7 +12,7 @@ use clap::ValueEnum;
 use clap::builder::StringValueParser;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use tidemark_edge::{ConfigError, EdgeConfig, ForwardingTargets, Sites, VisitorMode};
+use tidemark_edge::{EdgeConfig, ForwardingTargets, Sites, VisitorMode};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_server::settings::{Flag, Flatten};
 
@@ -64,7 +64,8 @@ tidemark_server::settings! {
 
         /// Sites to accept events for, as site or site=origin, separated by commas
         ///
-        /// Events of other sites are refused. `example.com` accepts events from the site's own pages, with or without www.
+        /// Owners add further sites in the dashboard. Events of all others are refused.
+        /// `example.com` accepts events from the site's own pages, with or without www.
         /// `example.com=https://shop.example` accepts them only from pages of this origin and of others that are named so, `example.com=*`
         /// from all pages. `example.com=null` adds sandboxed frames, which any page can make.
         sites: Vec<String> => Flag::new("SITE[=ORIGIN]", values::edge_site).list().example("example.com").under("Events"),
@@ -114,7 +115,7 @@ impl EdgeSettings {
     /// Returns the edge's configuration.
     ///
     /// # Errors
-    /// If settings contradict each other, or there is no site.
+    /// If settings contradict each other.
     pub(crate) fn config(&self) -> Result<EdgeConfig, UsageError> {
         let misuse = |error: &dyn std::fmt::Display| UsageError::new(error.to_string());
         let sites = Sites::parse(self.sites.iter().map(String::as_str)).map_err(|error| misuse(&error))?;
@@ -145,13 +146,7 @@ impl EdgeSettings {
             ignore_do_not_track: self.do_not_track == DoNotTrackName::Ignore,
             ..self.edge.clone()
         };
-        config.validate().map_err(|error| {
-            let flag = match error {
-                ConfigError::NoNodes => "--to",
-                ConfigError::NoSites => "--sites",
-            };
-            UsageError::new(format!("{flag}: {error}"))
-        })?;
+        config.validate().map_err(|error| UsageError::new(format!("--to: {error}")))?;
         Ok(config)
     }
 }
@@ -176,7 +171,7 @@ mod tests {
     #[test]
     fn contradicting_settings_are_errors_that_name_their_flags() {
         let error = |flags: &[&str]| settings(flags).config().unwrap_err().to_string();
-        assert!(error(&[]).contains("--sites"));
+
         assert!(error(&["--sites", "a.example", "--visitor", "fixed"]).contains("--visitor-key"));
         let with_key = ["--sites", "a.example", "--visitor", "none", "--visitor-key", "sixteen characters"];
         assert!(error(&with_key).contains("--visitor-key"));

@@ -10,6 +10,7 @@ use super::node::NodeSettings;
 use super::tests::{parse, serving};
 use super::{file, values};
 use crate::command_line::SERVER_COMMANDS;
+use crate::commands::one_server::ServeSettings;
 use crate::settings_page::{check_or_write, wrap};
 use clap::{Arg, ArgAction, Command};
 use std::collections::BTreeSet;
@@ -65,6 +66,8 @@ const REMARKS: &[(&str, &str)] = &[
     ("revenue_cents", "revenue in the smallest unit of its currency"),
     ("depth_gains", "percent of their pages that readers saw, in total"),
     ("depth_views", "views whose depth was measured"),
+    ("imported_views", "views that another product counted, not part of views"),
+    ("imported_visitors", "its visitors, added up over pages and days"),
 ];
 
 /// Setting with the values that a file shows: its default, or else its example.
@@ -126,6 +129,7 @@ fn literal(value: &str) -> String {
 fn entries(name: &str) -> Vec<Entry> {
     let mut table: Box<dyn Table> = match name {
         "node" => Box::new(NodeSettings::default()),
+        "serve" => Box::new(ServeSettings::default()),
         "coordinator" => Box::new(CoordinatorSettings::default()),
         "edge" => Box::new(EdgeSettings::default()),
         _ => return file::settings(&serving(name)).map(|arg| Entry::new(arg, None)).collect(),

@@ -45,7 +45,7 @@ tidemark_server::settings! {
         ///
         /// The name determines the shards: with another name, a node gets other shards. By default it derives from the address of
         /// --listen, like 127.0.0.1-7100, or node-7100 for all interfaces.
-        id: Option<NodeId> => Flag::new("NAME", str::parse::<NodeId>).optional().example("n1").under("Cluster"),
+        pub(crate) id: Option<NodeId> => Flag::new("NAME", str::parse::<NodeId>).optional().example("n1").under("Cluster"),
 
         /// Address for gRPC and /metrics, IP:PORT
         ///
@@ -93,7 +93,7 @@ tidemark_server::settings! {
         /// default, the node accepts events of the whole period that it keeps (--keep-days).
         accept_late: Duration = DEFAULT_ACCEPT_LATE => Flag::duration().under("Events"),
 
-        store: StoreSettings => Flatten,
+        pub(crate) store: StoreSettings => Flatten,
         retention: RetentionSettings => Flatten,
         node: NodeConfig => Flatten,
 
@@ -126,7 +126,7 @@ tidemark_server::settings! {
         query_quotas: QueryQuotas => Flatten,
         field_access: FieldAccess => Flatten,
         site_times: SiteMultiples => Flatten,
-        alerts: AlertSettings => Flatten,
+        pub(crate) alerts: AlertSettings => Flatten,
         pub(crate) log: LogSettings => Flatten,
         pub(crate) trace: TraceSettings => Flatten,
     }
@@ -171,7 +171,7 @@ impl NodeSettings {
             retention: self.retention.retention(),
             publisher: (!tables.0.is_empty()).then(|| Arc::new(tables) as _),
             destinations: destinations.into_iter().map(|destination| Arc::new(destination) as _).collect(),
-            duties: self.alerts.names(),
+            duties: self.alerts.duties(),
             query_timeout: self.query_timeout.unwrap_or(self.node.query_timeout),
             max_connections: self.max_connections.unwrap_or(self.node.max_connections),
             site_quotas: IngestQuotas { times, ..self.node.site_quotas.clone() },
@@ -208,7 +208,7 @@ impl NodeSettings {
             // The nodes of a cluster may share the file of one that is single.
             tracing::warn!(%http, "http has no effect without single");
         }
-        if !self.single && self.alerts.alerts.is_empty() {
+        if !self.single && self.alerts.duties().is_empty() {
             return Ok(None);
         }
         let defaults = CoordinatorConfig::default();
@@ -227,7 +227,7 @@ impl NodeSettings {
             site_quotas: QueryQuotas { times, ..self.query_quotas.clone() },
             field_access: self.field_access.clone(),
             calendars: self.cluster.calendars(),
-            extensions: coordinator_extensions(self.alerts.configs()?),
+            extensions: coordinator_extensions(self.alerts.extension()?),
             ..defaults
         }))
     }

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 use std::time::Duration;
+use tidemark_model::owner::Role;
 use tidemark_server::access::caller::Sites;
 use tidemark_server::settings::Flag;
 use tidemark_signin::{
@@ -93,6 +94,7 @@ tidemark_server::settings! {
 
         /// Sites that groups see, as name={sites=["example.com"], events=false}
         ///
+        /// role is "viewer", "editor" (the default) or "owner".
         /// With events=true a group also sees single events of its sites. The site * stands for all sites, and the name * for everyone whom
         /// the provider or the proxy signs in. The configuration file can have a table for each group instead: [groups.NAME].
         groups: Vec<(String, Group)> => Flag::new("NAME=TABLE", group).repeated().example(r#"editors={sites=["example.com"]}"#).under(SIGN_IN),
@@ -124,6 +126,7 @@ struct GroupFields {
     sites: Vec<String>,
     #[serde(default)]
     events: bool,
+    role: Option<Role>,
 }
 
 /// Parses `name={...}`. The name needs no quotes, although it may contain `=`, like those of LDAP.
@@ -132,7 +135,7 @@ fn group(text: &str) -> Result<(String, Group), String> {
     let (name, fields) = text.rsplit_once("={").filter(|(name, _)| !name.is_empty()).ok_or(form)?;
     let mut table: Table = format!("fields = {{{fields}").parse().map_err(|_| form)?;
     let fields = table.remove("fields").ok_or(form)?.try_into();
-    let GroupFields { sites, events } =
+    let GroupFields { sites, events, role } =
         fields.map_err(|error: toml::de::Error| format!("{name}: {}", error.message()))?;
     if sites.is_empty() {
         return Err(format!("{name}: sites is empty: name a site, or * for all"));
@@ -142,10 +145,15 @@ fn group(text: &str) -> Result<(String, Group), String> {
     } else {
         Sites::Named(sites.iter().map(|site| values::site(site)).collect::<Result<_, _>>()?)
     };
-    Ok((name.to_owned(), Group { sites, events }))
+    Ok((name.to_owned(), Group { sites, events, role: role.unwrap_or(Role::Editor) }))
 }
 
 impl SignInSettings {
+    /// Returns true if a group owns all sites.
+    pub(crate) fn has_owner(&self) -> bool {
+        self.groups.iter().any(|(_, group)| group.role == Role::Owner && group.sites == Sites::All)
+    }
+
     /// Returns the configuration of sign-in.
     ///
     /// # Errors
@@ -271,9 +279,9 @@ mod tests {
         let groups = config(&file, &[]).unwrap().groups;
         assert_eq!(
             groups["cn=news,dc=example"],
-            Group { sites: Sites::Named(["a.example".to_owned()].into()), events: false }
+            Group { sites: Sites::Named(["a.example".to_owned()].into()), events: false, role: Role::Editor }
         );
-        assert_eq!(groups["*"], Group { sites: Sites::All, events: true });
+        assert_eq!(groups["*"], Group { sites: Sites::All, events: true, role: Role::Editor });
         for (text, expected) in [
             ("a", "write name="),
             ("a={site=[\"a.example\"]}", "unknown field `site`"),

@@ -164,7 +164,7 @@ fn destinations_are_tables() {
 #[test]
 fn a_table_of_an_alert_configures_the_coordinator_and_errors_show_no_secret() {
     let file = "seeds = [\"h:1\"]\n[alerts.editors]\nsite = \"example.com\"\nslack = \"https://hooks.example/secret\"\nquiet = \"22:00-07:00\"\n";
-    let alerts = coordinator_settings(file, &[]).alerts.configs().unwrap();
+    let alerts = coordinator_settings(file, &[]).alerts.extension().unwrap().configs;
     let [alert] = &alerts[..] else { panic!("{alerts:?}") };
     assert!(format!("{:?}", coordinator_config(file, &[]).extensions).contains("editors"));
     assert_eq!((alert.name.as_str(), alert.quiet.unwrap().to_string().as_str()), ("editors", "22:00-07:00"));

@@ -7,6 +7,7 @@ use super::grid::clean;
 use super::number::{age, percentage};
 use tidemark_model::data::digits::thousands;
 use tidemark_model::data::text::one_line;
+use tidemark_model::owner::correction::sentence;
 use tidemark_proto::v1;
 
 /// Formats the facts in one line, without a line feed.
@@ -51,9 +52,13 @@ pub(crate) fn line(facts: &v1::Facts) -> String {
     line
 }
 
-/// Formats each hint in one line.
+/// Formats each correction and hint in one line.
 pub(crate) fn hints(facts: &v1::Facts) -> Vec<String> {
-    facts.hints.iter().map(|hint| format!("hint: {}", one_line(hint, " "))).collect()
+    let corrections = facts.corrections.iter().map(|applied| format!("corrected: {}", sentence(applied)));
+    corrections
+        .chain(facts.hints.iter().map(|hint| format!("hint: {hint}")))
+        .map(|line| one_line(&line, " ").to_string())
+        .collect()
 }
 
 /// Formats completeness. Partial answers are in capitals.

@@ -13,6 +13,7 @@
 
 pub mod cluster;
 pub mod data;
+pub mod owner;
 pub mod pages;
 pub mod plan;
 pub mod query;

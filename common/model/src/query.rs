@@ -6,6 +6,7 @@
 pub mod answer;
 pub mod change;
 pub mod condition;
+pub mod corrections;
 pub mod derived;
 pub mod event_search;
 pub mod export;
@@ -28,6 +29,7 @@ pub use forms::begins_with_date;
 pub use measures::{split_measures, split_ratio, split_statistic};
 pub use minutes::MINUTE_STEPS;
 pub use top::shortlist::{ListStage, NodeSums};
+pub use urls::has_own_pages;
 pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
 pub use wire::{kind_filter_name, parse_calendar, with_site_calendar};
 
@@ -112,6 +114,10 @@ pub struct Query {
     pub sought_pages: Vec<u64>,
     /// Stage of a top list of URLs.
     pub stage: ListStage,
+    /// Corrections of owners. They are sent beside the query.
+    pub corrections: corrections::Corrections,
+    /// True on a node that answers for only some shards.
+    pub lacks_shards: bool,
 }
 
 /// One site, or all of them.
@@ -320,7 +326,13 @@ impl Predicate {
     }
 
     fn is_negated(&self) -> bool {
-        matches!(self, Self::NotIn(_) | Self::NotPrefix(_) | Self::NotSuffix(_) | Self::NotContains(_))
+        match self {
+            Self::Url(urls) => urls.is_negated,
+            _ => matches!(
+                self,
+                Self::NotIn(_) | Self::NotPrefix(_) | Self::NotSuffix(_) | Self::NotContains(_)
+            ),
+        }
     }
 }
 

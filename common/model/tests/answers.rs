@@ -74,7 +74,7 @@ fn any_query() -> impl Strategy<Value = (v1::Query, i64)> {
                     versus: versus.to_owned(),
                     timezone: timezone.to_owned(),
                     week_start: String::new(),
-                    fill: None,
+                    ..v1::Query::default()
                 };
                 (query, late)
             },

@@ -43,6 +43,7 @@ mod tests {
                 scopes,
                 sites,
                 event_sites: None,
+                roles: [].into(),
                 ended: CancellationToken::new(),
             }))
         };

@@ -3,7 +3,7 @@
 // Owns: the choice of the view, the shortcuts, and the state of the connection.
 // Does not own: the content of the views (views), the address (state/address.ts).
 
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import type { Connection } from "./live";
 import { NowView } from "./views/now";
 import { openSearch } from "./frame/search";
@@ -24,6 +24,9 @@ import { useSharedLink } from "./state/shared-link";
 import { listedSites, useBusiestSite } from "./state/sites";
 import { Icon } from "./parts/icon";
 import { siteZone } from "./state/zone";
+import { LeaveOut } from "./frame/leave-out";
+import { knownSites } from "./state/records";
+import { Installation, useInstallation, useIsOwner } from "./state/settings";
 
 const FilterForm = lazy(async () => (await import("./frame/filter-form")).FilterForm);
 const FirstEvent = lazy(async () => (await import("./views/setup/first-event")).FirstEvent);
@@ -40,6 +43,8 @@ const AuthorsView = lazy(async () => (await import("./views/authors")).AuthorsVi
 const DeadLinksView = lazy(async () => (await import("./views/dead-links")).DeadLinksView);
 const EventsView = lazy(async () => (await import("./views/events")).EventsView);
 const FlowView = lazy(async () => (await import("./views/flow")).FlowView);
+const SettingsView = lazy(async () => (await import("./views/settings")).SettingsView);
+const FirstSite = lazy(async () => (await import("./views/settings/first-site")).FirstSite);
 
 const NO_SITES: string[] = [];
 const CONNECTING: Connection = { state: "connecting" };
@@ -58,8 +63,10 @@ export function App() {
   const [isHelping, setHelping] = useState(false);
   const [isFiltering, setFiltering] = useState(false);
   const busiest = useBusiestSite(address.site ? [] : listedSites(sites ?? []), schema);
-  const site = address.site || busiest;
-  const zone = useSiteZone(address.view === "sites" ? "*" : site, schema, address.site ? [] : calendars);
+  const settings = useInstallation();
+  const known = useMemo(() => knownSites(sites ?? [], settings), [sites, settings]);
+  const site = address.site || busiest || (sites?.length === 0 && known[0]) || "";
+  const zone = useSiteZone(address.view === "sites" ? "*" : site, schema, busiest && !address.site ? calendars : []);
   const hasAll = useAllSites();
   const refusal = asksQueries(address, site) ? (zone?.refusal ?? refusalOfSites) : undefined;
   // The site has no events, so no query is opened. The list lacks sites that the token is not valid for as well.
@@ -85,7 +92,7 @@ export function App() {
   const toggle = (dimension: string, value: string) =>
     navigate({ where: toggleFilter(address.where, dimension, value) });
   return (
-    <>
+    <Installation.Provider value={settings}>
       {!isBoard && (
         <>
           <a class="skip" href="#main">
@@ -94,7 +101,7 @@ export function App() {
           <Header
             address={address}
             site={site}
-            sites={sites}
+            sites={known}
             hasAll={hasAll}
             navigate={navigate}
             theme={theme}
@@ -130,34 +137,37 @@ export function App() {
               />
             )}
             <FilterChips where={where} onToggle={toggle} onClear={() => navigate({ where: {} })} />
+            <LeaveOut address={{ ...address, site }} />
           </div>
         )}
         <View
-          key={siteZone()}
+          // A new zone must not close a dialog of the settings.
+          key={address.view === "settings" ? "" : siteZone()}
           hasZone={zone !== undefined}
           refusal={refusal}
           address={{ ...address, site }}
           schema={schema}
           sites={sites}
+          known={known}
           isEmpty={isEmpty}
           navigate={navigate}
           onConnection={setConnection}
         />
       </main>
       {isHelping && <Help onClose={() => setHelping(false)} />}
-    </>
+    </Installation.Provider>
   );
 }
 
 /** Returns true if the view needs the permission for queries. Events and the state of the system have their own. */
 function asksQueries({ view }: Address, site: string): boolean {
-  return view !== "flow" && view !== "check" && (view !== "events" || site === "");
+  return view !== "flow" && view !== "check" && view !== "settings" && (view !== "events" || site === "");
 }
 
 /** Returns true if the current view has a stream. */
 function hasStream({ view, url }: Address, site: string, isEmpty: boolean): boolean {
   if (view === "flow") return true;
-  if (view === "compare" || view === "check") return false;
+  if (view === "compare" || view === "check" || view === "settings") return false;
   return !isEmpty && site !== "" && (view !== "url" || url !== "");
 }
 
@@ -165,6 +175,8 @@ interface ViewOptions {
   address: Address;
   schema: Schema | undefined;
   sites: string[] | undefined;
+  /** The same with the sites that have no events yet. */
+  known: string[];
   isEmpty: boolean;
   hasZone: boolean;
   /** Reason of the server for not answering queries about the site. */
@@ -173,10 +185,15 @@ interface ViewOptions {
   onConnection: (connection: Connection) => void;
 }
 
-function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onConnection }: ViewOptions) {
+function View({ address, schema, sites, known, isEmpty, hasZone, refusal, navigate, onConnection }: ViewOptions) {
+  const canAddSites = useIsOwner("*");
+  if (address.view === "settings")
+    return <SettingsView address={address} schema={schema} sites={known} navigate={navigate} />;
   if (address.view === "flow") return <FlowView onConnection={onConnection} />;
   if (address.view === "check") return <CheckView site={address.site} navigate={navigate} />;
   if (refusal !== undefined) return <Refusal reason={refusal} />;
+  if (isEmpty && canAddSites && !known.includes(address.site))
+    return <FirstSite address={address} sites={known} navigate={navigate} />;
   if (isEmpty)
     return <FirstEvent address={address} schema={schema} isAlone={sites?.length === 0} navigate={navigate} />;
   if (address.site === "" || !schema || !hasZone) return <p role="status">Loading …</p>;

@@ -5,11 +5,12 @@ import { App } from "./app";
 import { IS_SHARED_PAGE } from "./live/token";
 import { lazy } from "./parts/lazy";
 import { cleanElement } from "./text/shown-text";
-import { followSession, useSession } from "./state/session";
+import { followSession, takeInvitation, useSession } from "./state/session";
 import "./style/base.css";
 import "./style/shell.css";
 import "./style/views.css";
 
+const Join = lazy(async () => (await import("./frame/join")).Join);
 const SignIn = lazy(async () => (await import("./frame/sign-in")).SignIn);
 
 /**
@@ -30,6 +31,10 @@ function Page() {
 }
 
 options.vnode = cleanElement;
-followSession();
+const invitation = takeInvitation();
+// An old session could lead away from the invitation, to the company's sign-in.
+if (invitation === undefined) followSession();
+// A link that is pasted into an open dashboard loads no page.
+addEventListener("hashchange", () => location.hash.startsWith("#join=") && location.reload());
 const root = document.getElementById("app");
-if (root) render(<Page />, root);
+if (root) render(invitation === undefined ? <Page /> : <Join secret={invitation} />, root);

@@ -125,6 +125,8 @@ mod tests {
             ("revenue_cents", "sum"),
             ("depth_gains", "sum"),
             ("depth_views", "sum"),
+            ("imported_views", "sum"),
+            ("imported_visitors", "sum"),
             ("bounces", "difference"),
             ("bounce_rate", "ratio"),
             ("exits", "difference"),

@@ -8,6 +8,7 @@ use crate::api::http::AppState;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::notes::exchange_goals;
 use crate::query::{AnswerError, RefreshCache};
+use axum::Router;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prometheus_client::registry::Registry;
@@ -18,6 +19,7 @@ use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::owner::Settings;
 use tidemark_proto::v1;
 use tidemark_server::access::{Access, Caller};
 use tidemark_server::http_error::ApiError;
@@ -40,6 +42,45 @@ pub trait Extension: fmt::Debug + Send + Sync {
     fn warm_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
+
+    /// Returns what its own settings have decided, so that owners see it beside theirs.
+    fn fixed_settings(&self) -> Vec<FixedSetting> {
+        Vec::new()
+    }
+
+    /// Adds another server to the port. That one checks and counts its requests itself.
+    fn share_port(&self, router: Router) -> Router {
+        router
+    }
+}
+
+/// Value of a file or flag. It wins over the settings of owners, who cannot change it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+pub struct FixedSetting {
+    /// Its subject.
+    pub kind: FixedKind,
+    /// Sites that it concerns, or `*`. Only an owner of all of them sees it.
+    pub sites: Vec<String>,
+    /// The value, for people.
+    pub text: String,
+}
+
+/// Subject of a [`FixedSetting`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum FixedKind {
+    /// Site that an edge in this process accepts.
+    Site,
+    /// Time zone of a site.
+    Timezone,
+    /// Group of the company's sign-in.
+    Group,
+    /// Token of the file.
+    Token,
+    /// Summary by e-mail.
+    Mail,
+    /// Server that sends the mails of owners.
+    MailServer,
 }
 
 /// Functions of a running coordinator. Cheap to clone.
@@ -86,6 +127,11 @@ impl CoordinatorApi {
     ) -> BoxFuture<'a, Result<Option<v1::Answer>, AnswerError>> {
         Box::pin(async move {
             let queries = &self.0.queries;
+            let unknown = || AnswerError::Refused {
+                code: tonic::Code::Unavailable,
+                message: crate::cluster::settings::UNKNOWN.to_owned(),
+            };
+            self.0.peers.settings.wait_until_known().await.ok_or_else(unknown)?;
             let plan = queries.plan(query, queries.now())?;
             let job = queries.job(&Reader::new(plan.query.site.name(), &Caller::Member));
             Ok(queries.refresh::<v1::Answer>(&job, &plan, cache).await?.map(|answer| answer.value))
@@ -155,6 +201,27 @@ impl CoordinatorApi {
     pub fn goals(&self, site: &str) -> BoxFuture<'_, Result<Vec<v1::Goal>, ApiError>> {
         let request = v1::GoalsRequest { site: site_name(site).into_owned(), ..v1::GoalsRequest::default() };
         Box::pin(exchange_goals(&self.0.peers, request))
+    }
+
+    /// Returns the settings of owners; `None` until a node has read them.
+    pub fn settings(&self) -> Option<Arc<Settings>> {
+        Some(Arc::clone(&self.0.peers.settings.known()?.settings))
+    }
+
+    /// Uses up the secret of an invitation, and returns a token of its person. A person without a name gets this one.
+    ///
+    /// # Errors
+    /// If the link has expired or was used, or the store does not answer.
+    pub fn join<'a>(&'a self, secret: &'a str, name: &'a str) -> BoxFuture<'a, Result<String, ApiError>> {
+        Box::pin(super::http::join(&self.0, secret, name))
+    }
+
+    /// Sends the body of a `POST /v1/events`, and returns its reply. Checks no rights.
+    ///
+    /// # Errors
+    /// Those of that route.
+    pub fn post_events(&self, body: String) -> BoxFuture<'_, Result<serde_json::Value, ApiError>> {
+        Box::pin(super::http::post_as_member(&self.0, body))
     }
 
     /// Returns false if another node does this job now. A coordinator in a process of its own is always on duty.

@@ -21,13 +21,16 @@ pub(crate) mod query;
 mod receipts;
 mod routes;
 mod screen;
+mod settings;
 mod site_records;
 mod typed;
 mod watch;
 
 pub(crate) use app_state::AppState;
 pub use body::read_body_within;
+pub(crate) use events::post_as_member;
 pub use proxy_path::{ProxyPath, ProxyPathError};
+pub(crate) use settings::join;
 pub(crate) use typed::MAX_FILES;
 
 use crate::cluster::routing::NO_NODES;

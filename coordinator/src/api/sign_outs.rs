@@ -16,6 +16,7 @@ use std::time::Duration;
 use tidemark_model::cluster::sign_outs::{SignOut, SignOuts};
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
+use tidemark_proto::v1::note_store_client::NoteStoreClient;
 use tidemark_server::http_error::ApiError;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -107,8 +108,8 @@ impl SignOutReplica {
         waits_for_store: bool,
     ) -> Result<v1::SignOutsReply, ApiError> {
         let request = v1::SignOutsRequest { add, digest: self.lock().digest(), waits_for_store };
-        notes::call(peers, "sign-outs", request, |mut client, request| async move {
-            client.exchange_sign_outs(request).await
+        notes::call(peers, "sign-outs", request, |link, request| async move {
+            NoteStoreClient::new(link).exchange_sign_outs(request).await
         })
         .await
     }

@@ -7,5 +7,6 @@ pub(crate) mod peers;
 pub(crate) mod readiness;
 pub(crate) mod regions;
 pub(crate) mod routing;
+pub(crate) mod settings;
 pub(crate) mod shared_links;
 pub(crate) mod stamps;

@@ -1,4 +1,4 @@
-//! Way of notes, goals, shared links and sign-outs to the store.
+//! Way of notes, goals, shared links, sign-outs and settings to the store.
 //!
 //! Owns: the choice of the node, and failover to the next one.
 //! Does not own: the routes (`http::site_records`), the records themselves (nodes).
@@ -10,6 +10,7 @@ use crate::cluster::peers::Peers;
 use crate::cluster::routing::{NO_NODES, Peer};
 use std::time::Duration;
 use tidemark_model::cluster::member::Member;
+use tidemark_model::owner::{Role, keeps_role};
 use tidemark_proto::v1;
 use tidemark_proto::v1::note_store_client::NoteStoreClient;
 use tidemark_server::http_error::ApiError;
@@ -25,8 +26,9 @@ const MAX_LINKS_BYTES: usize = 16 << 20;
 
 /// Applies the change of a request, if it has one, and returns all notes of its site.
 pub(crate) async fn exchange(peers: &Peers, request: v1::NotesRequest) -> Result<Vec<v1::Note>, ApiError> {
-    let reply =
-        call(peers, "notes", request, |mut client, request| async move { client.exchange(request).await });
+    let reply = call(peers, "notes", request, |link, request| async move {
+        NoteStoreClient::new(link).exchange(request).await
+    });
     Ok(reply.await?.notes)
 }
 
@@ -34,13 +36,9 @@ pub(crate) async fn exchange_goals(
     peers: &Peers,
     request: v1::GoalsRequest,
 ) -> Result<Vec<v1::Goal>, ApiError> {
-    let reply =
-        call(
-            peers,
-            "goals",
-            request,
-            |mut client, request| async move { client.exchange_goals(request).await },
-        );
+    let reply = call(peers, "goals", request, |link, request| async move {
+        NoteStoreClient::new(link).exchange_goals(request).await
+    });
     Ok(reply.await?.goals)
 }
 
@@ -48,10 +46,25 @@ pub(crate) async fn exchange_links(
     peers: &Peers,
     request: v1::SharedLinksRequest,
 ) -> Result<Vec<v1::SharedLink>, ApiError> {
-    let reply = call(peers, "shared links", request, |client, request| async move {
-        client.max_decoding_message_size(MAX_LINKS_BYTES).exchange_shared_links(request).await
+    let reply = call(peers, "shared links", request, |link, request| async move {
+        NoteStoreClient::new(link)
+            .max_decoding_message_size(MAX_LINKS_BYTES)
+            .exchange_shared_links(request)
+            .await
     });
-    Ok(reply.await?.links)
+    let mut links = reply.await?.links;
+    // A link ends with its site, and with the right of the person who made it.
+    let followed = peers
+        .settings
+        .wait_until_known()
+        .await
+        .ok_or_else(|| ApiError::of(Code::Unavailable, super::settings::UNKNOWN, Some(NODE_TIMEOUT)))?;
+    let settings = &followed.settings;
+    links.retain(|link| {
+        !settings.is_removed(&link.site)
+            && keeps_role(&settings.version, &link.maker, Role::Editor, &link.site)
+    });
+    Ok(links)
 }
 
 /// Calls a method of the first node that answers. Errors name the `subject`, which is a plural.
@@ -59,7 +72,7 @@ pub(crate) async fn call<Q: Clone, R, F: Future<Output = Result<Response<R>, Sta
     peers: &Peers,
     subject: &str,
     request: Q,
-    method: impl Fn(NoteStoreClient<Link>, Request<Q>) -> F,
+    method: impl Fn(Link, Request<Q>) -> F,
 ) -> Result<R, ApiError> {
     let routing = peers.routing();
     let mut nodes: Vec<&Member> = routing.view().nodes().collect();
@@ -87,15 +100,14 @@ pub(crate) async fn call<Q: Clone, R, F: Future<Output = Result<Response<R>, Sta
     })
 }
 
-async fn ask<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
+pub(super) async fn ask<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     peers: &Peers,
     address: &str,
     request: Q,
-    method: &impl Fn(NoteStoreClient<Link>, Request<Q>) -> F,
+    method: &impl Fn(Link, Request<Q>) -> F,
 ) -> Result<R, Status> {
     let link = peers.link(address).map_err(|error| Status::unavailable(error.to_string()))?;
     let deadline = Deadline::after(NODE_TIMEOUT);
-    let reply =
-        timeout_at(deadline.at(), method(NoteStoreClient::new(link), deadline.request(request))).await;
+    let reply = timeout_at(deadline.at(), method(link, deadline.request(request))).await;
     Ok(reply.map_err(|_| Status::deadline_exceeded("no reply"))??.into_inner())
 }

@@ -4,6 +4,7 @@
 //! Does not own: the view (given as a `watch`), the connections themselves (`tidemark_server::net::link`), the requests
 //! (`query`, `event_forwarder`, `sites`, `readiness`).
 
+use super::settings::SettingsReplica;
 use crate::admission::{Lease, metered_link};
 use crate::cluster::routing::ReadRouting;
 use std::collections::BTreeSet;
@@ -21,6 +22,8 @@ use tokio::sync::watch;
 /// Routing for the current view, and connections to its nodes.
 #[derive(Debug)]
 pub(crate) struct Peers {
+    /// Only those of the own region are followed.
+    pub(crate) settings: SettingsReplica,
     view: watch::Receiver<Arc<View>>,
     shards: ShardCount,
     replication: Replication,
@@ -36,7 +39,14 @@ impl Peers {
         connect: Arc<dyn Connect>,
     ) -> Self {
         let routing = Mutex::new(Arc::new(ReadRouting::of(&view.borrow(), shards, replication)));
-        Self { view, shards, replication, routing, links: LinkPool::new(connect) }
+        Self {
+            settings: SettingsReplica::default(),
+            view,
+            shards,
+            replication,
+            routing,
+            links: LinkPool::new(connect),
+        }
     }
 
     pub(crate) fn routing(&self) -> Arc<ReadRouting> {

@@ -113,6 +113,7 @@ impl ChangeListeners {
 /// Keeps a stream open to each node in the view. Never returns.
 async fn follow(peers: Arc<Peers>, listeners: Arc<ChangeListeners>) {
     let mut view_changes = peers.view_changes();
+    let mut settings = peers.settings.changes();
     let mut followed: BTreeSet<String> = BTreeSet::new();
     let mut streams: FuturesUnordered<BoxFuture<'static, String>> = FuturesUnordered::new();
     loop {
@@ -128,6 +129,7 @@ async fn follow(peers: Arc<Peers>, listeners: Arc<ChangeListeners>) {
         tokio::select! {
             biased;
             () = view_changes.next() => listeners.notify_all(),
+            Ok(()) = settings.changed() => listeners.notify_all(),
             // The stream broke. The next iteration opens it again if the node is still in the view.
             Some(address) = streams.next() => {
                 followed.remove(&address);

@@ -52,6 +52,7 @@ pub(super) fn belong_together(a: &v1::Subscription, b: &v1::Subscription) -> boo
     (a.every_ms, a.fallback_for) == (b.every_ms, b.fallback_for)
         && a.query.as_ref().zip(b.query.as_ref()).is_some_and(|(a, b)| {
             [&a.site, &a.from, &a.timezone] == [&b.site, &b.from, &b.timezone]
+                && a.uncorrected == b.uncorrected
                 && references(a).eq(references(b))
         })
 }

@@ -107,6 +107,7 @@ impl Upstream {
         let task = UpstreamTask {
             reader: Reader::new(queries[0].site().name(), caller),
             scope: link_scope::filter(caller),
+            is_uncorrected: queries[0].wire().uncorrected,
             period_seconds: queries.iter().map(|query| period_seconds(query.wire())).fold(u64::MAX, u64::min),
             idle: queries
                 .into_iter()
@@ -154,6 +155,7 @@ fn period_seconds(query: &v1::Query) -> u64 {
 struct UpstreamTask {
     reader: Reader,
     scope: Option<v1::Filter>,
+    is_uncorrected: bool,
     /// Cards that are in no round.
     idle: Vec<Card>,
     /// Earlier rounds that still have slow cards. They return each card when it is done.
@@ -199,6 +201,7 @@ fn version_number(state: &CardState) -> Option<u64> {
 
 impl UpstreamTask {
     async fn run(mut self) {
+        self.context.peers.wait_for_settings().await;
         if self.is_in_screen && self.idle.iter().any(|card| card.query.is_slow()) {
             // Each stream of a new notifier begins with a notification, which would repeat an expensive first round.
             sleep_until(self.ticker.notifier.started_at + OPENING_STREAMS).await;
@@ -327,7 +330,7 @@ impl UpstreamTask {
             changes: self.notifications,
             started: tick.map(|_| Instant::now()),
         };
-        let asker = Asker::new(&self.context.screens, job, self.scope.clone(), None);
+        let asker = Asker::new(&self.context.screens, job, self.scope.clone(), self.is_uncorrected, None);
         if let Some(tick) = tick {
             asker.reuse_stamps(&tick.stamps);
         }

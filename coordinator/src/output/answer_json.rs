@@ -172,6 +172,8 @@ struct FactsJson {
     delay_ms: Option<u32>,
     #[serde(skip_serializing_if = "String::is_empty")]
     goal: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    corrections: Vec<v1::AppliedCorrection>,
 }
 
 #[derive(Serialize)]
@@ -232,6 +234,7 @@ impl FactsJson {
             versus_hardly_counted: facts.versus_hardly_counted,
             delay_ms: Some(facts.delay_ms).filter(|&ms| ms > 0),
             goal: facts.goal.clone(),
+            corrections: facts.corrections.clone(),
         }
     }
 }

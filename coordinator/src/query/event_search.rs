@@ -51,7 +51,8 @@ impl QueryService {
         let site = request.site.clone();
         let timezone = request.timezone.clone();
         let query = v1::Query { site, timezone, ..v1::Query::default() };
-        let calendar = parse_calendar(&with_site_calendar(&query, &self.settings.calendars))?;
+        let followed = self.followed();
+        let calendar = parse_calendar(&with_site_calendar(&query, &followed.calendars))?;
         let search = EventSearch::parse(request, &self.settings.schema, &calendar, self.clock.now())?;
         let permitted = match &search.site {
             SiteSelection::One(site) => caller.may(Scope::Events, site),
@@ -59,7 +60,7 @@ impl QueryService {
         };
         permitted.inspect_err(|forbidden| self.access.refused(*forbidden))?;
         self.regions.check_site(&search.site)?;
-        let wire = v1::EventsRequest {
+        let mut wire = v1::EventsRequest {
             site: search.site.name().to_owned(),
             from: search.from.to_string(),
             to: search.to.to_string(),
@@ -67,6 +68,14 @@ impl QueryService {
             timezone: String::new(),
             ..request.clone()
         };
+        let removed = followed.settings.removed_among(&search.site);
+        if !removed.is_empty() {
+            wire.filters.push(v1::Filter {
+                dimension: "site".to_owned(),
+                not_in: Vec::from_iter(removed),
+                ..v1::Filter::default()
+            });
+        }
         let reader = Reader::new(search.site.name(), caller);
         Ok(CheckedSearch {
             reader,

@@ -77,7 +77,9 @@ impl QueryService {
         let others = if reply.complete { Vec::new() } else { self.regions.reachable() };
         for region in others {
             let theirs = list_sites(&region.peers, caller, Deadline::after(timeout)).await.sites;
-            reply.sites.extend(theirs.into_iter().filter(|site| !self.regions.bindings().is_bound(site)));
+            reply.sites.extend(theirs.into_iter().filter(|site| {
+                !self.regions.bindings().is_bound(site) && !self.followed().settings.is_removed(site)
+            }));
         }
         reply.sites.sort_unstable();
         reply.sites.dedup();

@@ -38,6 +38,7 @@ use crate::admission::{Held, Job, ReadResources, Reader};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::cluster::regions::Regions;
+use crate::cluster::settings::FollowedSettings;
 use crate::metrics::{CoordinatorMetrics, query_outcome};
 use collector::{Gatherings, PartialCollector};
 use field_access::FieldAccess;
@@ -63,6 +64,7 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_model::plan::Plan;
 use tidemark_model::query::answer::size;
+use tidemark_model::query::{Field, Filter, Predicate};
 use tidemark_model::query::{Query, QueryError};
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
@@ -296,9 +298,40 @@ impl QueryService {
     }
 
     pub(crate) fn plan(&self, query: &v1::Query, now: EventTime) -> Result<Plan, QueryError> {
-        let plan = Plan::new(query, self.schema(), self.calendars(), now)?;
+        self.plan_with(&self.followed(), query.uncorrected, query, now)
+    }
+
+    /// Plans a query under one version of the owners' settings.
+    pub(crate) fn plan_with(
+        &self,
+        FollowedSettings { settings, calendars, .. }: &FollowedSettings,
+        is_uncorrected: bool,
+        query: &v1::Query,
+        now: EventTime,
+    ) -> Result<Plan, QueryError> {
+        let mut plan = Plan::new(query, self.schema(), calendars, now)?;
         self.regions.check_site(&plan.query.site)?;
+        let query = Arc::make_mut(&mut plan.query);
+        if !is_uncorrected {
+            query.corrections = settings.corrections(query.site.name());
+        }
+        // A removed site looks like one that has never had an event.
+        let removed = settings.removed_among(&query.site);
+        if !removed.is_empty() {
+            query.filters.push(Filter { field: Field::Site, predicate: Predicate::NotIn(removed) });
+        }
         Ok(plan)
+    }
+
+    /// Returns the newest settings of owners.
+    pub(crate) fn followed(&self) -> Arc<FollowedSettings> {
+        self.peers.settings.known().unwrap_or_else(|| {
+            Arc::new(FollowedSettings {
+                settings: Arc::default(),
+                calendars: Arc::clone(&self.settings.calendars),
+                is_known: false,
+            })
+        })
     }
 
     /// Checks that the caller may query these sites and names. Every query passes here before it can share an answer.
@@ -337,11 +370,7 @@ impl QueryService {
     }
 
     pub(crate) fn calendar(&self, site: &str) -> Calendar {
-        self.settings.calendars.of(site)
-    }
-
-    pub(crate) fn calendars(&self) -> &Arc<SiteCalendars> {
-        &self.settings.calendars
+        self.followed().calendars.of(site)
     }
 
     pub(crate) fn now(&self) -> EventTime {

@@ -30,6 +30,8 @@ pub struct RefreshCache {
     /// Set once a node has asked for a ranking.
     pub(super) list: Option<Box<RankedList>>,
     pub(super) times: RefreshTimes,
+    /// Digest of the corrections that the partials have.
+    pub(super) corrections: u64,
 }
 
 /// Partials of the last answer to a query.

@@ -41,7 +41,10 @@ impl QueryService {
             to_s: to.as_unix_seconds(),
             ..v1::ReceiptsRequest::default()
         };
-        self.receipts_of(job, &self.peers, &wire, deadline).await
+        let mut all = self.receipts_of(job, &self.peers, &wire, deadline).await?;
+        let followed = self.followed();
+        all.receipts.retain(|receipt| !followed.settings.is_removed(&receipt.site));
+        Ok(all)
     }
 
     /// Returns the receipts of the nodes of one region.

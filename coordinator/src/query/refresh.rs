@@ -138,6 +138,10 @@ impl QueryService {
         cache: &'a mut RefreshCache,
     ) -> BoxFuture<'a, Result<Option<Held<F>>, AnswerError>> {
         Box::pin(async move {
+            if cache.corrections != plan.query.corrections.digest() {
+                cache.corrections = plan.query.corrections.digest();
+                cache.clear();
+            }
             let may_offer = cache.list.is_none();
             let mut result = self.try_refresh(job, plan, self.settings.timeout, cache).await;
             if may_offer && cache.list.is_some() {

@@ -31,7 +31,10 @@ pub(crate) async fn list_sites(peers: &Peers, caller: &Caller, deadline: Deadlin
     let replies = call_all(calls, deadline, enough).await;
     let complete = covers_all_shards(&routing, &nodes, replies.iter().map(|reply| reply.as_ref().ok()));
     let spellings = replies.into_iter().flatten().flat_map(|reply| reply.sites);
-    let sites: BTreeSet<String> = spellings.map(|site| site_name(&site).into_owned()).collect();
+    let mut sites: BTreeSet<String> = spellings.map(|site| site_name(&site).into_owned()).collect();
+    if let Some(followed) = peers.settings.known() {
+        sites.retain(|site| !followed.settings.is_removed(site));
+    }
     let may_see =
         |site: &String| caller.may(Scope::Query, site).is_ok() || caller.may(Scope::Events, site).is_ok();
     v1::SitesReply { sites: sites.into_iter().filter(may_see).collect(), complete, calendars: Vec::new() }

@@ -61,9 +61,8 @@ async fn read_values(asker: &Asker, query: &v1::Query, fact: Fact) -> Result<Loa
         return Ok(Loaded { value: None, bytes: 0, is_lasting });
     }
     let scratch = asker.job().lease(regrouped_bytes(&rows.value))?;
-    let values = run_in_place(scratch.bytes(), || {
-        StatedValues::new(page_rows(&rows.value, asker.service().calendars()), fact)
-    });
+    let values =
+        run_in_place(scratch.bytes(), || StatedValues::new(page_rows(&rows.value, asker.calendars()), fact));
     drop(scratch);
     let bytes = values.bytes();
     // The cache may refuse the values.

@@ -10,6 +10,7 @@ use super::{ScreenService, is_lasting, lock};
 use crate::admission::{Held, Job, Lease, Turn, rows_bytes, run_in_place};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
+use crate::cluster::settings::{self, FollowedSettings};
 use crate::query::{
     AnswerError, Form, LONG_TIMEOUT, LONGEST_TIMEOUT, Merged, QueryService, RefreshCache, has_long_range,
     is_export_page, request_bytes,
@@ -24,6 +25,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
+use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::canonical;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
@@ -52,6 +54,8 @@ struct Evaluation {
     screens: Arc<ScreenService>,
     job: Job,
     scope: Option<v1::Filter>,
+    followed: Arc<FollowedSettings>,
+    is_uncorrected: bool,
     now: EventTime,
     started: Instant,
     time_limit: Duration,
@@ -91,6 +95,7 @@ impl Asker {
         screens: &Arc<ScreenService>,
         job: Job,
         scope: Option<v1::Filter>,
+        is_uncorrected: bool,
         caller_timeout: Option<Duration>,
     ) -> Self {
         let time_limit = screens.queries.timeout().max(LONG_TIMEOUT).saturating_mul(LONG_QUERIES);
@@ -102,6 +107,8 @@ impl Asker {
             memory: job.empty_lease(),
             job,
             scope,
+            followed: screens.queries.followed(),
+            is_uncorrected,
             results: Mutex::default(),
             stamps: Stamps::default(),
             past_stamps: OnceLock::new(),
@@ -139,7 +146,35 @@ impl Asker {
     }
 
     pub(crate) fn calendar(&self, site: &str) -> Calendar {
-        self.service().calendar(site)
+        self.calendars().of(site)
+    }
+
+    pub(super) fn calendars(&self) -> &Arc<SiteCalendars> {
+        &self.evaluation.followed.calendars
+    }
+
+    /// Returns a digest of the owners' settings under which a site is read. A cached value serves only readers with the same one.
+    pub(super) fn settings_digest(&self, site: &str) -> u64 {
+        self.evaluation.followed.digest(site) ^ u64::from(self.evaluation.is_uncorrected)
+    }
+
+    /// Names the corrections of an answer. If they are unknown, it must not look complete.
+    pub(super) fn note_corrections(&self, plan: &Plan, facts: &mut v1::Facts) {
+        let followed = &self.evaluation.followed;
+        facts.corrections = followed.settings.applied(plan);
+        if self.job().is_for_link() {
+            for correction in &mut facts.corrections {
+                correction.reason.clear();
+            }
+        }
+        if !followed.is_known && std::mem::take(&mut facts.complete) {
+            let reason = settings::UNKNOWN.to_owned();
+            facts.missing.push(v1::Missing {
+                reason,
+                cause: v1::Cause::Unavailable.into(),
+                ..v1::Missing::default()
+            });
+        }
     }
 
     pub(crate) fn peers(&self) -> &Arc<Peers> {
@@ -161,7 +196,7 @@ impl Asker {
 
     /// Plans a query at the time of the evaluation.
     pub(super) fn plan(&self, query: &v1::Query) -> Result<Plan, QueryError> {
-        self.service().plan(query, self.now())
+        self.service().plan_with(&self.evaluation.followed, self.evaluation.is_uncorrected, query, self.now())
     }
 
     /// Brings an earlier plan to that time.
@@ -451,6 +486,7 @@ impl Asker {
             owner: cache_owner(site, self.job().is_for_link()),
             range,
             scope: self.scope().map(v1::Filter::encode_to_vec).unwrap_or_default(),
+            settings: self.settings_digest(&site_key(site)),
             kind: TypeId::of::<T>(),
             name,
         };

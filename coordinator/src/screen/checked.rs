@@ -22,6 +22,7 @@ use std::future::poll_fn;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::Granularity;
 use tidemark_model::plan::Plan;
+use tidemark_model::query::QueryError;
 use tidemark_model::query::SiteSelection;
 use tidemark_model::query::stories::codes::{has_codes, has_odd_codes};
 use tidemark_model::query::stories::hints::may_have_hints;
@@ -46,6 +47,8 @@ pub(crate) struct CheckedQuery {
     compared: Option<ComparedCount>,
     is_in_screen: bool,
     link_scope: Option<LinkScope>,
+    /// Settings of owners under which the plan was made, if they are known.
+    settings_digest: Option<u64>,
 }
 
 impl ScreenService {
@@ -58,15 +61,27 @@ impl ScreenService {
     ) -> Result<CheckedQuery, AnswerError> {
         let mut query = query.clone();
         let references = references::take(&mut query, earlier.unwrap_or_default())?;
-        let plan = self.queries.plan(&*self.queries.restrict(&query, caller)?, self.queries.now())?;
+        if query.uncorrected && LinkScope::for_caller(caller).is_some() {
+            return Err(QueryError::new("uncorrected", "is not for shared links: leave it out").into());
+        }
+        let followed = self.queries.followed();
+        let plan = self.queries.plan_with(
+            &followed,
+            query.uncorrected,
+            &*self.queries.restrict(&query, caller)?,
+            self.queries.now(),
+        )?;
         self.queries.authorize(&plan.query, caller)?;
-        Ok(CheckedQuery::new(
-            plan,
-            references,
-            earlier.is_some(),
-            LinkScope::for_caller(caller),
-            self.queries.schema(),
-        ))
+        Ok(CheckedQuery {
+            settings_digest: Some(followed.digest(plan.query.site.name())).filter(|_| !query.uncorrected),
+            ..CheckedQuery::new(
+                plan,
+                references,
+                earlier.is_some(),
+                LinkScope::for_caller(caller),
+                self.queries.schema(),
+            )
+        })
     }
 }
 
@@ -91,6 +106,7 @@ impl CheckedQuery {
             compared: is_bare.then(|| ComparedCount::new(&plan.wire, &plan.query, schema)).flatten(),
             is_in_screen,
             link_scope,
+            settings_digest: None,
             plan,
             references,
         }
@@ -127,18 +143,26 @@ impl CheckedQuery {
     ) -> Result<Held<v1::Answer>, AnswerError> {
         let answering = async {
             let current = self.renewed(asker)?;
-            if self.is_direct {
-                current.answer_directly(asker).await
+            let mut answer = if self.is_direct {
+                current.answer_directly(asker).await?
             } else {
-                current.compose(asker, sources).await
-            }
+                current.compose(asker, sources).await?
+            };
+            asker.note_corrections(&current.plan, answer.value.facts.get_or_insert_default());
+            Ok(answer)
         };
         answering.await.map_err(|error| self.redact(error))
     }
 
     /// Returns the query at the time of an evaluation, as all further steps need it.
     fn renewed(&self, asker: &Asker) -> Result<Self, AnswerError> {
-        Ok(Self { plan: asker.renew(&self.plan)?, ..self.clone() })
+        let settings_digest = Some(asker.settings_digest(self.site().name()));
+        let plan = if settings_digest == self.settings_digest {
+            asker.renew(&self.plan)?
+        } else {
+            asker.plan(self.wire())?
+        };
+        Ok(Self { plan, settings_digest, ..self.clone() })
     }
 
     async fn answer_directly(&self, asker: &Asker) -> Result<Held<v1::Answer>, AnswerError> {

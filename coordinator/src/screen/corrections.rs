@@ -41,9 +41,8 @@ pub(super) async fn in_rows(
         return Ok(Found::default());
     }
     let scratch = asker.job().lease(regrouped_bytes(rows))?;
-    let corrections = run_in_place(scratch.bytes(), || {
-        Corrections::find(page_rows(rows, asker.service().calendars()), facts)
-    });
+    let corrections =
+        run_in_place(scratch.bytes(), || Corrections::find(page_rows(rows, asker.calendars()), facts));
     drop(scratch);
     add_names(asker, by_page, corrections).await
 }
@@ -99,8 +98,7 @@ async fn find_in_days(
     }
     let query = source.pages_query(days, None);
     let rows = asker.packed_uncached(&query, Vec::new()).await?;
-    let find =
-        || Corrections::without_agreement(page_rows(&rows.value, asker.service().calendars()), &agreement);
+    let find = || Corrections::without_agreement(page_rows(&rows.value, asker.calendars()), &agreement);
     let Some(corrections) = run_in_place(rows.lease.bytes(), find) else { return Ok(None) };
     let mut found = add_names(asker, &query, corrections).await?;
     found.add_gap(&rows.value.facts);
@@ -110,9 +108,8 @@ async fn find_in_days(
 async fn load_names(asker: &Asker, query: &v1::Query, hashes: &[u64]) -> Result<Loaded<Found>, AnswerError> {
     let rows = asker.packed_uncached(query, hashes.to_vec()).await?;
     let mut found = Found::default();
-    found.corrections.names = run_in_place(rows.lease.bytes(), || {
-        find_names(page_rows(&rows.value, asker.service().calendars()), hashes)
-    });
+    found.corrections.names =
+        run_in_place(rows.lease.bytes(), || find_names(page_rows(&rows.value, asker.calendars()), hashes));
     let has_all = found.corrections.names.len() == hashes.len();
     if !has_all {
         found.add_gap(&rows.value.facts);

@@ -142,7 +142,7 @@ impl<'a> FactFinder<'a> {
         Self {
             asker,
             cache: &asker.screens().page_facts,
-            key: Arc::new(SiteKey::new(site, asker.scope(), facts)),
+            key: Arc::new(SiteKey::new(site, asker.scope(), asker.settings_digest(site), facts)),
             source: FactSource::new(site, asker.schema(), asker.calendar(site), asker.now()).only(facts),
             is_between_checks: false,
         }

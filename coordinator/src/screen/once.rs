@@ -20,7 +20,8 @@ use tokio::sync::SetOnce;
 use tokio::time::Instant;
 
 type Outcome = Result<Held<v1::Answer>, AnswerError>;
-type Askers = BTreeMap<String, Result<Asker, AnswerError>>;
+/// By site, and by `uncorrected`.
+type Askers = BTreeMap<(String, bool), Result<Asker, AnswerError>>;
 
 impl ScreenService {
     /// Answers a query. `caller_timeout` shortens the configured time limit.
@@ -33,6 +34,7 @@ impl ScreenService {
         let start = Instant::now();
         let answering = Box::pin(async {
             let query = self.check(query, None, caller)?;
+            self.queries.peers().wait_for_settings().await;
             query.answer(&self.asker(&query, caller, caller_timeout)?, &[]).await
         });
         let outcome: Outcome = answering.await;
@@ -103,6 +105,7 @@ impl ScreenService {
         let start = Instant::now();
         let queries =
             self.check_all(queries, caller).inspect_err(|error| self.queries.count(Err(error), start))?;
+        self.queries.peers().wait_for_settings().await;
         let askers = self
             .askers(&queries, caller, caller_timeout)
             .inspect_err(|error| self.queries.count(Err(error), start))?;
@@ -151,9 +154,7 @@ impl ScreenService {
     ) -> Result<Askers, AnswerError> {
         let mut askers = Askers::new();
         for query in queries.iter().flatten() {
-            askers
-                .entry(query.site().name().to_owned())
-                .or_insert_with(|| self.asker(query, caller, caller_timeout));
+            askers.entry(asker_key(query)).or_insert_with(|| self.asker(query, caller, caller_timeout));
         }
         if askers.values().all(Result::is_err)
             && let Some((_, Err(refusal))) = askers.pop_first()
@@ -173,8 +174,12 @@ impl ScreenService {
         caller_timeout: Option<Duration>,
     ) -> Result<Asker, AnswerError> {
         let job = self.queries.admit_for(&Reader::new(query.site().name(), caller))?;
-        Ok(Asker::new(self, job, link_scope::filter(caller), caller_timeout))
+        Ok(Asker::new(self, job, link_scope::filter(caller), query.wire().uncorrected, caller_timeout))
     }
+}
+
+fn asker_key(query: &CheckedQuery) -> (String, bool) {
+    (query.site().name().to_owned(), query.wire().uncorrected)
 }
 
 async fn answer_after_sources(
@@ -183,7 +188,7 @@ async fn answer_after_sources(
     outcomes: &[SetOnce<Outcome>],
 ) -> Outcome {
     let query = query.as_ref().map_err(Clone::clone)?;
-    let asker = askers[query.site().name()].clone()?;
+    let asker = askers[&asker_key(query)].clone()?;
     let mut sources = Vec::new();
     for reference in &query.references {
         let source = outcomes[reference.source].wait().await;

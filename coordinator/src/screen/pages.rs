@@ -193,7 +193,7 @@ impl RowsByPage {
             Query::clone(query),
             asker.schema(),
         );
-        let calendars = Arc::clone(asker.service().calendars());
+        let calendars = Arc::clone(asker.calendars());
         let merged = asker.partial(&plan.by_page, plan.packs_pages(&calendars)).await?;
         let found = corrections::in_rows(asker, &plan.by_page, &merged, &plan.counted_facts()).await?;
         plan.corrections = found.corrections;

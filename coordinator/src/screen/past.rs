@@ -49,6 +49,8 @@ pub(super) struct Key {
     pub(super) range: (EventTime, EventTime),
     /// Encoded filter of a link.
     pub(super) scope: Vec<u8>,
+    /// Digest of the owners' settings.
+    pub(super) settings: u64,
     pub(super) kind: TypeId,
     pub(super) name: Vec<u8>,
 }
@@ -108,6 +110,7 @@ mod tests {
             scope: Vec::new(),
             kind: TypeId::of::<()>(),
             name: vec![name],
+            settings: 0,
         }
     }
 

@@ -215,6 +215,8 @@ async fn a_shard_that_becomes_ready_during_the_query_completes_the_answer() {
 #[tokio::test(start_paused = true)]
 async fn a_change_of_the_view_during_a_query_takes_effect_at_once() {
     let cluster = PausedCluster::of(3).await;
+    // The settings arrive meanwhile.
+    sleep(MS).await;
     let all = Arc::clone(&cluster.view.borrow());
     let view = |nodes: &[Member]| Arc::new(View::new(nodes.to_vec()).unwrap());
     let two = view(&all.members()[..2]);

@@ -42,7 +42,7 @@ pub(crate) struct TakenPost<'a> {
 
 struct QueuedEvents<'a> {
     app: &'a AppState,
-    site: &'a str,
+    site: String,
     now: EventTime,
     started: Instant,
     confirmation: Confirmation,
@@ -65,9 +65,9 @@ impl<'a> TakenPost<'a> {
         let Some(queued) = self.queued else { return Ok((self.result, self.attempt)) };
         let app = queued.app;
         if let Err(error) = queued.confirmation.stored().await {
-            return Err(app.not_stored(error, queued.site, queued.changes));
+            return Err(app.not_stored(error, &queued.site, queued.changes));
         }
-        app.refused.add(queued.site, queued.refused, queued.now);
+        app.refused.add(&queued.site, queued.refused, queued.now);
         app.metrics.events_taken.add(self.result.accepted as u64);
         app.metrics.safe_seconds.observe(queued.started.elapsed());
         Ok((self.result, self.attempt))
@@ -88,7 +88,8 @@ impl AppState {
         if self.is_not_tracked(headers) {
             return Ok(self.ignore(RefusalReason::DO_NOT_TRACK, PostResult::default()));
         }
-        let site = self.site(&site)?;
+        let name = self.site(&site)?;
+        let site = name.as_str();
         let agent = headers.get(USER_AGENT).map_or(&b""[..], HeaderValue::as_bytes);
         let hints = ClientHints { brands: hint(headers, &BRANDS), platform: hint(headers, &PLATFORM) };
         let now = self.clock.now();
@@ -146,7 +147,7 @@ impl AppState {
             Ok(confirmation) => confirmation,
             Err(error) => return Err(self.not_stored(error, site, changes)),
         };
-        let queued = QueuedEvents { app: self, site, now, started, confirmation, changes, refused };
+        let queued = QueuedEvents { app: self, site: name, now, started, confirmation, changes, refused };
         Ok(TakenPost { result, queued: Some(Box::new(queued)), attempt: Some(attempt) })
     }
 

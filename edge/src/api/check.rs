@@ -47,8 +47,9 @@ pub(crate) async fn get(
 fn admit(app: &AppState, site: &str, origin: Option<&str>) -> Result<(), ApiError> {
     let site = canonical::site_spelling(site)
         .map_err(|_| refusal::malformed("`site` is invalid: give a host name, like example.com"))?;
-    let site = app.sites.known(&site).ok_or_else(refusal::unknown_site)?;
-    if origin.is_some_and(|origin| !app.sites.allow(site, origin)) {
+    let sites = app.sites.get();
+    let site = sites.known(&site).ok_or_else(refusal::unknown_site)?;
+    if origin.is_some_and(|origin| !sites.allow(site, origin)) {
         return Err(refusal::origin());
     }
     app.intake.rules().check_deliverable(site)?;

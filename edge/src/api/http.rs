@@ -8,10 +8,11 @@ use crate::api::address::{self, Client, TrustedProxies, UNKNOWN_ADDRESS};
 use crate::api::cdn;
 use crate::api::refusal::{self, RefusalReason};
 use crate::api::setting_warnings::SettingWarnings;
-use crate::api::tracker::PageScript;
+use crate::api::tracker::{CurrentTracker, PageScript};
 use crate::event::EventBuilder;
 use crate::forwarding::Forwarder;
 use crate::intake::Intake;
+use crate::known_sites::KnownSites;
 use crate::metrics::EdgeMetrics;
 use crate::post::ids::ConversionIds;
 use crate::post::new_values::NewValues;
@@ -19,7 +20,7 @@ use crate::post::post_result::name_ignored;
 use crate::post::refused_events::RefusedEvents;
 use crate::post::retries::Retries;
 use crate::post::{self, Post};
-use crate::sites::{Sites, origin_of};
+use crate::sites::origin_of;
 use crate::trackers;
 use crate::visits::Visits;
 use axum::Extension;
@@ -64,7 +65,7 @@ const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resour
 const GLOBAL_PRIVACY_CONTROL: HeaderName = HeaderName::from_static("sec-gpc");
 
 pub(crate) struct AppState {
-    pub(crate) sites: Sites,
+    pub(crate) sites: KnownSites,
     pub(crate) proxies: TrustedProxies,
     pub(crate) ignore_do_not_track: bool,
     pub(crate) max_body_bytes: usize,
@@ -80,7 +81,7 @@ pub(crate) struct AppState {
     pub(crate) refused: RefusedEvents,
     pub(crate) reading: Budget,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) tracker: PageScript,
+    pub(crate) tracker: CurrentTracker,
     pub(crate) overlay: PageScript,
     pub(crate) warnings: SettingWarnings,
     pub(crate) metrics: EdgeMetrics,
@@ -145,7 +146,7 @@ pub(crate) fn pixel_reply() -> Response {
 }
 
 pub(crate) async fn tracker(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
-    for_any_origin(app.tracker.reply(&headers))
+    for_any_origin(app.tracker.reply(app.ignore_do_not_track, &app.sites.get(), &headers))
 }
 
 pub(crate) async fn overlay(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
@@ -209,12 +210,12 @@ impl AppState {
     /// Checks that pages of this origin may send the post, and gives copies of pages the addresses of their originals. Requests of servers have no
     /// origin.
     pub(crate) fn admit_origin(&self, post: &mut Post<'_>, origin: Option<&str>) -> Result<(), ApiError> {
-        let original = post.restore_copies(&self.sites);
-        let site = self.site(&post.site)?;
+        let sites = self.sites.get();
+        let original = post.restore_copies(&sites);
+        let site = &self.site(&post.site)?;
         match origin {
             Some(origin)
-                if !self.sites.allow(site, origin)
-                    && !self.sites.allow_copy(site, origin, original.as_deref()) =>
+                if !sites.allow(site, origin) && !sites.allow_copy(site, origin, original.as_deref()) =>
             {
                 self.warnings.refused_origin(site, origin, self.clock.now());
                 Err(refusal::origin())
@@ -224,14 +225,14 @@ impl AppState {
     }
 
     /// Returns a site as `--sites` spells it. The hashes of its visitors depend on the spelling.
-    pub(super) fn site(&self, site: &str) -> Result<&str, ApiError> {
+    pub(super) fn site(&self, site: &str) -> Result<String, ApiError> {
         let site = canonical::site_spelling(site).map_err(|reason| {
             refusal::malformed(format!(
                 "`site` is invalid ({}): give a host name, like example.com",
                 reason.name()
             ))
         })?;
-        self.sites.known(&site).ok_or_else(refusal::unknown_site)
+        self.sites.get().known(&site).map(str::to_owned).ok_or_else(refusal::unknown_site)
     }
 
     /// Reports if the browser asks not to be tracked, and the edge complies.
@@ -290,7 +291,8 @@ impl AppState {
 
     /// Returns the origin of a request, if it may send events of any site. It is a copy, which does not hold the connection's buffer.
     pub(super) fn allowed_origin(&self, headers: &HeaderMap) -> Option<HeaderValue> {
-        let origin = headers.get(ORIGIN)?.to_str().ok().filter(|origin| self.sites.any_allows(origin))?;
+        let origin =
+            headers.get(ORIGIN)?.to_str().ok().filter(|origin| self.sites.get().any_allows(origin))?;
         HeaderValue::from_str(origin).ok()
     }
 }

@@ -63,7 +63,7 @@ impl RefusalReason {
 /// Refuses an unknown site. The text does not reveal the known ones.
 pub(crate) fn unknown_site() -> ApiError {
     RefusalReason::UNKNOWN_SITE
-        .refuse("this edge does not accept events of this site: add the site to --sites")
+        .refuse("this edge does not accept events of this site: add the site in Settings, or to --sites")
 }
 
 pub(crate) fn site_not_allowed() -> ApiError {

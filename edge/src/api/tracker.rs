@@ -15,6 +15,7 @@ use flate2::write::GzEncoder;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write as _;
+use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_model::data::canonical;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -32,6 +33,25 @@ pub(crate) struct PageScript {
     gzip: Bytes,
     /// Hash of the content. Each encoding adds a suffix.
     tag: String,
+}
+
+/// The tracker for the sites that the edge knows now.
+#[derive(Default)]
+pub(crate) struct CurrentTracker(Mutex<Option<(Arc<Sites>, PageScript)>>);
+
+impl CurrentTracker {
+    pub(crate) fn reply(
+        &self,
+        ignore_do_not_track: bool,
+        sites: &Arc<Sites>,
+        headers: &HeaderMap,
+    ) -> Response<Body> {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(earlier, _)| !Arc::ptr_eq(earlier, sites));
+        let (_, script) =
+            last.get_or_insert_with(|| (Arc::clone(sites), PageScript::tracker(ignore_do_not_track, sites)));
+        script.reply(headers)
+    }
 }
 
 impl PageScript {

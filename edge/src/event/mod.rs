@@ -12,8 +12,8 @@ pub(crate) mod visitor;
 
 use crate::api::address;
 use crate::api::cdn::CLOUDFRONT_AGENT;
+use crate::known_sites::KnownSites;
 use crate::post::PostedEvent;
-use crate::sites::Sites;
 use crate::story::StoryCache;
 use crate::visits::VisitOf;
 use bytes::{Bytes, BytesMut};
@@ -101,7 +101,7 @@ pub(crate) struct RequestContext<'a> {
 }
 
 pub(crate) struct EventBuilder {
-    pub(crate) sites: Sites,
+    pub(crate) sites: KnownSites,
     pub(crate) agents: Mutex<AgentCache>,
     pub(crate) stories: StoryCache,
     pub(crate) keep_params: KeepParams,
@@ -179,7 +179,7 @@ impl EventBuilder {
         set("request", constant(purpose).filter(|_| is_page || purpose != enrich::PAGE));
         let referrer = origin.referrer.as_deref().filter(|_| origin.channel == "link");
         let is_own = referrer.is_some_and(|host| {
-            posted.confirms_order || self.sites.has_host(context.site, &String::from_utf8_lossy(host))
+            posted.confirms_order || self.sites.get().has_host(context.site, &String::from_utf8_lossy(host))
         });
         set("channel", Some(texts.add_word(if is_own { "internal" } else { &origin.channel })));
         set("campaign", origin.campaign.map(Bytes::from));
@@ -315,7 +315,7 @@ pub(crate) mod tests {
         let mode = VisitorMode::Fixed { key: "sixteen characters".to_owned() };
         let visitors = Arc::new(Visitors::new(mode, Path::new("absent"), Arc::new(|_| Ok(()))));
         EventBuilder {
-            sites: Sites::default(),
+            sites: KnownSites::default(),
             agents: Mutex::default(),
             stories: StoryCache::default(),
             keep_params: KeepParams::default(),

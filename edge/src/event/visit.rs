@@ -90,7 +90,7 @@ impl EventBuilder {
             LinkPlace::Outside
         } else if host == referrer_host(url.as_bytes()) {
             LinkPlace::SameHost
-        } else if self.sites.has_host(site, &String::from_utf8_lossy(&host)) {
+        } else if self.sites.get().has_host(site, &String::from_utf8_lossy(&host)) {
             LinkPlace::OtherHost
         } else {
             LinkPlace::Outside

@@ -82,16 +82,10 @@ impl EventBatcher {
         others: Arc<OtherEdges>,
         rules: watch::Sender<Arc<IntakeRules>>,
         own_defaults: OwnDefaults,
-        is_shared: bool,
     ) -> Self {
         Self {
             blocked_by: producer.blocked_by(),
-            // The only site of an edge may have the whole spool.
-            sites_to_pause: if is_shared {
-                producer.sites_to_pause()
-            } else {
-                watch::Sender::default().subscribe()
-            },
+            sites_to_pause: producer.sites_to_pause(),
             producer,
             work,
             age,
@@ -338,7 +332,11 @@ impl EventBatcher {
             unreachable: self.producer.unreachable_sites(),
             site_without_room: self.shares.refused_site().map(str::to_owned),
             token_sites: self.producer.token_sites(),
-            paused_sites: self.sites_to_pause.borrow_and_update().clone(),
+            // The only site of an edge may have the whole spool.
+            paused_sites: match self.work.sites.get().names().nth(1) {
+                None => BTreeSet::new(),
+                Some(_) => self.sites_to_pause.borrow_and_update().clone(),
+            },
         }));
     }
 

@@ -22,6 +22,7 @@ pub(crate) use rules::IntakeRules;
 
 use crate::config::EdgeConfig;
 use crate::event::visitor::Visitors;
+use crate::known_sites::KnownSites;
 use crate::metrics::EdgeMetrics;
 use crate::post::new_values::NewValues;
 use crate::post::retries::{OutcomeSender, Retries};
@@ -120,6 +121,7 @@ pub(crate) struct Intake {
 }
 
 pub(crate) struct IntakeParts {
+    pub(crate) sites: KnownSites,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) connect: Arc<dyn Connect>,
     pub(crate) producer: ProducerId,
@@ -153,7 +155,7 @@ impl Intake {
             rules: rules.subscribe(),
         };
         let producer_config = producer_config(config);
-        let is_shared = config.sites.only().is_none();
+
         let age = config.batch_age.min(MAX_BATCH_AGE);
         let own_defaults = own_defaults::OwnDefaults::load(&config.spool);
         let held_folder = config.spool.join("held");
@@ -170,8 +172,7 @@ impl Intake {
             for damage in &spooled.damaged {
                 tracing::error!(?damage, "spool is damaged: some events are lost");
             }
-            let batcher =
-                EventBatcher::new(producer, work, age, Arc::clone(&others), rules, own_defaults, is_shared);
+            let batcher = EventBatcher::new(producer, work, age, Arc::clone(&others), rules, own_defaults);
             let closed = CancellationToken::new();
             let open = closed.clone().drop_guard();
             let exchange = tokio::spawn(async move { others.exchange(&closed).await });

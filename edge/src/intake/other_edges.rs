@@ -10,6 +10,7 @@
 use super::IntakeParts;
 use crate::config::EdgeConfig;
 use crate::event::visitor::Visitors;
+use crate::known_sites::KnownSites;
 use crate::metrics::EdgeMetrics;
 use crate::visits::budget::{MemoryBudget, RETRY_WINDOW};
 use std::collections::{BTreeMap, HashSet, VecDeque};
@@ -37,7 +38,7 @@ const BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), most: Dura
 
 pub(super) struct OtherEdges {
     edge: u64,
-    sites: Vec<String>,
+    sites: KnownSites,
     nodes: Vec<String>,
     links: LinkPool,
     visitors: Arc<Visitors>,
@@ -130,14 +131,14 @@ impl Hashes {
 impl OtherEdges {
     pub(super) fn new(config: &EdgeConfig, parts: &IntakeParts) -> Self {
         let mut announcement = Hashes::default();
-        for site in config.sites.names() {
+        for site in parts.sites.get().names() {
             announcement.room(site, 0);
         }
         let ids = MemoryBudget::new(config.memory_budget_bytes).other_ids;
         let posts = FairTables::new(ids.limit, PostIds::default);
         Self {
             edge: parts.producer.as_u128() as u64,
-            sites: config.sites.names().map(str::to_owned).collect(),
+            sites: parts.sites.clone(),
             nodes: config.plain_nodes(),
             links: LinkPool::new(Arc::clone(&parts.connect)),
             visitors: Arc::clone(&parts.visitors),
@@ -244,10 +245,16 @@ impl OtherEdges {
 
     async fn keep_polling(&self) {
         let mut route = Route::default();
-        let mut request =
-            v1::PollRequest { edge: self.edge, sites: self.sites.clone(), ..v1::PollRequest::default() };
+        let mut request = v1::PollRequest { edge: self.edge, ..v1::PollRequest::default() };
+        let mut sites = self.sites.changes();
         loop {
-            let Some(reply) = self.poll(&route, request.clone()).await else {
+            request.sites = sites.borrow_and_update().names().map(str::to_owned).collect();
+            let reply = tokio::select! {
+                biased;
+                _ = sites.changed() => continue,
+                reply = self.poll(&route, request.clone()), if !request.sites.is_empty() => reply,
+            };
+            let Some(reply) = reply else {
                 sleep(route.fail()).await;
                 continue;
             };

@@ -76,7 +76,7 @@ impl JudgedPost {
                 post.has_ignored_address = true;
                 continue;
             }
-            event.classify_click(context.site, &builder.sites);
+            event.classify_click(context.site, &builder.sites.get());
             post.result.name_ignored(event.unreadable_values.iter().map(String::as_str));
             if let Some(schema) = &rules.schema {
                 post.result.add_ignored(event, schema);

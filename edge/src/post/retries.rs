@@ -132,12 +132,12 @@ impl Retries {
     ///
     /// # Errors
     /// If an earlier attempt counts, or may count.
-    pub(crate) fn begin<'a>(
-        &'a self,
-        site: &'a str,
+    pub(crate) fn begin(
+        &self,
+        site: &str,
         key: PostKey,
         arrival: Arrival,
-    ) -> Result<(Attempt<'a>, OutcomeSender), Earlier> {
+    ) -> Result<(Attempt<'_>, OutcomeSender), Earlier> {
         let now = arrival.now;
         let outcome = Arc::new(AttemptState { arrival, counts: OnceLock::new() });
         match &key {
@@ -171,7 +171,7 @@ impl Retries {
             None
         };
         Ok((
-            Attempt { retries: self, site, key, outcome: Arc::clone(&outcome) },
+            Attempt { retries: self, site: site.to_owned(), key, outcome: Arc::clone(&outcome) },
             OutcomeSender { outcome, post_id },
         ))
     }
@@ -205,8 +205,13 @@ impl Retries {
     }
 
     /// Returns the attempt for a retry of a post that counts. Its sender may miss this confirmation as well.
-    pub(crate) fn repeat<'a>(&'a self, site: &'a str, key: PostKey, arrival: Arrival) -> Attempt<'a> {
-        Attempt { retries: self, site, key, outcome: Arc::new(AttemptState { arrival, counts: true.into() }) }
+    pub(crate) fn repeat(&self, site: &str, key: PostKey, arrival: Arrival) -> Attempt<'_> {
+        Attempt {
+            retries: self,
+            site: site.to_owned(),
+            key,
+            outcome: Arc::new(AttemptState { arrival, counts: true.into() }),
+        }
     }
 }
 
@@ -231,7 +236,7 @@ fn lock(posts: &Mutex<PostsBySite>) -> MutexGuard<'_, PostsBySite> {
 #[derive(Debug)]
 pub(crate) struct Attempt<'a> {
     retries: &'a Retries,
-    site: &'a str,
+    site: String,
     key: PostKey,
     outcome: Outcome,
 }
@@ -249,7 +254,7 @@ impl Drop for Attempt<'_> {
             && self.outcome.counts.get() != Some(&false)
         {
             let hash = PostHash::of_body(sender, body);
-            lock(&self.retries.unanswered).update(self.site, |posts| {
+            lock(&self.retries.unanswered).update(&self.site, |posts| {
                 posts.insert(hash, Arc::clone(&self.outcome), self.outcome.arrival.now)
             });
         }

@@ -262,7 +262,7 @@ async fn accept(
             query: uri.query().unwrap_or_default(),
             body: &body,
             referer: headers.get(REFERER).and_then(|page| page.to_str().ok()).unwrap_or_default(),
-            sites: &app.sites,
+            sites: &app.sites.get(),
         };
         let malformed = |message: String| {
             let refusal = refusal::malformed(format!("{}: {message}", format.name));

@@ -151,7 +151,7 @@ impl Visits {
             steps.push(step);
         }
         let state = texts::read_plain(&posted.known).unwrap_or_default();
-        Trail { state, steps, has_subdomains: builder.sites.has_subdomains(context.site) }
+        Trail { state, steps, has_subdomains: builder.sites.get().has_subdomains(context.site) }
     }
 
     /// Adds to each event its place in its visit, and appends the marks for earlier views.

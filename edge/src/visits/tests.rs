@@ -55,7 +55,7 @@ impl TestEdge {
             "a.example=https://till.example",
         ];
         let builder = EventBuilder {
-            sites: Sites::parse(origins).unwrap(),
+            sites: Sites::parse(origins).unwrap().into(),
             visitors: Arc::clone(&visitors),
             ..builder()
         };

@@ -18,6 +18,7 @@ mod delivery;
 pub mod detection;
 mod metrics;
 mod most_read;
+mod owner_mails;
 mod reading;
 mod route;
 mod status;
@@ -32,12 +33,14 @@ pub use most_read::MostReadQuestion;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub use most_read::fuzz_feed;
+pub use owner_mails::MailServer;
 
-use delivery::DeliveryQueue;
+use delivery::{Connections, DeliveryQueue};
 pub use metrics::AlertMetrics;
 use std::time::Duration;
 use task::AlertTask;
-use tidemark_coordinator::{CoordinatorApi, Extension, ExtensionError};
+use tidemark_coordinator::{CoordinatorApi, Extension, ExtensionError, FixedKind, FixedSetting};
+use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_server::routes::Routes;
 use tokio_util::sync::CancellationToken;
 
@@ -48,12 +51,14 @@ pub struct Alerts {
     pub configs: Vec<AlertConfig>,
     /// Interval at which alerts read recent views. Not zero.
     pub interval: Duration,
+    /// Without it, this coordinator sends none of the mails that owners have chosen.
+    pub mail_server: Option<MailServer>,
 }
 
 impl Alerts {
     /// Returns alerts that read recent views every five seconds.
     pub const fn new(configs: Vec<AlertConfig>) -> Self {
-        Self { configs, interval: Duration::from_secs(5) }
+        Self { configs, interval: Duration::from_secs(5), mail_server: None }
     }
 }
 
@@ -65,9 +70,20 @@ impl Extension for Alerts {
         for alert in &self.configs {
             let mut queues = Vec::new();
             for destination in &alert.destinations {
-                queues.extend(DeliveryQueue::start(alert, destination, &metrics, shutdown)?);
+                queues.extend(DeliveryQueue::start(
+                    alert,
+                    destination,
+                    &Connections::default(),
+                    &metrics,
+                    shutdown,
+                )?);
             }
-            tasks.push(AlertTask::new(alert, api.calendar(&alert.site), api.clone(), queues));
+            tasks.push(AlertTask::new(alert, api.clone(), queues));
+        }
+        if let Some(server) = self.mail_server.clone() {
+            server.check()?;
+            let sending = server.run(api.clone(), self.interval, metrics, shutdown.clone());
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(sending));
         }
         let statuses = tasks.iter().map(AlertTask::status).collect();
         for task in tasks {
@@ -76,5 +92,23 @@ impl Extension for Alerts {
         Ok(route::routes(statuses)
             .merge(test_route::routes(api, &self.configs))
             .merge(most_read::routes(api)))
+    }
+
+    fn fixed_settings(&self) -> Vec<FixedSetting> {
+        let server = |server: &MailServer| FixedSetting {
+            kind: FixedKind::MailServer,
+            sites: vec![ALL_SITES.to_owned()],
+            text: server.from.clone(),
+        };
+        let mut fixed = Vec::from_iter(self.mail_server.as_ref().map(server));
+        for alert in &self.configs {
+            for destination in &alert.destinations {
+                if let (Destination::Email(email), Some(interval)) = (destination, alert.summary) {
+                    let text = format!("{} to {}", interval.name(), email.to.join(", "));
+                    fixed.push(FixedSetting { kind: FixedKind::Mail, sites: vec![alert.site.clone()], text });
+                }
+            }
+        }
+        fixed
     }
 }

@@ -8,34 +8,31 @@ use crate::delivery::DeliveryQueue;
 use crate::delivery::message::{self, AlertMessage};
 use crate::detection::detector::Detector;
 use crate::detection::outbox::Outbox;
-use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::reading::views::{ReadError, ViewsReader};
 use crate::status::SharedStatus;
-use crate::summary::{Occasion, Summary};
+use crate::summary::schedule::SummarySchedule;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::CoordinatorApi;
-use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::query::corrections::Corrections;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Time for which usual views are valid.
 const USUAL_INTERVAL: Duration = Duration::from_secs(900);
-/// Time after which a failed query for usual views or a summary is repeated.
+/// Time after which a failed query for usual views is repeated.
 const RETRY: Duration = Duration::from_secs(60);
-/// Attempts to get a complete summary. Then it is sent with a note.
-const SUMMARY_ATTEMPTS: u32 = 10;
-/// A summary that became due so shortly before the start is sent, because the coordinator was probably restarted.
-const RESTART: Duration = Duration::from_secs(600);
 
 pub(crate) struct AlertTask {
     alert: AlertConfig,
-    calendar: Calendar,
+    /// Corrections with which the usual views were read.
+    corrections: Corrections,
     queries: CoordinatorApi,
     watched: Vec<WatchedDimension>,
     status: SharedStatus,
     outbox: Outbox,
-    summary: Option<SummarySchedule>,
+    summary: SummarySchedule,
     queues: Vec<DeliveryQueue>,
 }
 
@@ -49,40 +46,21 @@ struct WatchedDimension {
     is_failing: bool,
 }
 
-struct SummarySchedule {
-    interval: SummaryInterval,
-    /// Last period that was sent, or that was due before the start.
-    last: SummaryPeriod,
-    attempts: u32,
-    next_attempt: EventTime,
-}
-
 impl AlertTask {
-    pub(crate) fn new(
-        alert: &AlertConfig,
-        calendar: Calendar,
-        queries: CoordinatorApi,
-        queues: Vec<DeliveryQueue>,
-    ) -> Self {
+    pub(crate) fn new(alert: &AlertConfig, queries: CoordinatorApi, queues: Vec<DeliveryQueue>) -> Self {
         let watch = |dimension: &String| WatchedDimension {
-            reader: ViewsReader::new(queries.clone(), &alert.site, dimension, calendar.clone()),
+            reader: ViewsReader::new(queries.clone(), &alert.site, dimension),
             detector: Detector::new(&alert.site, dimension),
             usual_due: EventTime::EPOCH,
             is_failing: false,
         };
-        let before_start = queries.now().minus(RESTART);
-        let summary = alert.summary.map(|interval| SummarySchedule {
-            interval,
-            last: interval.last_due(before_start, &calendar),
-            attempts: 0,
-            next_attempt: EventTime::EPOCH,
-        });
+        let summary = SummarySchedule::new(queries.now(), EventTime::EPOCH);
         Self {
             watched: alert.watch.iter().map(watch).collect(),
             status: SharedStatus::new(alert, queries.now()),
-            outbox: Outbox::new(alert.quiet, calendar.clone()),
+            outbox: Outbox::new(alert.quiet, queries.calendar(&alert.site)),
             alert: alert.clone(),
-            calendar,
+            corrections: Corrections::default(),
             queries,
             summary,
             queues,
@@ -99,8 +77,18 @@ impl AlertTask {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
+            let settings = self.queries.settings().unwrap_or_default();
+            if settings.is_removed(&self.alert.site) {
+                continue;
+            }
+            let calendar = self.queries.calendar(&self.alert.site);
+            self.outbox.calendar = calendar.clone();
+            let before = std::mem::replace(&mut self.corrections, settings.corrections(&self.alert.site));
             let now = self.queries.now();
             for (at, watched) in self.watched.iter_mut().enumerate() {
+                if before != self.corrections {
+                    watched.usual_due = now;
+                }
                 let outcome = watched.read(now).await;
                 watched.log(&self.alert.name, outcome.err());
                 self.status.lock().watched[at].1 =
@@ -112,10 +100,16 @@ impl AlertTask {
             }
             if let Some(report) = self.outbox.due(now) {
                 tracing::info!(alert = self.alert.name, incidents = report.incidents.len(), "alert");
-                self.send(message::of_incidents(&self.alert, &self.calendar, &report, now)).await;
+                let corrections =
+                    BTreeSet::from_iter(self.watched.iter().flat_map(|watched| watched.reader.corrections()));
+                self.send(
+                    message::of_incidents(&self.alert, &calendar, &report, now)
+                        .with_corrections(&corrections),
+                )
+                .await;
             }
             if !self.outbox.is_quiet(now)
-                && let Some(message) = self.due_summary(now).await
+                && let Some(message) = self.summary.due(&self.queries, &self.alert).await
             {
                 self.send(message).await;
             }
@@ -130,33 +124,6 @@ impl AlertTask {
         for queue in &self.queues {
             queue.push(Arc::clone(&message));
         }
-    }
-
-    async fn due_summary(&mut self, now: EventTime) -> Option<AlertMessage> {
-        let summary = self.summary.as_mut()?;
-        let period = summary.interval.last_due(now, &self.calendar);
-        if period.to <= summary.last.to || now < summary.next_attempt {
-            return None;
-        }
-        summary.attempts += 1;
-        summary.next_attempt = now.plus(RETRY);
-        let is_last = summary.attempts >= SUMMARY_ATTEMPTS;
-        let outcome = Summary::read(&self.queries, &self.alert.site, summary.interval, period).await;
-        let message = match outcome {
-            Ok(numbers) if numbers.is_final() || is_last => {
-                let dashboard = self.alert.dashboard_url(&self.queries);
-                Some(numbers.message(&self.alert, dashboard.as_ref(), Occasion::Due, now))
-            }
-            Ok(_) => None,
-            Err(error) => {
-                tracing::warn!(alert = self.alert.name, %error, is_last, "cannot read a summary");
-                None
-            }
-        };
-        if message.is_some() || is_last {
-            (summary.last, summary.attempts) = (period, 0);
-        }
-        message
     }
 }
 

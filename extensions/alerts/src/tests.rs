@@ -59,7 +59,17 @@ fn message_of(incidents: Vec<Incident>) -> AlertMessage {
 fn queues(destination: &Destination) -> (Vec<DeliveryQueue>, Registry) {
     let mut registry = Registry::default();
     let metrics = AlertMetrics::new(&mut registry);
-    (DeliveryQueue::start(&alert(), destination, &metrics, &CancellationToken::new()).unwrap(), registry)
+    (
+        DeliveryQueue::start(
+            &alert(),
+            destination,
+            &crate::delivery::Connections::default(),
+            &metrics,
+            &CancellationToken::new(),
+        )
+        .unwrap(),
+        registry,
+    )
 }
 
 type Requests = mpsc::UnboundedReceiver<(String, Value)>;

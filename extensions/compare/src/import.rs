@@ -1,82 +1,204 @@
-//! Events that store the days of an export.
+//! Days of another product as events: one for each page and day.
 //!
-//! Owns: the choice of the rows, and the event of each page and day.
-//! Does not own: sending the events.
+//! No day may count twice. So an import ends before the site's first own view, and leaves out the pages and days that an earlier one has.
+//! Each import has a kind of its own, by which an owner can hide it. A corrected file then takes its place.
 //!
-//! Invariants:
-//! * Imported numbers have measures of their own, so no number that Tidemark counted includes them.
-//! * The event of a page and day always has the same id, so a repeated post counts once. Its time depends on the site's time zone, so a later import
-//!   leaves out the pages and days that the cluster has.
+//! Imported numbers have measures of their own, so no number that Tidemark counted includes them.
 
 use crate::export::{Date, Export};
 use crate::page::Spelling;
+use crate::{Coordinator, Numbers, NumbersError, Request};
+use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
+use tidemark_model::data::digits::thousands;
+use tidemark_model::data::excerpt::quoted;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::owner::correction::{IMPORTED_VIEWS, import_kind};
 
-const KIND: &str = "imported";
 /// Measures that the cluster needs, with their definitions.
-pub const MEASURES: [(&str, &str); 2] = [
-    ("imported_views", "imported_views=sum(imported_views)"),
+pub(crate) const MEASURES: [(&str, &str); 2] = [
+    (IMPORTED_VIEWS, "imported_views=sum(imported_views)"),
     ("imported_visitors", "imported_visitors=sum(imported_visitors)"),
 ];
+/// Events of a post.
+const BATCH: usize = 500;
 
-/// Days of an export that can be stored.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct ImportedDays {
-    /// First and last day. `None` without events.
-    pub range: Option<(Date, Date)>,
-    /// Events in the form of `POST /v1/events`, ordered by day.
-    pub events: Vec<Value>,
-    /// Day and page of each event.
-    pages: Vec<(Date, String)>,
-    /// Views of all events.
+/// Views and visitors by day and page.
+type PageDays = BTreeMap<(Date, String), (u64, u64)>;
+
+/// Part of an export that is to be stored.
+#[derive(Debug)]
+pub struct Import {
+    /// First and last day.
+    pub range: (Date, Date),
+    /// Kind of the events.
+    pub kind: String,
+    /// Views of these days, with those that were imported before.
     pub views: u64,
+    /// Rows of the export that are outside of these days.
+    pub later_rows: usize,
+    /// Changes only after an import was hidden. So two runs of one file at the same time send the same ids, which count once.
+    id_prefix: String,
+    site: String,
+    product: &'static str,
+    timezone: TimeZone,
+    new: Vec<((Date, String), (u64, u64))>,
+    known: u64,
 }
 
-impl ImportedDays {
-    /// Makes the events of all days in `days`. `timezone` is that of the site.
-    pub fn of(export: &Export, site: &str, days: &Range<Date>, timezone: &TimeZone) -> Self {
-        let spelling = Spelling::of(site, std::iter::empty());
-        let mut pages: BTreeMap<(Date, String), (u64, u64)> = BTreeMap::new();
-        for row in &export.rows {
-            let Some(day) = row.day.filter(|day| days.contains(day)) else { continue };
-            let Some(url) = spelling.url(&row.page) else { continue };
-            let (views, visitors) = pages.entry((day, url)).or_default();
-            *views += row.views;
-            *visitors += row.visitors.unwrap_or(0);
-        }
-        let mut imported = Self::default();
-        for ((day, url), (views, visitors)) in pages {
-            // Noon belongs to the same day in the time zones nearby, if that of the site changes.
-            let noon = timezone.to_ambiguous_timestamp(day.at(12, 0, 0, 0)).compatible();
-            let Ok(noon) = noon else { continue };
-            let first = imported.range.map_or(day, |(first, _)| first);
-            imported.range = Some((first, day));
-            imported.views += views;
-            imported.events.push(json!({
-                "site": site,
-                "url": url,
-                "kind": KIND,
-                // Ids are unique within a site.
-                "id": format!("{KIND} {day} {url}"),
-                "time": noon.to_string(),
-                "values": { "imported_views": views, "imported_visitors": visitors },
-                "properties": { "product": export.product },
-            }));
-            imported.pages.push((day, url));
-        }
-        imported
+/// Numbers of pages and days, by their fate.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// Stored now.
+    pub stored: u64,
+    /// Views of those.
+    pub views: u64,
+    /// Imported before. They stay as they were.
+    pub known: u64,
+    /// Refused by the cluster.
+    pub rejected: u64,
+    first_rejected: Option<String>,
+}
+
+/// Checks that a cluster can store imports.
+///
+/// # Errors
+/// The remedy for a schema of the user's own that lacks the measures.
+pub fn check_measures(has_measure: impl Fn(&str) -> bool) -> Result<(), String> {
+    let missing = Vec::from_iter(
+        MEASURES.iter().filter(|(name, _)| !has_measure(name)).map(|(_, definition)| *definition),
+    );
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "the cluster cannot store these days: start its members with --add-measures '{}'",
+        missing.join(",")
+    ))
+}
+
+impl Import {
+    /// Chooses the pages and days.
+    ///
+    /// # Errors
+    /// If no day is left, or a query fails.
+    pub async fn plan<C: Coordinator>(
+        coordinator: &C,
+        request: &Request,
+        export: &Export,
+        now: EventTime,
+    ) -> Result<Self, NumbersError<C::Error>> {
+        let first = Numbers::first_day(coordinator, request, export).await?;
+        let timezone = TimeZone::get(&first.timezone).unwrap_or(TimeZone::UTC);
+        let today =
+            timezone.to_datetime(Timestamp::from_millisecond(now.as_unix_ms()).unwrap_or_default()).date();
+        let end =
+            request.to.and_then(|to| to.tomorrow().ok()).unwrap_or(Date::MAX).min(first.day.unwrap_or(today));
+        let days = request.from.unwrap_or(Date::MIN)..end;
+        let pages = page_days(export, &request.site, &days);
+        let all_days = || pages.keys().map(|(day, _)| *day);
+        let range = all_days().next().zip(all_days().next_back()).ok_or(NumbersError::NothingToImport)?;
+        let earlier = Numbers::earlier_imports(coordinator, request, range, today).await?;
+        let views = pages.values().map(|(views, _)| views).sum();
+        let (known, new): (Vec<_>, _) = pages.into_iter().partition(|(page, _)| earlier.pages.contains(page));
+        Ok(Self {
+            range,
+            kind: import_kind(earlier.last.saturating_add(1)),
+            id_prefix: import_kind(earlier.last_hidden.saturating_add(1)),
+            views,
+            later_rows: export
+                .rows
+                .iter()
+                .filter(|row| row.day.is_some_and(|day| !days.contains(&day)))
+                .count(),
+            site: request.site.clone(),
+            product: export.product,
+            timezone,
+            new,
+            known: known.len() as u64,
+        })
     }
 
-    /// Removes the events of these days and pages, and returns their number.
-    pub fn leave_out(&mut self, known: &BTreeSet<(Date, String)>) -> u64 {
-        let before = self.events.len();
-        let all = std::mem::take(&mut self.pages).into_iter().zip(std::mem::take(&mut self.events));
-        (self.pages, self.events) = all.filter(|(page, _)| !known.contains(page)).unzip();
-        (before - self.events.len()) as u64
+    /// Hands each body for `POST /v1/events` to `post`, which returns the reply. All events have ids, so it may retry.
+    ///
+    /// # Errors
+    /// The first one of `post`. Another import of the same file stores the rest.
+    pub async fn store<E, F: Future<Output = Result<Value, E>>>(
+        &self,
+        post: impl Fn(String) -> F,
+    ) -> Result<Outcome, E> {
+        let mut outcome = Outcome { known: self.known, ..Outcome::default() };
+        for batch in self.new.chunks(BATCH) {
+            let events =
+                Value::from_iter(batch.iter().map(|((day, url), numbers)| self.event(*day, url, *numbers)));
+            let reply = post(events.to_string()).await?;
+            let rejected = reply["rejected"].as_array().map_or(&[][..], Vec::as_slice);
+            for (index, ((day, url), (views, _))) in batch.iter().enumerate() {
+                if let Some(rejection) = rejected.iter().find(|rejection| rejection["index"] == index) {
+                    let reason = rejection["reason"].as_str().unwrap_or_default();
+                    outcome.rejected += 1;
+                    outcome
+                        .first_rejected
+                        .get_or_insert_with(|| format!("({reason}), first {} on {day}", quoted(url)));
+                } else {
+                    outcome.stored += 1;
+                    outcome.views += views;
+                }
+            }
+        }
+        Ok(outcome)
     }
+
+    pub(crate) fn has_events_in(&self, times: &Range<EventTime>) -> bool {
+        self.new
+            .iter()
+            .any(|((day, _), _)| times.contains(&EventTime::from_unix_ms(self.noon(*day).as_millisecond())))
+    }
+
+    /// Noon belongs to the same day in the time zones nearby, if that of the site changes.
+    fn noon(&self, day: Date) -> Timestamp {
+        self.timezone.to_timestamp(day.at(12, 0, 0, 0)).unwrap_or(Timestamp::MIN)
+    }
+
+    fn event(&self, day: Date, url: &str, (views, visitors): (u64, u64)) -> Value {
+        json!({
+            "site": self.site,
+            "url": url,
+            "kind": self.kind,
+            "id": format!("{} {day} {url}", self.id_prefix),
+            "time": self.noon(day).to_string(),
+            "values": { "imported_views": views, "imported_visitors": visitors },
+            "properties": { "product": self.product },
+        })
+    }
+}
+
+impl Outcome {
+    /// Describes what the cluster has refused, with the remedy.
+    pub fn rejection(&self) -> Option<String> {
+        let first = self.first_rejected.as_ref()?;
+        let count = thousands(self.rejected);
+        Some(format!(
+            "{count} pages and days were rejected {first}: for old days, nodes need a longer --accept-late and --keep-days"
+        ))
+    }
+}
+
+fn page_days(export: &Export, site: &str, days: &Range<Date>) -> PageDays {
+    let spelling = Spelling::of(site, std::iter::empty());
+    let mut pages = PageDays::new();
+    for row in &export.rows {
+        let Some(day) = row.day.filter(|day| days.contains(day)) else { continue };
+        // The cluster rejects an invalid address, and the outcome then names it.
+        let url = spelling.url(&row.page).unwrap_or_else(|| row.page.clone());
+        let (views, visitors) = pages.entry((day, url)).or_default();
+        *views += row.views;
+        *visitors += row.visitors.unwrap_or(0);
+    }
+    pages
 }
 
 #[cfg(test)]
@@ -85,21 +207,37 @@ mod tests {
 
     #[test]
     fn a_page_has_one_event_per_day_before_the_end() {
-        let export = "date,page,views,visitors\n2024-05-02,/a,1,1\n2024-05-01,/a/?ref=x,3,2\n2024-05-01,/a,4,\n2024-05-03,/a,9,9\n";
-        let export = Export::read(export.as_bytes()).unwrap();
-        let tokyo = TimeZone::get("Asia/Tokyo").unwrap();
+        let export = "date,page,views,visitors\n2024-05-02,/a,1,1\n2024-05-01,/a,3,2\n2024-05-01,/a,4,\n2024-05-03,/a,9,9\n";
         let days = Date::constant(2024, 5, 1)..Date::constant(2024, 5, 3);
-        let imported = ImportedDays::of(&export, "example.com", &days, &tokyo);
-        let days = imported.range.map(|(first, last)| format!("{first} {last}"));
-        assert_eq!((imported.views, days.as_deref()), (8, Some("2024-05-01 2024-05-02")));
+        let pages = page_days(&Export::read(export.as_bytes()).unwrap(), "example.com", &days);
+        assert_eq!(Vec::from_iter(pages.into_values()), [(7, 2), (1, 1)]);
+    }
+
+    #[tokio::test]
+    async fn an_event_lies_at_noon_and_a_rejected_one_is_named() {
+        let day = Date::constant(2024, 5, 1);
+        let import = Import {
+            range: (day, day),
+            kind: import_kind(1),
+            id_prefix: import_kind(1),
+            views: 9,
+            later_rows: 0,
+            site: "example.com".to_owned(),
+            product: "CSV",
+            timezone: TimeZone::get("Asia/Tokyo").unwrap(),
+            new: vec![((day, "/a".to_owned()), (4, 0)), ((day, "/b".to_owned()), (5, 1))],
+            known: 0,
+        };
         let first = json!({
             "site": "example.com", "url": "/a", "kind": "imported", "id": "imported 2024-05-01 /a", "time": "2024-05-01T03:00:00Z",
             "values": { "imported_views": 4, "imported_visitors": 0 }, "properties": { "product": "CSV" },
         });
-        assert!(imported.events.contains(&first), "{:?}", imported.events);
-
-        let mut imported = imported;
-        assert_eq!(imported.leave_out(&[(Date::constant(2024, 5, 1), "/a".to_owned())].into()), 1);
-        assert!(!imported.events.is_empty() && !imported.events.contains(&first));
+        let post = |body: String| {
+            assert_eq!(serde_json::from_str::<Value>(&body).unwrap()[0], first);
+            async { Ok::<_, ()>(json!({ "rejected": [{ "index": 1, "reason": "too_late" }] })) }
+        };
+        let outcome = import.store(post).await.unwrap();
+        assert_eq!((outcome.stored, outcome.views, outcome.rejected), (1, 4, 1));
+        assert!(outcome.rejection().unwrap().contains(r#"(too_late), first "/b" on 2024-05-01"#));
     }
 }

@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::owner::correction::{import_kind, import_number};
+use tidemark_model::query::KIND;
 use tidemark_model::query::MAX_LIMIT;
 use tidemark_model::query::export::{PageOutcome, PageTooLarge, Pages};
 use tidemark_proto::v1;
@@ -57,6 +59,9 @@ pub enum NumbersError<E> {
     /// Export a row per day and page.
     #[error("the export has no row per day and page: choose one with a column of dates")]
     NoDailyRows,
+    /// Export earlier days.
+    #[error("no day of the export is before the site's first view: nothing is imported")]
+    NothingToImport,
     /// Name the range.
     #[error("the export has no days: give its first and last day with --from and --to")]
     NoDays,
@@ -125,6 +130,15 @@ pub struct NumbersRow {
     pub bots: u64,
 }
 
+pub(crate) struct EarlierImports {
+    /// Number of the last one; 0 if there is none.
+    pub(crate) last: u32,
+    /// The same among those that an owner has left out.
+    pub(crate) last_hidden: u32,
+    /// Days and pages of the others.
+    pub(crate) pages: BTreeSet<(Date, String)>,
+}
+
 /// First day of a site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FirstDay {
@@ -187,31 +201,53 @@ impl Numbers {
         let reader = Reader { coordinator, request, max_rows: MAX_ROWS };
         let query =
             v1::Query { to: "now".to_owned(), ..reader.query((from, from), "", "1d", &["views"], &[]) };
-        let table = reader.read(query).await?;
-        if !table.complete {
-            return Err(NumbersError::Incomplete);
-        }
+        let table = reader.read_complete(query).await?;
         let mut days = table.rows.iter().filter(|row| count(row, 1) > 0).filter_map(day);
         Ok(FirstDay { day: days.next(), timezone: table.facts.timezone })
     }
 
-    /// Returns the days and pages in a range that have imported numbers.
+    /// Returns what earlier imports have stored in a range.
     ///
     /// # Errors
     /// If a query fails, or its answer is not complete.
-    pub async fn imported_pages<C: Coordinator>(
+    pub(crate) async fn earlier_imports<C: Coordinator>(
         coordinator: &C,
         request: &Request,
         range: (Date, Date),
-    ) -> Result<BTreeSet<(Date, String)>, NumbersError<C::Error>> {
-        let reader = Reader { coordinator, request, max_rows: MAX_IMPORTED_ROWS };
-        let table =
-            reader.read(reader.query(range, "", "1d", &MEASURES.map(|(name, _)| name), &["url"])).await?;
-        if !table.complete {
-            return Err(NumbersError::Incomplete);
+        today: Date,
+    ) -> Result<EarlierImports, NumbersError<C::Error>> {
+        let reader = Reader { coordinator, request, max_rows: request.max_rows.unwrap_or(MAX_IMPORTED_ROWS) };
+        let measures = MEASURES.map(|(name, _)| name);
+        let by_kind = reader.query((range.0.saturating_sub(2.years()), today), "", "all", &measures, &[KIND]);
+        let stored = reader.read(v1::Query { uncorrected: true, ..by_kind.clone() }).await?;
+        let counting = reader.read(by_kind).await?;
+        let kinds = |table: &Table| {
+            BTreeSet::from_iter(table.rows.iter().filter_map(|row| import_number(text(row, 0))))
+        };
+        let mut hidden = BTreeSet::new();
+        // The export has a moved page under its old address, as it was stored.
+        let mut query = v1::Query { uncorrected: true, ..reader.query(range, "", "1d", &measures, &["url"]) };
+        if !counting.facts.corrections.is_empty() {
+            if !stored.complete || !counting.complete {
+                return Err(NumbersError::Incomplete);
+            }
+            hidden = &kinds(&stored) - &kinds(&counting);
+            let not_in = Vec::from_iter(hidden.iter().copied().map(import_kind));
+            if !not_in.is_empty() {
+                query.filters.push(v1::Filter {
+                    dimension: KIND.to_owned(),
+                    not_in,
+                    ..v1::Filter::default()
+                });
+            }
         }
-        let imported = table.rows.iter().filter(|row| count(row, 2) > 0 || count(row, 3) > 0);
-        Ok(imported.filter_map(|row| Some((day(row)?, text(row, 1).to_owned()))).collect())
+        let rows = reader.read_complete(query).await?.rows;
+        let imported = rows.iter().filter(|row| count(row, 2) > 0 || count(row, 3) > 0);
+        Ok(EarlierImports {
+            last: kinds(&stored).pop_last().unwrap_or(0),
+            last_hidden: hidden.pop_last().unwrap_or(0),
+            pages: imported.filter_map(|row| Some((day(row)?, text(row, 1).to_owned()))).collect(),
+        })
     }
 
     /// Queries the numbers for the days of an export.
@@ -403,6 +439,10 @@ impl<C: Coordinator> Reader<'_, C> {
             add(row, &|numbers| numbers.bots = count(row, at + 1));
         }
         Ok((rows.into_values().collect(), views.facts.rejected, views.complete && bots.complete))
+    }
+
+    async fn read_complete(&self, query: v1::Query) -> Result<Table, NumbersError<C::Error>> {
+        Some(self.read(query).await?).filter(|table| table.complete).ok_or(NumbersError::Incomplete)
     }
 
     async fn read(&self, query: v1::Query) -> Result<Table, NumbersError<C::Error>> {

@@ -3,6 +3,8 @@
 //! Owns: the parameters, and limits on the number, size and duration of comparisons.
 //! Does not own: reading exports, the comparison and its JSON.
 
+mod import;
+
 use crate::export::Date;
 use crate::{Comparison, CountedElsewhere, Export, Numbers, NumbersError, Request, report};
 use axum::Json;
@@ -85,7 +87,10 @@ impl Extension for CompareRoute {
                 .body(&[Content::CSV, Content::Media("application/octet-stream")])
                 .reply(200, &[Content::Json(REPORT)])
                 .asks_nodes();
-        Ok(Routes::default().route(route, post).with_state((api.clone(), permits)))
+        Ok(Routes::default()
+            .route(route, post)
+            .with_state((api.clone(), permits.clone()))
+            .merge(import::routes(api, permits)))
     }
 }
 
@@ -102,16 +107,7 @@ async fn post(
     // Checked before the body is read.
     caller.may(Scope::Query, &request.site)?;
     let site = site_name(&request.site).into_owned();
-    let Ok(permit) = permits.reserve(&Owner::default().and("site", &site, SITE_SHARE), 1) else {
-        let message = format!("{} exports are being compared: retry in a moment", permits.used());
-        return Err(ApiError::of(Code::ResourceExhausted, message, Some(BUSY_RETRY)));
-    };
-    let bytes = api.read_upload(&site, &caller, body, MAX_BYTES, BODY_TIMEOUT).await?;
-    let lines = bytes.iter().filter(|&&byte| byte == b'\n').count();
-    // Each computation holds both until it ends, even if the caller has gone.
-    let held = (permit, api.reserve_memory(&site, &caller, 3 * bytes.len() + lines * LINE_BYTES)?);
-    let (export, held) = work::run_sized(bytes.len(), move || (Export::read(&bytes), held)).await;
-    let export = export.map_err(ApiError::invalid)?;
+    let (export, held) = receive(&api, &permits, &caller, &site, body).await?;
     let source = Source { api: &api, caller: &caller };
     let numbers = timeout(TIMEOUT, Numbers::read(&source, &request, &export)).await.map_err(|_| {
         ApiError::of(Code::DeadlineExceeded, "the comparison takes too long: compare fewer days", None)
@@ -135,6 +131,26 @@ async fn post(
         report::to_json(&Comparison::of(&export, &numbers), &export, &numbers, MAX_PAGES)
     };
     Ok(Json(work::run(compare).await))
+}
+
+/// Reads an export. The second result holds its permit and memory.
+async fn receive(
+    api: &CoordinatorApi,
+    permits: &Budget,
+    caller: &Caller,
+    site: &str,
+    body: RequestBody,
+) -> Result<(Export, impl Send + Sync + use<>), ApiError> {
+    let Ok(permit) = permits.reserve(&Owner::default().and("site", site, SITE_SHARE), 1) else {
+        let message = format!("{} exports are being compared: retry in a moment", permits.used());
+        return Err(ApiError::of(Code::ResourceExhausted, message, Some(BUSY_RETRY)));
+    };
+    let bytes = api.read_upload(site, caller, body, MAX_BYTES, BODY_TIMEOUT).await?;
+    let lines = bytes.iter().filter(|&&byte| byte == b'\n').count();
+    // Each computation holds both until it ends, even if the caller has gone.
+    let held = (permit, api.reserve_memory(site, caller, 3 * bytes.len() + lines * LINE_BYTES)?);
+    let (export, held) = work::run_sized(bytes.len(), move || (Export::read(&bytes), held)).await;
+    Ok((export.map_err(ApiError::invalid)?, held))
 }
 
 fn parse(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Request, ApiError> {

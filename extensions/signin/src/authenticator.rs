@@ -18,6 +18,7 @@ use std::time::Duration;
 use tidemark_coordinator::SignOutReplica;
 use tidemark_model::cluster::sign_outs::SignOut;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::owner::person_name;
 use tidemark_server::access::Access;
 use tidemark_server::access::Requirement;
 use tidemark_server::access::caller::{Grant, Sites};
@@ -77,16 +78,10 @@ impl Person {
     fn into_grant(self, requirement: Requirement) -> Option<Grant> {
         let ended = self.ended;
         Some(match self.rights {
-            Rights::Token(grant) => Grant {
-                id: grant.id.clone(),
-                holder: grant.holder.clone(),
-                scopes: grant.scopes.clone(),
-                sites: grant.sites.clone(),
-                event_sites: None,
-                ended,
-            },
+            Rights::Token(grant) => Grant { ended, ..Grant::clone(&grant) },
             Rights::Groups(subject, rights) => {
                 let event_sites = rights.events.clone();
+                let roles = rights.roles.clone();
                 let (scopes, sites) = rights.for_path(requirement);
                 Grant {
                     id: TokenId::parse(&hex(&subject[..6]))?,
@@ -94,6 +89,7 @@ impl Person {
                     scopes,
                     sites,
                     event_sites,
+                    roles,
                     ended,
                 }
             }
@@ -169,7 +165,8 @@ impl Authenticator {
             self.expiry_of(&session).filter(|expires| now < *expires).ok_or(SessionRejection::Ended)?;
         let (name, rights) = match &session.credential {
             Credential::Token(token) => {
-                (None, Rights::Token(self.tokens.check_token(token).map_err(SessionRejection::Token)?))
+                let grant = self.tokens.check_token(token).map_err(SessionRejection::Token)?;
+                (person_name(&grant.holder).map(str::to_owned), Rights::Token(grant))
             }
             Credential::Account(account) => {
                 let rights = self.groups.rights_of(&account.groups).ok_or(SessionRejection::NoGroup)?;

@@ -7,6 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use tidemark_model::owner::Role;
 use tidemark_server::access::Requirement;
 use tidemark_server::access::caller::Sites;
 use tidemark_server::access::token::Scope;
@@ -23,6 +24,8 @@ pub struct Group {
     pub sites: Sites,
     /// The group also sees single events of these sites.
     pub events: bool,
+    /// Its role on these sites. An owner always sees single events.
+    pub role: Role,
 }
 
 /// Short form of a name in the table. Names from outside are compared in full, so a collision cannot be provoked.
@@ -46,6 +49,10 @@ impl GroupTable {
         Self { keys, groups }
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &Group)> {
+        self.keys.iter().filter_map(|(name, key)| Some((name, self.groups.get(key)?)))
+    }
+
     /// Returns the keys of those groups that are in the table.
     pub(crate) fn keys_of<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> BTreeSet<GroupKey> {
         names.into_iter().filter_map(|name| self.keys.get(name).copied()).collect()
@@ -56,8 +63,16 @@ impl GroupTable {
         let keys = keys.iter().chain(self.keys.get(EVERYONE));
         let groups: Vec<&Group> = keys.filter_map(|key| self.groups.get(key)).collect();
         let numbers = sites_of(groups.iter().copied())?;
-        let events = sites_of(groups.iter().copied().filter(|group| group.events));
-        Some(GroupRights { numbers, events })
+        let events =
+            sites_of(groups.iter().copied().filter(|group| group.events || group.role == Role::Owner));
+        let mut roles = BTreeMap::new();
+        for role in Role::ALL {
+            roles.extend(
+                sites_of(groups.iter().copied().filter(|group| group.role >= role))
+                    .map(|sites| (role, sites)),
+            );
+        }
+        Some(GroupRights { numbers, events, roles })
     }
 }
 
@@ -75,6 +90,7 @@ pub(crate) struct GroupRights {
     pub(crate) numbers: Sites,
     /// A subset of `numbers`.
     pub(crate) events: Option<Sites>,
+    pub(crate) roles: BTreeMap<Role, Sites>,
 }
 
 impl GroupRights {

@@ -39,6 +39,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::{CoordinatorApi, Extension, ExtensionError};
+use tidemark_coordinator::{FixedKind, FixedSetting};
 use tidemark_model::data::time::Clock;
 use tidemark_server::access::Access;
 use tidemark_server::routes::Routes;
@@ -103,7 +104,16 @@ impl Extension for SignIn {
                 authenticator.sign_outs.follow(&api).await;
             }));
         }
-        Ok(self.serve(shutdown))
+        Ok(self.serve(shutdown).merge(routes::invitations(Arc::clone(&self.0), api.clone())))
+    }
+
+    fn fixed_settings(&self) -> Vec<FixedSetting> {
+        let describe = |(name, group): (&String, &Group)| FixedSetting {
+            kind: FixedKind::Group,
+            sites: group.sites.to_names(),
+            text: format!("Group {name}, {}", group.role),
+        };
+        self.0.groups.iter().map(describe).collect()
     }
 
     fn warm_up(&self) -> BoxFuture<'_, ()> {

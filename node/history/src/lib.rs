@@ -12,7 +12,7 @@
 //! | [`jobs`] | compaction, retention, rebuild, forget, verify, backup |
 //! | [`legacy`] | all that only the stores of earlier releases need |
 //!
-//! Also owns the small state beside the events: cursors of destinations, rules, notes, goals, shared links, sign-outs, and what regions exchange.
+//! Also owns the small state beside the events: cursors of destinations, rules, the settings of owners, notes, goals, shared links, sign-outs, and what regions exchange.
 //! Does not own: the meaning of numbers (`tidemark-model`), the open buckets and the journal (`tidemark-node`).
 #![forbid(unsafe_code)]
 
@@ -25,6 +25,7 @@ pub mod legacy;
 pub mod reader;
 pub mod regions;
 pub mod rules;
+pub mod settings;
 pub mod sign_outs;
 pub mod site_records;
 pub mod store;

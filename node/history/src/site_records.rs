@@ -181,3 +181,16 @@ pub async fn delete<R: SiteRecord>(store: &Store, site: &str, record: &R) -> Res
     }
     Ok(())
 }
+
+/// Deletes all records of one kind that a site has.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn delete_all<R: SiteRecord>(store: &Store, site: &str) -> Result<(), StoreError> {
+    for record in read::<R>(store, site, &[]).await? {
+        if R::HAS_SITE_FOLDERS || record.site() == site {
+            delete(store, site, &record).await?;
+        }
+    }
+    Ok(())
+}

@@ -14,6 +14,7 @@ pub(crate) mod ingest;
 mod partials;
 mod reads;
 mod schema_mismatch;
+mod settings;
 
 use crate::api::grpc::ingest::earlier_releases::EarlierReleases;
 use crate::api::grpc::ingest::orders::WaitingOrders;
@@ -32,6 +33,7 @@ use crate::replication::peers::Peers;
 use crate::replication::router::Router;
 use crate::replication::routing::ShardRouting;
 use crate::shard::ShardResources;
+use crate::upkeep::SettingsCache;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -62,6 +64,7 @@ pub(crate) struct Inner {
     pub(crate) events: EventFinder,
     pub(crate) resources: Arc<ShardResources>,
     pub(crate) history: Arc<NodeHistory>,
+    pub(crate) settings: Arc<SettingsCache>,
     pub(crate) replication: Replication,
     pub(crate) completeness: Arc<Completeness>,
     /// True once the shards have counted the journal.

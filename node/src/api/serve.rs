@@ -16,6 +16,7 @@ use tidemark_proto::v1::ingest_server::IngestServer;
 use tidemark_proto::v1::note_store_server::NoteStoreServer;
 use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
 use tidemark_proto::v1::regions_server::RegionsServer;
+use tidemark_proto::v1::settings_store_server::SettingsStoreServer;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_MESSAGE_BYTES};
 use tidemark_refused::KeeperService;
 use tidemark_server::access::token::Scope;
@@ -98,8 +99,11 @@ const INGEST_CALLS: &[Call] = &[
     Call::stream("SendBlockBatches", Requirement::INGEST),
 ];
 
-const EDGE_CALLS: &[Call] =
-    &[Call::new("Publish", Requirement::INGEST), Call::stream("Poll", Requirement::INGEST)];
+const EDGE_CALLS: &[Call] = &[
+    Call::new("Publish", Requirement::INGEST),
+    Call::stream("Poll", Requirement::INGEST),
+    Call::new("ListSites", Requirement::INGEST),
+];
 
 const ADMIN_CALLS: &[Call] = &[
     Call::new("Members", Requirement::ADMIN),
@@ -131,6 +135,9 @@ pub(crate) fn routes(
         .service(refused, tidemark_refused::CALLS)
         .service_for_members(cluster)
         .service_for_members(regions)
+        .service_for_members(
+            SettingsStoreServer::new(services.clone()).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES),
+        )
         .service_for_members(NoteStoreServer::new(services.notes()))
         .service_for_members(AcceptanceServer::new(services.clone()));
     let routes = add_standard_services(routes, SERVICES, move || future::ready(services.is_ready()))?;

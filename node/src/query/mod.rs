@@ -166,7 +166,14 @@ impl QueryExecutor {
         let snapshot = Step::new("select files").run(self.snapshot(shards, ctx)).await;
         let plan = plan(&ctx.query, snapshot);
         let scope = ReadScope { planned: Some(&plan.files), ..ReadScope::new(shards, ctx) };
-        run(&plan.attempts, |strategy| self.attempt(strategy, scope)).await
+        let mut part = run(&plan.attempts, |strategy| self.attempt(strategy, scope)).await?;
+        if part.answered.len() < shards.len() && ctx.query.corrections.has_moves() && !ctx.query.lacks_shards
+        {
+            part.partial.facts.note_unreadable(
+                "a shard was silent, so moved pages may lack an address; ask again".to_owned(),
+            );
+        }
+        Ok(part)
     }
 
     async fn snapshot(&self, shards: &[ShardReader], ctx: &QueryContext) -> Snapshot {
@@ -356,8 +363,9 @@ impl QueryExecutor {
         ReadScope { shards, ctx, .. }: ReadScope<'a>,
     ) -> BoxFuture<'a, Result<NodePartial, QueryRefused>> {
         Box::pin(async move {
-            let ctx =
-                &Arc::new(QueryContext { part_readers: PartReaders::Owners, ..QueryContext::clone(ctx) });
+            let mut half = QueryContext { part_readers: PartReaders::Owners, ..QueryContext::clone(ctx) };
+            half.query.lacks_shards = true;
+            let ctx = &Arc::new(half);
             let (first, second) = shards.split_at(shards.len() / 2);
             let mut all = Step::new("first half").run(self.plan_and_run(first, ctx)).await?;
             let second = Step::new("second half").run(self.plan_and_run(second, ctx)).await?;

@@ -176,9 +176,9 @@ fn selects_few_stories(query: &Query) -> bool {
     filters.any(|filter| matches!(filter.predicate.on_item(), Predicate::In(names) if names.len() == 1 && !names.contains("")))
 }
 
-/// The bound on omitted pages holds for one spelling of a site.
+/// The bound on omitted pages holds for one spelling of a site. The small address of a moved page may belong to a row of another node.
 fn can_omit_small_pages(query: &Query) -> bool {
-    query.versus.is_none() && !query.has_spread_urls
+    query.versus.is_none() && !query.has_spread_urls && !query.has_spread_moves()
 }
 
 impl fmt::Display for Strategy {

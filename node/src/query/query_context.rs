@@ -55,6 +55,14 @@ impl QueryContext {
         RowScan::new(kind, &self.query, &self.scan_context, &self.job.allowance)
     }
 
+    pub(super) fn without_hidden(self: &Arc<Self>) -> Arc<Self> {
+        let mut ctx = Arc::clone(self);
+        if !self.query.corrections.hidden().is_empty() {
+            Arc::make_mut(&mut ctx).query.corrections = self.query.corrections.without_hidden();
+        }
+        ctx
+    }
+
     pub(super) fn empty_result(&self) -> ScanResult {
         ScanResult::within(&self.query, &self.job.allowance)
     }

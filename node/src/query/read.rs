@@ -143,6 +143,7 @@ impl QueryExecutor {
             let lacks_shards = filter.shards.len() < self.resources.rules.shards.get() as usize;
             let cold_requests = Arc::new(ColdRequests {
                 ctx: Arc::clone(&ctx),
+                for_rows: ctx.without_hidden(),
                 pass: pass.clone(),
                 shards: lacks_shards.then(|| filter.shards.clone()),
                 shard_count: self.resources.rules.shards,

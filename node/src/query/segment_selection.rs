@@ -301,7 +301,7 @@ impl SelectedSegments {
         let selected = |segment: &v1::Segment| SelectedSegment {
             segment: segment.clone(),
             day: start,
-            request: request(),
+            request: with_hidden(request(), query, &time_range(segment)),
             other_days: other_days.clone(),
         };
         let is_needed = |segment: &&v1::Segment| {
@@ -322,9 +322,13 @@ impl SelectedSegments {
         request: &dyn Fn() -> Arc<ScanRequest>,
         filter: &ShardFilter,
     ) {
-        let selected =
-            |segment| SelectedSegment { segment, day: day.start(), request: request(), other_days: None };
         for &bucket in needed {
+            let selected = |segment| SelectedSegment {
+                segment,
+                day: day.start(),
+                request: with_hidden(request(), query, &(bucket.time()..bucket.end())),
+                other_days: None,
+            };
             for commit in day.bucket(bucket).commits {
                 let message = commit.message();
                 let shards: Vec<ShardId> =
@@ -363,6 +367,19 @@ fn is_in_memory(bucket: BucketStart, shards: Option<&[ShardId]>, filter: &ShardF
         Some(shards) => shards.iter().all(|&shard| whole.contains(shard)),
         None => whole.is_superset(&filter.shards),
     }
+}
+
+/// Adds the fields that tell hidden events from the others, if a segment of these times can have any.
+fn with_hidden(mut request: Arc<ScanRequest>, query: &Query, times: &Span) -> Arc<ScanRequest> {
+    let times = times.start.max(request.from.time())..times.end.min(request.to.time());
+    for hidden in query.corrections.hidden().iter().filter(|hidden| hidden.overlaps(&times)) {
+        let request = Arc::make_mut(&mut request);
+        let names =
+            BTreeSet::from_iter(request.dimensions.iter().map(String::as_str).chain(hidden.dimensions()));
+        request.dimensions = names.into_iter().map(str::to_owned).collect();
+        request.with_urls |= hidden.filters.iter().any(|filter| filter.field == Field::Url);
+    }
+    request
 }
 
 /// Returns the request for each segment of a query.

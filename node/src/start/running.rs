@@ -25,6 +25,7 @@ use crate::shard::backlog::Backlog;
 use crate::shard::quarantine::Quarantine;
 use crate::shard::unreadable::UnreadableBlocks;
 use crate::shard::{ShardHandle, ShardResources, Supervisor};
+use crate::upkeep::SettingsCache;
 use crate::upkeep::{BackgroundTasks, JobContexts, Rollback, TaskContext};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -104,7 +105,9 @@ impl RunningParts {
         let admission = Arc::new(Admission::new(config.in_flight_bytes, config.memory_budget_bytes));
         let rollback = Rollback::new(&config, &storage.acceptance, &storage.history, &parts.clock);
         rollback.watch(view.clone());
-        let job_contexts = JobContexts::new(&config, &storage.history, &parts.clock, rollback);
+        let settings = Arc::new(SettingsCache::new(Arc::clone(&storage.history), parts.access.clone()));
+        let job_contexts =
+            JobContexts::new(&config, &storage.history, &parts.clock, rollback, Arc::clone(&settings));
         let exchange = ExchangeParts {
             config: config.regions.clone(),
             retention: config.retention,
@@ -127,6 +130,7 @@ impl RunningParts {
             admission,
             query_budgets: Arc::new(QueryBudgets::new(config.max_queries.get(), config.memory_budget_bytes)),
             job_contexts,
+            settings,
             regions: Arc::new(Exchange::new(exchange, &connect)),
             quotas: Arc::new(QuotaTracker::new(config.site_quotas.clone())),
             config,
@@ -162,6 +166,7 @@ impl RunningParts {
             anti_entropy: Arc::clone(&self.context.anti_entropy),
             admission: Arc::clone(&self.context.admission),
             quotas: Arc::clone(&self.context.quotas),
+            settings: Arc::clone(&self.context.settings),
             queries: QueryExecutor::new(
                 Arc::clone(&self.context.query_budgets),
                 config.query_timeout,

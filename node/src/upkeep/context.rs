@@ -30,6 +30,7 @@ pub(crate) struct TaskContext {
     pub(crate) anti_entropy: Arc<AntiEntropy>,
     pub(crate) history: Arc<NodeHistory>,
     pub(crate) job_contexts: JobContexts,
+    pub(crate) settings: Arc<super::SettingsCache>,
     pub(crate) regions: Arc<Exchange>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) query_budgets: Arc<QueryBudgets>,

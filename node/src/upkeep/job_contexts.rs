@@ -1,6 +1,7 @@
 //! Contexts for the jobs of history, with the settings of a node.
 
 use super::Rollback;
+use super::SettingsCache;
 use crate::committed::history::NodeHistory;
 use crate::config::NodeConfig;
 use crate::replication::routing::ShardRouting;
@@ -29,6 +30,7 @@ pub(crate) struct JobContexts {
     /// Memory of the current step of the merge.
     pub(super) merge_memory: Budget,
     rules: Arc<StoreRules>,
+    settings: Arc<SettingsCache>,
     pub(crate) rollback: Arc<Rollback>,
 }
 
@@ -38,6 +40,7 @@ impl JobContexts {
         history: &Arc<NodeHistory>,
         clock: &Arc<dyn Clock>,
         rollback: Rollback,
+        settings: Arc<SettingsCache>,
     ) -> Self {
         let rules = StoreRules {
             schema: Arc::clone(&config.schema),
@@ -56,6 +59,7 @@ impl JobContexts {
             compact_after: config.compact_after,
             merge_memory: Budget::new(merge_bytes),
             rules: Arc::new(rules),
+            settings,
             rollback: Arc::new(rollback),
         }
     }
@@ -83,6 +87,7 @@ impl JobContexts {
         let catalog = Arc::clone(self.history.catalog()?);
         let mut settings = rules.job_settings(self.shards, self.id.clone(), self.history.new_attempt());
         settings.merged_events = self.merged_events;
+        settings.calendars = self.settings.known()?.settings.calendars(&settings.calendars);
         settings.may_go_back = self.rollback.may_go_back();
         Some(JobContext::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))
     }

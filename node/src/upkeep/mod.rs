@@ -12,6 +12,7 @@ mod memory;
 mod merge;
 mod recall;
 mod rollback;
+mod settings;
 mod store_usage;
 mod verification;
 
@@ -29,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use context::TaskContext;
 pub(crate) use job_contexts::JobContexts;
 pub(crate) use rollback::Rollback;
+pub(crate) use settings::SettingsCache;
 
 /// Timeout for a shard to count the blocks of the journal.
 const RECOVER_WITHIN: Duration = Duration::from_secs(3600);
@@ -83,6 +85,8 @@ impl BackgroundTasks {
             Arc::clone(clock),
         )));
         others.push(tokio::spawn(Arc::clone(&context.regions).run()));
+        others.push(tokio::spawn(Arc::clone(&context.settings).follow()));
+        others.push(tokio::spawn(settings::erase_removed_sites(context.clone())));
         let tables = maintenance::PublisherTask::new(context);
         others.extend(tables.map(|tables| tokio::spawn(tables.run(stop.clone()))));
         let verifier = verification::CommitVerifier::new(context);

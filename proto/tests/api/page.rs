@@ -14,7 +14,7 @@ use std::fmt::Write as _;
 
 const PACKAGE: &str = ".tidemark.v1.";
 /// Services that clients do not use.
-const MEMBERS_ONLY: [&str; 5] = ["Acceptance", "Cluster", "Edges", "NoteStore", "Regions"];
+const MEMBERS_ONLY: [&str; 6] = ["Acceptance", "Cluster", "Edges", "NoteStore", "Regions", "SettingsStore"];
 const INTRODUCTION: &str = "\
 # API
 

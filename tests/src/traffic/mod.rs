@@ -3,5 +3,6 @@
 pub mod history_support;
 pub mod logs;
 pub mod many_urls;
+pub mod owner_records;
 pub mod rows;
 pub mod watching;

@@ -5,6 +5,7 @@
 
 mod grpc;
 mod http;
+mod roles;
 mod shared_link;
 
 use crate::repository::generated::{check, with_rows};

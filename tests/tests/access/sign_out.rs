@@ -8,10 +8,10 @@ use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, free_port};
 use tidemark_tests::clusters::secured::Secured;
 
-struct Members(Secured);
+pub(super) struct Members(pub(super) Secured);
 
 impl Members {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self(Secured::with_certificates(&["127.0.0.1"]).with_token())
     }
 
@@ -22,7 +22,7 @@ impl Members {
         Process::start(&arguments, ready).await.unwrap()
     }
 
-    async fn node(&self, name: &str, address: &str, more: &[&str]) -> Process {
+    pub(super) async fn node(&self, name: &str, address: &str, more: &[&str]) -> Process {
         let data = self.0.folder().join(name).display().to_string();
         let store = format!("{data}-store");
         let fixed = [
@@ -31,7 +31,7 @@ impl Members {
         self.start(&[&fixed, more].concat(), READY_NODE).await
     }
 
-    async fn coordinator(&self, node: &str, more: &[&str]) -> Process {
+    pub(super) async fn coordinator(&self, node: &str, more: &[&str]) -> Process {
         self.start(
             &[&["coordinator", "--http", &address(), "--seeds", node], more].concat(),
             READY_COORDINATOR,
@@ -59,7 +59,7 @@ impl Members {
     }
 }
 
-fn address() -> String {
+pub(super) fn address() -> String {
     format!("127.0.0.1:{}", free_port())
 }
 

@@ -8,11 +8,15 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_alerts::detection::summary::SummaryInterval;
-use tidemark_alerts::{AlertConfig, Alerts, Destination, Secret};
+use tidemark_alerts::{AlertConfig, Alerts, Destination, MailServer, Secret};
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_model::owner::Content;
+use tidemark_proto::v1;
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::clusters::processes::run;
 use tidemark_tests::traffic::history_support::{DAY, MINUTE, advance, noon, quick};
+use tidemark_tests::traffic::owner_records::hide;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -57,7 +61,8 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
     let cluster = Cluster::start(2, 8, clock.clone(), |node, coordinator| {
         quick(node, coordinator);
         node.times.accept_late = 8 * DAY;
-        let alerts = Alerts { configs: vec![alert.clone()], interval: Duration::from_millis(30) };
+        let alerts =
+            Alerts { configs: vec![alert.clone()], interval: Duration::from_millis(30), mail_server: None };
         coordinator.extensions = vec![Arc::new(alerts)];
         coordinator.ingest_timeout = Duration::from_secs(60);
     })
@@ -187,4 +192,58 @@ async fn check_summary(source: &str) {
     let unknown = run(&["alerts", "--test", "sport", "--at", &cluster.http_address]).await;
     assert_eq!(unknown.status.code(), Some(2));
     assert!(String::from_utf8(unknown.stderr).unwrap().contains("editors"));
+}
+
+/// Plays a mail server for one mail, and returns its lines.
+async fn accept_mail(listener: &TcpListener) -> String {
+    let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
+    let mut lines = BufReader::new(reader).lines();
+    let mut mail = String::new();
+    writer.write_all(b"220 ready\r\n").await.unwrap();
+    while let Some(line) = lines.next_line().await.unwrap().filter(|line| line != ".") {
+        if !mail.contains("\nDATA\n") {
+            writer.write_all(if line == "DATA" { b"354 on\r\n" } else { b"250 ok\r\n" }).await.unwrap();
+        }
+        mail += &format!("{line}\n");
+    }
+    mail.replace("=\n", "")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_owners_monthly_mail_has_imported_days_and_names_its_corrections() {
+    let at = |text: &str| EventTime::parse_rfc3339(&format!("2026-{text}:00:00Z")).unwrap();
+    let clock = TestClock::at(at("03-01T07"));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let smtp = Secret(format!("smtp://{}", listener.local_addr().unwrap()));
+    let server = MailServer { smtp, from: "stats@example.com".to_owned(), dashboard: None };
+    let cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
+        crate::forms::support::relax_timeouts(node, coordinator);
+        let alerts = Alerts {
+            configs: Vec::new(),
+            interval: Duration::from_millis(30),
+            mail_server: Some(server.clone()),
+        };
+        coordinator.extensions = vec![Arc::new(alerts)];
+    })
+    .await;
+    let imported = |day| json!({"site": SITE, "url": "/before", "kind": "imported", "time": at(day).to_string(), "values": {"imported_views": 200}});
+    let own = [views("/storm", 11, at("02-21T12")), views("/junk", 50, at("02-21T12"))].concat();
+    post_all(&cluster, [own, vec![imported("02-20T12"), imported("02-21T12")]].concat()).await;
+    let mail =
+        Content::Mail(v1::Mail { interval: "monthly".to_owned(), to: vec!["ann@example.com".to_owned()] });
+    cluster
+        .set_records(SITE, vec![mail, hide(SITE, at("02-21T00")..at("02-22T00"), &[("url", "/junk")], None)])
+        .await;
+    clock.set(at("03-01T08"));
+    let mail = tokio::time::timeout(tidemark_tests::WAIT_TIMEOUT, accept_mail(&listener)).await.unwrap();
+    for part in [
+        "RCPT TO:<ann@example.com>",
+        "February 2026: 11 views",
+        "200 imported views",
+        "/before: 200 views",
+        "Left out: spam.",
+    ] {
+        assert!(mail.contains(part), "{part} in {mail}");
+    }
+    assert!(!mail.contains("/junk") && !mail.contains(": 0 views"), "{mail}");
 }

@@ -1,6 +1,7 @@
 //! The same answers from every form in which events are stored.
 
 mod ad_hoc;
+mod corrections;
 mod history;
 mod lists_and_minutes;
 pub(crate) mod months;

@@ -1,31 +1,40 @@
 //! Random screens have the same answers from totals as from events alone, once and live.
 //!
 //! Two clusters get the same events. One never commits them, so it has no totals. The other takes them through closed tables into parts.
+//! If that one has corrections, the first gets the events as they should have been.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use super::support::{clock, days_before, relax_timeouts, restart};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 use tidemark_client::Subscription;
 use tidemark_coordinator::answer_to_json;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_model::owner::Content;
 use tidemark_proto::v1;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
 use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::traffic::history_support::{DAY, MINUTE, advance};
+use tidemark_tests::traffic::owner_records::{hide, moved};
 
 const SITE: &str = "news.example";
 
 /// Enough for totals and sketches, in each bucket and in half an hour.
 const EVENTS_PER_BUCKET: usize = 2_800;
+/// Pages that count under the address of their last digit.
+const MOVED: Range<u32> = 10..110;
+/// Minutes in which tablets are left out.
+const HIDDEN: Range<u32> = 65..75;
 const SCREENS_PER_FORM: usize = 4;
 
 struct Newspaper {
     random: SplitMix64,
     midnight: EventTime,
+    is_corrected: bool,
 }
 
 impl Newspaper {
@@ -59,10 +68,29 @@ impl Newspaper {
         })
     }
 
+    fn corrections(&self) -> Vec<Content> {
+        let [from, to] = [HIDDEN.start, HIDDEN.end].map(|minute| self.midnight.plus(minute * MINUTE));
+        let moves = MOVED.map(|page| moved(SITE, &format!("/{page}"), &format!("/{}", page % 10)));
+        moves.chain([hide(SITE, from..to, &[("device", "tablet")], None)]).collect()
+    }
+
     async fn post(&mut self, clusters: [&Cluster; 2], minute: u32, count: usize) {
-        let events = json!(Vec::from_iter((0..count).map(|_| self.event(minute)))).to_string();
-        for cluster in clusters {
-            assert_eq!(cluster.http.post("/v1/events", events.clone()).await.1["accepted"], count);
+        let sent = Vec::from_iter((0..count).map(|_| self.event(minute)));
+        let mut right = sent.clone();
+        if self.is_corrected {
+            right.retain(|event| !HIDDEN.contains(&minute) || event["dimensions"]["device"] != "tablet");
+            for event in &mut right {
+                let page: u32 = event["url"].as_str().unwrap()[1..].parse().unwrap();
+                if MOVED.contains(&page) {
+                    event["url"] = format!("/{}", page % 10).into();
+                }
+            }
+        }
+        for (cluster, events) in clusters.into_iter().zip([right, sent]) {
+            assert_eq!(
+                cluster.http.post("/v1/events", json!(events).to_string()).await.1["accepted"],
+                events.len()
+            );
         }
     }
 
@@ -168,9 +196,10 @@ async fn follow(live: &mut Subscription, expected: &[Value]) {
     }
 }
 
-async fn compare_all_forms(nodes: usize, seed: u64) {
+async fn compare_all_forms(nodes: usize, seed: u64, is_corrected: bool) {
     let clocks = [clock(), clock()];
-    let mut paper = Newspaper { random: SplitMix64::new(seed), midnight: days_before(clocks[0].now(), 0) };
+    let mut paper =
+        Newspaper { random: SplitMix64::new(seed), midnight: days_before(clocks[0].now(), 0), is_corrected };
     for clock in &clocks {
         advance(clock, 175 * MINUTE);
     }
@@ -184,6 +213,9 @@ async fn compare_all_forms(nodes: usize, seed: u64) {
         node.verify_every = None;
     });
     let mut totals = totals.await;
+    if is_corrected {
+        totals.set_records(SITE, paper.corrections()).await;
+    }
     for minute in (30..90).step_by(5) {
         paper.post([&events, &totals], minute, EVENTS_PER_BUCKET).await;
     }
@@ -215,10 +247,20 @@ async fn compare_all_forms(nodes: usize, seed: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn totals_of_one_node_answer_like_its_events() {
-    compare_all_forms(1, 1).await;
+    compare_all_forms(1, 1, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn totals_of_three_nodes_answer_like_their_events() {
-    compare_all_forms(3, 2).await;
+    compare_all_forms(3, 2, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn corrected_totals_of_one_node_answer_like_the_right_events() {
+    compare_all_forms(1, 3, true).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn corrected_totals_of_three_nodes_answer_like_the_right_events() {
+    compare_all_forms(3, 4, true).await;
 }

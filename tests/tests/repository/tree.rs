@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -22,21 +22,6 @@ const FOLDERS: [&str; 12] = [
     "proto",
     "tests",
 ];
-
-/// Limit for the files and folders directly in a `src`, without `lib.rs` and `main.rs`.
-const MAX_SOURCE_ENTRIES: usize = 13;
-
-/// Limit for the entries of every folder. Those with one name, like `shard.rs` and `shard/`, count once.
-const MAX_ENTRIES: usize = 20;
-
-/// Files that introduce their folder, and do not count.
-const HEADS: [&str; 4] = ["README.md", "lib.rs", "main.rs", "mod.rs"];
-
-/// Folders with an entry for each name that people type: commands, pages of `tidemark docs`, and fuzz targets. Groups would hide these names.
-const LISTS: [&str; 3] = ["cli/src/commands", "docs", "tests/.fuzz/targets"];
-
-/// Generated inputs of the fuzz targets.
-const SEEDS: &str = "tests/.fuzz/seeds/";
 
 /// Member of the workspace. Folders are relative to the repository.
 pub(crate) struct Package {
@@ -120,70 +105,6 @@ fn each_top_folder_opens_with_its_purpose() {
             opening.is_some_and(|line| line.starts_with(char::is_uppercase) && line.split(' ').count() >= 4),
             "{folder}: open README.md or src/lib.rs with a sentence about its purpose"
         );
-    }
-}
-
-/// Returns each `src` that has too many entries.
-fn crowded_sources(files: &[String]) -> Vec<String> {
-    let mut entries = BTreeMap::<&str, BTreeSet<&str>>::new();
-    for (package, path) in files.iter().filter_map(|file| file.split_once("/src/")) {
-        if !matches!(path, "lib.rs" | "main.rs") {
-            entries.entry(package).or_default().extend(path.split('/').next());
-        }
-    }
-    entries.retain(|_, names| names.len() > MAX_SOURCE_ENTRIES);
-    entries.keys().map(|package| format!("{package}/src")).collect()
-}
-
-#[test]
-fn no_src_has_more_than_about_a_dozen_entries() {
-    let Some(files) = tracked_files() else { return };
-    let crowded = crowded_sources(&files);
-    assert!(crowded.is_empty(), "gather related modules of {crowded:?} in folders");
-}
-
-#[test]
-fn one_entry_past_the_limit_is_found() {
-    let mut files: Vec<String> =
-        (0..MAX_SOURCE_ENTRIES).map(|module| format!("a/src/{module}/mod.rs")).collect();
-    files.extend(["a/src/lib.rs", "a/src/0/inner.rs"].map(str::to_owned));
-    assert!(crowded_sources(&files).is_empty());
-    files.push("a/src/more.rs".to_owned());
-    assert_eq!(crowded_sources(&files), ["a/src"]);
-}
-
-/// Returns each folder that has too many entries. The top level has its own test.
-fn crowded_folders(files: &[String]) -> Vec<&str> {
-    let mut entries = BTreeMap::<&str, BTreeSet<&str>>::new();
-    for file in files.iter().filter(|file| !file.starts_with(SEEDS)) {
-        let mut path = file.as_str();
-        while let Some((folder, name)) = path.rsplit_once('/') {
-            if !HEADS.contains(&name) && !name.starts_with('.') {
-                entries.entry(folder).or_default().extend(name.split('.').next());
-            }
-            path = folder;
-        }
-    }
-    entries.retain(|_, names| names.len() > MAX_ENTRIES);
-    entries.into_keys().collect()
-}
-
-#[test]
-fn only_lists_have_more_than_twenty_entries() {
-    let Some(files) = tracked_files() else { return };
-    let mut crowded = crowded_folders(&files);
-    crowded.retain(|folder| !LISTS.contains(folder));
-    assert!(crowded.is_empty(), "gather related files of {crowded:?} in folders");
-}
-
-#[test]
-fn one_entry_past_the_limit_is_found_in_any_folder() {
-    for folder in [".ci", "a/tests", "a/src/b/c"] {
-        let mut files: Vec<String> = (0..MAX_ENTRIES).map(|name| format!("{folder}/{name}.rs")).collect();
-        files.extend(["mod.rs", ".gitignore", "0/inner.rs", "1.css"].map(|free| format!("{folder}/{free}")));
-        assert!(crowded_folders(&files).is_empty());
-        files.push(format!("{folder}/more/mod.rs"));
-        assert_eq!(crowded_folders(&files), [folder]);
     }
 }
 

@@ -106,7 +106,7 @@ pub(crate) struct CompareOptions {
 
     /// Store the export's days from before the site's first view, as numbers apart from its own
     ///
-    /// They are the measures imported_views and imported_visitors, which the cluster needs in its settings. A day of a page is stored once,
+    /// They are the measures imported_views and imported_visitors. A day of a page is stored once,
     /// however often it is imported.
     #[arg(long, conflicts_with_all = ["with", "json", "csv", "fail_over", "timezone", "node", "do_not_track"])]
     import: bool,

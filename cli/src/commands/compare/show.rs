@@ -43,7 +43,12 @@ pub(super) fn notes(comparison: &Comparison, export: &Export, numbers: &Numbers)
     if !numbers.complete {
         notes.push("INCOMPLETE: a part of the cluster did not answer, see tidemark doctor".to_owned());
     }
-    notes.extend(export.problems.iter().map(ToString::to_string));
+    notes.extend(bad_lines(export));
+    notes
+}
+
+pub(super) fn bad_lines(export: &Export) -> Vec<String> {
+    let mut notes = Vec::from_iter(export.problems.iter().map(ToString::to_string));
     let others = export.bad_lines - export.problems.len() as u64;
     if others > 0 {
         notes.push(format!("{} cannot be used", count_of(others, "more line")));

@@ -110,7 +110,8 @@ impl DemoCluster {
                 .await?;
             nodes.push(node);
         }
-        let mut extensions = crate::commands::serve::coordinator_extensions(Vec::new());
+        let mut extensions =
+            crate::commands::serve::coordinator_extensions(tidemark_alerts::Alerts::new(Vec::new()));
         extensions.push(Arc::new(website));
         let config = CoordinatorConfig {
             http,

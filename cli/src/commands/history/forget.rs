@@ -94,6 +94,7 @@ fn to_text(report: ForgetReport, is_dry_run: bool, started: EventTime) -> String
     let again = EventTime::from_unix_ms(started.plus(UNCOMMITTED).as_unix_ms() / 1000 * 1000);
     format!(
         "events deleted: {events} (files: {segments}, days: {days}); nodes remove the old files after a day\n\
+         They still count in views, goals and revenue, without their visitor. To leave events out, see docs/corrections.md\n\
          The latest events are not in the store yet: repeat the command after {again}\n"
     )
 }

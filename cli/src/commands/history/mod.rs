@@ -6,6 +6,7 @@
 //! All but `receipt` read the store directly, and need no running node.
 
 pub(crate) mod forget;
+pub(crate) mod owner;
 pub(crate) mod rebuild;
 pub(crate) mod receipt;
 pub(crate) mod retain;
@@ -31,6 +32,7 @@ use tidemark_history::store::Store;
 use tidemark_history::store::known_store::read_known_store;
 use tidemark_history::store::probe::{check_cluster, store_facts, stored_shards};
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
@@ -104,6 +106,8 @@ struct Maintenance {
     recorded: Option<StoreRules>,
     /// True while a program of 0.5.0 may still read the store.
     may_go_back: bool,
+    /// Time zones of the rules, and of the sites that owners have added.
+    calendars: SiteCalendars,
 }
 
 impl MaintenanceOptions {
@@ -142,14 +146,15 @@ impl MaintenanceOptions {
         }
         let may_go_back =
             UpgradeTimes::read(&store, &catalog.current()).await?.may_go_back(SystemClock.now());
-        Ok(Maintenance { store, catalog, shards, rules, recorded, may_go_back })
+        let calendars = tidemark_history::settings::read(&store).await?.calendars(&rules.calendars);
+        Ok(Maintenance { store, catalog, shards, rules, recorded, may_go_back, calendars })
     }
 }
 
 impl Maintenance {
     fn job_settings(&self, writer: &str) -> anyhow::Result<JobSettings> {
         let settings = self.rules.job_settings(self.shards, NodeId::new(writer)?, random::seed()?);
-        Ok(JobSettings { may_go_back: self.may_go_back, ..settings })
+        Ok(JobSettings { may_go_back: self.may_go_back, calendars: self.calendars.clone(), ..settings })
     }
 
     fn job_context(&self, writer: &str) -> anyhow::Result<JobContext> {

@@ -17,9 +17,14 @@ use tidemark_history::day::DayStart;
 use tidemark_history::jobs::transfer::backup::Backups;
 use tidemark_history::jobs::transfer::relocation::move_store;
 use tidemark_history::jobs::transfer::{RetryingStore, Volume};
+use tidemark_history::settings;
 use tidemark_history::store::{Store, StoreLocation};
+use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_model::owner::Content;
+use tidemark_model::owner::change::is_invited;
 use tidemark_node::clock::SystemClock;
+use tidemark_proto::v1;
 
 const STORE_FLAGS: &str = "--data, --store or --config";
 
@@ -146,11 +151,35 @@ pub(crate) async fn restore(options: &RestoreOptions) -> anyhow::Result<()> {
         return Ok(output::print(&format!("backup {time} is intact: {}\n", describe(volume)))?);
     }
     let location = options.store.location();
-    let volume = backups.restore(time, &retrying(Store::open(&location)?)?).await?;
-    Ok(output::print(&format!(
-        "restored backup {time} to {location}: {}\nStart all nodes with this location as --store.\n",
-        describe(volume)
-    ))?)
+    let store = Store::open(&location)?;
+    let volume = backups.restore(time, &retrying(store.clone())?).await?;
+    output::print(&format!("restored backup {time} to {location}: {}\n", describe(volume)))?;
+    for record in &settings::read(&store).await?.version.records {
+        if let Some(line) = describe_restored(record, SystemClock.now()) {
+            output::print(&format!("{}\n", one_line(&line, " ")))?;
+        }
+    }
+    Ok(output::print("Start all nodes with this location as --store.\n")?)
+}
+
+/// Describes a record that an owner may have deleted since the backup, and should look at.
+fn describe_restored(record: &v1::OwnerRecord, now: EventTime) -> Option<String> {
+    let sites = record.sites.join(", ");
+    Some(match record.content.as_ref()? {
+        Content::Person(person) => {
+            let name = if person.name.is_empty() { "a first owner" } else { &person.name };
+            let link = if is_invited(person, now) { ", with a link that has not been used" } else { "" };
+            format!("has access again: {name}, {} of {sites}{link}", person.role)
+        }
+        Content::Token(token) => format!("works again: the token {} of {sites}", token.name),
+        Content::Mail(mail) => {
+            format!("is sent again: the {} mail of {sites} to {}", mail.interval, mail.to.join(", "))
+        }
+        Content::Removal(_) => {
+            format!("stays hidden, and is not erased until an owner removes it again: {sites}")
+        }
+        Content::Site(_) | Content::Correction(_) => return None,
+    })
 }
 
 pub(crate) async fn relocate(options: &MoveOptions) -> anyhow::Result<()> {

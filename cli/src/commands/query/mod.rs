@@ -115,6 +115,10 @@ pub(crate) struct QueryOptions {
     #[arg(long, value_name = "LENGTH", value_parser = versus)]
     versus: Option<String>,
 
+    /// Ignore the owner's corrections: count hidden events, and keep moved pages apart
+    #[arg(long)]
+    uncorrected: bool,
+
     /// Time zone of days, weeks and months, like America/New_York or UTC [default: the site's time zone]
     ///
     /// The answer names old days that are stored only as days of another zone.
@@ -387,6 +391,7 @@ impl QueryOptions {
             order_by: text(&self.order_by),
             limit: self.top.unwrap_or_default(),
             versus: text(&self.versus),
+            uncorrected: self.uncorrected,
             timezone: text(&self.timezone),
             week_start: String::new(),
             fill: None,
@@ -419,7 +424,7 @@ mod tests {
     #[test]
     fn every_flag_is_part_of_the_query() {
         let line = "--site example.com --by url,device --measure views,sum(price,buy),load_ms.p95 --since 2h --granularity 5m \
-                    --where device=mobile --where url^=/a --order-by load_ms.p95 --top 10 --versus 7d --timezone asia/tokyo";
+                    --where device=mobile --where url^=/a --order-by load_ms.p95 --top 10 --versus 7d --uncorrected --timezone asia/tokyo";
         let query = options(line).unwrap().query();
         let expected = v1::Query {
             site: "example.com".into(),
@@ -439,6 +444,7 @@ mod tests {
             order_by: "load_ms.p95".into(),
             limit: 10,
             versus: "7d".into(),
+            uncorrected: true,
             timezone: "Asia/Tokyo".into(),
             week_start: String::new(),
             fill: None,

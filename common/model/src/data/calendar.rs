@@ -373,6 +373,12 @@ impl SiteCalendars {
         }
     }
 
+    /// Returns these calendars with the time zones of further sites. A site that has its own keeps it.
+    #[must_use]
+    pub fn with_further(&self, timezones: impl IntoIterator<Item = (String, Timezone)>) -> Self {
+        Self::new(timezones.into_iter().chain(self.timezones.clone()), self.week_starts.clone())
+    }
+
     /// Returns the time zones of sites; [`ALL_SITES`] stands for the others.
     pub fn timezones(&self) -> impl Iterator<Item = (&str, &Timezone)> {
         self.timezones.iter().map(|(site, timezone)| (site.as_str(), timezone))

@@ -65,7 +65,7 @@ pub const PREVIOUS_URL: &str = "previous_url";
 pub const LINK_URL: &str = "link_url";
 
 /// Measures of the default schema. New ones go to the end.
-pub const DEFAULT_MEASURES: [&str; 16] = [
+pub const DEFAULT_MEASURES: [&str; 18] = [
     "views=count(view)",
     "visitors=unique(visitor)",
     "engaged_ms=sum(engaged_ms)",
@@ -82,13 +82,18 @@ pub const DEFAULT_MEASURES: [&str; 16] = [
     "revenue_cents=sum(revenue_cents)",
     "depth_gains=sum(depth_gain)",
     "depth_views=sum(depth_start)",
+    "imported_views=sum(imported_views)",
+    "imported_visitors=sum(imported_visitors)",
 ];
+
+/// Default measures that only imports fill.
+const IMPORT_MEASURES: [&str; 2] = ["imported_views", "imported_visitors"];
 
 /// Default dimensions that senders give. A schema that lacks one still has it as `more.NAME`.
 const GIVEN_DIMENSIONS: [&str; 4] = ["reader", "currency", "loyalty", LINK_URL];
 
 /// Value with the amount of a purchase, and the default measure that sums it.
-pub(crate) const REVENUE: &str = "revenue_cents";
+pub const REVENUE: &str = "revenue_cents";
 
 /// Values that edges, trackers and log imports add by themselves.
 const AUTOMATIC_VALUES: [&str; 8] =
@@ -418,7 +423,13 @@ mod tests {
 
     #[test]
     fn a_schema_misses_only_names_that_nobody_adds_by_default() {
-        assert!(Schema::default().values().iter().filter(|name| *name != REVENUE).eq(AUTOMATIC_VALUES));
+        assert!(
+            Schema::default()
+                .values()
+                .iter()
+                .filter(|name| *name != REVENUE && !IMPORT_MEASURES.contains(&name.as_str()))
+                .eq(AUTOMATIC_VALUES)
+        );
         let measures = vec!["views=count(view)".parse().unwrap()];
         let schema = Schema::new(vec!["desk".to_owned()], measures).unwrap();
         assert_eq!(

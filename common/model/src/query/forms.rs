@@ -127,7 +127,12 @@ impl Predicate {
     pub(super) fn as_written(&self) -> Option<&Self> {
         let Self::Url(extended) = self else { return None };
         let forms = extended.forms.as_ref().map(|forms| &forms.written);
-        forms.or(extended.spellings.as_ref().map(|spellings| &spellings.written))
+        let part = extended
+            .moved
+            .as_ref()
+            .map(|moved| &moved.on_address)
+            .filter(|inner| matches!(inner, Self::Part(_)));
+        forms.or(extended.spellings.as_ref().map(|spellings| &spellings.written)).or(part)
     }
 
     /// Extends a condition to both forms of values, if the field has them.

@@ -205,6 +205,9 @@ impl Partial {
     pub fn page_names(&self, query: &Query) -> Option<Vec<String>> {
         let urls = query.group_by.iter().position(|field| *field == Field::Url)?;
         let mut names: Vec<String> = self.groups[urls].values.iter().map(str::to_owned).collect();
+        for (_, moves) in query.corrections.all_moves() {
+            names.extend(self.groups[urls].values.iter().flat_map(|url| moves.addresses(url)));
+        }
         names.extend(self.salted_urls.iter().flat_map(|url| pages_of(url)));
         names.sort_unstable();
         names.dedup();
@@ -227,7 +230,7 @@ impl Partial {
     pub(crate) fn has_first_rows_above(&self, numbers: &BTreeMap<u32, u64>, query: &Query) -> bool {
         let keys = self.order_keys(query);
         let mut above: BTreeMap<u32, usize> = numbers.keys().map(|&step| (step, 0)).collect();
-        for row in self.rows_by_salted(query).1 {
+        for row in self.rows_by_spread(query).1 {
             let step = self.time[row as usize];
             if numbers
                 .get(&step)
@@ -405,7 +408,7 @@ impl Partial {
     fn top_rows(&self, first_open: u32, query: &Query) -> Vec<u32> {
         debug_assert!(self.pages.is_empty());
         let keys = self.order_keys(query);
-        let (mut kept, mut rows): (Vec<u32>, Vec<u32>) = self.rows_by_salted(query);
+        let (mut kept, mut rows): (Vec<u32>, Vec<u32>) = self.rows_by_spread(query);
         rows.sort_by_key(|&row| self.time[row as usize]);
         let mut rest = rows.as_mut_slice();
         while let Some(&first) = rest.first() {
@@ -419,15 +422,24 @@ impl Partial {
         kept
     }
 
-    /// Returns the rows of salted URLs, and all others.
-    fn rows_by_salted(&self, query: &Query) -> (Vec<u32>, Vec<u32>) {
+    fn has_spread_rows(&self, query: &Query) -> bool {
+        !self.salted_urls.is_empty() || query.has_spread_moves()
+    }
+
+    /// Returns true if other shards may add to the rows of a URL.
+    fn is_spread(&self, url: &str, query: &Query) -> bool {
+        self.salted_urls.contains(url) || query.keeps_moved(url)
+    }
+
+    /// Returns the rows of such URLs, and all others.
+    fn rows_by_spread(&self, query: &Query) -> (Vec<u32>, Vec<u32>) {
         let rows = 0..self.len() as u32;
         let urls = query.group_by.iter().position(|field| *field == Field::Url);
-        let Some(urls) = urls.map(|at| &self.groups[at]).filter(|_| !self.salted_urls.is_empty()) else {
+        let Some(urls) = urls.map(|at| &self.groups[at]).filter(|_| self.has_spread_rows(query)) else {
             return (Vec::new(), rows.collect());
         };
-        let is_salted: Vec<bool> = urls.values.iter().map(|url| self.salted_urls.contains(url)).collect();
-        rows.partition(|&row| is_salted[urls.ids[row as usize] as usize])
+        let is_spread: Vec<bool> = urls.values.iter().map(|url| self.is_spread(url, query)).collect();
+        rows.partition(|&row| is_spread[urls.ids[row as usize] as usize])
     }
 
     /// Sort key of each row in the query's order; the largest comes first.

@@ -13,6 +13,7 @@ mod tests;
 
 pub use lookup::{StoredUrls, UrlLookup};
 
+use super::corrections::MovedPredicate;
 use super::forms::{FormsPredicate, SpellingsPredicate};
 use super::{Field, Predicate, Query, SiteSelection};
 use crate::data::schema::PREVIOUS_URL;
@@ -30,7 +31,7 @@ const NO_SITE: &str = "site.invalid";
 /// Condition on a URL that a plain list of names cannot express.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct UrlPredicate {
-    is_negated: bool,
+    pub(super) is_negated: bool,
     on_all_sites: UrlSet,
     /// Further URLs of single sites, by [`host_key`].
     by_site: BTreeMap<String, UrlSet>,
@@ -38,6 +39,8 @@ pub struct UrlPredicate {
     pub(super) forms: Option<FormsPredicate>,
     /// The same.
     pub(super) spellings: Option<SpellingsPredicate>,
+    /// The same.
+    pub(super) moved: Option<MovedPredicate>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -61,7 +64,14 @@ impl UrlPredicate {
         Self { spellings: Some(spellings), ..Self::default() }
     }
 
+    pub(super) fn from_moved(moved: MovedPredicate) -> Self {
+        Self { moved: Some(moved), ..Self::default() }
+    }
+
     pub(super) fn passes(&self, site: Option<&str>, url: &str) -> bool {
+        if let Some(moved) = &self.moved {
+            return moved.passes(site.unwrap_or_default(), url);
+        }
         if let Some(forms) = &self.forms {
             return forms.passes(site.unwrap_or_default(), url);
         }
@@ -217,7 +227,7 @@ fn holds_urls(field: &Field) -> bool {
 }
 
 /// Returns true if a field has the pages of the event's site, as paths.
-fn has_own_pages(field: &Field) -> bool {
+pub fn has_own_pages(field: &Field) -> bool {
     *field == Field::Url || [PREVIOUS_URL, VISIT_ENTRY, VISIT_STORY, RECENT_STORY].contains(&field.name())
 }
 

@@ -18,6 +18,7 @@ use crate::data::excerpt::quoted;
 use crate::data::schema::{Aggregate, KIND_FIELD, MORE_PREFIX, Schema, is_ad_hoc};
 use crate::data::time::{BUCKET_SECONDS, EventTime, Granularity, parse_offset};
 use crate::data::web::canonical;
+use crate::query::corrections::Corrections;
 use crate::query::measures::ParsedMeasures;
 use crate::query::similar::did_you_mean;
 use crate::query::{ListStage, MINUTE_STEPS, StoredUrls, limits, minutes, steps};
@@ -84,6 +85,8 @@ impl Query {
             packs_pages: false,
             sought_pages: Vec::new(),
             stage: ListStage::Direct,
+            corrections: Corrections::default(),
+            lacks_shards: false,
         })
     }
 
@@ -124,6 +127,7 @@ impl Query {
             timezone: self.calendar.timezone.to_string(),
             week_start: self.calendar.week_start.to_string(),
             fill: self.fill.then_some(true),
+            uncorrected: false,
         }
     }
 

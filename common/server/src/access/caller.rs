@@ -8,10 +8,13 @@
 use crate::access::token::{Scope, TokenId};
 use futures::{Stream, StreamExt as _, stream};
 use http::Extensions;
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::canonical;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::owner::Role;
 use tidemark_proto::v1::Cause;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -26,6 +29,23 @@ pub enum Sites {
 }
 
 impl Sites {
+    /// Reads canonical names, among which `*` stands for all sites.
+    pub fn from_names(names: &[String]) -> Self {
+        if names.iter().any(|name| name == ALL_SITES) {
+            Self::All
+        } else {
+            Self::Named(names.iter().cloned().collect())
+        }
+    }
+
+    /// Returns the sites in that form.
+    pub fn to_names(&self) -> Vec<String> {
+        match self {
+            Self::All => vec![ALL_SITES.to_owned()],
+            Self::Named(names) => names.iter().cloned().collect(),
+        }
+    }
+
     /// Returns whether `site` is included, in any spelling.
     pub fn include(&self, site: &str) -> bool {
         match self {
@@ -36,7 +56,7 @@ impl Sites {
 }
 
 /// Permissions of a token.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Grant {
     /// Id of the token.
     pub id: TokenId,
@@ -48,6 +68,8 @@ pub struct Grant {
     pub sites: Sites,
     /// Sites whose single events a person's groups see. `scopes` lacks `events` if these are fewer than `sites`.
     pub event_sites: Option<Sites>,
+    /// By role: the sites on which the holder has at least that one.
+    pub roles: BTreeMap<Role, Sites>,
     /// Cancelled when the token is revoked or expires, or the session ends.
     pub ended: CancellationToken,
 }
@@ -105,6 +127,9 @@ pub enum Forbidden {
     /// The request is about all sites. Name a site, or use a token for all of them.
     #[error("the token is not valid for all sites: name one of its sites")]
     AllSites,
+    /// The caller may not change this. Ask a person with the role.
+    #[error("only an {0} of the site who is signed in can do this: ask one")]
+    Role(Role),
 }
 
 impl Forbidden {
@@ -112,7 +137,8 @@ impl Forbidden {
     pub const fn to_cause(self) -> Cause {
         match self {
             Self::Scope(Scope::Ingest) => Cause::NeedsScopeIngest,
-            Self::Scope(Scope::Query) => Cause::NeedsScopeQuery,
+            Self::Role(_) => Cause::NeedsRole,
+            Self::Scope(Scope::Query | Scope::View) => Cause::NeedsScopeQuery,
             Self::Scope(Scope::Events) => Cause::NeedsScopeEvents,
             Self::Scope(Scope::Admin) => Cause::NeedsScopeAdmin,
             Self::Site => Cause::NeedsSite,
@@ -174,6 +200,30 @@ impl Caller {
             Self::Token(grant) if grant.scopes.contains(&scope) => Ok(()),
             Self::Link(_) if scope == Scope::Query => Ok(()),
             Self::Token(_) | Self::Link(_) | Self::Unauthenticated => Err(Forbidden::Scope(scope)),
+        }
+    }
+
+    /// Returns the sites on which the caller has at least this role, if there are any.
+    pub fn sites_as(&self, role: Role) -> Option<&Sites> {
+        match self {
+            Self::Token(grant) => grant.roles.get(&role),
+            Self::Member => Some(&Sites::All),
+            // Without tokens, any web page can send requests. None of them must be able to erase a site.
+            Self::Anyone => (role < Role::Owner).then_some(&Sites::All),
+            Self::Link(_) | Self::Unauthenticated => None,
+        }
+    }
+
+    /// Checks that the caller has at least this role on a site.
+    ///
+    /// # Errors
+    /// If the permission is missing.
+    pub fn may_act(&self, role: Role, site: &str) -> Result<(), Forbidden> {
+        self.may(Scope::Query, site)?;
+        if self.sites_as(role).is_some_and(|sites| sites.include(site)) {
+            Ok(())
+        } else {
+            Err(Forbidden::Role(role))
         }
     }
 
@@ -262,6 +312,7 @@ mod tests {
             scopes,
             sites,
             event_sites: None,
+            roles: [].into(),
             ended: CancellationToken::new(),
         }))
     }

@@ -1,17 +1,21 @@
 //! Valid tokens.
 //!
-//! Owns: looking up tokens, and following the token file. A new, revoked or expired token takes effect within two seconds.
+//! Owns: looking up tokens, and following the token file and the settings of owners. A new, revoked or expired token takes effect within two seconds.
 //! Does not own: the format of the file (`token_file`), the permissions of a token (`caller`).
 
+use super::caller::Sites;
+use super::token::Scope;
 use crate::access::caller::Grant;
 use crate::access::token::{MAX_TOKEN_BYTES, Token, TokenHash, TokenId};
 use crate::access::token_file::{TokenFile, TokenFileError};
 use crate::work;
+use std::collections::BTreeSet;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::owner::{self, Content, Role, Settings};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -29,13 +33,20 @@ pub enum TokenRejection {
     Revoked,
     /// The token has expired.
     Expired,
+    /// The token would be in the settings of owners, which are not known yet.
+    Unconfirmed,
 }
 
-/// Tokens of a file, by id.
+/// Tokens by id.
 #[derive(Debug)]
 pub struct Keyring {
-    keys: RwLock<HashMap<TokenId, TokenRecord>>,
+    /// Those of the file.
+    keys: RwLock<Keys>,
+    /// Those of the settings; `None` until these are known.
+    stored: RwLock<Option<Keys>>,
 }
+
+type Keys = HashMap<TokenId, TokenRecord>;
 
 #[derive(Clone, Debug)]
 struct TokenRecord {
@@ -52,7 +63,7 @@ impl Keyring {
     /// If the file cannot be used now.
     pub fn open(file: &Path, clock: Arc<dyn Clock>) -> Result<Arc<Self>, TokenFileError> {
         let tokens = TokenFile::read(file)?;
-        let keyring = Arc::new(Self { keys: RwLock::default() });
+        let keyring = Arc::new(Self { keys: RwLock::default(), stored: RwLock::default() });
         keyring.replace(&tokens, clock.now());
         let weak = Arc::downgrade(&keyring);
         tokio::spawn(follow(file.to_owned(), tokens, clock, move || weak.upgrade()));
@@ -91,7 +102,11 @@ impl Keyring {
             return Err(TokenRejection::Missing);
         }
         let token = Token::parse(text).ok_or(TokenRejection::Unknown)?;
-        let key = self.keys.read().unwrap_or_else(PoisonError::into_inner).get(token.id()).cloned();
+        let mut key = self.keys.read().unwrap_or_else(PoisonError::into_inner).get(token.id()).cloned();
+        if key.is_none() && token.is_for_settings() {
+            let stored = self.stored.read().unwrap_or_else(PoisonError::into_inner);
+            key = stored.as_ref().ok_or(TokenRejection::Unconfirmed)?.get(token.id()).cloned();
+        }
         // The hash is compared even if the id is unknown, so that the time reveals nothing.
         let is_it = key.as_ref().map_or(TokenHash::NONE, |key| key.hash).is(&hash(&token));
         match key.filter(|_| is_it) {
@@ -102,44 +117,71 @@ impl Keyring {
         }
     }
 
+    /// Returns the valid tokens of the file.
+    pub(super) fn file_grants(&self) -> Vec<Arc<Grant>> {
+        let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
+        keys.values()
+            .filter(|key| !key.grant.ended.is_cancelled())
+            .map(|key| Arc::clone(&key.grant))
+            .collect()
+    }
+
     fn replace(&self, file: &TokenFile, now: EventTime) {
-        let mut keys = self.keys.write().unwrap_or_else(PoisonError::into_inner);
-        let mut next = HashMap::with_capacity(file.tokens.len());
+        let mut next = Vec::new();
         for entry in &file.tokens {
             // Entries were checked when the file was read.
             let (Ok(sites), Ok(hash), Ok(expires)) = (entry.sites(), entry.hash(), entry.expires_at()) else {
                 continue;
             };
-            let id = entry.id.clone();
-            let scopes = entry.scopes.clone();
-            let holder = match entry.name.as_str() {
-                "" => format!("token {id}"),
-                name => format!("token {id} ({name})"),
+            let role = if entry.scopes.contains(&Scope::Query) {
+                Some(Role::Editor)
+            } else {
+                entry.scopes.contains(&Scope::View).then_some(Role::Viewer)
             };
-            let same = |key: &TokenRecord| {
-                key.hash.is(&hash) && key.grant.sites == sites && key.grant.scopes == scopes
-            };
-            let grant = match keys.get(&id).filter(|key| same(key)) {
-                Some(key) => Arc::clone(&key.grant),
-                None => Arc::new(Grant {
-                    id: id.clone(),
-                    holder,
-                    scopes,
-                    sites,
-                    event_sites: None,
-                    ended: CancellationToken::new(),
-                }),
-            };
-            next.insert(id, TokenRecord { hash, expires, revoked: entry.revoked.is_some(), grant });
+            let grant = new_grant(
+                entry.id.clone(),
+                token_holder(&entry.id, &entry.name),
+                entry.scopes.clone(),
+                role,
+                sites,
+            );
+            next.push(TokenRecord { hash, expires, revoked: entry.revoked.is_some(), grant });
         }
-        for (id, key) in &*keys {
-            if next.get(id).is_none_or(|next| !Arc::ptr_eq(&next.grant, &key.grant)) {
-                key.grant.ended.cancel();
+        replace_keys(&mut self.keys.write().unwrap_or_else(PoisonError::into_inner), next);
+        self.cancel_ended(now);
+    }
+
+    /// Takes the people and tokens of a version of the settings.
+    pub(super) fn replace_stored(&self, settings: &Settings) {
+        let mut next = Vec::new();
+        for (record, content) in settings.in_effect() {
+            let (keys, holder, scopes, role) = match content {
+                Content::Person(person) => (
+                    &person.keys[..],
+                    owner::holder(&record.id, &person.name),
+                    BTreeSet::new(),
+                    Role::from_name(&person.role),
+                ),
+                Content::Token(token) => (
+                    token.key.as_slice(),
+                    token_holder(&record.id, &token.name),
+                    [Scope::Ingest].into(),
+                    None,
+                ),
+                _ => continue,
+            };
+            for (id, hash) in
+                keys.iter().filter_map(|key| TokenId::parse(&key.id).zip(TokenHash::from_hex(&key.hash)))
+            {
+                let grant =
+                    new_grant(id, holder.clone(), scopes.clone(), role, Sites::from_names(&record.sites));
+                next.push(TokenRecord { hash, expires: None, revoked: false, grant });
             }
         }
-        *keys = next;
-        drop(keys);
-        self.cancel_ended(now);
+        replace_keys(
+            self.stored.write().unwrap_or_else(PoisonError::into_inner).get_or_insert_default(),
+            next,
+        );
     }
 
     /// Cancels the grants of revoked and expired tokens.
@@ -149,6 +191,56 @@ impl Keyring {
         for key in keys.values().filter(over) {
             key.grant.ended.cancel();
         }
+    }
+}
+
+fn token_holder(id: &dyn std::fmt::Display, name: &str) -> String {
+    if name.is_empty() { format!("token {id}") } else { format!("token {id} ({name})") }
+}
+
+/// Every role reads numbers, which the scope `query` permits. Changes need the role itself.
+fn new_grant(
+    id: TokenId,
+    holder: String,
+    mut scopes: BTreeSet<Scope>,
+    role: Option<Role>,
+    sites: Sites,
+) -> Arc<Grant> {
+    scopes.extend(role.map(|_| Scope::Query));
+    scopes.extend((role == Some(Role::Owner)).then_some(Scope::Events));
+    let roles =
+        Role::ALL.into_iter().filter(|&included| Some(included) <= role).map(|role| (role, sites.clone()));
+    Arc::new(Grant {
+        id,
+        holder,
+        scopes,
+        roles: roles.collect(),
+        sites,
+        event_sites: None,
+        ended: CancellationToken::new(),
+    })
+}
+
+/// Ends the streams of the tokens that are gone, or have other rights.
+fn replace_keys(keys: &mut Keys, next: Vec<TokenRecord>) {
+    let mut before = std::mem::take(keys);
+    for mut key in next {
+        let new = &key.grant;
+        let is_same = |TokenRecord { hash, grant, .. }: &TokenRecord| {
+            hash.is(&key.hash)
+                && grant.sites == new.sites
+                && grant.scopes == new.scopes
+                && grant.roles == new.roles
+        };
+        if before.get(&new.id).is_some_and(is_same)
+            && let Some(same) = before.remove(&new.id)
+        {
+            key.grant = same.grant;
+        }
+        keys.insert(key.grant.id.clone(), key);
+    }
+    for key in before.values() {
+        key.grant.ended.cancel();
     }
 }
 

@@ -23,6 +23,7 @@ use std::fmt;
 use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
 use tidemark_model::data::time::Clock;
+use tidemark_model::owner::Settings;
 use tonic::{Code, Status};
 
 /// Access control of a process.
@@ -72,6 +73,18 @@ impl Access {
     pub fn check_token(&self, token: &str) -> Result<Arc<Grant>, TokenRejection> {
         let guard = self.0.as_ref().ok_or(TokenRejection::Unknown)?;
         guard.keyring.check(token, guard.clock.now())
+    }
+
+    /// Accepts the people and tokens of these settings, in place of those of the last ones.
+    pub fn follow(&self, settings: &Settings) {
+        if let Some(guard) = &self.0 {
+            guard.keyring.replace_stored(settings);
+        }
+    }
+
+    /// Returns the valid tokens of the file.
+    pub fn file_grants(&self) -> Vec<Arc<Grant>> {
+        self.0.iter().flat_map(|guard| guard.keyring.file_grants()).collect()
     }
 
     /// Counts a token that a handler rejected.
@@ -240,6 +253,9 @@ impl Denial {
             }
             Self::Unknown(TokenRejection::Revoked) => "the token was revoked: ask for another one".to_owned(),
             Self::Unknown(TokenRejection::Expired) => "the token has expired: ask for another one".to_owned(),
+            Self::Unknown(TokenRejection::Unconfirmed) => {
+                "the token cannot be checked until the store answers: retry later".to_owned()
+            }
             Self::Forbidden(forbidden) => forbidden.to_string(),
             Self::SessionEnded => "the session has ended: sign in again".to_owned(),
             Self::OtherOrigin => "pages of other origins cannot use the session: send a token".to_owned(),
@@ -250,6 +266,7 @@ impl Denial {
 
     fn answer(&self, headers: &HeaderMap) -> Response {
         let code = match self {
+            Self::Unknown(TokenRejection::Unconfirmed) => Code::Unavailable,
             Self::Unknown(_) | Self::SessionEnded => Code::Unauthenticated,
             Self::Forbidden(_) | Self::OtherOrigin | Self::NoGroup | Self::NoMember => Code::PermissionDenied,
         };

@@ -35,6 +35,7 @@ impl TokenRejection {
             Self::Unknown => "unknown_token",
             Self::Revoked => "revoked_token",
             Self::Expired => "expired_token",
+            Self::Unconfirmed => "unconfirmed_token",
         }
     }
 }
@@ -43,6 +44,7 @@ impl Forbidden {
     pub(super) const fn label(self) -> &'static str {
         match self {
             Self::Scope(_) => "wrong_scope",
+            Self::Role(_) => "wrong_role",
             Self::Site | Self::AllSites => "wrong_site",
         }
     }

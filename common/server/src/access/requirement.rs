@@ -6,6 +6,7 @@
 use crate::access::caller::{Caller, Forbidden};
 use crate::access::token::Scope;
 use std::fmt;
+use tidemark_model::owner::Role;
 
 /// Permission that a route requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub enum Requirement {
     SomeSite(&'static [Scope]),
     /// A token with this scope for all sites.
     AllSites(Scope),
+    /// This role on at least one site. The handler checks the site.
+    Role(Role),
     /// The certificate or secret of a member.
     Member,
 }
@@ -29,11 +32,19 @@ impl Requirement {
     pub const QUERY: Self = Self::SomeSite(&[Scope::Query]);
     /// Reading single events of a site, which are personal data.
     pub const EVENTS: Self = Self::SomeSite(&[Scope::Events]);
+    /// Changing goals, notes and shared links.
+    pub const EDITOR: Self = Self::Role(Role::Editor);
+    /// Changing the settings.
+    pub const OWNER: Self = Self::Role(Role::Owner);
     /// Operating the cluster.
     pub const ADMIN: Self = Self::AllSites(Scope::Admin);
 
     pub(crate) fn check(self, caller: &Caller) -> Result<(), Option<Forbidden>> {
         match (self, caller) {
+            (Self::Role(role), _) => {
+                Self::QUERY.check(caller)?;
+                caller.sites_as(role).map(drop).ok_or(Some(Forbidden::Role(role)))
+            }
             (Self::Open, _) | (_, Caller::Member | Caller::Anyone) => Ok(()),
             (Self::Member, _) | (_, Caller::Unauthenticated) | (Self::AnyToken, Caller::Link(_)) => Err(None),
             (Self::AnyToken, Caller::Token(_)) => Ok(()),
@@ -62,6 +73,7 @@ impl fmt::Display for Requirement {
                 f.write_str(&scopes.iter().map(Scope::to_string).collect::<Vec<_>>().join(" or "))
             }
             Self::AllSites(scope) => write!(f, "{scope} for all sites"),
+            Self::Role(role) => role.fmt(f),
             Self::Member => f.write_str("members only"),
         }
     }

@@ -16,6 +16,8 @@ use subtle::ConstantTimeEq as _;
 const PREFIX: &str = "tmk_";
 /// Random bytes of an id.
 const ID_BYTES: usize = 6;
+/// First bytes of the id of a token that is in the store, and in no file.
+const STORED_MARK: [u8; 2] = [0x5e, 0x77];
 /// Random bytes of a secret.
 const SECRET_BYTES: usize = 32;
 /// Random bytes of a token.
@@ -29,17 +31,19 @@ pub const MAX_TOKEN_BYTES: usize = 128;
 pub enum Scope {
     /// Sending events.
     Ingest,
-    /// Queries and receipts.
+    /// Queries and receipts, and changes of goals, notes and shared links.
     Query,
     /// Single events with their visitors, which are personal data.
     Events,
     /// Members, metrics, and requests about the whole cluster.
     Admin,
+    /// The same as `Query`, without changes.
+    View,
 }
 
 impl Scope {
     /// All scopes.
-    pub const ALL: [Self; 4] = [Self::Ingest, Self::Query, Self::Events, Self::Admin];
+    pub const ALL: [Self; 5] = [Self::Ingest, Self::Query, Self::Events, Self::Admin, Self::View];
 
     /// Name in the token file and on the command line.
     pub const fn name(self) -> &'static str {
@@ -48,6 +52,7 @@ impl Scope {
             Self::Query => "query",
             Self::Events => "events",
             Self::Admin => "admin",
+            Self::View => "view",
         }
     }
 }
@@ -63,7 +68,7 @@ impl std::str::FromStr for Scope {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parsed = Self::ALL.into_iter().find(|scope| scope.name() == text);
-        parsed.ok_or_else(|| format!("{text:?} is not a scope: give ingest, query, events or admin"))
+        parsed.ok_or_else(|| format!("{text:?} is not a scope: give ingest, view, query, events or admin"))
     }
 }
 
@@ -162,6 +167,16 @@ impl Token {
         let id = TokenId(id.iter().map(|byte| format!("{byte:02x}")).collect());
         let text = format!("{PREFIX}{id}_{}", URL_SAFE_NO_PAD.encode(secret));
         Self { id, text }
+    }
+
+    /// Creates a token for the settings of owners. Its id shows that, also to a member that has not read them yet.
+    pub fn for_settings(mut random: [u8; RANDOM_BYTES]) -> Self {
+        random[..STORED_MARK.len()].copy_from_slice(&STORED_MARK);
+        Self::of(&random)
+    }
+
+    pub(super) fn is_for_settings(&self) -> bool {
+        self.id.0.starts_with(&format!("{:04x}", u16::from_be_bytes(STORED_MARK)))
     }
 
     /// Parses a token; `None` for anything else.

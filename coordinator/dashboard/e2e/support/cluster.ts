@@ -48,6 +48,9 @@ export async function until<T>(
 
 /** Running process of the program. */
 export class Process {
+  /** Standard output so far. */
+  printed = "";
+
   private constructor(
     private readonly child: ChildProcess,
     private readonly logged: string[],
@@ -57,9 +60,10 @@ export class Process {
   static async start(args: string[], ready: string): Promise<Process> {
     const program = process.env["TIDEMARK_PROGRAM"];
     if (!program) throw new Error("TIDEMARK_PROGRAM is not set: start the tests with e2e/run");
-    const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
+    const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] });
     const logged: string[] = [];
     const started = new Process(child, logged);
+    child.stdout?.setEncoding("utf8").on("data", (text: string) => (started.printed += text));
     child.stderr?.setEncoding("utf8").on("data", (text: string) => {
       logged.push(text);
       // The newest lines contain the error.

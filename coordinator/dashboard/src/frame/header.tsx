@@ -24,7 +24,7 @@ const FOR_EDITORS: ViewName[] = ["now", "traffic", "goals", "authors", "links", 
 const WIDE_TABS = 5;
 const PHONE_TABS = 4;
 /** Views for the upkeep of a site and of the cluster. */
-const FOR_OPERATORS: ViewName[] = ["check", "events", "flow", "compare"];
+const FOR_OPERATORS: ViewName[] = ["settings", "check", "events", "flow", "compare"];
 const STATES = { connecting: "Connecting", connected: "Live", lost: "Offline", refused: "No answer" } as const;
 
 interface Props {

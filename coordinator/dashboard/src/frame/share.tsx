@@ -6,6 +6,7 @@ import { fixedRange, todayOf } from "../state/ranges";
 import { lazy } from "../parts/lazy";
 import { Icon } from "../parts/icon";
 import { Menu } from "../parts/menu";
+import { useIsEditor } from "../state/settings";
 
 const SharingDialog = lazy(async () => (await import("./sharing")).SharingDialog);
 
@@ -20,6 +21,7 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
   const [isCopied, setCopied] = useState(false);
   const [isSharing, setSharing] = useState(false);
   const [uncopied, setUncopied] = useState<{ link: string; source: string }>();
+  const isEditor = useIsEditor(address.site);
   const source = formatAddress(address);
   const copy = async (target: Address) => {
     const link = location.origin + location.pathname + formatAddress(target);
@@ -47,7 +49,7 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
             Copy link to this moment
           </button>
         )}
-        {isSite(address.site) && (
+        {isEditor && isSite(address.site) && (
           <button type="button" class="menu-group" data-closes onClick={() => setSharing(true)}>
             Share with others …
           </button>

@@ -29,13 +29,21 @@ const PROBLEMS = new Map([
     "provider_error",
     `Signing in with your company account did not work. If it happens again, tell ${ASK}: its log has the reason.`,
   ],
+  ["ended_access", "Your access has ended."],
+  ["ended_invitation", "This link has expired or was used. Ask an owner for a new one."],
+  ["no_sign_in", "This Tidemark has no sign-in, so it needs no invitation."],
   ["no_cookie", "Your browser did not keep you signed in. Allow cookies for this site, and try again."],
   ["unreachable", "Tidemark does not answer at the moment. Try again in a minute."],
 ]);
 
+export function problemText(problem: string): string {
+  return PROBLEMS.get(problem) ?? "Signing in did not work. Please try again.";
+}
+
 export function SignIn({ session }: { session: SignedOut }) {
   const { signInUrl } = session;
-  const [problem, setProblem] = useState(session.problem);
+  // The token of a session was known once: its person has been removed.
+  const [problem, setProblem] = useState(session.problem === "unknown_token" ? "ended_access" : session.problem);
   const [token, setToken] = useState("");
   useTheme();
   useEffect(() => {
@@ -74,7 +82,7 @@ export function SignIn({ session }: { session: SignedOut }) {
       </h1>
       {problem !== null && (
         <p class="band" data-kind={problem === "signed_out" ? "note" : "partial"} role="alert">
-          {PROBLEMS.get(problem) ?? "Signing in did not work. Please try again."}
+          {problemText(problem)}
         </p>
       )}
       {signInUrl === null ? (
@@ -90,6 +98,9 @@ export function SignIn({ session }: { session: SignedOut }) {
           </details>
         </>
       )}
+      <p class="muted">
+        Did you join by a link? Ask an owner for a new one, or run <code>tidemark owner</code> on the server.
+      </p>
     </main>
   );
 }

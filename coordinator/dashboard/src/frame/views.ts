@@ -24,6 +24,7 @@ export const VIEW_TRAITS: Record<ViewName, ViewTraits> = {
   events: { title: "Events" },
   check: { title: "Check", ignoresFilters: true },
   flow: { title: "System", ignoresFilters: true },
+  settings: { title: "Settings", ignoresFilters: true },
   compare: { title: "Other product", ignoresFilters: true },
 };
 

@@ -16,6 +16,10 @@ export function onUnauthenticated(callback: () => void): void {
   events.addEventListener(UNAUTHENTICATED, callback);
 }
 
+export function notifyUnauthenticated(): void {
+  events.dispatchEvent(new Event(UNAUTHENTICATED));
+}
+
 /**
  * Returns the header that pages of other origins cannot send. Over plain HTTP, the coordinator recognises its own page
  * by it.
@@ -46,6 +50,6 @@ async function* watchMessages<T>(messages: AsyncIterable<T>): AsyncIterable<T> {
 }
 
 function reportUnauthenticated(error: unknown): unknown {
-  if (ConnectError.from(error).code === Code.Unauthenticated) events.dispatchEvent(new Event(UNAUTHENTICATED));
+  if (ConnectError.from(error).code === Code.Unauthenticated) notifyUnauthenticated();
   return error;
 }

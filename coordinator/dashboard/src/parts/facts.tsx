@@ -8,8 +8,11 @@ import { zoneTitle } from "../state/zone";
 import { completenessOf } from "../answers/completeness";
 import { dimensionTitle } from "../text/names";
 import { counted, duration, share } from "../text/format";
+import { appliedCorrections } from "../text/corrections";
 
 type Facts = NonNullable<Answer["facts"]>;
+
+const FEW_CORRECTIONS = 2;
 
 /** Banner for incomplete answers. */
 export function PartialBanner({ answers }: { answers: Answers }) {
@@ -84,22 +87,44 @@ interface FactsProps {
 /** Line with the facts of a view: the completeness of all answers, and the events of the totals. */
 export function AnswerFacts({ facts, answers }: FactsProps) {
   if (!facts) return null;
+  const { isComplete, text } = completenessOf(answers);
   const capped = facts.capped
     .filter((dimension) => ![...UNLISTED, ...VISIT_PAGES].includes(dimension))
     .map((dimension) => dimensionTitle(dimension, true).toLowerCase());
   return (
     <div class="facts" data-testid="facts">
-      <span>{completenessOf(answers).text}</span>
+      {!(isComplete && appliedCorrections(answers).length > 0) && <span>{text}</span>}
       {Number(facts.rejected) > 0 && <span>{counted(Number(facts.rejected), "events")} rejected, and not counted</span>}
-      <span title="Set by the time zone of the site in the configuration">Days and times are in {zoneTitle()}</span>
+      <span title="Set by the time zone of the site">Days and times are in {zoneTitle()}</span>
       {facts.otherDays.map(({ timezone, until }) => (
         <span key={timezone} title="These days were stored before the site had its present time zone">
           Days until {until.slice(0, 10)} are those of {timezone}
         </span>
       ))}
       {capped.length > 0 && <span>Too many {capped.join(" and ")} to list: the rest is under “All others”</span>}
+      <Corrected answers={answers} />
       <Technical lines={technicalFacts(facts)} />
     </div>
+  );
+}
+
+/** Corrections of a view's answers. A long list is folded. */
+export function Corrected({ answers }: { answers: Answers }) {
+  const corrections = appliedCorrections(answers);
+  if (corrections.length === 0) return null;
+  if (corrections.length <= FEW_CORRECTIONS)
+    return (
+      <span class="corrected" data-testid="corrected">
+        {corrections.join(" · ")}
+      </span>
+    );
+  return (
+    <details class="technical" data-testid="corrected">
+      <summary>{corrections.length} corrections apply</summary>
+      {corrections.map((line) => (
+        <p key={line}>{line}</p>
+      ))}
+    </details>
   );
 }
 

@@ -3,12 +3,12 @@
 // Does not own: the queries (queries/index.ts), the verdicts (the coordinator).
 
 import type { ComponentChildren } from "preact";
-import { type Entry, entries, figure, number } from "../answers/answer";
+import { type Entry, entries, figure, number, sum } from "../answers/answer";
 import { ifComparable, ifComplete } from "../answers/completeness";
 import { CONVERSIONS, goalName } from "../queries/goals";
 import type { Answer, Answers } from "../live";
 import { lacksUsual, readStanding, usualProblem } from "../queries/usual";
-import { isAdditive, readingMeasure } from "../state/schema";
+import { IMPORTED_VIEWS, isAdditive, readingMeasure } from "../state/schema";
 import { NONE, exact } from "../text/format";
 import {
   READING_HINT,
@@ -36,6 +36,7 @@ export function Figures({ answers, scope, without = [] }: Props) {
   const reading = readingMeasure(scope.schema);
   const goalTitle = goalName(goal);
   const count = countOf(scope);
+  const imported = sum(entries(answers["imported"]), IMPORTED_VIEWS);
   return (
     <dl class="panel figures" aria-label="Figures">
       {/* The totals decide how many figures share the row. */}
@@ -45,6 +46,13 @@ export function Figures({ answers, scope, without = [] }: Props) {
         if (measure !== scope.measure && ((!isCount(measure) && value === null) || without.includes(measure)))
           return null;
         const title = isPerCount(measure) ? READING_TIME : titleFor(measure, scope.audience);
+        // Earlier periods and the usual have only own views, so this sum has no comparison.
+        if (measure === count && imported > 0)
+          return (
+            <Figure key={measure} id={`total-${measure}`} title={title} value={exact((value ?? 0) + imported)}>
+              {exact(imported)} imported
+            </Figure>
+          );
         return (
           <Figure
             key={measure}

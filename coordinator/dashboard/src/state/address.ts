@@ -20,6 +20,7 @@ export const VIEWS = [
   "dead",
   "traffic",
   "goals",
+  "settings",
 ] as const;
 export type ViewName = (typeof VIEWS)[number];
 

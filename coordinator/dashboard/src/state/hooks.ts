@@ -10,6 +10,7 @@ import { type Today, todayOf } from "./ranges";
 import { type Schema, mainMeasure } from "./schema";
 import { useSession } from "./session";
 import { setSiteZone } from "./zone";
+import { useChangeCount } from "./settings";
 
 /** Part of an address, or a function that returns it from the current address. */
 type AddressChange = Partial<Address> | ((address: Address) => Partial<Address>);
@@ -156,6 +157,12 @@ export function useAllSites(): boolean {
 }
 
 const ZONE_RETRY_MS = 5_000;
+const NEW_ZONE = "tidemark-new-zone";
+
+/** Makes the page ask for the time zones again, because an owner has set one. */
+export function forgetZones(): void {
+  dispatchEvent(new Event(NEW_ZONE));
+}
 
 /** Clocks of a site, or the reason why the server does not answer for it. */
 interface SiteFacts extends Pick<SiteCalendar, "timezone" | "weekStart"> {
@@ -168,6 +175,11 @@ export function useSiteZone(site: string, schema: Schema | undefined, listed: Si
   const measure = schema && mainMeasure(schema);
   const zone = own(zones, site);
   const isKnown = zone !== undefined;
+  useEffect(() => {
+    const forget = () => setZones({});
+    addEventListener(NEW_ZONE, forget);
+    return () => removeEventListener(NEW_ZONE, forget);
+  }, []);
   useEffect(() => {
     if (site === "" || measure === undefined || isKnown) return undefined;
     const remember = (zone: SiteFacts) => setZones((zones) => ({ ...zones, [site]: zone }));
@@ -213,6 +225,7 @@ export function useSites(wanted: string): Sites {
   const [isUnreachable, setUnreachable] = useState(false);
   const [refusal, setRefusal] = useState<string>();
   const [turn, setTurn] = useState(0);
+  const changes = useChangeCount();
   const latest = useRef(wanted);
   latest.current = wanted;
   const hasWanted = (listed: string[]) => ["", "*", ...listed].includes(latest.current);
@@ -234,7 +247,7 @@ export function useSites(wanted: string): Sites {
         return reason === undefined ? EMPTY_POLL_MS : SITES_POLL_MS;
       }
     });
-  }, [turn]);
+  }, [turn, changes]);
   const refresh = useCallback(() => setTurn((turn) => turn + 1), []);
   useEffect(() => {
     if (sites && !hasWanted(sites)) refresh();

@@ -25,6 +25,16 @@ export function measuresOf({ measures }: Schema): string[] {
   });
 }
 
+export const IMPORTED_VIEWS = "imported_views";
+
+/** Kinds that the tracker, edges and logs send by themselves. */
+export const AUTOMATIC_KINDS = ["view", "engage", "link_click", "http_request", "visit_continued"];
+
+/** Returns true for the kind of an import's events. Each import has its own. */
+export function isImportKind(kind: string): boolean {
+  return /^imported(-\d+)?$/.test(kind);
+}
+
 /** Measures that other numbers are computed from, and that say little by themselves. */
 const INGREDIENTS = [
   "visit_views",
@@ -34,6 +44,8 @@ const INGREDIENTS = [
   "link_clicks",
   "depth_gains",
   "depth_views",
+  IMPORTED_VIEWS,
+  "imported_visitors",
 ];
 
 /** Returns the measures that a chart offers. An address can name the others, too. */

@@ -147,12 +147,29 @@ export function providerLink(signInUrl: string, prompt?: "none" | "login"): stri
 }
 
 /** Signs in and reloads the page, or returns the name of the problem. */
-export async function signIn(token: string): Promise<string | undefined> {
+export function signIn(token: string): Promise<string | undefined> {
+  return begin("session", { token });
+}
+
+/** The same with the secret of an invitation. Only a person without a name gets this one. */
+export function join(secret: string, name: string): Promise<string | undefined> {
+  return begin("session-by-link", { secret, name });
+}
+
+/** Removes the secret of an invitation from the address, and returns it. */
+export function takeInvitation(): string | undefined {
+  const secret = /^#join=(.+)/.exec(location.hash)?.[1];
+  if (secret === undefined || IS_SHARED_PAGE) return undefined;
+  history.replaceState(null, "", location.pathname + location.search);
+  return secret;
+}
+
+async function begin(route: string, credentials: object): Promise<string | undefined> {
   try {
-    const response = await fetch("session", {
+    const response = await fetch(route, {
       method: "POST",
       headers: authorization(),
-      body: JSON.stringify({ token }),
+      body: JSON.stringify(credentials),
     });
     if (!response.ok) return ((await response.json()) as { code: string }).code;
   } catch {

@@ -21,7 +21,7 @@ export function fine(number: number | null | undefined): string {
   return number === null || number === undefined ? NONE : (number < 10 ? TENTH : WHOLE).format(number);
 }
 
-const PLURAL = /\b(view|visitor|visit|request|event|page|reason|share|click|reader|conversion)s\b/;
+const PLURAL = /\b(view|visitor|visit|request|event|page|reason|share|click|reader|conversion|row|line)s\b/;
 
 /**
  * Returns the words that follow a formatted number: "view" after "1". Names from the configuration have no known
@@ -75,6 +75,11 @@ export function ago(seconds: number): string {
 
 export function capital(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+/** Makes a sentence of a message of the server. */
+export function sentence(message: string): string {
+  return capital(message).replace(/\.?$/, ".");
 }
 
 const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"] as const;

@@ -1,5 +1,6 @@
 //! State of the HTTP handlers.
 
+use crate::api::extension::FixedSetting;
 use crate::check::CheckSources;
 use crate::cluster::peers::Peers;
 use crate::cluster::readiness::Readiness;
@@ -34,6 +35,7 @@ pub(crate) struct AppState {
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) shared_links: Arc<SharedLinks>,
     pub(crate) node: Option<NodeId>,
+    pub(crate) fixed_settings: Vec<FixedSetting>,
     pub(crate) file_permits: Budget,
     /// Limits the concurrent requests of shared links, including those whose body has not arrived.
     pub(crate) link_permits: Budget,

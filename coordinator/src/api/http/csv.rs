@@ -22,6 +22,7 @@ pub(super) const TRUNCATED: HeaderName = HeaderName::from_static("x-tidemark-tru
 pub(super) const TIMEZONE: HeaderName = HeaderName::from_static("x-tidemark-timezone");
 /// Header that is repeated for each hint of the answer.
 pub(super) const HINT: HeaderName = HeaderName::from_static("x-tidemark-hint");
+pub(super) const CORRECTIONS: HeaderName = HeaderName::from_static("x-tidemark-corrections");
 
 #[derive(Debug, Default)]
 pub(super) struct FormatParameters {

@@ -65,6 +65,7 @@ pub(crate) fn parse_query(pairs: impl IntoIterator<Item = (String, String)>) -> 
             "versus" => set_once(&mut query.versus, name, value)?,
             "timezone" => set_once(&mut query.timezone, name, value)?,
             "weekStart" | "week_start" => set_once(&mut query.week_start, name, value)?,
+            "uncorrected" => query.uncorrected = parse_flag(&name, &value)?,
             "fill" => query.fill = Some(parse_flag(&name, &value)?),
             "limit" => set_once(&mut limit, name, value)?,
             "measures" => query.measures.extend(split_measures(&value).map(str::to_owned)),
@@ -72,7 +73,7 @@ pub(crate) fn parse_query(pairs: impl IntoIterator<Item = (String, String)>) -> 
             "filter" => query.filters.push(filter(&value)?),
             _ => {
                 let parameter_names = "site, from, to, granularity, measures, groupBy, filter, orderBy, limit, versus, timezone, \
-                             weekStart and fill";
+                             weekStart, fill and uncorrected";
                 return Err(ApiError::invalid_field(
                     name,
                     format!("is not a parameter: give {parameter_names}"),
@@ -134,7 +135,7 @@ mod tests {
     fn every_field_of_the_body_is_a_parameter() {
         let query = query_of(
             "site=s.de&from=-1h&to=now&granularity=5m&measures=views,visitors&measures=load_ms.p95&groupBy=url,device\
-             &orderBy=views&limit=10&versus=7d&timezone=Asia/Tokyo&weekStart=sunday&fill=true",
+             &orderBy=views&limit=10&versus=7d&timezone=Asia/Tokyo&weekStart=sunday&fill=true&uncorrected=true",
         );
         let expected = v1::Query {
             site: "s.de".into(),
@@ -150,6 +151,7 @@ mod tests {
             timezone: "Asia/Tokyo".into(),
             week_start: "sunday".into(),
             fill: Some(true),
+            uncorrected: true,
         };
         assert_eq!(query.unwrap(), expected);
     }

@@ -39,6 +39,11 @@ impl FromStr for ProxyPath {
 }
 
 impl ProxyPath {
+    /// Returns the path, without a slash at the end.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// Refuses a path that begins like one of the routes. They are known only after the extensions have added theirs.
     pub(super) fn check_against(&self, routes: &Routes) -> Result<(), ProxyPathError> {
         if routes.paths().any(|path| first_part(path) == first_part(&self.0)) {

@@ -6,7 +6,9 @@
 
 use super::app_state::AppState;
 use super::body::read_body;
-use super::csv::{CsvFormat, FormatParameters, HINT, TIMEZONE, TRUNCATED, accepts_csv, csv_headers, flag};
+use super::csv::{
+    CORRECTIONS, CsvFormat, FormatParameters, HINT, TIMEZONE, TRUNCATED, accepts_csv, csv_headers, flag,
+};
 use super::export::{all_pages, export, single_page};
 use super::params::{self, Pairs};
 use super::typed::TypedRequest;
@@ -18,6 +20,7 @@ use crate::output::record_batches::AnswerLayout;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
+use axum::http::HeaderName;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::{IntoResponse, Response};
@@ -140,12 +143,16 @@ async fn answer_typed(
     app.queries.authorize(&parsed, &caller)?;
     let reader = Reader::new(parsed.site.name(), &caller);
     let layout = Arc::new(AnswerLayout::new(&query, &parsed));
+    let plan = app.queries.plan(&query, app.queries.now()).ok();
+    let corrected = plan.and_then(|plan| corrections_header(&app.queries.followed().settings.applied(&plan)));
     let pages = if query.limit == 0 {
         all_pages(Arc::clone(&app), with_fixed_range(query, &parsed), layout, caller)
     } else {
         single_page(Arc::clone(&app), query, layout, caller)
     };
-    typed.respond(&app, &reader, method, parsed.calendar.timezone.name(), pages).await
+    let mut response = typed.respond(&app, &reader, method, parsed.calendar.timezone.name(), pages).await?;
+    response.headers_mut().extend(corrected);
+    Ok(response)
 }
 
 fn parse(app: &AppState, query: &v1::Query, caller: &Caller) -> Result<Query, ApiError> {
@@ -192,7 +199,14 @@ fn csv_answer_headers(wire: &v1::Query, query: &Query, facts: &v1::Facts) -> Hea
     for hint in facts.hints.iter().filter_map(|hint| HeaderValue::from_str(hint).ok()) {
         headers.append(HINT, hint);
     }
+    headers.extend(corrections_header(&facts.corrections));
     headers
+}
+
+fn corrections_header(applied: &[v1::AppliedCorrection]) -> Option<(HeaderName, HeaderValue)> {
+    // Proxies allow a few kilobytes for all headers.
+    let ids = Vec::from_iter(applied.iter().flat_map(|applied| &applied.ids).map(String::as_str).take(100));
+    Some((CORRECTIONS, HeaderValue::from_str(&ids.join(",")).ok().filter(|ids| !ids.is_empty())?))
 }
 
 /// Parses a query in JSON. Errors name the field, and the position in the body.

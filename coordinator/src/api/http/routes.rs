@@ -22,6 +22,7 @@ pub(super) fn all(app: &Arc<AppState>, extensions: Routes) -> Routes {
         .merge(plans())
         .merge(single_events())
         .merge(site_records::routes())
+        .merge(super::settings::routes())
         .with_state(Arc::clone(app));
     api.merge(checks(app)).merge(extensions).merge(process().with_state(Arc::clone(app)))
 }

@@ -7,9 +7,12 @@ mod goals;
 mod notes;
 mod shared_links;
 
+pub(super) use shared_links::{new_secret, random_bytes};
+
 use super::AppState;
 use super::body::read_body_within;
 use super::params::{Pairs, set_once};
+use crate::api::extension::FixedKind;
 use crate::cluster::fanout::Deadline;
 use crate::query::sites::list_sites;
 use axum::extract::State;
@@ -20,6 +23,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::canonical;
+use tidemark_model::owner::Role;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Requirement};
 use tidemark_server::http_error::ApiError;
@@ -28,7 +32,7 @@ use tidemark_server::routes::{Content, Field, Route, Routes, Shape};
 
 const MAX_CHARACTERS: usize = 120;
 const MAX_BODY_BYTES: usize = 4 << 10;
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const SITES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Body of a `POST`, with the rules of its kind of records.
@@ -68,8 +72,8 @@ fn declare<R: NewRecord>(
 ) -> Routes<Arc<AppState>> {
     let [list, add, remove] = [
         Route::get(path, Requirement::QUERY, list),
-        Route::post(path, Requirement::QUERY, add).body(&[Content::Json(R::REQUEST)]),
-        Route::delete(path, Requirement::QUERY, remove).parameters(&[Field::required("id", Shape::Text)]),
+        Route::post(path, Requirement::EDITOR, add).body(&[Content::Json(R::REQUEST)]),
+        Route::delete(path, Requirement::EDITOR, remove).parameters(&[Field::required("id", Shape::Text)]),
     ]
     .map(|route| {
         route.manual(manual).parameters(&[Field::SITE]).reply(200, &[Content::Json(R::REPLY)]).asks_nodes()
@@ -93,15 +97,12 @@ async fn post<R: NewRecord>(
     body: RequestBody,
 ) -> Result<Json<Value>, ApiError> {
     let site = permitted_site(Pairs::of(&uri)?.into_iter().collect(), &caller)?;
+    caller.may_act(Role::Editor, &site)?;
     let body = read_body_within(MAX_BODY_BYTES, body, BODY_TIMEOUT).await?;
     let record: R = serde_json::from_slice(&body)
         .map_err(|error| ApiError::invalid(format!("{error}: send a {} like {}", R::NOUN, R::EXAMPLE)))?;
     let record = record.check(&app, &site)?;
-    // Otherwise a token for all sites could fill the store with the records of made-up ones.
-    let listing = list_sites(&app.peers, &caller, Deadline::after(SITES_TIMEOUT)).await;
-    if listing.complete && !listing.sites.contains(&site) {
-        return Err(ApiError::invalid_field("site", "has no events: check its spelling"));
-    }
+    check_known(&app, &caller, &site).await?;
     R::exchange(&app, &caller, site, Some(record), None).await.map(Json)
 }
 
@@ -112,10 +113,25 @@ async fn delete<R: NewRecord>(
 ) -> Result<Json<Value>, ApiError> {
     let (ids, others): (Vec<_>, Vec<_>) = Pairs::of(&uri)?.into_iter().partition(|(name, _)| name == "id");
     let site = permitted_site(others, &caller)?;
+    caller.may_act(Role::Editor, &site)?;
     let [(_, id)] = ids.as_slice() else {
         return Err(ApiError::invalid_field("id", format!("is needed once: give the id of a {}", R::NOUN)));
     };
     R::exchange(&app, &caller, site, None, Some(id.clone())).await.map(Json)
+}
+
+/// Refuses a site that has no events, and was not added. Otherwise a token for all sites could fill the store with the records of made-up ones.
+pub(super) async fn check_known(app: &AppState, caller: &Caller, site: &str) -> Result<(), ApiError> {
+    let is_fixed =
+        app.fixed_settings.iter().any(|fixed| fixed.kind == FixedKind::Site && fixed.sites == [site]);
+    if is_fixed || app.queries.followed().settings.sites().any(|(added, _)| added == site) {
+        return Ok(());
+    }
+    let listing = list_sites(&app.peers, caller, Deadline::after(SITES_TIMEOUT)).await;
+    if listing.complete && listing.sites.iter().all(|listed| listed != site) {
+        return Err(ApiError::invalid_field("site", "has no events: check its spelling"));
+    }
+    Ok(())
 }
 
 pub(super) fn permitted_site(pairs: Vec<(String, String)>, caller: &Caller) -> Result<String, ApiError> {
@@ -133,7 +149,7 @@ pub(super) fn permitted_site(pairs: Vec<(String, String)>, caller: &Caller) -> R
 }
 
 /// Returns a short text without the spaces around it.
-fn short_line(field: &str, noun: &str, text: &str) -> Result<String, ApiError> {
+pub(super) fn short_line(field: &str, noun: &str, text: &str) -> Result<String, ApiError> {
     let text = text.trim();
     if text.is_empty() || text.chars().count() > MAX_CHARACTERS || text.contains(char::is_control) {
         let message = format!("is not a {noun}: give one line of 1 to {MAX_CHARACTERS} characters");

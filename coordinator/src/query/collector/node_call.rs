@@ -73,6 +73,7 @@ impl PartialCollector<'_> {
             sought_pages: self.query.sought_pages.clone(),
             stage: stage.into(),
             shortlist,
+            corrections: self.query.corrections_to_wire(),
             explain: Step::current().is_recorded(),
             is_for_link: self.job.is_for_link(),
             snapshot: self.job.snapshot(),
@@ -194,6 +195,9 @@ impl Question {
             None if outcome.over_limit.is_empty() => return Ok(Outcome::Failed),
             None => return Ok(Outcome::OverLimit(outcome.over_limit)),
         };
+        if self.request.corrections.is_some() && !reply.is_corrected {
+            return Err(NodeFailure::new("cannot apply corrections: upgrade it"));
+        }
         if reply.unchanged {
             let known = self
                 .known(request)

@@ -65,6 +65,11 @@ impl LiveQuery {
         asker: &Asker,
         sources: &[&v1::Answer],
     ) -> Result<NextAnswer, AnswerError> {
+        if self.checked.settings_digest != Some(asker.settings_digest(self.checked.site().name())) {
+            self.clear();
+            // All ranges are read again, as for a first answer.
+            self.is_loading = true;
+        }
         let asker = asker.repeating(&self.repeats, self.is_loading);
         if let Some(labels) = self.labels.as_mut().filter(|labels| labels.shown.is_due()) {
             labels.clear();
@@ -83,6 +88,9 @@ impl LiveQuery {
                 None => asker.repeat_soon(),
             }
             labels.needs_polling = self.repeats.needs_polling.swap(false, Ordering::Relaxed);
+        }
+        if let Some(answer) = &mut next {
+            asker.note_corrections(&self.checked.plan, &mut answer.value.facts);
         }
         Ok(next)
     }

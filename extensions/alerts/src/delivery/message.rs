@@ -9,6 +9,7 @@ use crate::config::AlertConfig;
 use crate::detection::incident::{Direction, Incident};
 use crate::detection::outbox::IncidentReport;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use tidemark_coordinator::{isolated, readable_url};
 use tidemark_model::data::calendar::{ALL_SITES, Calendar};
 use tidemark_model::data::digits::thousands;
@@ -53,6 +54,16 @@ impl AlertMessage {
             json.extend(details);
         }
         Self { id, at, title, lines, json, html: None, slack_blocks: None }
+    }
+
+    /// Names the owner's corrections that have changed the numbers.
+    pub(crate) fn with_corrections(mut self, sentences: &BTreeSet<String>) -> Self {
+        if !sentences.is_empty() {
+            self.lines.extend(sentences.iter().cloned());
+            self.json["text"] = self.text().into();
+            self.json["corrections"] = json!(sentences);
+        }
+        self
     }
 
     pub(crate) fn text(&self) -> String {

@@ -42,6 +42,15 @@ pub(crate) struct SendError {
     pub(crate) is_final: bool,
 }
 
+/// Permits of the queues that send to one server.
+pub(crate) struct Connections(Arc<Semaphore>);
+
+impl Default for Connections {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(MAX_CONNECTIONS)))
+    }
+}
+
 /// Queue of one destination, or of one mailbox.
 pub(crate) struct DeliveryQueue {
     alert: String,
@@ -60,17 +69,18 @@ impl DeliveryQueue {
     pub(crate) fn start(
         alert: &AlertConfig,
         destination: &Destination,
+        Connections(connections): &Connections,
         metrics: &AlertMetrics,
         shutdown: &CancellationToken,
     ) -> Result<Vec<Self>, AlertError> {
         let senders = Sender::all_of(destination).map_err(|message| alert.error(message))?;
-        let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+
         let start = |sender| {
             let (waiting, messages) = mpsc::channel(MAX_WAITING);
             let delivery = Delivery {
                 alert: alert.name.clone(),
                 sender,
-                connections: Arc::clone(&connections),
+                connections: Arc::clone(connections),
                 metrics: metrics.clone(),
             };
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(delivery.run(messages)));

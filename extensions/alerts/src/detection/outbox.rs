@@ -28,7 +28,7 @@ const MAX_WAITING: usize = 1_000;
 /// Queue of the incidents of an alert.
 #[derive(Debug)]
 pub struct Outbox {
-    calendar: Calendar,
+    pub(crate) calendar: Calendar,
     quiet: Option<QuietHours>,
     waiting: BTreeMap<IncidentId, Incident>,
     left_out: u64,

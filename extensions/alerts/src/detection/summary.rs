@@ -1,6 +1,6 @@
-//! Daily and weekly summaries.
+//! Daily, weekly and monthly summaries.
 //!
-//! Owns: the day or week that a summary covers, and the time at which it is due.
+//! Owns: the period that a summary covers, and the time at which it is due.
 //! Does not own: its numbers and its message.
 
 use std::str::FromStr;
@@ -18,11 +18,13 @@ pub enum SummaryInterval {
     Daily,
     /// The week before.
     Weekly,
+    /// The month before.
+    Monthly,
 }
 
 /// Error of an interval.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not an interval of summaries: give daily or weekly")]
+#[error("{0:?} is not an interval of summaries: give daily, weekly or monthly")]
 pub struct SummaryIntervalError(String);
 
 impl FromStr for SummaryInterval {
@@ -32,12 +34,13 @@ impl FromStr for SummaryInterval {
         match text {
             "daily" => Ok(Self::Daily),
             "weekly" => Ok(Self::Weekly),
+            "monthly" => Ok(Self::Monthly),
             _ => Err(SummaryIntervalError(text.to_owned())),
         }
     }
 }
 
-/// Day or week of a summary.
+/// Day, week or month of a summary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SummaryPeriod {
     /// Start of the period.
@@ -52,6 +55,7 @@ impl SummaryInterval {
         match self {
             Self::Daily => "daily",
             Self::Weekly => "weekly",
+            Self::Monthly => "monthly",
         }
     }
 
@@ -59,6 +63,7 @@ impl SummaryInterval {
         match self {
             Self::Daily => Granularity::Day,
             Self::Weekly => Granularity::Week,
+            Self::Monthly => Granularity::Month,
         }
     }
 
@@ -109,6 +114,14 @@ mod tests {
     fn the_summary_of_a_week_covers_the_week_before() {
         let week = SummaryInterval::Weekly.last_due(at("2026-12-23T10:00:00Z"), &Calendar::default());
         assert_eq!(week, SummaryPeriod { from: at("2026-12-14T00:00:00Z"), to: at("2026-12-21T00:00:00Z") });
-        assert!("monthly".parse::<SummaryInterval>().is_err());
+        assert!("yearly".parse::<SummaryInterval>().is_err());
+    }
+
+    #[test]
+    fn the_summary_of_a_month_is_due_on_the_first_of_the_next() {
+        let [early, due] = ["2027-03-01T07:59:00Z", "2027-03-01T08:00:00Z"]
+            .map(|now| SummaryInterval::Monthly.last_due(at(now), &Calendar::default()));
+        assert_eq!(due, SummaryPeriod { from: at("2027-02-01T00:00:00Z"), to: at("2027-03-01T00:00:00Z") });
+        assert_eq!(early.to, due.from);
     }
 }

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
+use tidemark_model::owner::correction::sentence;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tokio::time::sleep;
@@ -76,6 +77,15 @@ impl<'a> Row<'a> {
     fn cell(self, column: &str) -> Option<&'a Kind> {
         self.values.get(self.columns.iter().position(|name| name == column)?)?.kind.as_ref()
     }
+}
+
+/// Returns a sentence for each correction that has changed an answer.
+pub(crate) fn corrections(answer: &v1::Answer) -> impl Iterator<Item = String> {
+    answer
+        .facts
+        .iter()
+        .flat_map(|facts| &facts.corrections)
+        .map(|applied| format!("{}.", sentence(applied).trim_end_matches('.')))
 }
 
 pub(crate) fn one_of(dimension: &str, values: Vec<String>) -> v1::Filter {

@@ -6,6 +6,7 @@
 //! Recent views are read like a live query: nodes send only what has changed. Incomplete answers are errors, because missing views would look
 //! like fewer views.
 
+use super::rows::corrections;
 use crate::config::VIEWS;
 use crate::detection::counts::Sample;
 use std::collections::HashMap;
@@ -41,22 +42,31 @@ pub(crate) struct ViewsReader {
     queries: CoordinatorApi,
     site: String,
     dimension: String,
-    calendar: Calendar,
+    /// Corrections of the days that the usual comes from.
+    past_corrections: Vec<String>,
     cache: RefreshCache,
     /// Last answer about the last minutes. It stays valid until nodes report a change.
     last: v1::Answer,
 }
 
 impl ViewsReader {
-    pub(crate) fn new(queries: CoordinatorApi, site: &str, dimension: &str, calendar: Calendar) -> Self {
+    pub(crate) fn new(queries: CoordinatorApi, site: &str, dimension: &str) -> Self {
         Self {
             queries,
             site: site.to_owned(),
             dimension: dimension.to_owned(),
-            calendar,
+            past_corrections: Vec::new(),
             cache: RefreshCache::default(),
             last: v1::Answer::default(),
         }
+    }
+
+    fn calendar(&self) -> Calendar {
+        self.queries.calendar(&self.site)
+    }
+
+    pub(crate) fn corrections(&self) -> impl Iterator<Item = String> {
+        corrections(&self.last).chain(self.past_corrections.clone())
     }
 
     fn query(&self, from: EventTime, to: EventTime) -> v1::Query {
@@ -94,11 +104,11 @@ impl ViewsReader {
     }
 
     /// Returns the views of the last days around this time of the day, and those of the same weekday in former weeks.
-    pub(crate) async fn past(&self) -> Result<Past, ReadError> {
+    pub(crate) async fn past(&mut self) -> Result<Past, ReadError> {
         let now = self.queries.now();
         let mut past = Past { length: PAST_LENGTH, ..Past::default() };
         for (hour, days) in past.hours.iter_mut().zip(1..) {
-            let middle = BucketStart::containing(self.calendar.add_days(now, -days)).time();
+            let middle = BucketStart::containing(self.calendar().add_days(now, -days)).time();
             let query = self.query(middle.minus(PAST_LENGTH / 2), middle.plus(PAST_LENGTH / 2));
             *hour = counts_at(&self.answer(query).await?, None);
         }
@@ -108,6 +118,7 @@ impl ViewsReader {
             ..self.query(self.day(now, 7 * WEEKS), self.day(now, 0))
         };
         let days = self.answer(days).await?;
+        self.past_corrections = corrections(&days).collect();
         let views_of = |week: i64| counts_at(&days, Some(self.day(now, 7 * week))).total();
         past.weekdays = (1..=WEEKS).map(views_of).collect();
         Ok(past)
@@ -132,8 +143,8 @@ impl ViewsReader {
 
     /// Returns the first moment of the day some days ago.
     fn day(&self, now: EventTime, days_ago: i64) -> EventTime {
-        let day = self.calendar.add_days(now, -days_ago);
-        self.calendar.step_start(Granularity::Day, BucketStart::containing(day)).time()
+        let day = self.calendar().add_days(now, -days_ago);
+        self.calendar().step_start(Granularity::Day, BucketStart::containing(day)).time()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Daily and weekly summaries of a site.
+//! Daily, weekly and monthly summaries of a site.
 //!
 //! Owns: the content of a summary, and its JSON.
 //! Does not own: the time at which it is due (`detection::summary`).
@@ -10,7 +10,9 @@
 
 mod forms;
 mod goal;
+mod imported;
 mod read;
+pub(crate) mod schedule;
 #[cfg(test)]
 mod tests;
 mod wording;
@@ -20,8 +22,10 @@ use crate::delivery::message::AlertMessage;
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::reading::pages;
 use goal::GoalSummary;
+use imported::ImportedDays;
 use reqwest::Url;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 use tidemark_model::data::calendar::{ALL_SITES, Calendar};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::usual::Verdict;
@@ -43,8 +47,11 @@ pub(crate) struct Summary {
     changes: Vec<(&'static str, Compared)>,
     /// Earlier weeks whose period was counted in full; `None` if they were not compared, because data is missing.
     weeks: Option<u64>,
-    is_last_week_counted: bool,
+    is_earlier_counted: bool,
     is_complete: bool,
+    imported: Option<ImportedDays>,
+    /// A sentence for each correction that has changed a number.
+    corrections: BTreeSet<String>,
 }
 
 /// Number of the period, beside those of earlier weeks.
@@ -53,7 +60,8 @@ struct Compared {
     /// Measure, or value of a dimension.
     name: String,
     value: u64,
-    week_earlier: Option<u64>,
+    /// Number of a week before, or for a month that of the month before.
+    earlier: Option<u64>,
     usual: Option<Usual>,
 }
 
@@ -119,17 +127,19 @@ impl Summary {
     }
 
     fn details(&self, dashboard: Option<&Url>, occasion: Occasion) -> Value {
+        let earlier =
+            if self.interval == SummaryInterval::Monthly { "aMonthEarlier" } else { "aWeekEarlier" };
         let mut totals = Map::new();
         for total in &self.totals {
             let numbers = json!({
-                "value": total.value, "aWeekEarlier": total.week_earlier,
+                "value": total.value, earlier: total.earlier,
                 "usual": total.median(), "verdict": total.verdict(),
             });
             totals.insert(total.name.clone(), numbers);
         }
         let entry = |TopEntry { views, headline, median }: &TopEntry| {
             json!({
-                group(&self.site): views.name, "views": views.value, "aWeekEarlier": views.week_earlier,
+                group(&self.site): views.name, "views": views.value, earlier: views.earlier,
                 "usual": median, "verdict": views.verdict(), "title": headline,
                 "link": self.entry_link(&views.name, dashboard).map(String::from),
             })
@@ -150,6 +160,8 @@ impl Summary {
             "changes": self.changes.iter().map(change).collect::<Vec<_>>(),
             "goal": self.goal.as_ref().map(goal_details),
             "earlierWeeks": self.weeks,
+            "imported": self.imported.as_ref().map(ImportedDays::details),
+            "corrections": self.corrections,
             "link": dashboard.map(|dashboard| String::from(self.dashboard_link(dashboard, &self.site))),
             "test": occasion == Occasion::Test,
         })

@@ -6,11 +6,12 @@
 //! The period is asked for by itself first, so that a summary has its numbers even if earlier weeks cannot be read.
 
 use super::goal::GoalSummary;
+use super::imported::ImportedDays;
 use super::{Compared, Summary, TopEntry, Usual, group};
 use crate::config::{VIEWS, VISITORS};
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::reading::pages::{self, HEADLINE, TITLE};
-use crate::reading::rows::{Row, Rows, one_of};
+use crate::reading::rows::{Row, Rows, corrections, one_of};
 use crate::reading::views::ReadError;
 use std::cmp::Reverse;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
@@ -21,7 +22,7 @@ use tidemark_model::usual::{Part, STORY_COLUMNS, USUAL, Verdict};
 use tidemark_proto::v1;
 
 /// Pages or sites in a summary.
-const TOP: u32 = 10;
+pub(super) const TOP: u32 = 10;
 /// Dimensions whose changes are told, if the schema has them.
 const DIMENSIONS: [&str; 2] = ["source", "section"];
 /// Changes of one dimension.
@@ -55,7 +56,8 @@ impl Summary {
             tracing::warn!(site, %error, "cannot read the goal for a summary");
             None
         });
-        let entries = top.iter().map(|row| TopEntry {
+        let imported = ImportedDays::read(api, &query).await;
+        let entries = top.iter().filter(|row| row.count(VIEWS) > 0).map(|row| TopEntry {
             views: Compared::new(row.text(group(site)), row.count(VIEWS)),
             headline: pages::headline(row.text(HEADLINE)),
             median: None,
@@ -70,8 +72,10 @@ impl Summary {
             goal,
             changes: Vec::new(),
             weeks: None,
-            is_last_week_counted: false,
-            is_complete: totals.is_complete() && top.is_complete(),
+            is_earlier_counted: false,
+            is_complete: totals.is_complete() && top.is_complete() && imported.is_ok(),
+            imported: imported.unwrap_or_default(),
+            corrections: corrections(&top.0).collect(),
         };
         if !summary.is_complete {
             return Ok(summary);
@@ -86,14 +90,18 @@ impl Summary {
     }
 
     async fn compare(mut self, api: &CoordinatorApi, totals: &v1::Query) -> Result<Self, ReadError> {
+        if self.interval == SummaryInterval::Monthly {
+            return self.compare_month(api, totals).await;
+        }
         let usual = ask_versus(api, totals, USUAL).await?;
+        self.corrections.extend(corrections(&usual.0));
         let last_week = ask_versus(api, totals, "week").await?;
         for total in &mut self.totals {
-            total.week_earlier = Some(last_week.total(&format!("versus.{}", total.name)));
+            total.earlier = Some(last_week.total(&format!("versus.{}", total.name)));
             total.usual = usual.iter().next().and_then(|row| Usual::read(row, &total.name));
         }
         self.weeks = Some(usual.total(&Part::Samples.column(VIEWS)));
-        self.is_last_week_counted = last_week.0.facts.is_some_and(|facts| !facts.versus_hardly_counted);
+        self.is_earlier_counted = last_week.0.facts.is_some_and(|facts| !facts.versus_hardly_counted);
         self.compare_top(api, totals).await?;
         let site_views = usual.total(VIEWS);
         for dimension in DIMENSIONS {
@@ -111,6 +119,22 @@ impl Summary {
         Ok(self)
     }
 
+    /// Months differ in their lengths and weekdays, so they have no usual.
+    async fn compare_month(mut self, api: &CoordinatorApi, totals: &v1::Query) -> Result<Self, ReadError> {
+        let SummaryPeriod { from, to } = self.interval.last_ended(self.period.from, &self.calendar);
+        let before =
+            ask_versus(api, &v1::Query { from: from.to_string(), to: to.to_string(), ..totals.clone() }, "")
+                .await?;
+        for total in &mut self.totals {
+            total.earlier = Some(before.total(&total.name));
+        }
+        if let Some(goal) = &mut self.goal {
+            goal.total.usual = None;
+        }
+        self.corrections.extend(corrections(&before.0));
+        Ok(Self { weeks: Some(0), is_earlier_counted: true, ..self })
+    }
+
     async fn compare_top(&mut self, api: &CoordinatorApi, totals: &v1::Query) -> Result<(), ReadError> {
         if self.top.is_empty() {
             return Ok(());
@@ -125,7 +149,7 @@ impl Summary {
         let weeks = ask_versus(api, &list, USUAL).await?;
         for TopEntry { views, median, .. } in &mut self.top {
             *median = weeks.find(field, &views.name).and_then(|row| row.number(&Part::Usual.column(VIEWS)));
-            views.week_earlier = last_week.find(field, &views.name).map(|row| row.count("versus.views"));
+            views.earlier = last_week.find(field, &views.name).map(|row| row.count("versus.views"));
             views.usual = usual.find(field, &views.name).and_then(|row| Usual::read(row, VIEWS));
         }
         Ok(())
@@ -134,7 +158,7 @@ impl Summary {
 
 impl Compared {
     pub(super) fn new(name: &str, value: u64) -> Self {
-        Self { name: name.to_owned(), value, week_earlier: None, usual: None }
+        Self { name: name.to_owned(), value, earlier: None, usual: None }
     }
 }
 

@@ -10,7 +10,7 @@ fn at(text: &str) -> EventTime {
 }
 
 fn compared(name: &str, value: u64, usual: Option<Usual>) -> Compared {
-    Compared { name: name.to_owned(), value, week_earlier: Some(1_500), usual }
+    Compared { name: name.to_owned(), value, earlier: Some(1_500), usual }
 }
 
 fn usual(median: u64, verdict: &str) -> Usual {
@@ -34,8 +34,10 @@ fn monday(usual: Option<Usual>) -> Summary {
         goal: None,
         changes: Vec::new(),
         weeks: Some(if usual.is_some() { 4 } else { 2 }),
-        is_last_week_counted: usual.is_some(),
+        is_earlier_counted: usual.is_some(),
         is_complete: true,
+        imported: None,
+        corrections: BTreeSet::new(),
     }
 }
 
@@ -61,7 +63,7 @@ fn a_day_is_compared_with_the_usual_and_says_if_there_are_too_few_weeks() {
         (monday(Some(usual(100, "better"))), ", better than usual (× 12)", "No source or section stood out."),
         (monday(Some(usual(100, ""))), "", "4 earlier Mondays"),
         (
-            Summary { is_last_week_counted: true, ..monday(None) },
+            Summary { is_earlier_counted: true, ..monday(None) },
             ", after 1,500 a week before",
             "3 earlier Mondays that were counted in full (2 so far).",
         ),

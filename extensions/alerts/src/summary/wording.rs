@@ -67,6 +67,7 @@ impl Wording {
                 let [first, last] = [from, summary.last_day()].map(|time| day(summary, time, "%-d %B"));
                 (format!("{first} to {last}"), "Open this week in the dashboard")
             }
+            SummaryInterval::Monthly => (day(summary, from, "%B %Y"), "Open this month in the dashboard"),
         };
         let total = |total: &Compared| Line {
             label: String::new(),
@@ -75,10 +76,16 @@ impl Wording {
             comparison: if total.usual.is_some() {
                 against_usual(total)
             } else {
-                against_last_week(total).filter(|_| summary.is_last_week_counted)
+                against_earlier(total, summary.interval).filter(|_| summary.is_earlier_counted)
             },
         };
-        let totals: Vec<Line> = summary.totals.iter().map(total).collect();
+        let mut totals: Vec<Line> = summary.totals.iter().map(total).collect();
+        if let Some(imported) = &summary.imported {
+            if summary.top.is_empty() {
+                totals.clear();
+            }
+            totals.push(total(&Compared::new("imported views", imported.views)));
+        }
         let caveat = if summary.is_complete { "" } else { " (incomplete)" };
         let views = totals.first().map(Line::numbers).unwrap_or_default();
         Self {
@@ -87,7 +94,7 @@ impl Wording {
             period,
             totals,
             lists: lists(summary, dashboard),
-            remarks: remarks(summary),
+            remarks: summary.corrections.iter().cloned().chain(remarks(summary)).collect(),
             dashboard: dashboard.map(|url| (dashboard_label, summary.dashboard_link(url, &summary.site))),
         }
     }
@@ -114,9 +121,13 @@ fn lists(summary: &Summary, dashboard: Option<&Url>) -> Vec<List> {
         let label = if *dimension == "source" { format!("From {name}") } else { format!("Section {name}") };
         line(label, None, views)
     });
+    let imported = summary.imported.iter().flat_map(|imported| &imported.pages).map(|(url, views)| {
+        line(printable("url", url), summary.entry_link(url, dashboard), &Compared::new(url, *views))
+    });
     let heading = if summary.site == ALL_SITES { "Sites" } else { "Most read" };
     let lists = [
         List { heading, lines: top.collect() },
+        List { heading: "Most read on imported days", lines: imported.collect() },
         List { heading: "Goal", lines: goal_lines(summary) },
         List { heading: "What changed", lines: changes.collect() },
     ];
@@ -146,7 +157,8 @@ fn goal_lines(summary: &Summary) -> Vec<Line> {
 fn remarks(summary: &Summary) -> Vec<String> {
     let unit = match summary.interval {
         SummaryInterval::Daily => day(summary, summary.period.from, "%A"),
-        SummaryInterval::Weekly => "week".to_owned(),
+        SummaryInterval::Monthly if summary.is_final() => return Vec::new(),
+        SummaryInterval::Weekly | SummaryInterval::Monthly => "week".to_owned(),
     };
     let mut remarks = Vec::new();
     let has_usual = summary.totals.iter().any(|total| total.usual.is_some());
@@ -195,9 +207,10 @@ fn against_usual(number: &Compared) -> Option<Comparison> {
     Some(Comparison { verdict: Some(verdict), words })
 }
 
-fn against_last_week(number: &Compared) -> Option<Comparison> {
-    let earlier = number.week_earlier.filter(|&earlier| earlier > 0)?;
-    Some(Comparison { verdict: None, words: format!("after {} a week before", thousands(earlier)) })
+fn against_earlier(number: &Compared, interval: SummaryInterval) -> Option<Comparison> {
+    let unit = if interval == SummaryInterval::Monthly { "month" } else { "week" };
+    let earlier = number.earlier.filter(|&earlier| earlier > 0)?;
+    Some(Comparison { verdict: None, words: format!("after {} a {unit} before", thousands(earlier)) })
 }
 
 /// Formats the difference from the median, unless it rounds to 0%.

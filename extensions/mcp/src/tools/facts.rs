@@ -27,6 +27,7 @@ pub(super) struct Facts {
     versus_until: Option<String>,
     versus_hardly_counted: bool,
     hints: Vec<String>,
+    corrections: Vec<Correction>,
     rejected: u64,
     timezone: String,
     other_days: Vec<IgnoredAny>,
@@ -37,6 +38,11 @@ pub(super) struct Facts {
 struct MissingPart {
     node: String,
     reason: String,
+}
+
+#[derive(Debug, Deserialize)]
+struct Correction {
+    summary: String,
 }
 
 impl Facts {
@@ -54,6 +60,11 @@ impl Facts {
     pub(super) fn notes(&self, has_rows: bool) -> Vec<String> {
         let mut notes = vec![self.completeness()];
         notes.extend(self.hints.iter().map(|hint| format!("HINT: {hint}")));
+        notes.extend(
+            self.corrections
+                .iter()
+                .map(|correction| format!("CORRECTED by the owner: {}.", correction.summary)),
+        );
         if self.versus_hardly_counted {
             notes.push(
                 "NO BASIS: the site was hardly counted in the earlier period. Do not report a change."

@@ -54,6 +54,8 @@ const MEASURES: &[(&str, &str)] = &[
     ("read_depth", "mean part of a story that its readers saw, from 0 to 100"),
     ("depth_gains", "percent of their pages that readers saw, in total"),
     ("depth_views", "views whose depth was measured"),
+    ("imported_views", "views that another product counted, not part of views"),
+    ("imported_visitors", "its visitors, added up over pages and days"),
     ("shares", "times that a page was shared"),
     ("link_clicks", "clicks on links"),
     ("revenue_cents", "revenue in the smallest unit of its currency; group by currency"),

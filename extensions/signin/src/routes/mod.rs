@@ -12,6 +12,7 @@ use crate::authenticator::Authenticator;
 use axum::http::header::CACHE_CONTROL;
 use axum::http::{HeaderMap, HeaderValue};
 use std::sync::Arc;
+use tidemark_coordinator::CoordinatorApi;
 use tidemark_server::access::Requirement;
 use tidemark_server::access::keyring::TokenRejection;
 use tidemark_server::access::sessions::SessionRejection;
@@ -52,6 +53,18 @@ pub(crate) fn all(authenticator: Arc<Authenticator>) -> Routes {
         .merge(oidc::routes(authenticator))
 }
 
+pub(crate) fn invitations(authenticator: Arc<Authenticator>, api: CoordinatorApi) -> Routes {
+    const INVITATION: Shape =
+        Object("Invitation", &[Field::required("secret", Text), Field::optional("name", Text)]);
+    let route = Route::post("/session-by-link", Requirement::Open, "Sign in with an invitation, once")
+        .manual("owners.md#over-http")
+        .body(&[Content::Json(INVITATION)])
+        .reply(204, &[])
+        .errors(&[401, 403])
+        .asks_nodes();
+    Routes::default().route(route, session::join).with_state((authenticator, api))
+}
+
 /// Returns the headers of a response that is for one browser only.
 fn uncached() -> HeaderMap {
     HeaderMap::from_iter([(CACHE_CONTROL, HeaderValue::from_static("no-store"))])
@@ -82,6 +95,7 @@ impl Problem {
             SessionRejection::Token(TokenRejection::Unknown) => Some(Self::UnknownToken),
             SessionRejection::Token(TokenRejection::Revoked) => Some(Self::RevokedToken),
             SessionRejection::Token(TokenRejection::Expired) => Some(Self::ExpiredToken),
+            SessionRejection::Token(TokenRejection::Unconfirmed) => Some(Self::UnconfirmedSession),
             SessionRejection::Ended => Some(Self::EndedSession),
             SessionRejection::OtherOrigin => Some(Self::OtherOrigin),
             SessionRejection::NoGroup => Some(Self::NoGroup),

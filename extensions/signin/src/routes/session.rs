@@ -17,6 +17,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_coordinator::CoordinatorApi;
 use tidemark_coordinator::read_body_within;
 use tidemark_server::access::sessions::SessionRejection;
 use tidemark_server::access::token::Scope;
@@ -91,12 +92,49 @@ pub(super) async fn post(
         let message = "the token has neither the scope query nor events: use one that has";
         return Err(ApiError::new(StatusCode::FORBIDDEN, Problem::TokenWithoutNumbers.name(), message));
     }
+    tracing::info!(token = %grant.id, "signed in");
+    begin(&authenticator, &request, token.to_owned())
+}
+
+#[derive(Deserialize)]
+struct Invitation {
+    secret: String,
+    #[serde(default)]
+    name: String,
+}
+
+pub(super) async fn join(
+    State((authenticator, api)): State<(Arc<Authenticator>, CoordinatorApi)>,
+    request: Parts,
+    body: RequestBody,
+) -> Result<(StatusCode, HeaderMap), ApiError> {
+    check_origin(&request)?;
+    if authenticator.tokens.is_open() {
+        return Err(ApiError::new(
+            StatusCode::FORBIDDEN,
+            "no_sign_in",
+            "this coordinator has no sign-in: start it with --tokens",
+        ));
+    }
+    let body = read_body_within(MAX_BODY_BYTES, body, BODY_TIMEOUT).await?;
+    let Invitation { secret, name } = serde_json::from_slice(&body).map_err(|_| {
+        ApiError::invalid_field("secret", r#"send {"secret": "..."} with the end of the link"#)
+    })?;
+    let token = api.join(secret.trim(), &name).await?;
+    tracing::info!("signed in with an invitation");
+    begin(&authenticator, &request, token)
+}
+
+fn begin(
+    authenticator: &Authenticator,
+    request: &Parts,
+    token: String,
+) -> Result<(StatusCode, HeaderMap), ApiError> {
     // Behind a proxy, only the browser knows the scheme.
     let is_plain =
         request.headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"http://"));
     let mut headers = uncached();
-    authenticator.begin(&mut headers, Credential::Token(token.to_owned()), None, !is_plain)?;
-    tracing::info!(token = %grant.id, "signed in");
+    authenticator.begin(&mut headers, Credential::Token(token), None, !is_plain)?;
     Ok((StatusCode::NO_CONTENT, headers))
 }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::owner::Role;
 use tidemark_server::access::caller::Sites;
 use tidemark_server::access::keyring::Keyring;
 use tidemark_server::access::metrics::AccessMetrics;
@@ -113,7 +114,11 @@ fn token(byte: u8) -> Token {
 }
 
 fn config() -> SignInConfig {
-    let group = |site: &str, events| Group { sites: Sites::Named([site.to_owned()].into()), events };
+    let group = |site: &str, events| Group {
+        sites: Sites::Named([site.to_owned()].into()),
+        events,
+        role: Role::Editor,
+    };
     let groups =
         [("editors".to_owned(), group("a.example", false)), ("support".to_owned(), group("b.example", true))];
     let proxy = ProxyConfig {
@@ -435,7 +440,7 @@ async fn two_groups_do_not_add_up_to_events_that_neither_sees() {
 
 #[tokio::test]
 async fn an_asterisk_stands_for_everyone_who_is_signed_in() {
-    let groups = [("*".to_owned(), Group { sites: Sites::All, events: false })].into();
+    let groups = [("*".to_owned(), Group { sites: Sites::All, events: false, role: Role::Editor })].into();
     let coordinator = Cluster::new().start(SignInConfig { groups, ..config() });
     assert!(coordinator.caller("GET /v1/flow", &[("x-user", "ann")]).await.is_ok());
     assert_eq!(coordinator.caller("GET /v1/flow", &[]).await.err(), Some(401));
@@ -466,8 +471,10 @@ async fn an_account_follows_the_table_and_only_the_provider_renews_it() {
 #[tokio::test]
 async fn all_groups_of_the_table_fit_into_a_cookie() {
     let names: Vec<String> = (0..MAX_GROUPS).map(|number| format!("{number:036}")).collect();
-    let groups =
-        names.iter().map(|name| (name.clone(), Group { sites: Sites::All, events: false })).collect();
+    let groups = names
+        .iter()
+        .map(|name| (name.clone(), Group { sites: Sites::All, events: false, role: Role::Editor }))
+        .collect();
     let coordinator = Cluster::new().start(SignInConfig { groups, ..with_provider(|_| String::new()).await });
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     assert!(coordinator.query(&coordinator.account_cookie(&"\u{1f30a}".repeat(80), &names)).await.is_ok());

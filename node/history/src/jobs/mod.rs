@@ -20,6 +20,7 @@
 
 mod context;
 mod coverage;
+mod erase;
 mod error;
 pub mod exported_rows;
 pub mod files;
@@ -36,6 +37,7 @@ pub mod verify;
 
 pub use context::{JobContext, JobSettings};
 pub use coverage::restore_coverage;
+pub use erase::erase;
 pub use error::JobError;
 pub use exported_rows::{five_minute_rows, rows_of_day};
 pub use forget::forget;

@@ -80,6 +80,17 @@ impl v1::edges_server::Edges for EdgeService {
         Ok(Response::new(v1::PublishReply {}))
     }
 
+    async fn list_sites(
+        &self,
+        request: Request<v1::EdgeSitesRequest>,
+    ) -> Result<Response<v1::EdgeSitesReply>, Status> {
+        let caller = Caller::of(request.extensions());
+        let known = self.node.settings.known().filter(|known| known.is_confirmed());
+        let known = known.ok_or_else(|| Status::unavailable("the store does not answer"))?;
+        let sites = known.settings.edge_sites(|site| caller.may(Scope::Ingest, site).is_ok());
+        Ok(Response::new(v1::EdgeSitesReply { sites }))
+    }
+
     async fn poll(&self, request: Request<v1::PollRequest>) -> Result<Response<v1::PollReply>, Status> {
         let caller = Caller::of(request.extensions());
         let mut request = request.into_inner();

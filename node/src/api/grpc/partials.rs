@@ -20,6 +20,7 @@ use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::query::corrections::Corrections;
 use tidemark_model::query::scan::{ScanContext, ranges_of};
 use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::v1::{self, Cause};
@@ -202,6 +203,11 @@ impl Inner {
         let matching = job.run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
         let (removes_parameters, mut query) = matching.await?;
         query.enter_stage(stage, request.shortlist);
+        let is_corrected = request.corrections.is_some();
+        query.correct(
+            Corrections::parse(request.corrections.unwrap_or_default()).map_err(Status::invalid_argument)?,
+        );
+        query.lacks_shards = shards.len() < self.rules.shards.get() as usize;
         schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
         let scan_context = ScanContext {
             share: self.rules.dimension_values / (2 * self.rules.shards.get()),
@@ -217,6 +223,7 @@ impl Inner {
             not_ready: not_ready.clone(),
             removes_parameters,
             knows_stages: true,
+            is_corrected,
             has_derived_order: query.derived_order.is_some(),
             replaced_days: Some(v1::ReplacedDays {
                 before: self.history.newest_replacement(&ranges),

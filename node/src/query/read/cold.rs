@@ -24,6 +24,8 @@ use tidemark_server::explain::Step;
 /// Requests of a pass. Each is made when its table is read, because filters and lists of pages can have megabytes.
 pub(in crate::query) struct ColdRequests {
     pub(super) ctx: Arc<QueryContext>,
+    /// The same for scanning the rows of a table, which has left out the hidden events itself.
+    pub(super) for_rows: Arc<QueryContext>,
     pub(super) pass: ReadPass,
     /// Not set if the pass reads all shards.
     pub(super) shards: Option<ShardSet>,
@@ -73,6 +75,9 @@ impl ColdRequests {
             }
             ReadPass::Winners(winners) => request.pages = winners.page_names(query),
         }
+        if let Some(pages) = request.pages.as_ref().filter(|_| query.group_by.len() == 1) {
+            request.joined.take_if(|joined| !pages.iter().any(|page| joined.joins(page)));
+        }
         request
     }
 }
@@ -103,7 +108,7 @@ impl Reading<'_> {
             }
         }
 
-        let ctx = Arc::clone(self.ctx);
+        let ctx = Arc::clone(&self.cold_requests.for_rows);
         let pass = self.pass.clone();
         let days = days.to_vec();
         // A ranking may wait for the sums that other tables are adding to.

@@ -103,6 +103,8 @@ impl<'a> Life<'a> {
         match operation {
             Operation::Pass(time) => self.cluster.pass_and_kill_merge(time, &mut self.dice)?,
             Operation::Post => self.post()?,
+            Operation::Correct => self.correct()?,
+            Operation::RemoveSite => self.remove_site()?,
             Operation::Publish => self.publish()?,
             Operation::UsualWeeks => self.live_usual_weeks()?,
             Operation::InterruptPost => self.interrupt_post()?,

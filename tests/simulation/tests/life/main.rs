@@ -8,6 +8,7 @@ mod calendar;
 mod cluster;
 mod commands;
 mod comparison;
+mod corrections;
 mod dice;
 mod doors;
 mod life;

@@ -2,6 +2,7 @@
 //! shares no code with the product.
 
 use crate::calendar::{BUCKET, DAY, MINUTE, floor};
+use crate::corrections::Correction;
 use crate::measures::{self, Number};
 use crate::question::{Question, Ranges};
 use crate::stories::{GOAL, question_for_reach};
@@ -23,6 +24,7 @@ pub(crate) struct Counted {
 #[derive(Clone, Default)]
 pub(crate) struct Model {
     pub(crate) events: Vec<Counted>,
+    pub(crate) corrections: Vec<Correction>,
 }
 
 /// Start of a time step, and the values of the groups.
@@ -68,11 +70,13 @@ impl Model {
         now: i64,
     ) -> Option<Rows> {
         let field = |counted: &Counted, name: &str| match name.split_once('.') {
-            Some((page, fact)) => self.fact(&value(&counted.event, page), fact, expired_before),
-            None => Some(value(&counted.event, name)),
+            Some((page, fact)) => {
+                self.fact(&value(&counted.event, page), fact, expired_before).map(|fact| vec![fact])
+            }
+            None => Some(self.spellings(&counted.event, name)),
         };
         let mut groups: BTreeMap<RowKey, Group<'_>> = BTreeMap::new();
-        for counted in &self.events {
+        for counted in self.events.iter().filter(|counted| !self.is_hidden(&counted.event)) {
             let bucket =
                 floor(counted.event.time, if question.granularity == "1m" { MINUTE } else { BUCKET });
             let is_current = ranges.current.contains(&bucket);
@@ -88,7 +92,7 @@ impl Model {
             }
             let mut passes = true;
             for filter in &question.filters {
-                passes &= filter.passes(&field(counted, filter.field)?);
+                passes &= filter.passes(&field(counted, filter.field)?.join("\u{1f}"));
             }
             if !passes {
                 continue;
@@ -96,7 +100,7 @@ impl Model {
             if may_move {
                 return None;
             }
-            let names = question.group_by.iter().map(|name| field(counted, name));
+            let names = question.group_by.iter().map(|name| field(counted, name)?.into_iter().next());
             for names in combinations(&names.collect::<Option<Vec<_>>>()?) {
                 if is_current {
                     groups.entry((ranges.step(bucket), names.clone())).or_default().current.push(counted);
@@ -155,7 +159,7 @@ impl Group<'_> {
 }
 
 /// Returns the value of a field in answers.
-fn value(event: &Event, field: &str) -> String {
+pub(crate) fn value(event: &Event, field: &str) -> String {
     match field {
         "site" => event.site.clone(),
         "url" => event.url.clone(),

@@ -178,6 +178,7 @@ impl Question {
             timezone: self.zone.unwrap_or_default().to_owned(),
             week_start: if self.weeks_start_on_sunday { "sunday" } else { "" }.to_owned(),
             fill: Some(self.fill),
+            uncorrected: false,
         }
     }
 

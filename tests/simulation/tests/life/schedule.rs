@@ -26,6 +26,9 @@ pub(crate) enum Operation {
     Publish,
     /// Five weeks of steady traffic, and a verdict.
     UsualWeeks,
+    /// An owner hides events, and moves a page.
+    Correct,
+    RemoveSite,
     /// The sender gets no reply, and perhaps a member is killed.
     InterruptPost,
     RepeatPost,
@@ -146,7 +149,13 @@ impl Schedule {
         }
         let mut steps: Vec<_> = operations.into_iter().map(|operation| (operation, dice.seed())).collect();
 
-        for operation in [Operation::Publish, Operation::Publish, Operation::Publish, Operation::UsualWeeks] {
+        let always = [
+            &[Operation::Publish; 3][..],
+            &[Operation::UsualWeeks],
+            &[Operation::Correct; 3],
+            &[Operation::RemoveSite],
+        ];
+        for operation in always.concat() {
             steps.insert(dice.index(steps.len()), (operation, dice.seed()));
         }
 

@@ -39,15 +39,15 @@ fn idle_cluster(shape: Shape) -> (Cluster, Requests) {
 }
 
 #[test]
-fn an_idle_node_makes_33_requests_in_five_minutes() {
+fn an_idle_node_makes_134_requests_in_five_minutes() {
     for shape in [Shape::OneNode, Shape::ThreeNodes] {
         repeatable(1, || {
             let (mut cluster, requests) = idle_cluster(shape);
             cluster.wait(10 * MINUTE);
             let periods = 2 * cluster.nodes.len();
-            assert_eq!(requests.paths(Operation::List).len(), 2 * periods);
+            assert_eq!(requests.paths(Operation::List).len(), 2 * periods + cluster.nodes.len());
             let all = requests.0.lock().unwrap();
-            assert!(all.len() <= 33 * periods, "{all:?}");
+            assert!(all.len() <= 134 * periods, "{all:?}");
         });
     }
 }

@@ -1,7 +1,7 @@
 //! Requests to the routes of an OpenAPI description, made from its examples.
 
 use super::{QUIET, request};
-use reqwest::{Method, Url};
+use reqwest::{Method, RequestBuilder, Url};
 use serde_json::{Value, json};
 use std::fmt;
 use tidemark_tests::WAIT_TIMEOUT;
@@ -84,11 +84,14 @@ impl Operation {
         self.query.contains(EXAMPLE_SITE) || self.body.contains(EXAMPLE_SITE)
     }
 
+    pub(super) fn request(&self, site: &str, token: Option<&str>) -> RequestBuilder {
+        let path = format!("{}?{}", self.path, self.query.replace(EXAMPLE_SITE, site));
+        request(&self.server, self.method.clone(), &path, token).body(self.body.replace(EXAMPLE_SITE, site))
+    }
+
     /// Returns the status, and the headers with the body as a text.
     pub(super) async fn send(&self, site: &str, token: Option<&str>) -> (u16, String) {
-        let path = format!("{}?{}", self.path, self.query.replace(EXAMPLE_SITE, site));
-        let request = request(&self.server, self.method.clone(), &path, token);
-        let mut reply = request.body(self.body.replace(EXAMPLE_SITE, site)).send().await.unwrap();
+        let mut reply = self.request(site, token).send().await.unwrap();
         let mut text = format!("{:?}", reply.headers());
         let mut patience = WAIT_TIMEOUT;
         while let Ok(Ok(Some(chunk))) = timeout(patience, reply.chunk()).await {

@@ -103,7 +103,9 @@ impl Schema {
             .into_iter()
             .filter(|default| self.measure(&default.name) != Some(default))
             // Goals define their own sums, so any measure that keeps the value suffices.
-            .filter(|default| default.name != REVENUE || !self.reads_value(REVENUE));
+            .filter(|default| default.name != REVENUE || !self.reads_value(REVENUE))
+            // Only an import needs these, and it names them if they are missing.
+            .filter(|default| !super::IMPORT_MEASURES.contains(&default.name.as_str()));
         dimensions.map(str::to_owned).chain(measures.map(|measure| measure.name)).collect()
     }
 }
@@ -238,7 +240,7 @@ mod tests {
         let free = (MAX_DIMENSIONS - dimensions.len(), MAX_MEASURES - measures.len());
         assert!(add(free.0, free.1).unwrap().missing_defaults().is_empty());
         let last = [dimensions.pop().unwrap(), measures.pop().unwrap().name];
-        assert_eq!(add(free.0 + 1, free.1 + 1).unwrap().missing_defaults(), last);
+        assert_eq!(add(free.0 + 1, free.1 + 1).unwrap().missing_defaults(), last[..1]);
         assert_eq!(defaults().displaced(&add(free.0 + 1, free.1 + 1).unwrap()), last);
         assert!(add(24, 0).unwrap().missing_defaults().is_empty());
         assert!(add(MAX_DIMENSIONS, MAX_MEASURES).is_ok());

@@ -13,8 +13,16 @@ const COPIED_FROM: usize = 6;
 /// Smaller sets that it does not have by chance either.
 const COPIED_SETS: [&[&str]; 2] = [&[VISIT_ENTRY, VISIT_STORY], &["tag", "subdivision", "city", "reader"]];
 /// Default dimensions, values and measures that came after 0.4.0.
-const APPENDED_COLUMNS: [&str; 6] =
-    [LINK_URL, RECENT_STORY, "depth_gain", "depth_start", "depth_gains", "depth_views"];
+const APPENDED_COLUMNS: [&str; 8] = [
+    LINK_URL,
+    RECENT_STORY,
+    "depth_gain",
+    "depth_start",
+    "depth_gains",
+    "depth_views",
+    "imported_views",
+    "imported_visitors",
+];
 
 fn is_later_default(name: &str) -> bool {
     DEFAULT_DIMENSIONS[EARLY_DEFAULTS..].contains(&name)

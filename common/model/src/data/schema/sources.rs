@@ -2,6 +2,7 @@
 //!
 //! Events are the truth: a measure is computed from their kinds and values, whether or not their schema had it. Only totals need the schema.
 
+use super::IMPORT_MEASURES;
 use super::{Measure, Schema};
 use crate::data::web::visits::{VISIT_START, is_mark};
 
@@ -118,7 +119,10 @@ impl Schema {
         let dimensions = dimensions.into_iter().filter(|name| {
             matches!(self.dimension_source(name), DimensionSource::Minute | DimensionSource::More(_))
         });
-        let measures = measures.into_iter().filter(|measure| !self.has_input(measure));
+        // An import is refused without its measures, so events of a schema that lacks them have none.
+        let measures = measures
+            .into_iter()
+            .filter(|measure| !self.has_input(measure) && !IMPORT_MEASURES.contains(&measure.name.as_str()));
         dimensions.chain(measures.map(|measure| measure.name.as_str())).collect()
     }
 }

@@ -83,7 +83,11 @@ impl PageList {
         // A list does not tell if a time had a zone. That matters only near the ends of the range.
         let zone = &query.calendar.timezone;
         let local_range = zone.local_time(range.start)..zone.local_time(range.end);
+        let moved =
+            Vec::from_iter(query.corrections.all_moves().map(|(site, moves)| moves.current_hashes(site)));
         let entries = self.hashes.iter().zip(&self.published).map(|(&hash, &minute)| {
+            let hash =
+                moved.iter().find_map(|hashes| hashes.get(&(hash & !COUNT_BITS))).copied().unwrap_or(hash);
             let time =
                 (minute != Self::UNPUBLISHED).then(|| EventTime::from_unix_ms(i64::from(minute) * MINUTE_MS));
             let count = PageCount::narrowest(time, &range);

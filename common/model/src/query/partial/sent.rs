@@ -97,7 +97,7 @@ impl Ranking {
     fn new(all: &Partial, mut top: Vec<u32>, query: &Query) -> Self {
         top.sort_unstable();
         let mut steps: BTreeMap<u32, (usize, Rank)> = BTreeMap::new();
-        for &row in top.iter().filter(|&&row| !all.is_salted(row, query)) {
+        for &row in top.iter().filter(|&&row| !all.is_spread_row(row, query)) {
             let rank = all.rank(row, query);
             let (rows, last) = steps.entry(all.time[row as usize]).or_insert((0, rank));
             *rows += 1;
@@ -116,7 +116,8 @@ impl Ranking {
 
     fn cuts(&self, all: &Partial, row: u32, query: &Query) -> bool {
         let floor = self.floors.get(&all.time[row as usize]);
-        floor.is_some_and(|&floor| all.is_behind(all.rank(row, query), floor)) && !all.is_salted(row, query)
+        floor.is_some_and(|&floor| all.is_behind(all.rank(row, query), floor))
+            && !all.is_spread_row(row, query)
     }
 
     /// Returns false if the receiver may need a row that has not changed.
@@ -144,9 +145,9 @@ impl Partial {
         other.key.cmp(&one.key).then_with(|| self.compare_groups(one.row, other.row)).is_gt()
     }
 
-    fn is_salted(&self, row: u32, query: &Query) -> bool {
+    fn is_spread_row(&self, row: u32, query: &Query) -> bool {
         let mut urls = query.group_by.iter().zip(&self.groups).filter(|(field, _)| **field == Field::Url);
-        !self.salted_urls.is_empty()
-            && urls.any(|(_, urls)| self.salted_urls.contains(urls.values.get(urls.ids[row as usize])))
+        self.has_spread_rows(query)
+            && urls.any(|(_, urls)| self.is_spread(urls.values.get(urls.ids[row as usize]), query))
     }
 }

@@ -50,9 +50,10 @@ impl<'a> Part<'a> {
         })
     }
 
-    /// Returns true if the part includes the events of all times in its frame.
-    pub(super) fn has_all_times(&self) -> bool {
-        self.period != Period::Active && self.minute.is_none()
+    /// Returns true if the part includes all events that a site has in its frame.
+    pub(super) fn has_all_events(&self, site: &SiteRows<'_>, query: &Query) -> bool {
+        let mut hidden = query.corrections.hidden_at(site.name, self.frame.start().time());
+        self.period != Period::Active && self.minute.is_none() && hidden.next().is_none()
     }
 
     /// Returns the rows of the sites that the query reads.

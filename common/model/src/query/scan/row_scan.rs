@@ -8,7 +8,7 @@ use super::part::{Part, Period, note_facts, parts_of};
 use super::readers;
 use super::result::{ScanContext, ScanResult};
 use super::rows::SiteScan;
-use super::selection::{candidates, passing};
+use super::selection::{candidates, passing, without_hidden};
 use crate::data::allowance::{Allowance, Stopped};
 use crate::data::blocks::hot_keys::salted_urls;
 use crate::data::frames::active::first_interval;
@@ -121,7 +121,7 @@ impl<'a> RowScan<'a> {
             }
             if part.period == Period::Active && readers::can_leave(query) {
                 let _scratch = self.allowance.reserve(site.len() * readers::SCRATCH_BYTES)?;
-                readers::note_leaving(site, query, out)?;
+                readers::note_leaving(&without_hidden(part, Cow::Borrowed(site), query), query, out)?;
             }
             let site = candidates(part, site, query, Some(out), self.allowance);
             for first in (0..site.len()).step_by(ROWS_AT_ONCE) {

@@ -9,6 +9,8 @@ use crate::data::frames::dictionary::{Dictionary, hash_text};
 use crate::data::frames::frame::SiteRows;
 use crate::data::frames::measure::NO_ROW;
 use crate::data::web::canonical::site_name;
+use crate::query::corrections::Moves;
+use crate::query::has_own_pages;
 use crate::query::partial::Partial;
 use crate::query::{Field, Query};
 use smallvec::SmallVec;
@@ -20,6 +22,7 @@ pub(super) struct SiteScan<'a> {
     pub(super) query: &'a Query,
     /// By group of the query. Set for the dimensions that the frame has.
     group_texts: Vec<Option<&'a Dictionary>>,
+    moves: Option<&'a Moves>,
 }
 
 impl<'a> SiteScan<'a> {
@@ -27,7 +30,7 @@ impl<'a> SiteScan<'a> {
         let frame = site.frame;
         let group_texts =
             query.group_by.iter().map(|field| frame.texts(frame.schema.dimension_source(field.dimension()?)));
-        Self { site, query, group_texts: group_texts.collect() }
+        Self { site, query, group_texts: group_texts.collect(), moves: query.corrections.moves(site.name) }
     }
 
     /// Returns the result of `resolve` for each row.
@@ -83,11 +86,14 @@ impl<'a> SiteScan<'a> {
     pub(super) fn key_texts(&self, url: u32, ids: &[u32]) -> impl Iterator<Item = (Cow<'a, str>, u64)> {
         let mut ids = ids.iter();
         self.query.group_by.iter().zip(&self.group_texts).map(move |(field, texts)| {
+            let moves = self.moves.filter(|_| has_own_pages(field));
+            let current = |url| moves.map_or(Cow::Borrowed(url), |moves| moves.current(url));
             let text = match field {
                 Field::Site => site_name(self.site.name),
                 // The page's hash depends on the site, so it does not identify a URL of several sites.
-                Field::Url => url_of(self.site.urls().get(url)).into(),
+                Field::Url => current(url_of(self.site.urls().get(url))),
                 Field::Dimension(_) => match (ids.next().copied().unwrap_or(UNSET_ID), texts) {
+                    (id, Some(texts)) if moves.is_some() => current(texts.get(id)),
                     (id, Some(texts)) => return (texts.get(id).into(), texts.hash_of(id)),
                     (_, None) => "".into(),
                 },

@@ -10,10 +10,14 @@
 use super::part::{Part, Period};
 use super::urls::wanted_urls;
 use crate::data::allowance::Allowance;
+use crate::data::blocks::hot_keys::url_of;
 use crate::data::frames::active::first_interval;
 use crate::data::frames::frame::SiteRows;
+use crate::data::schema::REVENUE;
 use crate::data::schema::{DimensionSource, KIND_FIELD};
 use crate::data::web::visits::is_mark;
+use crate::query::Filter;
+use crate::query::corrections::{AMOUNT_FIELD, HiddenEvents};
 use crate::query::partial::Partial;
 use crate::query::{Field, Predicate, Query};
 use std::borrow::Cow;
@@ -26,6 +30,9 @@ pub(super) fn candidates<'s, 'a>(
     out: Option<&Partial>,
     allowance: &Allowance,
 ) -> Cow<'s, SiteRows<'a>> {
+    if query.corrections.hidden_at(site.name, part.frame.start().time()).any(HiddenEvents::are_all) {
+        return Cow::Owned(site.pick(&[]));
+    }
     let fewer = match wanted_urls(site, query, out, allowance) {
         Some(urls) => (urls.len() < site.urls().len()).then(|| site.of_urls(&urls)),
         None if site.has_totals() => totals(part, site, query).or_else(|| rare_events(site, query)),
@@ -43,7 +50,7 @@ fn totals<'a>(part: &Part<'_>, site: &SiteRows<'a>, query: &Query) -> Option<Sit
         };
         dimensions |= 1 << at;
     }
-    site.totals_by(dimensions, query.definitions()).filter(|_| part.has_all_times())
+    site.totals_by(dimensions, query.definitions()).filter(|_| part.has_all_events(site, query))
 }
 
 fn rare_events<'a>(site: &SiteRows<'a>, query: &Query) -> Option<SiteRows<'a>> {
@@ -78,7 +85,44 @@ pub(super) fn passing<'s, 'a>(
     if query.group_by.iter().any(|field| field.dimension() == Some(KIND_FIELD)) {
         retain_values(&mut rows, KIND_FIELD, &|kind| has_row(kind, query));
     }
+    without_hidden(part, rows, query)
+}
+
+pub(super) fn without_hidden<'s, 'a>(
+    part: &Part<'_>,
+    mut rows: Cow<'s, SiteRows<'a>>,
+    query: &Query,
+) -> Cow<'s, SiteRows<'a>> {
+    for hidden in query.corrections.hidden_at(rows.name, part.frame.start().time()) {
+        let matching = find_hidden(&rows, hidden);
+        if matching.has_rows() {
+            rows = Cow::Owned(rows.without(&matching));
+        }
+    }
     rows
+}
+
+fn find_hidden<'s, 'a>(rows: &'s SiteRows<'a>, hidden: &HiddenEvents) -> Cow<'s, SiteRows<'a>> {
+    let mut matching = Cow::Borrowed(rows);
+    for Filter { field, predicate } in &hidden.filters {
+        if let Some(name) = field.dimension() {
+            retain_values(&mut matching, name, &|value| predicate.passes_on(rows.name, value));
+        } else {
+            let ids = matching.url_ids();
+            SiteRows::retain(&mut matching, &ids, |id| {
+                predicate.passes_on(rows.name, url_of(rows.urls().get(id)))
+            });
+        }
+    }
+    match hidden.amount {
+        Some(amount) if rows.has_events() => {
+            let amounts = matching.values(REVENUE);
+            SiteRows::retain(&mut matching, &amounts, |other| other == amount);
+        }
+        Some(amount) => retain_values(&mut matching, AMOUNT_FIELD, &|other| other.parse() == Ok(amount)),
+        None => {}
+    }
+    matching
 }
 
 /// Looks up the value of a filter, instead of testing each text. Returns `None` unless it lists just one.

@@ -13,6 +13,7 @@ use super::part::{Part, Period, note_facts, parts_of};
 use super::result::{ScanContext, ScanResult};
 use super::selection::{candidates, passing};
 use crate::data::allowance::{Allowance, MemoryMeter};
+use crate::data::blocks::hot_keys::url_of;
 use crate::data::blocks::hot_keys::{salted_urls, unsalted_url};
 use crate::data::blocks::sharding::page_hash;
 use crate::data::frames::dictionary::id_index::IdIndex;
@@ -191,7 +192,18 @@ impl UrlSums {
                 if site.urls().may_have_salts() {
                     lock(&self.salted).extend(salted_urls(site.urls()).map(str::to_owned));
                 }
-                self.add_pages(part.step, site, page_sums(&part, site, query, &self.allowance));
+                let mut sums = page_sums(&part, site, query, &self.allowance);
+                if let Some(moves) = query.corrections.moves(site.name) {
+                    sums.retain(|PageSum { page, sum }| {
+                        let stored = url_of(site.urls().get(*page));
+                        let current = moves.current(stored);
+                        if current != stored {
+                            self.add_url(part.step, &site_name(site.name), &current, *sum);
+                        }
+                        current == stored
+                    });
+                }
+                self.add_pages(part.step, site, sums);
             }
             note_facts(&part, query, context, &mut scanned);
         }
@@ -202,18 +214,21 @@ impl UrlSums {
     pub fn add_scanned(&self, result: &ScanResult, query: &Query) -> ScanResult {
         self.note_salted_urls(&result.partial.salted_urls);
         for (step, site, url, sum) in result.partial.url_numbers() {
-            let site = query.site.only().unwrap_or(site);
-            let key = UrlKey {
-                hash: hash_of(page_hash(site, url), step),
-                step,
-                site: lock(&self.sites).intern(site),
-                url,
-            };
-            self.insert(part_of(key.hash), [(key, sum)]);
+            self.add_url(step, query.site.only().unwrap_or(site), url, sum);
         }
         let mut scanned = ScanResult::within(query, &self.allowance);
         scanned.partial.facts = result.partial.facts.clone();
         scanned
+    }
+
+    fn add_url(&self, step: u32, site: &str, url: &str, sum: u64) {
+        let key = UrlKey {
+            hash: hash_of(page_hash(site, url), step),
+            step,
+            site: lock(&self.sites).intern(site),
+            url,
+        };
+        self.insert(part_of(key.hash), [(key, sum)]);
     }
 
     /// Notes URLs that also have rows in other shards.
@@ -228,7 +243,8 @@ impl UrlSums {
         let mut pages = Vec::new();
         for part in parts_of(&frames, query) {
             for urls in part.sites(query).iter().map(SiteRows::urls) {
-                pages.extend((0..urls.len() as u32).map(|page| urls.hash_of(page)));
+                let whole = (0..urls.len() as u32).filter(|&page| !query.corrections.joins(urls.get(page)));
+                pages.extend(whole.map(|page| urls.hash_of(page)));
             }
         }
         let step = query.step_of(start.time());
@@ -241,7 +257,10 @@ impl UrlSums {
         pages.sort_unstable();
         // A refusal stops the query.
         let memory = self.allowance.reserve(size_of_val(pages.as_slice())).unwrap_or_default();
-        let most = most.saturating_add(earlier.map_or(0, |earlier| earlier.most));
+        // Each address of a moved page may have been left out.
+        let addresses =
+            query.corrections.all_moves().map(|(_, moves)| moves.most_addresses()).max().unwrap_or(1);
+        let most = most.saturating_mul(addresses).saturating_add(earlier.map_or(0, |earlier| earlier.most));
         left_out.insert(step, LeftOut { most, complete: pages, _memory: memory });
     }
 
@@ -267,6 +286,7 @@ impl UrlSums {
         let salted = lock(&self.salted);
         let sites = lock(&self.sites);
         let left_out = lock(&self.left_out);
+        let is_spread = |url: &str| salted.contains(url) || query.keeps_moved(url);
         let mut has_bounds = ranks_urls_by_bounds(query) || !left_out.is_empty();
         let mut limit = if has_bounds { query.limit.saturating_mul(CANDIDATES_PER_ROW) } else { query.limit };
         // The top URLs of each partition, by time step.
@@ -274,7 +294,7 @@ impl UrlSums {
         let mut memory = self.allowance.meter();
         for part in &parts {
             for (step, urls) in part.by_step(&sites) {
-                let (first, kept) = first_and_salted(&urls, limit, &salted);
+                let (first, kept) = first_and_spread(&urls, limit, is_spread);
                 memory
                     .add((first.len() + kept.len()) * size_of::<Candidate<'_>>())
                     .map_err(|_| TooManyUrls)?;
@@ -294,7 +314,7 @@ impl UrlSums {
             is_exact: !has_bounds,
         };
         for (step, urls) in steps {
-            let (first, kept) = first_and_salted(&urls, limit, &salted);
+            let (first, kept) = first_and_spread(&urls, limit, is_spread);
             if let Some(least) =
                 first.iter().map(|url| url.sum).min().filter(|_| has_bounds && first.len() == limit)
             {
@@ -411,14 +431,14 @@ pub fn ranks_urls_by_bounds(query: &Query) -> bool {
     query.derived_order.is_some() || query.columns[query.order_column()].aggregate == Aggregate::Unique
 }
 
-/// Returns the first ones of the URLs without salts, and all others.
-fn first_and_salted<'a>(
+/// Returns the first ones of the URLs that no other shard has, and all others.
+fn first_and_spread<'a>(
     urls: &[Candidate<'a>],
     limit: usize,
-    salted: &BTreeSet<String>,
+    is_spread: impl Fn(&str) -> bool,
 ) -> (Vec<Candidate<'a>>, Vec<Candidate<'a>>) {
     let (kept, mut rest): (Vec<u32>, Vec<u32>) =
-        (0..urls.len() as u32).partition(|&at| salted.contains(urls[at as usize].url));
+        (0..urls.len() as u32).partition(|&at| is_spread(urls[at as usize].url));
     let sums: Vec<u64> = urls.iter().map(|url| url.sum).collect();
     let names = |at: u32| (urls[at as usize].site, urls[at as usize].url);
     let first = select_top(&mut rest, limit, &sums, |a, b| names(a).cmp(&names(b)));
@@ -453,7 +473,7 @@ fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, allowance: &Al
         Some(measure) => site.sums_by_url(measure, urls),
         None => vec![0; site.urls().len()],
     };
-    if query.filters.is_empty() && part.has_all_times() && site.has_all_urls() {
+    if query.filters.is_empty() && part.has_all_events(site, query) && site.has_all_urls() {
         return (0..).zip(sums_of(site, None)).map(|(page, sum)| PageSum { page, sum }).collect();
     }
     let site = passing(part, candidates(part, site, query, None, allowance), query, allowance);

@@ -28,6 +28,10 @@ pub(super) fn wanted_urls(
     };
     let winners = out.and_then(|out| out.only_urls(&site_name(site.name), query));
     if let Some(winners) = winners.filter(|winners| winners.len() < urls.len()) {
+        if let Some(moves) = query.corrections.moves(site.name) {
+            let addresses = Vec::from_iter(winners.into_iter().flat_map(|url| moves.addresses(url)));
+            return Some(find_pages(site, addresses.iter().map(String::as_str).filter(|url| passes(url))));
+        }
         // A URL may have won on another site, and fail the filters on this one.
         return Some(find_pages(site, winners.into_iter().filter(|url| passes(url))));
     }

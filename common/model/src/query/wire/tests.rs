@@ -106,7 +106,7 @@ fn an_unknown_name_gets_a_suggestion() {
     for (refusal, hint) in [
         (error(|query| query.group_by = list("devcie")), "did you mean device?"),
         (error(|query| query.group_by = list("URL")), "did you mean url?"),
-        (error(|query| query.measures = list("visitor")), "did you mean visitors?"),
+        (error(|query| query.measures = list("visitor")), "did you mean visitors or"),
     ] {
         assert!(refusal.message.contains(hint), "{refusal}");
     }

@@ -1,8 +1,9 @@
 // A new shared link and its line for embedding, ready to copy.
 
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useRef } from "preact/hooks";
 import { SERVER } from "../../live";
 import type { SharedLink } from "./requests";
+import { CopyField } from "../../parts/copy-field";
 
 export function MadeLink({
   site,
@@ -35,41 +36,6 @@ export function MadeLink({
           Make another link
         </button>
       </p>
-    </div>
-  );
-}
-
-function CopyField({ label, value }: { label: string; value: string }) {
-  const field = useRef<HTMLInputElement>(null);
-  const [action, setAction] = useState("Copy");
-
-  async function copy(): Promise<void> {
-    try {
-      await navigator.clipboard.writeText(value);
-      setAction("Copied");
-    } catch {
-      // Pages served over plain HTTP have no clipboard.
-      field.current?.select();
-      setAction(document.execCommand("copy") ? "Copied" : "Selected");
-    }
-  }
-
-  return (
-    <div class="sharing-copy">
-      <label class="labelled">
-        {label}
-        <input ref={field} class="field" readOnly value={value} onFocus={(event) => event.currentTarget.select()} />
-      </label>
-      <button
-        type="button"
-        class="button"
-        aria-live="polite"
-        onClick={() => void copy()}
-        onBlur={() => setAction("Copy")}
-      >
-        {action}
-        <span class="hidden"> {label.toLowerCase()}</span>
-      </button>
     </div>
   );
 }

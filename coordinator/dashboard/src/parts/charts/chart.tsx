@@ -259,7 +259,11 @@ function options(
     timeAxis.values = (_, splits) => splits.map(elapsed.tick);
   } else if (stepSeconds < 86_400)
     timeAxis.values = (_, splits) => splits.map((time) => timeLabel(time, (splits[1] ?? 0) - (splits[0] ?? 0)));
-  else timeAxis.values = [[86_400, "{D} {MMM}", null, null, null, null, null, null, 1]];
+  else {
+    timeAxis.values = [[86_400, "{D} {MMM}", null, null, null, null, null, null, 1]];
+    // Ticks less than a day apart would repeat their dates.
+    timeAxis.space = (_, __, min, max, pixels) => Math.max(72 * scale, (0.75 * pixels * 86_400) / (max - min));
+  }
   const edge: uPlot.Series = { ...SMOOTH, stroke: "transparent", points: { show: false } };
   return {
     tzDate: (time) => uPlot.tzDate(new Date(time * 1_000), siteZone()),

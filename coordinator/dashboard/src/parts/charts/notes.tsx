@@ -10,11 +10,12 @@ const MESSAGE_MS = 10_000;
 interface Props extends Notes {
   /** Notes in the range of the chart. */
   shown: readonly Note[];
+  isEditor: boolean;
   isAdding: boolean;
   onAdded: () => void;
 }
 
-export function NoteList({ shown, add, remove, isAdding, onAdded }: Props) {
+export function NoteList({ shown, add, remove, isEditor, isAdding, onAdded }: Props) {
   const [last, setLast] = useState<{ added?: Note; problem?: string }>();
   useEffect(() => {
     const timer = setTimeout(() => setLast(undefined), MESSAGE_MS);
@@ -55,14 +56,16 @@ export function NoteList({ shown, add, remove, isAdding, onAdded }: Props) {
               <span class="muted">{isRecent(note) ? clock(note.time) : stepLabel(note.time, 60)}</span>{" "}
               <bdi>{note.text}</bdi>
               {note.id === undefined && <span class="muted"> (only in this browser)</span>}
-              <button
-                type="button"
-                class="small-button"
-                aria-label={`Delete the note “${note.text}”`}
-                onClick={() => discard(note)}
-              >
-                ×
-              </button>
+              {(isEditor || note.id === undefined) && (
+                <button
+                  type="button"
+                  class="small-button"
+                  aria-label={`Delete the note “${note.text}”`}
+                  onClick={() => discard(note)}
+                >
+                  ×
+                </button>
+              )}
             </li>
           ))}
         </ul>

@@ -21,6 +21,8 @@ interface Props {
   title: string;
   measure: string;
   series: Series | undefined;
+  /** Imported views of the same steps. */
+  imported?: Series | undefined;
   range: Range;
   /** Steps with their usual. */
   usual: Answer | undefined;
@@ -37,6 +39,7 @@ export function TimeChart({
   title,
   measure,
   series,
+  imported,
   range,
   usual,
   showsEarlier = false,
@@ -53,10 +56,17 @@ export function TimeChart({
   const hasEarlier = showsEarlier && !band && series.then.some((value) => value !== null);
   const behind: Line[] = hasEarlier
     ? [{ label: capital(range.versusLabel), colour: "--then", values: series.then, isReference: true }]
-    : lines;
+    : [...lines];
+  const lastImported = imported?.now.findLastIndex(Boolean) ?? -1;
+  const own = series.now.map((value, at) => (at > lastImported ? value : null));
+  if (imported) {
+    const values = imported.now.map((value, at) => (at > lastImported ? null : value));
+    behind.push({ label: "Imported", colour: "--note", values, filled: true, isReference: true });
+  }
+  const second = imported ? "imported views" : hasEarlier ? range.versusLabel : band && "the usual";
   return (
     <Chart
-      label={describe(title, series, step, hasEarlier ? range.versusLabel : band && "the usual", format)}
+      label={describe(title, series, step, second, format)}
       times={series.times}
       stepSeconds={step}
       running={series.running}
@@ -71,7 +81,7 @@ export function TimeChart({
         {
           label: title,
           colour: "--accent",
-          values: isAddedUp ? addedUp(series.now) : series.now,
+          values: isAddedUp ? addedUp(own) : own,
           pace: isAdditive(measure) && !isAddedUp ? series.pace : null,
           filled: !band,
         },

@@ -4,15 +4,17 @@
 // Does not own: their look (index.tsx).
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
+import { ConnectError } from "@connectrpc/connect";
 import { useEffect, useState } from "preact/hooks";
 import type { EventsReply, EventsRequestSchema, StoredEvent } from "../../gen/tidemark/v1/stored_events_pb";
-import { type Connection, client } from "../../live";
+import { type Connection, client, refusalOf } from "../../live";
 import { keepOpen } from "../../live/keep-open";
+import { DONE, type Stop, poll } from "../../live/poll";
 
 export type EventsRequest = MessageInitShape<typeof EventsRequestSchema>;
 
 /** Maximum number of shown events. */
-const MAX_EVENTS = 500;
+export const MAX_EVENTS = 500;
 
 export interface EventStream {
   /** The newest arrivals first; undefined until the first answer. */
@@ -39,6 +41,7 @@ export function useEvents(request: EventsRequest): EventStream {
   const [state, setState] = useState(EMPTY);
   useEffect(() => {
     setState(EMPTY);
+    if (request.to) return readOnce(request, setState);
     return keepOpen({
       open: (signal) => client.followEvents(request, { signal }),
       onMessage: (reply) => setState((state) => withReply(state, reply)),
@@ -47,6 +50,22 @@ export function useEvents(request: EventsRequest): EventStream {
     });
   }, [request]);
   return state;
+}
+
+/** Reads a range with an end, which has nothing to follow. */
+function readOnce(request: EventsRequest, onState: (state: EventStream) => void): Stop {
+  return poll(async (signal) => {
+    const state = await client.findEvents(request, { signal }).then(
+      (reply) => ({ ...withReply(EMPTY, reply), events: reply.events }),
+      (error): EventStream => ({
+        ...EMPTY,
+        error: refusalOf(error) ?? ConnectError.from(error).rawMessage,
+        connection: { state: "refused" },
+      }),
+    );
+    if (!signal.aborted) onState(state);
+    return DONE;
+  });
 }
 
 function withReply(state: EventStream, reply: EventsReply): EventStream {

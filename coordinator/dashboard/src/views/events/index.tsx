@@ -13,9 +13,10 @@ import { readableUrl } from "../../text/names";
 import { exact } from "../../text/format";
 import { Field } from "../../parts/field";
 import { Problems, Refusal, type ViewProps, useConnectionReport } from "../../parts/problems";
-import { siteFormat } from "../../state/zone";
+import { dateAfter, siteFormat } from "../../state/zone";
 import { type EventField, EventFields, sentFields } from "./fields";
-import { type EventsRequest, useEvents } from "./follow";
+import { type EventsRequest, MAX_EVENTS, useEvents } from "./follow";
+import { LeaveOutOrder } from "./leave-out";
 
 /** Events that the stream begins with. */
 const FIRST_EVENTS = 100;
@@ -26,9 +27,11 @@ interface Fields {
   url: string;
   kind: string;
   visitor: string;
+  /** Empty for the events that arrive now. */
+  day: string;
 }
 
-const NO_FIELDS: Fields = { url: "", kind: "", visitor: "" };
+const NO_FIELDS: Fields = { url: "", kind: "", visitor: "", day: "" };
 
 export function EventsView({ address, schema, onConnection }: ViewProps) {
   const { site, where } = address;
@@ -40,7 +43,8 @@ export function EventsView({ address, schema, onConnection }: ViewProps) {
     const filters = filtersOf(where).map(({ rowsOf: _, ...filter }) => filter);
     if (fields.url !== "") filters.push({ dimension: "url", in: [fields.url] });
     if (fields.kind !== "") filters.push({ dimension: "kind", in: [fields.kind] });
-    return { site, filters, visitor: fields.visitor, limit: FIRST_EVENTS };
+    const day = fields.day !== "" && { from: fields.day, to: dateAfter(fields.day, 1), limit: MAX_EVENTS };
+    return { site, filters, visitor: fields.visitor, limit: FIRST_EVENTS, ...day };
   }, [site, where, fields]);
   const { events, leftOut, missing, error, connection } = useEvents(request);
   useConnectionReport(connection, onConnection);
@@ -55,7 +59,9 @@ export function EventsView({ address, schema, onConnection }: ViewProps) {
     <div class="view" data-testid="events-view">
       <div class="url-head">
         <h1>Events</h1>
-        <span class="muted">as they arrive, and the newest of the last hour</span>
+        <span class="muted">
+          {fields.day === "" ? "as they arrive, and the newest of the last hour" : `the last ${MAX_EVENTS} of the day`}
+        </span>
       </div>
       <Problems notice={readerNotice(scope, told.answers)} reported={{}} />
       <form class="fields" aria-label="Filter events" onSubmit={(event) => event.preventDefault()}>
@@ -70,6 +76,13 @@ export function EventsView({ address, schema, onConnection }: ViewProps) {
             onChange={(event) => set(name, event.currentTarget.value)}
           />
         ))}
+        <Field
+          label="Earlier day"
+          type="date"
+          min="2000-01-01"
+          max="2099-12-31"
+          onChange={({ currentTarget }) => currentTarget.validity.valid && set("day", currentTarget.value)}
+        />
       </form>
       {error !== undefined && <Refusal title="These events cannot be shown." reason={error} />}
       {missing.length > 0 && (
@@ -86,7 +99,8 @@ export function EventsView({ address, schema, onConnection }: ViewProps) {
       {error === undefined && (
         <section class="panel" aria-label="Events">
           {events === undefined && <p role="status">Loading …</p>}
-          {events?.length === 0 && (
+          {events?.length === 0 && fields.day !== "" && <p role="status">No stored event of this day matches.</p>}
+          {events?.length === 0 && fields.day === "" && (
             <p role="status" class="waiting">
               No event of the last hour matches. The next one appears here.
             </p>
@@ -150,6 +164,7 @@ function EventEntry({ stored, withSite, isOpened, onToggle, onVisitor }: EntryPr
               Only this visitor
             </button>
           )}
+          <LeaveOutOrder stored={stored} />
         </div>
       )}
     </li>

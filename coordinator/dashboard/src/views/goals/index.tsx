@@ -14,6 +14,7 @@ import type { Goal, Target } from "./goal";
 import "./goals.css";
 import { GoalPicker, targetKey } from "./picker";
 import { GoalReport } from "./report";
+import { useIsEditor } from "../../state/settings";
 
 /** Name of the choice in the address. */
 const PANEL = "goal";
@@ -23,6 +24,7 @@ const POLL_MS = 10_000;
 export function GoalsView(props: ViewProps) {
   const { address, schema, navigate, onConnection } = props;
   const { site } = address;
+  const isEditor = useIsEditor(site);
   const [isAdding, setAdding] = useState(false);
   const [failure, setFailure] = useState("");
   const { goals, problem, setGoals } = useGoals(site);
@@ -57,7 +59,10 @@ export function GoalsView(props: ViewProps) {
       )}
       {!goals && <p role="status">{problem === undefined ? "Loading …" : `The goals cannot be read: ${problem}.`}</p>}
       {goals && site === "*" && <p class="panel">Each site has its own goals. Choose one site.</p>}
-      {goals && site !== "*" && (isAdding || !goal) && (
+      {goals && site !== "*" && !goal && !isEditor && (
+        <p class="panel">This site has no goals yet. An editor can add one.</p>
+      )}
+      {goals && site !== "*" && isEditor && (isAdding || !goal) && (
         <GoalPicker
           site={site}
           schema={schema}
@@ -85,14 +90,18 @@ export function GoalsView(props: ViewProps) {
               </>
             )}
           </span>
-          <button type="button" class="quiet-button" onClick={() => setAdding(true)}>
-            Add goal
-          </button>
-          <Menu id="goal-menu" label="Change this goal" summary="···">
-            <button type="button" data-closes onClick={() => void change("DELETE", { id: goal.id })}>
-              Remove this goal <small>For all colleagues. Its events stay.</small>
-            </button>
-          </Menu>
+          {isEditor && (
+            <>
+              <button type="button" class="quiet-button" onClick={() => setAdding(true)}>
+                Add goal
+              </button>
+              <Menu id="goal-menu" label="Change this goal" summary="···">
+                <button type="button" data-closes onClick={() => void change("DELETE", { id: goal.id })}>
+                  Remove this goal <small>For all colleagues. Its events stay.</small>
+                </button>
+              </Menu>
+            </>
+          )}
         </div>
       )}
       {site !== "*" && goals?.length !== 0 && !isAdding && <GoalReport {...props} id={id} goal={goal} />}

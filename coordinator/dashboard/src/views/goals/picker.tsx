@@ -5,15 +5,13 @@ import { entries, groupRows, number, sum, text } from "../../answers/answer";
 import { completenessOf } from "../../answers/completeness";
 import { own } from "../../data/own";
 import { type Answer, type Answers, type Queries, useLive } from "../../live";
-import { type Schema, hasKinds, mainMeasure } from "../../state/schema";
+import { AUTOMATIC_KINDS, type Schema, hasKinds, isImportKind, mainMeasure } from "../../state/schema";
 import { counted } from "../../text/format";
 import { inWords } from "../../text/measures";
 import { linkOf, readableUrl, typedUrl } from "../../text/names";
 import type { Goal, Target } from "./goal";
 import { patternFilters, patternOf } from "./patterns";
 
-/** Kinds that the tracker and imports send by themselves. */
-const AUTOMATIC = ["view", "engage", "link_click", "http_request"];
 /** Names that read well above a number. */
 const NAMES = { subscribe: "Subscriptions", purchase: "Purchases", signup: "Sign-ups" };
 const KINDS = 8;
@@ -148,14 +146,14 @@ function offerQueries(site: string, schema: Schema, search: string): Queries {
     ...week,
     measures: ["count()"],
     groupBy: ["kind"],
-    filters: [{ dimension: "kind", notIn: AUTOMATIC }],
+    filters: [{ dimension: "kind", notIn: AUTOMATIC_KINDS }],
   };
   return hasKinds(schema) ? { ...pages, kinds } : pages;
 }
 
 function kindOffers(answer: Answer | undefined): Offer[] {
   return entries(answer)
-    .filter((row) => number(row["count()"]))
+    .filter((row) => number(row["count()"]) && !isImportKind(text(row, "kind")))
     .map((row) => ({
       target: { kind: text(row, "kind") },
       label: text(row, "kind"),

@@ -5,7 +5,7 @@ import { DONE, poll } from "../../live/poll";
 import { EXAMPLE_SITE } from "./lines";
 
 const TYPING_MS = 250;
-const RETRY_MS = 3_000;
+const RETRY_MS = 1_500;
 const TIMEOUT_MS = 5_000;
 
 /** The page's security policy forbids requests to other origins, so an edge `elsewhere` is not asked. */
@@ -44,7 +44,7 @@ async function checkEdge(edge: string, site: string): Promise<EdgeCheck> {
     if (refusal === null || site === "") return { state: "ready" };
     const reason =
       refusal.code === "unknown_site"
-        ? `The edge does not count ${site}. Correct the name, or add it to the edge’s sites and restart the edge.`
+        ? `The edge does not count ${site} yet. If the site was just added, wait a few seconds. Otherwise correct the name, or have an owner add it in Settings.`
         : `The edge refuses views of ${site}: ${refusal.message}`;
     return { state: "refusing", reason };
   } catch {

@@ -10,6 +10,7 @@ import { Field } from "../../parts/field";
 import { useSession } from "../../state/session";
 import { type EdgeCheck, useEdgeCheck } from "./edge-check";
 import { EXAMPLE_SITE, curlLine, edgeLine, isLoopback, parseEdge, parseSite, trackerLine } from "./lines";
+import { useIsOwner } from "../../state/settings";
 import "./setup.css";
 
 const PROXIED_EDGE = `${SERVER}r/`;
@@ -19,7 +20,7 @@ const COPIED_MS = 2_000;
 /**
  * Asks for the site if `givenSite` is empty. The children stand between the tracker's line and the line for a terminal.
  */
-export function Setup({ givenSite, children }: { givenSite: string; children: ComponentChildren }) {
+export function Setup({ givenSite, children }: { givenSite: string; children?: ComponentChildren }) {
   const needsToken = useSession()?.state !== "open";
   const [siteText, setSiteText] = useState("");
   const [typedEdge, setTypedEdge] = useState<string>();
@@ -82,8 +83,8 @@ export function Setup({ givenSite, children }: { givenSite: string; children: Co
         <Command name="curl" line={curlLine(SERVER, site, needsToken)} />
         {needsToken && (
           <p class="setup-hint">
-            First set <code>TIDEMARK_TOKEN</code> to a token that may send events of {site || EXAMPLE_SITE}, such as the
-            token of the edge.
+            First set <code>TIDEMARK_TOKEN</code> to a token that may send events of {site || EXAMPLE_SITE}. An owner
+            makes one in Settings, under Tokens.
           </p>
         )}
       </details>
@@ -100,6 +101,7 @@ function edgeProblem(text: string, check: EdgeCheck): string | undefined {
 }
 
 function Hints({ edge, site, check }: { edge: string; site: string; check: EdgeCheck }) {
+  const isOwner = useIsOwner(site);
   const asksNotToBeTracked =
     navigator.doNotTrack === "1" || ("globalPrivacyControl" in navigator && navigator.globalPrivacyControl === true);
   return (
@@ -118,12 +120,13 @@ function Hints({ edge, site, check }: { edge: string; site: string; check: EdgeC
       {isLoopback(edge)
         ? " It works only for pages that this computer serves, as on localhost, and not for a page that is opened as a file."
         : edge.startsWith("http:") && " Pages with HTTPS need an edge with HTTPS."}
+      {isLoopback(edge) && isOwner && " Add the address of such a page to the site’s other hosts, in Settings."}
       {asksNotToBeTracked && " This browser asks not to be tracked, so open your page in another one."}
     </p>
   );
 }
 
-function Command({ name, line }: { name: string; line: string }) {
+export function Command({ name, line }: { name: string; line: string }) {
   const [outcome, setOutcome] = useState("");
   async function copy() {
     try {

@@ -41,9 +41,17 @@ export function edgeLine(site: string): string {
 }
 
 export function curlLine(server: string, site: string, needsToken: boolean): string {
-  const event = JSON.stringify({ site: site || EXAMPLE_SITE, url: "/hello", visitor: "you" });
+  return postLine(server, { site: site || EXAMPLE_SITE, url: "/hello", visitor: "you" }, needsToken);
+}
+
+export function orderLine(server: string, site: string): string {
+  const order = { site, kind: "purchase", id: "order-1017", url: "/thanks" };
+  return postLine(server, { ...order, values: { revenue_cents: 990 }, dimensions: { currency: "EUR" } }, true);
+}
+
+function postLine(server: string, event: object, needsToken: boolean): string {
   const header = needsToken ? ` -H "Authorization: Bearer \${TIDEMARK_TOKEN:?}"` : "";
-  return `curl -sS ${shellQuoted(`${server}v1/events`)}${header} -d ${shellQuoted(event)}`;
+  return `curl -sS ${shellQuoted(`${server}v1/events`)}${header} -d ${shellQuoted(JSON.stringify(event))}`;
 }
 
 function htmlQuoted(text: string): string {

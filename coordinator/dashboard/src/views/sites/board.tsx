@@ -19,6 +19,7 @@ import { minutesQuery, perMinute, recentMinutes } from "../now/minutes";
 import { withReturns } from "../../queries/returns";
 import { ORIGIN, rankedSources } from "../now/rows";
 import { DayPanel, dayQueries } from "../../parts/usual/day-panel";
+import { Corrected } from "../../parts/facts";
 
 const PAGES = 8;
 const SOURCES = 4;
@@ -74,6 +75,7 @@ export function BoardView(props: ViewProps) {
             />
           </div>
         )}
+        <Corrected answers={screen.reported} />
         <time>{clock(now)}</time>
         <button type="button" class="quiet-button" onClick={() => navigate({ view: "now" })}>
           Leave the board

@@ -6,7 +6,6 @@ import { AnswerFacts } from "../../parts/facts";
 import { Figures } from "../../parts/figures";
 import { linkTo } from "../../parts/link";
 import { Problems, type ViewProps } from "../../parts/problems";
-import { useScreen } from "../../parts/screen";
 import { isConversion } from "../../state/schema";
 import { panelCards, usePanels } from "./cards";
 import { Lines, lineAnswers } from "./lines";
@@ -19,6 +18,7 @@ import { useScope } from "../../queries/scope";
 import { topPageQueries } from "./page-orders";
 import { searchQueries } from "./search";
 import { EarlierPages, UrlPanel } from "./url-panel";
+import { useScreenWithImports } from "./imported";
 
 function goalQueries(scope: Scope): Queries {
   const goal = siteGoalQuery(scope);
@@ -33,7 +33,7 @@ export function TrafficView(props: ViewProps) {
   const { site, all, search } = address;
   const scope = useScope(address, schema);
   const panels = usePanels(scope);
-  const screen = useScreen(props, panels, {
+  const screen = useScreenWithImports(props, panels, {
     ...overviewQueries(scope),
     ...(all ? searchQueries(scopeOfUrls(scope), search) : topPageQueries(scopeOfUrls(scope))),
     ...panels.queries,

@@ -12,11 +12,12 @@ import { TimeChart } from "../../parts/charts/time-chart";
 import { lacksUsual } from "../../queries/usual";
 import { type Navigate, useNow } from "../../state/hooks";
 import { useNotes } from "../../state/notes";
-import { STEP_SECONDS, during, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
-import { isAdditive, offeredMeasuresOf } from "../../state/schema";
+import { type Range, STEP_SECONDS, during, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
+import { IMPORTED_VIEWS, isAdditive, offeredMeasuresOf } from "../../state/schema";
 import { useSharedLink } from "../../state/shared-link";
 import { titleFor } from "../../text/measures";
 import { type Scope, countOf } from "../../queries";
+import { useIsEditor } from "../../state/settings";
 
 /** A small laptop shows the first stories below it. */
 const CHART_HEIGHT = 150;
@@ -27,68 +28,86 @@ interface Props {
   earlier?: Answer | undefined;
   usual?: Answer | undefined;
   showsEarlier?: boolean;
+  /** True if the answer has days, with own and imported views. */
+  hasImports?: boolean;
   scope: Scope;
   navigate: Navigate;
 }
 
 /** Returns the properties of the card that come from the answers of the view. */
-export function lineAnswers({ series, earlier, ended, usual, usualSteps }: Answers, scope: Scope) {
+export function lineAnswers({ series, earlier, ended, usual, usualSteps, imported }: Answers, scope: Scope) {
+  if (imported && scope.measure === countOf(scope)) return { answer: imported, hasImports: true };
   const showsEarlier = lacksUsual(scope.range, usual, countOf(scope)) && !ended?.facts?.versusHardlyCounted;
   return { answer: series, earlier, usual: usualSteps, showsEarlier };
 }
 
-export const Lines = memo(({ answer, earlier, usual, showsEarlier = false, scope, navigate }: Props) => {
-  const { measure, range, site } = scope;
-  const nowSeconds = useNow();
-  const step = STEP_SECONDS[range.granularity];
-  const absent = isAdditive(measure) ? 0 : null;
-  const series = useMemo(
-    () => answer && seriesOf(answer, { column: measure, range, step, absent, nowSeconds, earlier }),
-    [answer, earlier, measure, range, nowSeconds],
-  );
-  const hasNotes = useSharedLink() === undefined;
-  const notes = useNotes(hasNotes ? site : "");
-  const [isAdding, setAdding] = useState(false);
-  const title = titleFor(measure, scope.audience);
-  const [first = 0, last = 0] = [series?.times[0], series?.times.at(-1)];
-  const shown = notes.notes.filter(({ time }) => time >= first && time < last + step);
-  return (
-    <section class="panel" aria-label={`${title} over time`} data-testid="chart">
-      <div class="panel-head">
-        <Measures scope={scope} navigate={navigate} />
-        <span class="chart-range wide-only">{range.words}</span>
-        <Neighbours scope={scope} now={nowSeconds} navigate={navigate} />
-        {hasNotes && (
-          <button type="button" class="small-button" aria-expanded={isAdding} onClick={() => setAdding(!isAdding)}>
-            Add note
-          </button>
+export const Lines = memo(
+  ({ answer, earlier, usual, showsEarlier = false, hasImports = false, scope, navigate }: Props) => {
+    const { measure, site } = scope;
+    const range = useMemo(
+      (): Range => (hasImports ? { ...scope.range, granularity: "1d" } : scope.range),
+      [scope.range, hasImports],
+    );
+    const nowSeconds = useNow();
+    const step = STEP_SECONDS[range.granularity];
+    const absent = isAdditive(measure) ? 0 : null;
+    const series = useMemo(
+      () => answer && seriesOf(answer, { column: measure, range, step, absent, nowSeconds, earlier }),
+      [answer, earlier, measure, range, nowSeconds],
+    );
+    const imported =
+      hasImports && answer ? seriesOf(answer, { column: IMPORTED_VIEWS, range, step, absent, nowSeconds }) : undefined;
+    const isEditor = useIsEditor(site);
+    const hasNotes = useSharedLink() === undefined;
+    const notes = useNotes(hasNotes ? site : "");
+    const [isAdding, setAdding] = useState(false);
+    const title = titleFor(measure, scope.audience);
+    const [first = 0, last = 0] = [series?.times[0], series?.times.at(-1)];
+    const shown = notes.notes.filter(({ time }) => time >= first && time < last + step);
+    return (
+      <section class="panel" aria-label={`${title} over time`} data-testid="chart">
+        <div class="panel-head">
+          <Measures scope={scope} navigate={navigate} />
+          <span class="chart-range wide-only">{range.words}</span>
+          <Neighbours scope={scope} now={nowSeconds} navigate={navigate} />
+          {isEditor && (
+            <button type="button" class="small-button" aria-expanded={isAdding} onClick={() => setAdding(!isAdding)}>
+              Add note
+            </button>
+          )}
+          <Export
+            name={`${title} over time`}
+            scope={{ ...scope, range }}
+            columns={["time", measure, IMPORTED_VIEWS, `versus.${measure}`]}
+            rows={() => (answer ? everyStep(answer, { range, step, nowSeconds }) : [])}
+          />
+        </div>
+        <Gap answer={answer} />
+        {!hasImports && series?.now.every((value) => !value) && answer?.facts?.complete && (
+          <p class="nothing">Nothing was counted {during(range)}.</p>
         )}
-        <Export
-          name={`${title} over time`}
-          scope={scope}
-          columns={["time", measure, `versus.${measure}`]}
-          rows={() => (answer ? everyStep(answer, { range, step, nowSeconds }) : [])}
+        <TimeChart
+          title={title}
+          measure={measure}
+          series={series}
+          imported={imported}
+          range={range}
+          usual={usual}
+          showsEarlier={showsEarlier}
+          height={scope.isPage ? PAGE_CHART_HEIGHT : CHART_HEIGHT}
+          notes={shown}
+          navigate={navigate}
         />
-      </div>
-      <Gap answer={answer} />
-      {series?.now.every((value) => !value) && answer?.facts?.complete && (
-        <p class="nothing">Nothing was counted {during(range)}.</p>
-      )}
-      <TimeChart
-        title={title}
-        measure={measure}
-        series={series}
-        range={range}
-        usual={usual}
-        showsEarlier={showsEarlier}
-        height={scope.isPage ? PAGE_CHART_HEIGHT : CHART_HEIGHT}
-        notes={shown}
-        navigate={navigate}
-      />
-      <NoteList {...notes} shown={shown} isAdding={isAdding} onAdded={() => setAdding(false)} />
-    </section>
-  );
-});
+        {hasImports && (
+          <p class="imported-note">
+            Imported days have only the views of pages. All other numbers begin with the first own view.
+          </p>
+        )}
+        <NoteList {...notes} isEditor={isEditor} shown={shown} isAdding={isAdding} onAdded={() => setAdding(false)} />
+      </section>
+    );
+  },
+);
 
 /** Buttons for the periods before and after the range. */
 function Neighbours({ scope: { range }, now, navigate }: { scope: Scope; now: number; navigate: Navigate }) {

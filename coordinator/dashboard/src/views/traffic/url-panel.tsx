@@ -18,6 +18,7 @@ import { ORDER_TITLES, type PageOrder, earlierScope, orderOf, orderedPages, orde
 import { type Scope, countOf } from "../../queries";
 import { MAX_HEADLINE_PAGES, allUrlsQuery, foundPages, isFound } from "./search";
 import { UrlTable } from "./url-table";
+import { IMPORTED_VIEWS } from "../../state/schema";
 
 /** Pause after the last key before a search starts. */
 const TYPING_MS = 180;
@@ -44,7 +45,12 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   const orders = ordersOf(scope);
   const rows = () => (all ? found : orderedPages(scope, answers));
   const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
-  const more = moreRows(all || order === "top" ? answer : undefined, () => allUrlsQuery(scope, all ? search : ""));
+  const more = moreRows(all || order === "top" ? answer : undefined, () => {
+    const query = allUrlsQuery(scope, all ? search : "");
+    // These rows come straight from the server, so own and imported views stay apart.
+    const imported = answers["imported"] ? [IMPORTED_VIEWS] : [];
+    return { ...query, measures: [...new Set([...query.measures, ...imported])] };
+  });
   const byHeadline = more && found.filter((row) => !isFound(text(row, "url"), search));
   const name =
     all && search !== ""

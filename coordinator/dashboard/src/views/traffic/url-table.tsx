@@ -22,7 +22,7 @@ import { type Direction, SortHead } from "../../parts/lists/sort";
 import type { Navigate } from "../../state/hooks";
 import type { Address } from "../../state/address";
 import { STEP_SECONDS, during } from "../../state/ranges";
-import { isAdditive, readingMeasure } from "../../state/schema";
+import { IMPORTED_VIEWS, isAdditive, readingMeasure } from "../../state/schema";
 import {
   ORDER_TITLES,
   type PageOrder,
@@ -67,6 +67,8 @@ export function UrlTable({ answers, address, scope, navigate }: Props) {
     };
   }
   if (!urls) return null;
+  // The curves have only own views, so the imported part takes their place.
+  const hasImports = urls.columns.includes(IMPORTED_VIEWS) && !columns.includes(IMPORTED_VIEWS);
   if (pages.length === 0) return <p class="nothing">{emptyText(order, during(range))}</p>;
   return (
     <div class="table-scroll">
@@ -91,7 +93,7 @@ export function UrlTable({ answers, address, scope, navigate }: Props) {
               </th>
             )}
             <th scope="col" class="wide-only">
-              {range.label}
+              {hasImports ? "Imported views" : range.label}
             </th>
           </tr>
         </thead>
@@ -122,7 +124,9 @@ export function UrlTable({ answers, address, scope, navigate }: Props) {
                   </td>
                 )}
                 <td class="wide-only">
-                  {line ? (
+                  {hasImports ? (
+                    exact(number(found[IMPORTED_VIEWS]))
+                  ) : line ? (
                     <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, measure)} />
                   ) : (
                     <span class="spark" />

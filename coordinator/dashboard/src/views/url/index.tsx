@@ -3,7 +3,6 @@
 import { useMemo } from "preact/hooks";
 import type { Queries } from "../../live";
 import { applicableFilters } from "../../frame/views";
-import { useScreen } from "../../parts/screen";
 import { BYLINE, type Byline, pageColumns, readByline } from "../../queries/pages";
 import { LinksPanel } from "../links/panel";
 import { hasLinks, linkQueries } from "../links/queries";
@@ -26,6 +25,10 @@ import { Problems, type ViewProps } from "../../parts/problems";
 import { readerFilters } from "../../state/readers";
 import { useSharedLink } from "../../state/shared-link";
 import { during } from "../../state/ranges";
+import { MoveForm } from "../../parts/changes/move";
+import { Opener } from "../../parts/changes/opener";
+import { useIsOwner } from "../../state/settings";
+import { useScreenWithImports } from "../traffic/imported";
 
 const ROWS = 5;
 
@@ -62,7 +65,7 @@ export function UrlView(props: ViewProps) {
     ...(goal && { goal, goalSources: { ...goal, groupBy: ["visit_source"], limit: ROWS } }),
     ...detailQueries(scope, panels.opened),
   };
-  const screen = useScreen(props, panels, queries, { subject: url });
+  const screen = useScreenWithImports(props, panels, queries, url);
   const { answers, settings } = screen;
   const read = settings.scope;
   // A single headline is at the top already.
@@ -94,6 +97,7 @@ export function UrlView(props: ViewProps) {
             <span class="hidden">in a new tab</span>
           </a>
         )}
+        <PageMove address={address} navigate={navigate} />
       </div>
       <Problems {...screen} />
       <Figures answers={figures} without={isStory && showsLinks ? VISIT_RATES : []} scope={read} />
@@ -102,7 +106,7 @@ export function UrlView(props: ViewProps) {
       )}
       <div class="charts">
         <Lines
-          {...(isStory ? { answer: answers["series"] } : lineAnswers(answers, read))}
+          {...(isStory && !answers["imported"] ? { answer: answers["series"] } : lineAnswers(answers, read))}
           scope={read}
           navigate={navigate}
         />
@@ -133,6 +137,19 @@ export function UrlView(props: ViewProps) {
       <Details settings={settings} answers={answers} address={address} navigate={navigate} />
       <AnswerFacts facts={answers["totals"]?.facts} answers={screen.reported} />
     </div>
+  );
+}
+
+function PageMove({ address: { site, url }, navigate }: Pick<ViewProps, "address" | "navigate">) {
+  if (!useIsOwner(site) || site === "*") return null;
+  function follow(to: string): void {
+    const link = linkOf(to);
+    navigate({ url: link?.site === site ? link.url : typedUrl(to) }, "replace");
+  }
+  return (
+    <Opener label="This page has moved" class="small-button">
+      {(close) => <MoveForm site={site} subject="page" from={url} onMoved={follow} onClose={close} />}
+    </Opener>
   );
 }
 

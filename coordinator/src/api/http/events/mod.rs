@@ -7,3 +7,4 @@ pub(super) mod refused;
 pub(super) mod stored;
 
 pub(super) use post::post;
+pub(crate) use post::post_as_member;

@@ -77,6 +77,11 @@ pub(crate) async fn post(
     reply.map(Json)
 }
 
+pub(crate) async fn post_as_member(app: &AppState, body: String) -> Result<serde_json::Value, ApiError> {
+    let body = RequestBody::new(&HeaderMap::new(), body.into());
+    Ok(serde_json::json!(accept(app, &Caller::Member, GivenIdentity::None, true, body).await?))
+}
+
 /// Returns false if a post claims to have another type than JSON, as `curl -d` does for every body.
 fn may_be_json(headers: &HeaderMap) -> bool {
     let media_type = headers.get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);

@@ -47,6 +47,8 @@ const FACTS: Shape = Object(
         Field::optional("versusHardlyCounted", Boolean)
             .about("True if the earlier period is no basis for a comparison."),
         Field::optional("delayMs", Integer).about("Delay of a live answer whose updates have slowed down."),
+        Field::optional("corrections", List(&Shape::ANY_OBJECT))
+            .about("Corrections of owners, each with `ids`, `summary` and `reason`."),
         Field::optional("goal", Text).about("Name of the goal, if the query selects one."),
     ],
 );

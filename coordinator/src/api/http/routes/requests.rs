@@ -22,6 +22,8 @@ const VERSUS: Field = Field::optional("versus", Text)
 const TIMEZONE: Field =
     Field::optional("timezone", Text).about("By default that of the site.").example("Europe/Berlin");
 const WEEK_START: Field = Field::optional("weekStart", Text).about("First day of weeks, like `monday`.");
+const UNCORRECTED: Field =
+    Field::optional("uncorrected", Boolean).about("Ignores the corrections of owners.");
 const FILL: Field = Field::optional("fill", Boolean).about("Adds rows with 0 for time steps without events.");
 pub(super) const FILTER: Field =
     Field::optional("filter", Shape::TEXTS).about("Conditions, all of which must hold.").example("url^=/");
@@ -41,8 +43,20 @@ pub(super) const BUCKETS: Field =
 const SINCE: Field =
     Field::optional("since", Text).about("Length of the period, or its start.").example("1h");
 
-pub(super) const QUERY_PARAMETERS: &[Field] =
-    &[SITE, FROM, TO, GRANULARITY, MEASURES, GROUP_BY, ORDER_BY, VERSUS, TIMEZONE, WEEK_START, FILL];
+pub(super) const QUERY_PARAMETERS: &[Field] = &[
+    SITE,
+    FROM,
+    TO,
+    GRANULARITY,
+    MEASURES,
+    GROUP_BY,
+    ORDER_BY,
+    VERSUS,
+    TIMEZONE,
+    WEEK_START,
+    FILL,
+    UNCORRECTED,
+];
 
 pub(super) const QUERY: Shape = Object(
     "Query",
@@ -60,6 +74,7 @@ pub(super) const QUERY: Shape = Object(
         TIMEZONE,
         WEEK_START,
         FILL,
+        UNCORRECTED,
     ],
 );
 

@@ -135,10 +135,14 @@ impl NewRecord for NewLink {
     }
 }
 
-fn new_secret() -> Result<String, ApiError> {
-    let mut random = [0; 16];
+pub(crate) fn random_bytes<const COUNT: usize>() -> Result<[u8; COUNT], ApiError> {
+    let mut random = [0; COUNT];
     getrandom::fill(&mut random).map_err(|error| ApiError::of(Code::Internal, error, None))?;
-    Ok(format!("{:032x}", u128::from_le_bytes(random)))
+    Ok(random)
+}
+
+pub(crate) fn new_secret() -> Result<String, ApiError> {
+    Ok(format!("{:032x}", u128::from_le_bytes(random_bytes()?)))
 }
 
 /// Returns the origin of a page.

@@ -206,6 +206,11 @@ impl SliceBuilder {
         }
     }
 
+    /// Keeps a bucket in the slice, even without events or facts.
+    pub(crate) fn keep_bucket(&mut self, bucket: BucketStart) {
+        self.facts.entry(bucket).or_default();
+    }
+
     /// Removes a visitor from all events. Returns their number.
     pub(crate) fn forget(&mut self, visitor: u64) -> u64 {
         let mut events = 0;

@@ -12,6 +12,7 @@ use super::slice::{KIND, URL};
 use super::stories;
 use std::collections::BTreeSet;
 use tidemark_model::data::schema::Aggregate;
+use tidemark_model::data::schema::REVENUE;
 
 impl ColdPlan {
     /// Returns the chunks of the site at a position.
@@ -34,7 +35,34 @@ impl ColdPlan {
                 self.add_chunks(slice, section_plan, &mut chunks);
             }
         }
-        self.with_summary(chunks, index)
+        let mut chunks = self.with_summary(chunks, index);
+        for slice in index
+            .slices
+            .iter()
+            .filter(|slice| self.hidden_in(slice).next().is_some() && self.reads_events(slice))
+        {
+            self.add_hidden_chunks(slice, section_plan, &mut chunks);
+        }
+        chunks
+    }
+
+    fn add_hidden_chunks(
+        &self,
+        slice: &IndexedSlice,
+        section_plan: SectionPlan,
+        chunks: &mut BTreeSet<Chunk>,
+    ) {
+        let Some(place) = self.events(slice, section_plan) else { return };
+        for hidden in self.hidden_in(slice) {
+            for field in hidden.filters.iter().filter_map(|filter| self.footer.field_position(&filter.field))
+            {
+                chunks.extend(text_chunks(field));
+                chunks.insert(place.chunk(EventColumn::Key(field as u8)));
+            }
+            let amounts = hidden.amount.and(self.footer.schema().value_index(REVENUE));
+            chunks.extend(amounts.map(|value| place.chunk(EventColumn::Value(value as u8))));
+            chunks.insert(place.chunk(EventColumn::Bucket));
+        }
     }
 
     /// Returns the chunks that show the pages of each slice; none if the plan reads no events.

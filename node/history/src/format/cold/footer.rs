@@ -304,6 +304,8 @@ pub(super) struct Entries {
 /// Slice with its places in the chunks.
 #[derive(Clone, Debug)]
 pub(super) struct IndexedSlice {
+    /// Position of its site in the footer.
+    pub(super) site: usize,
     pub(super) head: SliceHead,
     pub(super) facts: Entries,
     /// By field.
@@ -452,6 +454,7 @@ impl Lists {
         });
         let facts = self.append(Chunk::Facts(0), slice.fact_rows as usize);
         Some(IndexedSlice {
+            site: 0,
             head,
             facts,
             keys: self.by_field(FieldPart::Keys, &slice.keys),
@@ -635,7 +638,11 @@ impl ColdFooter {
         bytes: &[u8],
     ) -> Result<Arc<SectionIndex>, SegmentError> {
         let index = SectionIndex::decode(bytes, &self.section(position), self.schema());
-        index.map(Arc::new).map_err(|error| error.unreadable(self.path()))
+        let mut index = index.map_err(|error| error.unreadable(self.path()))?;
+        for slice in &mut index.slices {
+            slice.site = position;
+        }
+        Ok(Arc::new(index))
     }
 
     /// Returns the bytes of a site's section in the file.

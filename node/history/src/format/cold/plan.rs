@@ -17,10 +17,13 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::allowance::Allowance;
+use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::{Aggregate, DimensionSource, Measure, is_ad_hoc};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::pages::Fact;
+use tidemark_model::query::corrections::{HiddenEvents, Moves};
+use tidemark_model::query::has_own_pages;
 use tidemark_model::query::{Field, Predicate};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,12 +133,8 @@ impl ColdFooter {
         let schema = self.schema();
         let mut dimensions = Vec::new();
         for name in request.dimensions() {
-            let field = match schema.dimension_source(name) {
-                DimensionSource::Column(at) => DIMENSIONS + at,
-                DimensionSource::Kind => KIND,
-                DimensionSource::Minute | DimensionSource::More(_) => continue,
-            };
-            dimensions.push((field, Field::Dimension(name.to_owned())));
+            let field = Field::Dimension(name.to_owned());
+            dimensions.extend(self.field_position(&field).map(|position| (position, field)));
         }
         dimensions.sort_by_key(|&(field, _)| field);
         let named = |(field, name): (usize, Field)| {
@@ -161,6 +160,16 @@ impl ColdFooter {
             measures,
             request,
             allowance: Allowance::default(),
+        }
+    }
+
+    /// Returns the position of a field other than the site, if the table has it.
+    pub(super) fn field_position(&self, field: &Field) -> Option<usize> {
+        let Some(name) = field.dimension() else { return Some(URL) };
+        match self.schema().dimension_source(name) {
+            DimensionSource::Column(at) => Some(DIMENSIONS + at),
+            DimensionSource::Kind => Some(KIND),
+            DimensionSource::Minute | DimensionSource::More(_) => None,
         }
     }
 
@@ -216,6 +225,7 @@ impl ColdPlan {
             span,
             sums: whole.filter(|&field| !summary.summed_keys.is_empty() && !merges_sketches(field)),
             reads_stories: names == PageNames::Salted
+                && self.request.hidden.is_empty()
                 && span.is_some()
                 && !summary.stories.range.is_empty()
                 && self.story_byline().is_some(),
@@ -281,7 +291,7 @@ impl ColdPlan {
 
     /// Returns the table that answers for a slice; `None` if it has no rows for the request.
     pub(super) fn source(&self, slice: &IndexedSlice) -> Option<Source> {
-        if self.request.purpose == Purpose::Facts || slice.head.events == 0 {
+        if self.request.purpose == Purpose::Facts || slice.head.events == 0 || self.hides_all(slice) {
             return None;
         }
         if self.request.purpose == Purpose::Export && slice.events.is_none() {
@@ -294,6 +304,25 @@ impl ColdPlan {
             _ if slice.events.is_some() => Source::Events,
             _ => Source::Missing,
         })
+    }
+
+    /// Returns the corrections that may hide events of a slice. Its totals and keys include these events.
+    pub(super) fn hidden_in(&self, slice: &IndexedSlice) -> impl Iterator<Item = &Arc<HiddenEvents>> {
+        let times = slice.head.first.time()..slice.head.last.end();
+        let site = slice.site;
+        self.request.hidden.iter().filter(move |hidden| {
+            hidden.overlaps(&times) && is_same_site(&hidden.site, &self.footer.site(site).name)
+        })
+    }
+
+    fn hides_some(&self, slice: &IndexedSlice) -> bool {
+        self.hidden_in(slice).next().is_some()
+    }
+
+    fn hides_all(&self, slice: &IndexedSlice) -> bool {
+        let ends = [slice.head.first.time(), slice.head.last.time()];
+        self.hidden_in(slice)
+            .any(|hidden| hidden.are_all() && ends.iter().all(|end| hidden.times.contains(end)))
     }
 
     /// Returns true if the request has buckets of a slice, and needs its events.
@@ -320,7 +349,7 @@ impl ColdPlan {
 
     /// Returns true if the keys of a slice tell its rows. Otherwise even an event that no measure counts may add a row, with zeros.
     pub(super) fn has_rows_of_keys(&self, slice: &IndexedSlice) -> bool {
-        self.fields.len() <= 1 && self.only_span(slice).is_some()
+        self.fields.len() <= 1 && self.only_span(slice).is_some() && !self.hides_some(slice)
     }
 
     /// Returns the positions of the measures that read the events of a kind.
@@ -338,7 +367,7 @@ impl ColdPlan {
     }
 
     fn totals_with_answer(&self, slice: &IndexedSlice) -> Option<Source> {
-        if slice.totals.is_none() || self.request.purpose == Purpose::Export {
+        if slice.totals.is_none() || self.request.purpose == Purpose::Export || self.hides_some(slice) {
             return None;
         }
         if self.only_span(slice).is_none() {
@@ -379,12 +408,23 @@ impl ColdPlan {
         // The nodes of other shards may read the events instead.
         let has_all_events =
             self.request.shards.is_none() || (named.field == URL && section_plan.is_unsalted);
-        let is_whole = self.request.purpose == Purpose::Answer && self.only_span(slice).is_some();
+        let is_whole = self.request.purpose == Purpose::Answer
+            && self.only_span(slice).is_some()
+            && !self.hides_some(slice);
         (has_totals
             && has_all_events
             && is_whole
             && self.adds_up(slice, named, &measure.definition.aggregate, section_plan.has_disjoint_keys))
         .then_some(named.field)
+    }
+
+    /// Returns the moves by which the reader adds up several keys of a field.
+    pub(super) fn moves(&self, slice: &IndexedSlice, named: &NamedField) -> Option<&Moves> {
+        self.request
+            .joined
+            .as_ref()?
+            .moves(&self.footer.site(slice.site).name)
+            .filter(|_| has_own_pages(&named.name))
     }
 
     /// Returns true if the totals of a field's keys add up to the numbers of the rows.
@@ -396,15 +436,21 @@ impl ColdPlan {
         has_disjoint_keys: bool,
     ) -> bool {
         // The visitors of several keys overlap, and so do those of slices that have a list.
+        let moves = self.moves(slice, named);
+        let is_one = |keys: &BTreeSet<String>| {
+            keys.len() == 1
+                || moves.zip(keys.first()).is_some_and(|(moves, first)| {
+                    keys.iter().all(|key| moves.current(key) == moves.current(first))
+                })
+        };
         let has_one_key = named
             .predicates
             .iter()
-            .any(|predicate| matches!(predicate.on_item(), Predicate::In(keys) if keys.len() == 1));
+            .any(|predicate| matches!(predicate.on_item(), Predicate::In(keys) if is_one(keys)));
         // An item can be in the lists of several keys. Without events, the scan reports that.
-        let joins_keys = (named.name.list().is_some() || named.joins_forms())
-            && slice.events.is_some()
-            && !has_disjoint_keys;
-        let numbers_add_up = !joins_keys
+        let joins_keys =
+            (named.name.list().is_some() || named.joins_forms()) && !has_disjoint_keys || moves.is_some();
+        let numbers_add_up = !(joins_keys && slice.events.is_some())
             && (named.is_grouped || has_one_key || named.lists_spellings())
             && matches!(slice.head.visitors, Visitors::Numbers(_));
         match aggregate {

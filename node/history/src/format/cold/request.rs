@@ -8,8 +8,10 @@ use crate::day::DayStart;
 use crate::reader::ShardSet;
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 use tidemark_model::data::schema::{Measure, Schema};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
+use tidemark_model::query::corrections::{Corrections, HiddenEvents};
 use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Field, Filter, Predicate, Query};
 
@@ -71,6 +73,10 @@ pub struct ColdRequest {
     pub packs_pages: bool,
     /// See [`Query::sought_pages`].
     pub sought_pages: Vec<u64>,
+    /// Events to leave out.
+    pub hidden: Vec<Arc<HiddenEvents>>,
+    /// Moves by which the reader adds up the rows of several pages, whose visitors may be the same.
+    pub joined: Option<Corrections>,
 }
 
 impl ColdRequest {
@@ -81,6 +87,8 @@ impl ColdRequest {
             let first = BucketStart::containing(days[0].time());
             divide(query, Span::until(first, days[days.len() - 1].end()), &mut spans);
         }
+        // The hash of a page does not tell which one it has on another host.
+        let has_known_hashes = !query.corrections.all_moves().any(|(_, moves)| moves.has_hosts());
         Self {
             purpose: Purpose::Answer,
             site: query.site.only().map(str::to_owned),
@@ -92,8 +100,10 @@ impl ColdRequest {
             shards: None,
             shares_totals: false,
             first_pages: None,
-            packs_pages: query.packs_pages,
-            sought_pages: query.sought_pages.clone(),
+            packs_pages: query.packs_pages && has_known_hashes,
+            sought_pages: if has_known_hashes { query.sought_pages.clone() } else { Vec::new() },
+            hidden: query.corrections.hidden().to_vec(),
+            joined: Some(query.corrections.clone()).filter(Corrections::has_moves),
         }
     }
 
@@ -103,6 +113,9 @@ impl ColdRequest {
         self.spans.retain_mut(|span| {
             *span = Span { first: span.first.max(limit.first), last: span.last.min(limit.last) };
             span.first <= span.last
+        });
+        self.hidden.retain(|hidden| {
+            self.spans.iter().any(|span| hidden.overlaps(&(span.first.time()..span.last.end())))
         });
     }
 
@@ -137,6 +150,8 @@ impl ColdRequest {
             first_pages: None,
             packs_pages: false,
             sought_pages: Vec::new(),
+            hidden: Vec::new(),
+            joined: None,
         }
     }
 

@@ -26,7 +26,7 @@ use texts::KnownTexts;
 use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::frame::{Frame, SiteFacts};
-use tidemark_model::data::hot_keys::unsalted_url;
+use tidemark_model::data::hot_keys::{unsalted_url, url_of};
 use tidemark_model::data::rows::builder::{FrameBuilder, TextList as _};
 use tidemark_model::data::schema::{Aggregate, Measure, Schema, is_ad_hoc};
 use tidemark_model::data::time::BucketStart;
@@ -342,7 +342,7 @@ impl SiteScan<'_, '_> {
             facts.note_gap_with(Cause::NotKept, format!(
                 "{} keeps only totals of some days, so visitors by {} can be too high: ask without visitors",
                 self.site,
-                dimensions[field - DIMENSIONS]
+                field.checked_sub(DIMENSIONS).map_or("moved page", |at| &dimensions[at])
             ));
         }
         let named = self.plan.fields.iter().filter_map(|named| named.field.checked_sub(DIMENSIONS));
@@ -364,18 +364,28 @@ impl SiteScan<'_, '_> {
         Ok(())
     }
 
-    /// Returns true if the request counts visitors, and a row has several keys, as lists or as forms of a value. Their totals may share visitors.
+    /// Returns true if the request counts visitors, and a row has several keys, as lists, moved pages or forms of a value. Their totals may share visitors.
     fn adds_visitors_of_lists(&mut self, slice: &IndexedSlice, field: usize) -> Result<bool, SegmentError> {
         let named = self.plan.fields.iter().find(|named| named.field == field);
         let list = named.and_then(|named| named.name.list());
         let joins_forms = named.is_some_and(|named| named.joins_forms());
-        if (list.is_none() && !joins_forms) || !self.plan.has(|aggregate| *aggregate == Aggregate::Unique) {
+        let plan = self.plan;
+        let moves = named.and_then(|named| plan.moves(slice, named)).filter(|_| slice.events.is_none());
+        if (list.is_none() && !joins_forms && moves.is_none())
+            || !self.plan.has(|aggregate| *aggregate == Aggregate::Unique)
+        {
             return Ok(false);
         }
         let texts = self.section.texts(field)?;
         let passes = self.passes(field)?;
         let mut keys = self.section.keys(slice, field)?.to_vec();
         keys.retain(|&key| passes.as_ref().is_none_or(|passes| passes.contains(key)));
+        if let Some(moves) = moves.filter(|_| !joins_forms) {
+            let addresses = BTreeSet::from_iter(keys.iter().map(|&key| url_of(texts.text(key))));
+            return Ok(
+                BTreeSet::from_iter(addresses.iter().map(|url| moves.current(url))).len() < addresses.len()
+            );
+        }
         let Some(list) = list.filter(|_| !joins_forms) else { return Ok(keys.len() > 1) };
         let mut seen = BTreeSet::new();
         Ok(!keys.iter().flat_map(|&key| list.split(texts.text(key))).all(|item| seen.insert(item)))

@@ -21,9 +21,11 @@ use tidemark_model::data::hot_keys::salted_page;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::MeasuredEvents;
 use tidemark_model::data::rows::builder::TextList as _;
+use tidemark_model::data::schema::REVENUE;
 use tidemark_model::data::schema::{Aggregate, DimensionSource};
 use tidemark_model::data::sharding::{ShardId, page_hash};
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::corrections::AMOUNT_FIELD;
 
 /// Totals of a site: the bucket and first shard of each row, and the selected measures.
 pub(crate) type SiteTotals = (Vec<(BucketStart, ShardId)>, Vec<MeasureColumn>);
@@ -42,6 +44,9 @@ pub(crate) fn planned_columns(plan: &ReadPlan, index: &TableIndex) -> Vec<TableC
         DimensionSource::Column(at) => TableColumn::Dimension(at),
         DimensionSource::Kind => TableColumn::Kind,
         DimensionSource::Minute => TableColumn::Time,
+        DimensionSource::More(_) if name == AMOUNT_FIELD => {
+            stored.value_index(REVENUE).map_or(TableColumn::More, TableColumn::Value)
+        }
         DimensionSource::More(_) => TableColumn::More,
     }));
     columns.push(TableColumn::Kind);
@@ -191,6 +196,16 @@ impl TableReader<'_> {
                 let rows =
                     times_ms.iter().map(|time_ms| minutes[(time_ms / 60_000) as usize % minutes.len()]);
                 TextRows { texts, rows: rows.collect() }
+            }
+            DimensionSource::More(_) if name == AMOUNT_FIELD => {
+                let mut texts = TextRows::unset(0).texts;
+                let mut ids = HashMap::new();
+                let amounts =
+                    self.value(group, REVENUE, spans)?.into_iter().map(|stored| stored.saturating_sub(1));
+                let rows = amounts
+                    .map(|amount| *ids.entry(amount).or_insert_with(|| texts.push(&amount.to_string())))
+                    .collect();
+                TextRows { texts, rows }
             }
             DimensionSource::More(name) => {
                 let mut texts = TextRows::unset(0).texts;

@@ -25,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::block::DecodedBlock;
+use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::checksum::EventsChecksum;
 use tidemark_model::data::event_table::{EventTable, TableBlock};
 use tidemark_model::data::schema::Schema;
@@ -137,6 +138,25 @@ impl StoredTable {
         }
         self.update_checksums().map_err(|error| error.unreadable(path))?;
         Ok(events.len() as u64)
+    }
+
+    /// Removes the events and receipts of a site. Their blocks stay, so that a late copy of one never counts again.
+    ///
+    /// # Errors
+    /// As [`to_blocks`](Self::to_blocks): new checksums must not hide earlier damage.
+    pub(crate) fn erase(&mut self, site: &str, path: &str) -> Result<(), SegmentError> {
+        self.to_blocks(path)?;
+        let is_erased = |at: &usize| is_same_site(&self.events.texts[self.events.site[*at] as usize], site);
+        let (erased, kept): (Vec<usize>, Vec<usize>) = (0..self.events.site.len()).partition(is_erased);
+        self.forgotten = self.forgotten.iter().filter_map(|at| kept.binary_search(at).ok()).collect();
+        self.events.remove(&erased.into_iter().collect());
+        for block in &mut self.events.blocks {
+            block.rejected.retain(|rejected| !is_same_site(&rejected.site, site));
+        }
+        for origin in &mut self.origins {
+            origin.duplicates.retain(|other, _| !is_same_site(other, site));
+        }
+        self.update_checksums().map_err(|error| error.unreadable(path))
     }
 
     /// Returns the flushes that have blocks in the table.

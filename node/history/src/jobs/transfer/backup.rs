@@ -17,15 +17,19 @@ use crate::catalog::Catalog;
 use crate::jobs::retention::GARBAGE_AFTER;
 use crate::regions::erasures;
 use crate::rules::{self, UndatedRules};
+use crate::settings;
 use crate::site_records::SiteRecord as _;
 use crate::store::paths::ObjectPath;
 use crate::store::probe::mark_restored;
 use crate::store::retry::RetryError;
+use crate::store::retry::retry;
 use crate::store::{ObjectInfo, StoreIdentity};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
 use std::time::Duration;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::owner::change::suspend_erasures;
 use tidemark_proto::v1::{Goal, SharedLink};
 
 const OBJECTS: &str = "objects";
@@ -269,6 +273,8 @@ impl Backups {
         });
         run_all(copies).await?;
         date_rules(target, &objects).await?;
+        let suspend = || settings::change(&target.store, target.settings.seed, suspend_erasures);
+        retry(&target.policy(settings::FOLDER), pending(), suspend).await?;
         target.set_identity(&identity.to_string()).await?;
         Ok(Volume::of(objects.iter().map(|object| object.size_bytes)))
     }
@@ -303,7 +309,13 @@ fn is_of_backup(path: &str) -> bool {
         let folder = path.split('/').next().unwrap_or_default();
         checksum.len() == 16
             && (manifest::is_history_or_note(path)
-                || [erasures::FOLDER, rules::FOLDER, crate::sign_outs::FOLDER, Goal::FOLDER]
-                    .contains(&folder))
+                || [
+                    erasures::FOLDER,
+                    rules::FOLDER,
+                    crate::sign_outs::FOLDER,
+                    Goal::FOLDER,
+                    settings::FOLDER,
+                ]
+                .contains(&folder))
     })
 }

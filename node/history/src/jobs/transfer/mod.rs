@@ -57,6 +57,9 @@ pub enum TransferError {
     /// See [`ClusterError`].
     #[error(transparent)]
     Cluster(#[from] RetryError<ClusterError>),
+    /// The message has the remedy.
+    #[error(transparent)]
+    Settings(#[from] RetryError<crate::settings::SettingsError>),
     /// Correct the location.
     #[error("{store} {problem}")]
     Location {

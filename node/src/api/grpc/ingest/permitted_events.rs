@@ -117,6 +117,7 @@ mod tests {
             scopes: BTreeSet::new(),
             sites,
             event_sites: None,
+            roles: [].into(),
             ended: CancellationToken::new(),
         };
         let permitted = PermittedEvents::of(&mut batch, &Caller::Token(Arc::new(grant)));

@@ -130,6 +130,21 @@ impl<'a> SiteRows<'a> {
         }
     }
 
+    /// Returns the rows without some that [`retain`](Self::retain) has left of them.
+    pub(crate) fn without(&self, some: &Self) -> Self {
+        let mut dropped = some.rows.positions().peekable();
+        self.at(self.rows.positions().filter(|row| dropped.next_if_eq(row).is_none()).collect())
+    }
+
+    /// Returns a value of each event, or 0.
+    pub(crate) fn values(&self, name: &str) -> Vec<u64> {
+        let sum = Measure { name: name.to_owned(), aggregate: Aggregate::Sum(name.into()), event_kind: None };
+        let mut column = MeasureColumn::Integers(vec![0; self.len()]);
+        let own_rows = Vec::from_iter(0..self.len() as u32);
+        self.merge_measure(&sum, TargetRows::Each(&own_rows), (&mut column, &mut PendingHashes::default()));
+        (0..self.len()).map(|row| column.number(row)).collect()
+    }
+
     /// Turns positions among these rows into positions in the frame.
     pub(super) fn in_frame(&self, positions: &[u32]) -> Vec<u32> {
         positions.iter().map(|&at| self.rows.position(at as usize)).collect()

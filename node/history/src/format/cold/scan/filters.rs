@@ -7,17 +7,23 @@ use super::SiteScan;
 use super::selection::SelectedEvents;
 use super::texts::{KnownTexts, TextSet};
 use crate::format::SegmentError;
+use crate::format::cold::Span;
 use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::column::Column;
 use crate::format::cold::footer::{EventColumn, EventsPlace, IndexedSlice};
 use crate::format::cold::plan::ColdPlan;
-use crate::format::cold::section::{NO_BUCKET, NO_KEY};
+use crate::format::cold::section::{NO_BUCKET, NO_KEY, NO_VALUE};
 use crate::format::cold::slice::URL;
 use crate::reader::ShardSet;
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
+use tidemark_model::data::hot_keys::url_of;
+use tidemark_model::data::rows::builder::TextList as _;
+use tidemark_model::data::schema::REVENUE;
+use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::Predicate;
+use tidemark_model::query::corrections::HiddenEvents;
 
 /// Size of the selections of a slice that are kept for further requests.
 const MAX_SELECTION_BYTES: usize = 4 << 20;
@@ -52,6 +58,19 @@ pub(super) enum Condition {
     Keys(usize, Vec<u32>),
     /// Positions among the buckets.
     Buckets(Range<u32>),
+    /// All events but these.
+    Without(Arc<HiddenEvents>),
+}
+
+impl Condition {
+    /// Returns the number of the keys or buckets that pass, and that of all.
+    fn share(&self, slice: &IndexedSlice) -> (usize, usize) {
+        match self {
+            Self::Keys(field, keys) => (keys.len(), slice.keys[*field].range.len()),
+            Self::Buckets(buckets) => (buckets.len(), slice.head.bucket_count() as usize),
+            Self::Without(_) => (0, 1),
+        }
+    }
 }
 
 /// The events of the current slice that pass some conditions.
@@ -171,6 +190,7 @@ impl SiteScan<'_, '_> {
             }
             conditions.push(Condition::Keys(field, keys));
         }
+        conditions.extend(plan.hidden_in(slice).cloned().map(Condition::Without));
         Ok(Some(conditions))
     }
 
@@ -196,10 +216,7 @@ impl SiteScan<'_, '_> {
         slice: &IndexedSlice,
         place: &EventsPlace,
     ) -> Result<Passing, SegmentError> {
-        let (wanted, count) = match condition {
-            Condition::Keys(field, keys) => (keys.len(), slice.keys[*field].range.len()),
-            Condition::Buckets(buckets) => (buckets.len(), slice.head.bucket_count() as usize),
-        };
+        let (wanted, count) = condition.share(slice);
         if wanted == count || before.len == 0 {
             return Ok(before);
         }
@@ -210,17 +227,42 @@ impl SiteScan<'_, '_> {
         let bytes = place.events.range.len() / 8 + wanted * size_of::<u32>();
         self.plan.allowed(self.filters.steps_memory.add(bytes))?;
         let mut events = self.filters.events(before);
+        self.retain(&mut events, condition, slice, place)?;
+        let most_urls = if matches!(condition, Condition::Keys(URL, _)) { wanted } else { before.most_urls };
+        let after =
+            Passing { len: events.count(), most_urls, step: Some(self.filters.steps.len()), ..before };
+        self.filters.steps.push(FilterStep { before, condition: condition.clone(), after, events });
+        Ok(after)
+    }
+
+    fn retain(
+        &mut self,
+        events: &mut Bitmap,
+        condition: &Condition,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+    ) -> Result<(), SegmentError> {
+        let (wanted, count) = condition.share(slice);
+        if wanted == count {
+            return Ok(());
+        }
         match condition {
             Condition::Keys(field, urls) if place.has_runs(*field) => {
                 events.intersect(&self.events_of_urls(urls, place)?)
             }
             Condition::Keys(field, keys) => {
                 let column = self.section.column(place, EventColumn::Key(*field as u8))?;
-                column.retain(&mut events, keys, count).ok_or_else(|| self.section.invalid(NO_KEY))?;
+                column.retain(events, keys, count).ok_or_else(|| self.section.invalid(NO_KEY))?;
+            }
+            Condition::Without(hidden) => {
+                events.subtract(&self.find_hidden(events.clone(), hidden, slice, place)?)
+            }
+            Condition::Buckets(buckets) if place.is_rare() => {
+                self.retain_numbers(events, place, EventColumn::Bucket, |at| buckets.contains(&(at as u32)))?;
             }
             Condition::Buckets(buckets) => match self.section.column(place, EventColumn::Bucket)? {
                 Column::Packed(distances) => distances
-                    .retain_sums(&mut events, buckets, count as u32)
+                    .retain_sums(events, buckets, count as u32)
                     .ok_or_else(|| self.section.invalid(NO_BUCKET))?,
                 Column::Planes(_) => events
                     .intersect(&Bitmap::from_values(&self.section.buckets(slice, place)?, |at| {
@@ -228,11 +270,67 @@ impl SiteScan<'_, '_> {
                     })),
             },
         }
-        let most_urls = if matches!(condition, Condition::Keys(URL, _)) { wanted } else { before.most_urls };
-        let after =
-            Passing { len: events.count(), most_urls, step: Some(self.filters.steps.len()), ..before };
-        self.filters.steps.push(FilterStep { before, condition: condition.clone(), after, events });
-        Ok(after)
+        Ok(())
+    }
+
+    /// Returns those of some events that a correction hides.
+    fn find_hidden(
+        &mut self,
+        mut events: Bitmap,
+        hidden: &HiddenEvents,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+    ) -> Result<Bitmap, SegmentError> {
+        let footer = &self.plan.footer;
+        let none = || Ok(Bitmap::empty(place.events.range.len()));
+        for filter in &hidden.filters {
+            let Some(field) = footer.field_position(&filter.field) else {
+                if filter.predicate.passes_on(self.site, "") {
+                    continue;
+                }
+                return none();
+            };
+            let texts = self.section.texts(field)?;
+            let keys = Bitmap::from_lookups(&self.section.keys(slice, field)?, |key| {
+                let text = texts.text(key);
+                filter.predicate.passes_on(self.site, if field == URL { url_of(text) } else { text })
+            });
+            if keys.count() == 0 {
+                return none();
+            }
+            self.retain(&mut events, &Condition::Keys(field, keys.positions()), slice, place)?;
+        }
+        let head = slice.head;
+        let Span { first, last } = Span::until(BucketStart::containing(hidden.times.start), hidden.times.end);
+        let buckets = head.offset_of(first.max(head.first))..head.offset_of(last.min(head.last)) + 1;
+        self.retain(&mut events, &Condition::Buckets(buckets), slice, place)?;
+        if let Some((amount, value)) = hidden.amount.zip(footer.schema().value_index(REVENUE)) {
+            // A value is stored plus one.
+            self.retain_numbers(&mut events, place, EventColumn::Value(value as u8), |stored| {
+                stored.saturating_sub(1) == amount
+            })?;
+        }
+        Ok(events)
+    }
+
+    fn retain_numbers(
+        &mut self,
+        events: &mut Bitmap,
+        place: &EventsPlace,
+        column: EventColumn,
+        passes: impl Fn(u64) -> bool,
+    ) -> Result<(), SegmentError> {
+        let positions = events.positions();
+        let numbers = self
+            .section
+            .column(place, column)?
+            .gather(&positions)
+            .ok_or_else(|| self.section.invalid(NO_VALUE))?;
+        *events = Bitmap::empty(place.events.range.len());
+        for (position, _) in positions.into_iter().zip(numbers).filter(|&(_, number)| passes(number)) {
+            events.set(position as usize);
+        }
+        Ok(())
     }
 
     fn events_of_urls(&mut self, urls: &[u32], place: &EventsPlace) -> Result<Bitmap, SegmentError> {

@@ -1,0 +1,287 @@
+//! Changes of the settings, with their rights and limits.
+
+use super::{Content, Role, includes, keeps_role, only_site, people, person_id};
+use crate::data::calendar::ALL_SITES;
+use crate::data::time::EventTime;
+use prost::Message as _;
+use std::time::Duration;
+use tidemark_proto::v1;
+
+/// Time for which a removed site can be restored.
+pub const ERASE_AFTER: Duration = Duration::from_hours(7 * 24);
+/// Time for which a link of an invitation works.
+pub const INVITATION_LIFETIME: Duration = Duration::from_hours(7 * 24);
+/// Largest version. Every member has it in memory.
+pub const MAX_BYTES: usize = 16 << 20;
+/// Part of it that the records of one site can take.
+const MAX_SITE_BYTES: usize = 512 << 10;
+/// Browsers of a person. A further one signs out the oldest.
+const MAX_KEYS: usize = 10;
+
+/// Reason why the settings stay as they are.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// Ask an owner of that site, or of all.
+    #[error("only an owner of {} can change this", if .0 == ALL_SITES { "all sites" } else { .0 })]
+    NotOwner(String),
+    /// The text has the remedy.
+    #[error("{0}")]
+    Conflict(String),
+}
+
+/// Author of a change.
+#[derive(Clone, Debug)]
+pub struct Author {
+    /// Person or account, as records name it.
+    pub holder: String,
+    /// Sites that the author's session owns, or `*`.
+    pub sites: Vec<String>,
+}
+
+impl Author {
+    /// Checks that the author owns all sites of a record. The session may be older than the version, so both must say so.
+    ///
+    /// # Errors
+    /// The first site that the author does not own.
+    pub fn check(&self, version: &v1::OwnerSettings, sites: &[String]) -> Result<(), Refusal> {
+        let owns =
+            |site: &str| includes(&self.sites, site) && keeps_role(version, &self.holder, Role::Owner, site);
+        sites.iter().find(|site| !owns(site)).map_or(Ok(()), |site| Err(Refusal::NotOwner(site.clone())))
+    }
+
+    fn is(&self, record: &v1::OwnerRecord) -> bool {
+        person_id(&self.holder) == Some(&record.id)
+    }
+}
+
+/// Returns the name of a record's kind, and the number of them that a site can have.
+fn limit(record: &v1::OwnerRecord) -> (&'static str, usize) {
+    match &record.content {
+        Some(Content::Person(_)) => ("people", 500),
+        Some(Content::Token(_)) => ("tokens", 20),
+        Some(Content::Mail(_)) => ("mails", 10),
+        Some(Content::Correction(correction)) if correction.hidden.is_some() => {
+            ("corrections that hide events", 100)
+        }
+        Some(Content::Correction(_)) => ("moved addresses", 1_000),
+        Some(Content::Site(_) | Content::Removal(_)) | None => ("", usize::MAX),
+    }
+}
+
+/// Adds a record, or replaces the one with its id. A person keeps the browsers that have joined.
+///
+/// # Errors
+/// See [`Refusal`]. The version must then be dropped.
+pub fn put(
+    version: &mut v1::OwnerSettings,
+    author: &Author,
+    mut record: v1::OwnerRecord,
+) -> Result<(), Refusal> {
+    debug_assert!(!record.sites.is_empty());
+    author.check(version, &record.sites)?;
+    let position = version.records.iter().position(|other| other.id == record.id);
+    let old = position.map(|position| &version.records[position]);
+    if matches!((&record.content, old), (Some(Content::Removal(_)), _) | (Some(Content::Site(_)), None)) {
+        author.check(version, &[ALL_SITES.to_owned()])?;
+    }
+    if let Some(old) = old {
+        // The refusal must not name the other sites of a person.
+        author.check(version, &old.sites).map_err(|_| Refusal::NotOwner(ALL_SITES.to_owned()))?;
+        match (&old.content, &mut record.content) {
+            (Some(Content::Person(before)), Some(Content::Person(person))) => {
+                if author.is(old) && (before.role != person.role || old.sites != record.sites) {
+                    return Err(Refusal::Conflict(
+                        "you cannot change your own rights: ask another owner".to_owned(),
+                    ));
+                }
+                person.keys.clone_from(&before.keys);
+            }
+            (Some(Content::Removal(before)), Some(Content::Removal(_))) if before.erase_at_ms.is_some() => {
+                return Ok(());
+            }
+            (Some(Content::Site(_)), Some(Content::Site(_)))
+            | (Some(Content::Removal(_)), Some(Content::Removal(_))) => {}
+            _ => return Err(Refusal::Conflict("another record has this id: leave the id out".to_owned())),
+        }
+    }
+    record.author.clone_from(&author.holder);
+    match position {
+        Some(position) => version.records[position] = record.clone(),
+        None => version.records.push(record.clone()),
+    }
+    end_orphaned_invitations(version);
+    // A full site can still be removed.
+    if matches!(record.content, Some(Content::Removal(_))) { Ok(()) } else { check_limits(version, &record) }
+}
+
+fn check_limits(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<(), Refusal> {
+    let (plural, most) = limit(added);
+    for site in &added.sites {
+        let records = version.records.iter().filter(|record| record.sites.contains(site));
+        if records.clone().filter(|record| limit(record).0 == plural).count() > most {
+            return Err(Refusal::Conflict(format!("{site} has {most} {plural}: delete some")));
+        }
+        if records.map(|record| record.encoded_len() / record.sites.len()).sum::<usize>() > MAX_SITE_BYTES {
+            return Err(Refusal::Conflict(format!(
+                "the settings of {site} have {} KiB: delete some",
+                MAX_SITE_BYTES >> 10
+            )));
+        }
+    }
+    if version.encoded_len() > MAX_BYTES {
+        return Err(Refusal::Conflict(format!(
+            "all settings together have {} MiB: delete some",
+            MAX_BYTES >> 20
+        )));
+    }
+    Ok(())
+}
+
+/// Deletes a record, and returns it. An unknown id changes nothing, and neither does that of another owner's site.
+///
+/// # Errors
+/// See [`Refusal`].
+pub fn delete(
+    version: &mut v1::OwnerSettings,
+    author: &Author,
+    id: &str,
+) -> Result<Option<v1::OwnerRecord>, Refusal> {
+    let is_visible = |site: &String| site == ALL_SITES || includes(&author.sites, site);
+    let position =
+        version.records.iter().position(|record| record.id == id && record.sites.iter().any(is_visible));
+    let Some(position) = position else { return Ok(None) };
+    let record = &version.records[position];
+    author.check(version, &record.sites).map_err(|_| Refusal::NotOwner(ALL_SITES.to_owned()))?;
+    let conflict = match &record.content {
+        Some(Content::Site(_)) => Some("a site is removed with its name: use /v1/settings/removals"),
+        Some(Content::Removal(removal)) => {
+            author.check(version, &[ALL_SITES.to_owned()])?;
+            removal.is_erasing.then_some("the site is being erased: wait until that has ended")
+        }
+        _ => author.is(record).then_some("you cannot remove yourself: ask another owner"),
+    };
+    if let Some(conflict) = conflict {
+        return Err(Refusal::Conflict(conflict.to_owned()));
+    }
+    let record = version.records.remove(position);
+    end_orphaned_invitations(version);
+    Ok(Some(record))
+}
+
+/// Ends the links whose authors could no longer make them. Otherwise an owner could keep one, and come back after being removed.
+fn end_orphaned_invitations(version: &mut v1::OwnerSettings) {
+    let orphaned = people(version).filter(|(record, person)| {
+        !person.invitation_hash.is_empty()
+            && !record.sites.iter().all(|site| keeps_role(version, &record.author, Role::Owner, site))
+    });
+    let ids: Vec<String> = orphaned.map(|(record, _)| record.id.clone()).collect();
+    version.records.retain_mut(|record| match &mut record.content {
+        Some(Content::Person(person)) if ids.contains(&record.id) => {
+            person.invitation_hash.clear();
+            !person.keys.is_empty()
+        }
+        _ => true,
+    });
+}
+
+/// Invites an owner of all sites, who chooses a name on joining. An earlier such link ends.
+pub fn invite_owner(version: &mut v1::OwnerSettings, id: &str, hash: &str, now: EventTime) {
+    version
+        .records
+        .retain(|record| !matches!(&record.content, Some(Content::Person(person)) if person.name.is_empty()));
+    let person = v1::Person {
+        role: Role::Owner.to_string(),
+        invitation_hash: hash.to_owned(),
+        invitation_expires_ms: now.plus(INVITATION_LIFETIME).as_unix_ms(),
+        ..v1::Person::default()
+    };
+    version.records.push(v1::OwnerRecord {
+        id: id.to_owned(),
+        sites: vec![ALL_SITES.to_owned()],
+        author: "the command line".to_owned(),
+        created_ms: now.as_unix_ms(),
+        content: Some(Content::Person(person)),
+    });
+}
+
+/// Returns true if a person has a link that still works.
+pub fn is_invited(person: &v1::Person, now: EventTime) -> bool {
+    !person.invitation_hash.is_empty() && now.as_unix_ms() < person.invitation_expires_ms
+}
+
+/// Exchanges the link with this hash for a key. A person without a name gets this one. Returns false if the link does not work.
+///
+/// A link that somebody else has made signs out the person's other browsers.
+pub fn join(
+    version: &mut v1::OwnerSettings,
+    hash: &str,
+    key: &v1::StoredKey,
+    name: &str,
+    now: EventTime,
+) -> bool {
+    for record in &mut version.records {
+        if let Some(Content::Person(person)) = &mut record.content
+            && is_invited(person, now)
+            && person.invitation_hash == hash
+        {
+            person.invitation_hash.clear();
+            // An owner could otherwise open a colleague's link unnoticed, and keep that person's rights.
+            if person_id(&record.author) != Some(&record.id) {
+                person.keys.clear();
+            }
+            person.keys.push(key.clone());
+            person.keys.drain(..person.keys.len().saturating_sub(MAX_KEYS));
+            if person.name.is_empty() {
+                name.clone_into(&mut person.name);
+            }
+            return true;
+        }
+    }
+    false
+}
+
+fn removals(version: &mut v1::OwnerSettings) -> impl Iterator<Item = (&str, &mut v1::RemovedSite)> {
+    version.records.iter_mut().filter_map(|record| match &mut record.content {
+        Some(Content::Removal(removal)) => Some((record.sites.first()?.as_str(), removal)),
+        _ => None,
+    })
+}
+
+/// Returns the removed sites whose week is over. From then on they cannot be restored.
+pub fn begin_erasures(version: &mut v1::OwnerSettings, now: EventTime) -> Vec<String> {
+    let mut due = Vec::new();
+    for (site, removal) in removals(version) {
+        if removal.erase_at_ms.is_some_and(|at_ms| at_ms <= now.as_unix_ms()) {
+            removal.is_erasing = true;
+            due.push(site.to_owned());
+        }
+    }
+    due
+}
+
+/// Deletes all records of an erased site but its removal, which keeps it out of sight if a sender goes on.
+pub fn end_erasure(version: &mut v1::OwnerSettings, site: &str, now: EventTime) {
+    let Some((_, removal)) = removals(version).find(|(other, removal)| *other == site && removal.is_erasing)
+    else {
+        return;
+    };
+    *removal = v1::RemovedSite {
+        erase_at_ms: Some(now.plus(ERASE_AFTER).as_unix_ms()),
+        is_erasing: false,
+        is_erased: true,
+    };
+    version.records.retain_mut(|record| {
+        if !matches!(record.content, Some(Content::Removal(_))) {
+            record.sites.retain(|other| other != site);
+        }
+        !only_site(record).is_empty()
+    });
+}
+
+/// Stops the clocks of all removed sites. A backup may be restored just to get one of them back.
+pub fn suspend_erasures(version: &mut v1::OwnerSettings) {
+    for (_, removal) in removals(version) {
+        removal.erase_at_ms = None;
+        removal.is_erasing = false;
+    }
+}

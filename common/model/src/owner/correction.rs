@@ -1,0 +1,241 @@
+//! Records of corrections: how a request becomes one, and which of them an answer names.
+
+use super::Settings;
+use crate::data::calendar::Calendar;
+use crate::data::schema::{KIND_FIELD, MORE_PREFIX, REVENUE, Schema};
+use crate::data::time::{BucketStart, EventTime};
+use crate::data::web::canonical::{self, KeepParams};
+use crate::plan::Plan;
+use crate::query::corrections::{Moves, hidden_times};
+use crate::query::{Field, Predicate, QueryError, StoredUrls, has_own_pages};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tidemark_proto::v1;
+
+/// Kind of the events of a site's first import. Later ones have a number after it, like `imported-2`, so that each can be hidden alone.
+pub const IMPORTED: &str = "imported";
+
+/// Measure with the views of imports. `views` never includes them.
+pub const IMPORTED_VIEWS: &str = "imported_views";
+
+/// Dimensions that tell an order from others of the same five minutes, page and amount.
+const ORDER_DIMENSIONS: [&str; 9] = [
+    "currency",
+    "country",
+    "subdivision",
+    "device",
+    "browser",
+    "os",
+    "language",
+    "visit_source",
+    "visit_entry",
+];
+
+/// Time before its range that a comparison with the usual may read.
+const USUAL_REACH: Duration = Duration::from_hours(24 * 120);
+
+/// Returns the kind of the events of a site's import, counted from 1.
+pub fn import_kind(number: u32) -> String {
+    if number == 1 { IMPORTED.to_owned() } else { format!("{IMPORTED}-{number}") }
+}
+
+/// Returns the number of the import whose events have this kind.
+pub fn import_number(kind: &str) -> Option<u32> {
+    if kind == IMPORTED { Some(1) } else { kind.strip_prefix(IMPORTED)?.strip_prefix('-')?.parse().ok() }
+}
+
+/// Selects the events of a query, as far as they have happened. A listed page stands for all addresses that it has now.
+///
+/// # Errors
+/// If a filter is not about the events themselves, or old days would not have its field.
+pub fn hide_matching(plan: &Plan, moves: Option<&Moves>) -> Result<v1::HiddenEvents, QueryError> {
+    let query = &plan.query;
+    let is_lasting = |field: &Field| *field != Field::Site && !field.name().starts_with(MORE_PREFIX);
+    if !plan.is_plain() || !query.filters.iter().all(|filter| is_lasting(&filter.field)) {
+        return Err(QueryError::new(
+            "filters",
+            "cannot select events for good: filter by url, kind, or dimensions of the schema",
+        ));
+    }
+    let mut filters = query.to_wire().filters;
+    for (wire, filter) in filters.iter_mut().zip(&query.filters) {
+        filter.field.dimension().unwrap_or(filter.field.name()).clone_into(&mut wire.dimension);
+        if let Some(moves) = moves.filter(|_| has_own_pages(&filter.field)) {
+            let mut stored = filter.predicate.clone();
+            stored.match_urls(&filter.field, &query.site, &KeepParams::all(), &StoredUrls::default());
+            let addresses =
+                |urls: &BTreeSet<String>| urls.iter().flat_map(|url| moves.addresses(url)).collect();
+            match &stored {
+                Predicate::In(urls) => wire.r#in = addresses(urls),
+                Predicate::NotIn(urls) => wire.not_in = addresses(urls),
+                pattern if moves.may_divide_a_page(|url| pattern.passes_on(query.site.name(), url)) => {
+                    return Err(QueryError::new(
+                        "filters",
+                        "match only some addresses of a moved page: name the pages exactly, or undo the move first",
+                    ));
+                }
+                _ => {}
+            }
+        }
+    }
+    let end = query.to.min(BucketStart::containing(query.as_of).end());
+    if end <= query.from {
+        return Err(QueryError::new("from", "is in the future: give a period that has begun"));
+    }
+    Ok(v1::HiddenEvents {
+        site: query.site.name().to_owned(),
+        from_ms: query.from.as_unix_ms(),
+        to_ms: end.as_unix_ms(),
+        filters,
+        amount: None,
+    })
+}
+
+/// Selects a stored event by all that old days keep of it. An equal event of the same five minutes is selected with it.
+pub fn hide_event(site: &str, event: &v1::Event, schema: &Schema) -> v1::HiddenEvents {
+    let equals = |dimension: &str, value: &[u8]| v1::Filter {
+        dimension: dimension.to_owned(),
+        r#in: vec![String::from_utf8_lossy(value).into_owned()],
+        ..v1::Filter::default()
+    };
+    let mut filters = vec![equals(KIND_FIELD, &event.kind), equals(Field::Url.name(), &event.url)];
+    for name in ORDER_DIMENSIONS.into_iter().filter(|name| schema.dimension_index(name).is_some()) {
+        let entry = event.dimensions.iter().find(|entry| entry.key == name);
+        filters.push(equals(name, entry.map_or(&[], |entry| &entry.value)));
+    }
+    let amount = event.values.iter().find(|entry| entry.key == REVENUE).map_or(0, |entry| entry.value);
+    let bucket = BucketStart::containing(EventTime::from_unix_ms(event.time_ms));
+    v1::HiddenEvents {
+        site: site.to_owned(),
+        from_ms: bucket.time().as_unix_ms(),
+        to_ms: bucket.end().as_unix_ms(),
+        filters,
+        amount: schema.reads_value(REVENUE).then(|| u64::try_from(amount).unwrap_or(0)),
+    }
+}
+
+/// Describes hidden events by their period alone, so that a shared link may show the text.
+pub fn describe_hidden(hidden: &v1::HiddenEvents, calendar: &Calendar) -> String {
+    let date = |ms| {
+        calendar.format(EventTime::from_unix_ms(ms)).chars().take("2026-12-21".len()).collect::<String>()
+    };
+    let [first, last] = [hidden.from_ms, hidden.to_ms - 1].map(date);
+    let period = if first == last { first } else { format!("{first} to {last}") };
+    format!("Some events of {period} are left out")
+}
+
+fn stored_url(site: &str, field: &str, url: &str) -> Result<String, QueryError> {
+    let url = url.trim();
+    let canonical = canonical::url(site, url, &KeepParams::all())
+        .ok()
+        .filter(|_| url.starts_with('/') || url.contains("://"));
+    let invalid =
+        || QueryError::new(field, "is not a page: give a path like /news/storm, or a whole address");
+    canonical.map(|canonical| canonical.url.into_owned()).ok_or_else(invalid)
+}
+
+pub(super) fn origins_of_host(host: &str) -> [String; 4] {
+    let host = host.strip_prefix("www.").unwrap_or(host);
+    ["https://", "https://www.", "http://", "http://www."].map(|start| format!("{start}{host}"))
+}
+
+/// Returns the move of a page.
+///
+/// # Errors
+/// If an address is invalid, or the page counts under the new one already.
+pub fn move_page(
+    site: &str,
+    from: &str,
+    to: &str,
+    moves: Option<&Moves>,
+) -> Result<Vec<v1::MovedAddress>, QueryError> {
+    let from = stored_url(site, "from", from)?;
+    let to = stored_url(site, "to", to)?;
+    check_apart(&from, &to, moves)?;
+    Ok(vec![v1::MovedAddress { site: site.to_owned(), from, to, is_host: false }])
+}
+
+/// Returns the moves of a host in all its spellings. If either host is the site's own, its pages are shown as paths.
+///
+/// # Errors
+/// As [`move_page`].
+pub fn move_host(
+    site: &str,
+    from: &str,
+    to: &str,
+    moves: Option<&Moves>,
+) -> Result<Vec<v1::MovedAddress>, QueryError> {
+    let mut homes = Vec::new();
+    for (field, host) in [("to", to), ("from", from)] {
+        let invalid = |_| QueryError::new(field, "is not a host: give one like blog.example.com");
+        for origin in origins_of_host(&canonical::site(host.trim()).map_err(invalid)?) {
+            homes.push(stored_url(site, field, &format!("{origin}/"))?);
+        }
+    }
+    check_apart(&homes[homes.len() / 2], &homes[0], moves)?;
+    let hosts = BTreeSet::from_iter(homes.iter().map(|home| home.trim_end_matches('/')));
+    let to = if hosts.contains("") { "" } else { homes[0].trim_end_matches('/') };
+    let moved = |from: &str| v1::MovedAddress {
+        site: site.to_owned(),
+        from: from.to_owned(),
+        to: to.to_owned(),
+        is_host: true,
+    };
+    Ok(hosts.into_iter().filter(|&host| host != to).map(moved).collect())
+}
+
+fn check_apart(from: &str, to: &str, moves: Option<&Moves>) -> Result<(), QueryError> {
+    if from == to || moves.is_some_and(|moves| moves.current(from) == moves.current(to)) {
+        return Err(QueryError::new(
+            "to",
+            "is one row with the old address already: give another one, or undo the earlier move",
+        ));
+    }
+    Ok(())
+}
+
+impl Settings {
+    /// Returns the corrections that can have changed the answer to a plan.
+    pub fn applied(&self, plan: &Plan) -> Vec<v1::AppliedCorrection> {
+        let query = &plan.query;
+        let mut applied = Vec::new();
+        let mut moves = v1::AppliedCorrection::default();
+        let reads_pages = query.names_pages() || plan.stages.goal.is_some() || plan.stages.facts.is_some();
+        for (record, correction) in
+            self.correction_records(query.site.name()).filter(|_| !plan.wire.uncorrected)
+        {
+            let v1::Correction { summary, reason, hidden, .. } = correction;
+            if let Some(mut times) = hidden.as_ref().map(hidden_times) {
+                if plan.stages.usual.is_some() {
+                    times.end = times.end.plus(USUAL_REACH);
+                }
+                if query.reads_times(&times) {
+                    applied.push(v1::AppliedCorrection {
+                        ids: vec![record.id.clone()],
+                        summary: summary.clone(),
+                        reason: reason.clone(),
+                    });
+                }
+            } else if reads_pages {
+                moves.reason = if moves.ids.is_empty() { reason.clone() } else { String::new() };
+                moves.ids.push(record.id.clone());
+            }
+        }
+        moves.summary = match moves.ids.len() {
+            0 => return applied,
+            1 => "A moved address counts under its new one".to_owned(),
+            count => format!("{count} moved addresses count under their new ones"),
+        };
+        applied.push(moves);
+        applied
+    }
+}
+
+/// Returns a correction of an answer as one sentence without its full stop.
+pub fn sentence(applied: &v1::AppliedCorrection) -> String {
+    if applied.reason.is_empty() {
+        applied.summary.clone()
+    } else {
+        format!("{}: {}", applied.summary, applied.reason)
+    }
+}

@@ -1,0 +1,223 @@
+// An owner runs Tidemark from an empty folder, without a restart or an edited file.
+
+import { execFile } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { createServer } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { type Locator, type Page, devices, expect, test } from "@playwright/test";
+import { expectAccessible } from "../support/axe-scan";
+import { fullBrowser } from "../support/browser";
+import { Process, freeAddress, until } from "../support/cluster";
+import { offeredSites, useAssets } from "../support/dashboard";
+import { NOON_ZONE, localDate } from "../support/noon";
+
+/** The browser maps the shop to this port, because a port in an address would be part of the page's name. */
+const WEBSITE = new URL(`http://${await freeAddress()}`);
+
+// A headless browser would count as a bot.
+test.use({
+  launchOptions: fullBrowser(`--host-resolver-rules=MAP *.localhost ${WEBSITE.host}`),
+  userAgent: devices["Desktop Chrome"].userAgent,
+});
+
+const SHOP = "shop.localhost";
+const BLOG = "blog.localhost";
+
+const website = createServer();
+let folder = "";
+let server: Process;
+
+test.beforeEach(async () => {
+  folder = mkdtempSync(join(tmpdir(), "tidemark-owner-"));
+  server = await Process.start(
+    ["serve", "--listen", "127.0.0.1:0", "--http", await freeAddress(), "--data", folder],
+    "coordinator is listening",
+  );
+  await new Promise<void>((resolve) => website.listen(Number(WEBSITE.port), WEBSITE.hostname, resolve));
+});
+
+test.afterEach(async () => {
+  website.close().closeAllConnections();
+  await server.kill();
+  rmSync(folder, { recursive: true, force: true });
+});
+
+function button(place: Page | Locator, name: string): Locator {
+  return place.getByRole("button", { name, exact: true });
+}
+
+function row(page: Page, name: string): Locator {
+  return page.getByTestId("setting").filter({ hasText: name });
+}
+
+async function openView(page: Page, name: string): Promise<void> {
+  if (["Settings", "Events"].includes(name)) await page.getByTestId("tools").click();
+  await page.getByRole("navigation").getByRole("link", { name, exact: true }).click();
+}
+
+async function openSettings(page: Page, section: string): Promise<void> {
+  await openView(page, "Settings");
+  await button(page, section).click();
+}
+
+/** Fills in the open form, sends it, and waits until it is gone. */
+async function submit(page: Page, action: string, fields: Record<string, string> = {}): Promise<void> {
+  const form = page.locator("form.change-form");
+  for (const [label, text] of Object.entries(fields))
+    await form
+      .getByRole("textbox", { name: label })
+      .or(form.getByRole("combobox", { name: label }))
+      .fill(text);
+  await button(form, action).click();
+  await expect(form).toHaveText([]);
+}
+
+async function accept(page: Page, link: string, name = ""): Promise<void> {
+  await useAssets(page);
+  await page.goto(link);
+  await page.getByLabel("Your name").fill(name);
+  expect(page.url()).not.toContain("join");
+  await button(page, "Join").click();
+}
+
+async function upload(page: Page, ...lines: string[]): Promise<void> {
+  const buffer = Buffer.from(["date,page,views", ...lines].join("\n"));
+  await button(page, "Import a file").click();
+  await page.getByLabel("Export").setInputFiles({ name: "pages.csv", mimeType: "text/csv", buffer });
+  await submit(page, "Import");
+}
+
+test("an owner sets up two sites, invites a viewer, and corrects the past", async ({ page, browser }) => {
+  const ownerLink = await until("the link is printed", async () => /http\S+#join=\w+/.exec(server.printed)?.[0]);
+  const viewer = await browser.newPage();
+
+  await test.step("add two sites", async () => {
+    await accept(page, ownerLink, "Olga");
+    await submit(page, "Add site", { "Name of the site": BLOG, "Time zone": "Asia/Tokyo" });
+    await openSettings(page, "Sites");
+    await button(page, "Add a site").click();
+    await submit(page, "Add site", { "Name of the site": SHOP, "Time zone": NOON_ZONE });
+    await expect(offeredSites(page)).toHaveText([BLOG, SHOP, "All sites"]);
+  });
+
+  await test.step("count views", async () => {
+    await expect(page.getByTestId("tracker-line")).toContainText(SHOP);
+    const html = `<!doctype html>${await page.getByTestId("tracker-line").innerText()}<p>Text`;
+    website.on("request", (_, response) => response.setHeader("content-type", "text/html").end(html));
+    const reader = await page.context().newPage();
+    for (const path of ["/mug", "/cup"]) {
+      await reader.goto(`http://${SHOP}${path}`);
+      await expect(page.locator(`[data-url="${path}"]`)).toBeVisible();
+    }
+    await reader.close();
+  });
+
+  await test.step("invite a viewer", async () => {
+    await openSettings(page, "People");
+    await button(page, "Invite a person").click();
+    await expectAccessible(page);
+    await submit(page, "Make link", { Name: "Vera" });
+    const link = await page.getByRole("textbox", { name: "Link" }).inputValue();
+    await button(page, "Done").click();
+    await accept(viewer, ownerLink);
+    await expect(viewer.getByRole("alert")).toContainText("has expired or was used");
+    await viewer.goto("about:blank");
+    await accept(viewer, link);
+    await expect(offeredSites(viewer)).toHaveText([SHOP]);
+  });
+
+  await test.step("send two orders with a token, and set a goal", async () => {
+    await button(page, "Tokens").click();
+    await button(page, "Make a token").click();
+    await submit(page, "Make token", { Name: "Shop server" });
+    const env = { ...process.env, TIDEMARK_TOKEN: await page.getByRole("textbox", { name: "Token" }).inputValue() };
+    const order = await page.getByTestId("order-line").innerText();
+    const testOrder = order.replace("order-1017", "test").replace(":990", ":99900");
+    await promisify(execFile)("sh", ["-c", `${order} --fail && ${testOrder} --fail`], { env });
+    await button(page, "Done").click();
+    await openView(page, "Goals");
+    await page.getByRole("radio", { name: "purchase" }).check();
+    await button(page, "Save goal").click();
+    await expect(page.getByTestId("total-conversions")).toHaveText("2");
+    await openView(viewer, "Goals");
+    await expect(viewer.getByTestId("total-conversions")).toHaveText("2");
+  });
+
+  await test.step("hide the test order, and undo that", async () => {
+    await openView(page, "Events");
+    await page.getByLabel("Earlier day").fill(localDate());
+    await page.locator('[data-kind="purchase"]').first().click();
+    await expect(page.locator(".event-details")).toContainText("99900");
+    await button(page, "Leave this out").click();
+    await expect(page.getByTestId("preview")).toHaveText("This hides 1 event.");
+    await submit(page, "Leave out", { Reason: "Test order" });
+    await expect(viewer.getByTestId("total-conversions")).toHaveText("1");
+    await expect(viewer.getByTestId("corrected")).toContainText("Test order");
+
+    await openSettings(page, "Corrections");
+    await expect(row(page, "Test order")).toContainText("by Olga");
+    await button(row(page, "Test order"), "Undo").click();
+    await submit(page, "Undo");
+    await expect(viewer.getByTestId("total-conversions")).toHaveText("2");
+    await expect(viewer.getByTestId("corrected")).toHaveCount(0);
+  });
+
+  await test.step("move a page", async () => {
+    await openView(page, "Traffic");
+    await page.locator('[data-url="/mug"]').getByTestId("url-link").click();
+    await button(page, "This page has moved").click();
+    await submit(page, "Save move", { "New address": "/cup", Reason: "New name" });
+    await expect(page.getByTestId("url-view")).toHaveAttribute("data-url", "/cup");
+    await expect(page.getByTestId("total-views")).toHaveText("2");
+  });
+
+  await test.step("import history, and replace it with a corrected file", async () => {
+    await openSettings(page, "Imports");
+    await upload(page, `${localDate(3)},/mug,9000`, `${localDate(2)},/plate,1.2k`);
+    await expect(page.getByTestId("import-result")).toContainText("Line 3");
+    await button(row(page, "9,000 views"), "Leave this out").click();
+    await submit(page, "Leave out", { Reason: "Wrong file" });
+    await upload(page, `${localDate(3)},/mug,90`, `${localDate(2)},/plate,1200`, `${localDate()},/cup,7`);
+    await row(page, "1,290 views").getByRole("link").click();
+    await expect(page.getByTestId("total-views")).toHaveText("1,290");
+    await button(page, "30 days").click();
+    await expect(page.getByTestId("total-views")).toHaveText("1,292");
+    await expect(page.getByTestId("url-row").getByTestId("views")).toHaveText(["1,200", "92"]);
+    await expect(page.locator(".chart-legend")).toContainText("Imported");
+  });
+
+  await test.step("the viewer changes nothing, and is signed out on removal", async () => {
+    await expect(viewer.getByText(/Add goal|Remove this goal|Share with others/)).toHaveCount(0);
+    await openSettings(viewer, "Corrections");
+    await expect(row(viewer, "New name")).toBeVisible();
+    await expect(viewer.getByTestId("settings-view").getByRole("button")).toHaveText(["Sites", "Corrections"]);
+    await openView(viewer, "Traffic");
+    await expect(viewer.getByTestId("total-views")).toHaveText("2");
+    await expect(viewer.getByText(/Add note|Leave this out/)).toHaveCount(0);
+    const status = await viewer.evaluate(async (site) => {
+      const body = JSON.stringify({ name: "Cups", url: "/cup" });
+      return (await fetch(`v1/goals?site=${site}`, { method: "POST", body })).status;
+    }, SHOP);
+    expect(status).toBe(403);
+
+    await openSettings(page, "People");
+    await button(row(page, "Vera"), "Remove").click();
+    await submit(page, "Remove");
+    await expect(viewer.getByTestId("sign-in")).toBeVisible();
+    await viewer.close();
+  });
+
+  await test.step("remove a site, and restore it", async () => {
+    await button(page, "Sites").click();
+    await button(row(page, SHOP), "Remove").click();
+    await expect(button(page, "Remove site")).toBeDisabled();
+    await submit(page, "Remove site", { "to confirm": SHOP });
+    await expect(offeredSites(page)).toHaveText([BLOG, "All sites"]);
+    await expectAccessible(page);
+    await button(row(page, SHOP), "Restore").click();
+    await submit(page, "Restore");
+    await expect(offeredSites(page)).toHaveText([BLOG, SHOP, "All sites"]);
+  });
+});

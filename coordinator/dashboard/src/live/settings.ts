@@ -1,0 +1,125 @@
+// Requests for the records of owners, and their types.
+
+import { denialOf } from "./refusal";
+import type { Filter } from "./request";
+import { authorization, notifyUnauthenticated } from "./token";
+
+export type Role = "viewer" | "editor" | "owner";
+
+interface Contents {
+  site: { timezone: string; origins: string[] };
+  /** A restored backup has no `eraseAt`. */
+  removal: { eraseAt: string | null; isErased: boolean };
+  person: { name: string; role: Role; hasJoined: boolean; invitedUntil: string | null };
+  token: { name: string };
+  mail: { interval: string; to: string[] };
+  correction: { summary: string; reason: string; hidden: (HiddenEvents & { amount: number | null }) | null };
+}
+
+export type RecordKind = keyof Contents;
+
+export type OwnerRecord<Kind extends RecordKind = RecordKind> = Contents[Kind] & {
+  id: string;
+  kind: Kind;
+  /** Only a person can have several, or `*`. */
+  sites: [string, ...string[]];
+  author: string;
+  created: string;
+  canChange: boolean;
+  isCaller: boolean;
+};
+
+/** Value of a file or a flag. */
+export interface FixedSetting {
+  kind: "site" | "timezone" | "group" | "token" | "mail" | "mailServer";
+  sites: string[];
+  text: string;
+}
+
+export interface Settings {
+  editorOf: string[];
+  ownerOf: string[];
+  records: OwnerRecord[];
+  fixed: FixedSetting[];
+}
+
+export interface HiddenEvents {
+  from: string;
+  to: string;
+  filters: Filter[];
+}
+
+export type Selection = { events: HiddenEvents } | { order: { id: string; time: string } };
+type Move = Partial<Record<"page" | "host", { from: string; to: string }>>;
+
+interface NewRecords {
+  sites: { site: string; timezone: string; origins: string[] };
+  removals: { site: string; confirmation: string };
+  people: { id?: string; name: string; role: Role; sites: string[] };
+  tokens: { site: string; name: string };
+  mails: { site: string; interval: string; to: string[] };
+  corrections: { site: string; reason: string } & (Selection | Move);
+}
+
+export interface ImportResult {
+  product: string;
+  firstDay: string | null;
+  lastDay: string | null;
+  views: number;
+  /** Pages and days that were stored now, and by earlier imports. */
+  stored: number;
+  known: number;
+  laterRows: number;
+  badLines: number;
+  problems: { line: number; reason: string }[];
+  rejected: number;
+  rejectedReason: string | null;
+}
+
+const TIMEOUT_MS = 45_000;
+const IMPORT_TIMEOUT_MS = 600_000;
+
+/** Failure of a request. If it has a field, the message continues the name of that field. */
+export class SettingsError extends Error {
+  constructor(
+    message: string,
+    readonly status = 0,
+    readonly field: string | null = null,
+  ) {
+    super(message);
+  }
+}
+
+async function request<Reply>(method: string, path: string, body: BodyInit | null, timeoutMs = TIMEOUT_MS) {
+  const options = { method, body, headers: authorization(), signal: AbortSignal.timeout(timeoutMs) };
+  const response = await fetch(`v1/${path}`, options).catch(() => undefined);
+  const reply = await response?.json().catch(() => undefined);
+  if (response?.ok && (reply || response.status === 204)) return reply as Reply;
+  if (response?.status === 401) notifyUnauthenticated();
+  const fallback =
+    response?.status === 413 ? "the file is too large: split it" : "the server does not answer: try again";
+  throw new SettingsError(reply?.message ? denialOf(reply) : fallback, response?.status, reply?.field);
+}
+
+/** Without a site, the reply has only the caller's rights and the sites. */
+export function fetchSettings(site = ""): Promise<Settings> {
+  return request("GET", site === "" ? "settings" : `settings?${new URLSearchParams({ site })}`, null);
+}
+
+export function postRecord<List extends keyof NewRecords>(list: List, record: NewRecords[List]) {
+  return request<{ id: string; secret?: string }>("POST", `settings/${list}`, JSON.stringify(record));
+}
+
+export function deleteRecord(id: string): Promise<void> {
+  return request("DELETE", `settings?${new URLSearchParams({ id })}`, null);
+}
+
+/** Returns the number of events that a correction would hide. */
+export async function countHidden(site: string, selection: Selection): Promise<number> {
+  const body = JSON.stringify({ site, preview: true, ...selection });
+  return (await request<{ events: number }>("POST", "settings/corrections", body)).events;
+}
+
+export function postImport(site: string, file: File): Promise<ImportResult> {
+  return request("POST", `imports?${new URLSearchParams({ site })}`, file, IMPORT_TIMEOUT_MS);
+}

@@ -1,0 +1,71 @@
+// Settings of owners as the page knows them, and the rights of the person.
+//
+// The rights only hide controls. The server checks each change.
+
+import { createContext } from "preact";
+import { useContext, useEffect, useState } from "preact/hooks";
+import { DONE, poll } from "../live/poll";
+import { type Settings, type SettingsError, fetchSettings } from "../live/settings";
+import { includesSite } from "./records";
+import { useSession } from "./session";
+
+const CHANGED = "tidemark-settings-changed";
+const RIGHTS_POLL_MS = 60_000;
+const RETRY_MS = 3_000;
+const NO_RIGHTS: Settings = { editorOf: [], ownerOf: [], records: [], fixed: [] };
+/** Settings that a lasting refusal stands for, by its status. Up to 0.5.0, the route is missing and everyone edits. */
+const IMPLIED: Record<number, Settings> = { 403: NO_RIGHTS, 404: { ...NO_RIGHTS, editorOf: ["*"] } };
+
+/** Rights and sites. Undefined until they are known, and without a sign-in. */
+export const Installation = createContext<Settings | undefined>(undefined);
+
+/** Makes all parts of the page read the settings again. */
+export function announceChange(): void {
+  dispatchEvent(new Event(CHANGED));
+}
+
+/** Returns a number that grows with each change that this page makes. */
+export function useChangeCount(): number {
+  const [count, setCount] = useState(0);
+  useEffect(() => {
+    const changed = () => setCount((count) => count + 1);
+    addEventListener(CHANGED, changed);
+    return () => removeEventListener(CHANGED, changed);
+  }, []);
+  return count;
+}
+
+/** Follows the settings of a site, or with an empty name those of the installation. */
+export function useSettings(site: string, everyMs: number, isNeeded = true) {
+  const [loaded, setLoaded] = useState<{ site: string; settings: Settings }>();
+  const [problem, setProblem] = useState<string>();
+  const changes = useChangeCount();
+  useEffect(() => {
+    async function renew(stopped: AbortSignal) {
+      const reply = await fetchSettings(site).catch((error: SettingsError) => error);
+      if (stopped.aborted) return DONE;
+      const settings = reply instanceof Error ? IMPLIED[reply.status] : reply;
+      setProblem(reply instanceof Error ? reply.message : undefined);
+      if (settings) setLoaded({ site, settings });
+      return settings ? everyMs : RETRY_MS;
+    }
+    return isNeeded ? poll(renew, { onlyVisible: true }) : undefined;
+  }, [site, changes, isNeeded]);
+  return { settings: loaded?.site === site ? loaded.settings : undefined, problem };
+}
+
+/** Returns the value for `Installation`. A shared link and a coordinator without tokens have no roles to ask for. */
+export function useInstallation(): Settings | undefined {
+  return useSettings("", RIGHTS_POLL_MS, useSession()?.state === "signed_in").settings;
+}
+
+/** Returns true if the person may change goals, notes and shared links. */
+export function useIsEditor(site: string): boolean {
+  const isOpen = useSession()?.state === "open";
+  return includesSite(useContext(Installation)?.editorOf, site) || isOpen;
+}
+
+/** Returns true if the person owns a site, or with `*` the installation. */
+export function useIsOwner(site: string): boolean {
+  return includesSite(useContext(Installation)?.ownerOf, site);
+}

@@ -1,0 +1,86 @@
+// Form that adds a site, or changes its time zone and its other hosts.
+
+import { type OwnerRecord, postRecord } from "../../live/settings";
+import { ChangeForm, fieldList, fieldText } from "../../parts/changes/form";
+import { Field } from "../../parts/field";
+import { type Navigate, forgetZones } from "../../state/hooks";
+import { EXAMPLE_SITE, parseSite } from "../setup/lines";
+
+async function saveSite(site: string, fields: FormData): Promise<void> {
+  await postRecord("sites", { site, timezone: fieldText(fields, "timezone"), origins: fieldList(fields, "origins") });
+  forgetZones();
+}
+
+interface AddProps {
+  /** Name that the form starts with. */
+  name?: string;
+  sites: readonly string[];
+  navigate: Navigate;
+  onClose?: () => void;
+}
+
+/** Leads to the new site, whose screen has the line to paste until the first view arrives. */
+export function AddSiteForm({ name = "", sites, navigate, onClose }: AddProps) {
+  async function add(fields: FormData): Promise<void> {
+    const site = parseSite(fieldText(fields, "site"));
+    if (site === undefined) throw new Error(`write the name as a host, like ${EXAMPLE_SITE}`);
+    // The request would replace its settings.
+    if (sites.includes(site)) throw new Error(`the site ${site} exists already`);
+    await saveSite(site, fields);
+    navigate({ site, view: "now", where: {} });
+  }
+
+  return (
+    <ChangeForm action="Add site" onSubmit={add} onClose={onClose}>
+      <Field label="Name of the site" name="site" required defaultValue={name} placeholder={EXAMPLE_SITE} />
+      <ZoneField zone={Intl.DateTimeFormat().resolvedOptions().timeZone} />
+    </ChangeForm>
+  );
+}
+
+interface ChangeProps {
+  site: string;
+  record: OwnerRecord<"site"> | undefined;
+  fixedZone: string | undefined;
+  onClose: () => void;
+}
+
+export function ChangeSiteForm({ site, record, fixedZone, onClose }: ChangeProps) {
+  return (
+    <ChangeForm action="Save" onSubmit={(fields) => saveSite(site, fields)} onClose={onClose}>
+      <ZoneField zone={fixedZone ?? record?.timezone ?? ""} isFixed={fixedZone !== undefined} />
+      <p class="muted">
+        {fixedZone
+          ? "A file or flag fixes this time zone."
+          : "Days that are stored already may keep the old time zone."}
+      </p>
+      <Field
+        label="Other hosts with pages of this site"
+        name="origins"
+        defaultValue={record?.origins.join(", ")}
+        placeholder="checkout.example.net, http://localhost:3000"
+      />
+    </ChangeForm>
+  );
+}
+
+function ZoneField({ zone, isFixed = false }: { zone: string; isFixed?: boolean }) {
+  return (
+    <>
+      <Field
+        label="Time zone"
+        name="timezone"
+        required
+        readOnly={isFixed}
+        list="time-zones"
+        defaultValue={zone}
+        placeholder="Europe/Berlin"
+      />
+      <datalist id="time-zones">
+        {Intl.supportedValuesOf("timeZone").map((name) => (
+          <option key={name} value={name} />
+        ))}
+      </datalist>
+    </>
+  );
+}

@@ -1,0 +1,317 @@
+//! `/v1/settings`: lists, adds and deletes the [records of owners](tidemark_model::owner).
+//!
+//! Each kind has a route that turns a request into a record. Rights, limits and storing are the same for all.
+
+mod corrections;
+mod records;
+
+use super::params::Pairs;
+use super::site_records::{BODY_TIMEOUT, check_known, permitted_site, random_bytes, short_line};
+use super::{AppState, read_body_within};
+use crate::api::extension::{FixedKind, FixedSetting};
+use crate::cluster::notes::exchange_links;
+use crate::cluster::settings;
+use crate::cluster::shared_links::hash_secret;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::{Extension, Json};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tidemark_model::data::calendar::ALL_SITES;
+use tidemark_model::data::canonical;
+use tidemark_model::owner::change::{self, Author, Refusal};
+use tidemark_model::owner::{self, Content, Role, includes, only_site};
+use tidemark_proto::v1;
+use tidemark_server::access::caller::Sites;
+use tidemark_server::access::token::Token;
+use tidemark_server::access::{Caller, Forbidden, Requirement};
+use tidemark_server::http_error::ApiError;
+use tidemark_server::request_body::RequestBody;
+use tidemark_server::routes::Shape::{Integer, List, Object, Text};
+use tidemark_server::routes::{self, Field, Route, Routes, Shape};
+use tonic::Code;
+
+/// Minor version of the first release whose nodes follow the settings.
+const SETTINGS_SINCE: u32 = 6;
+const MAX_BODY_BYTES: usize = 32 << 10;
+
+const LISTING: Shape = Object(
+    "Settings",
+    &[
+        Field::required("editorOf", Shape::TEXTS).about("Sites of the caller, or `*`."),
+        Field::required("ownerOf", Shape::TEXTS),
+        Field::required("records", List(&Shape::ANY_OBJECT))
+            .about("Each has `id`, `kind`, `sites`, `author` and `created`."),
+        Field::required("fixed", List(&Shape::ANY_OBJECT)).about("Values of files and flags."),
+    ],
+);
+const ADDED: Shape = Object(
+    "AddedRecord",
+    &[
+        Field::optional("id", Text),
+        Field::optional("secret", Text)
+            .about("The token, or the end of the link `#join=`. No later reply has it."),
+        Field::optional("events", Integer).about("Events that a correction hides."),
+    ],
+);
+
+/// Body of a `POST`.
+trait RecordRequest: DeserializeOwned + Send + 'static {
+    const SHAPE: Shape;
+
+    fn check(self, app: &AppState, caller: &Caller) -> impl Future<Output = Result<Draft, ApiError>> + Send;
+}
+
+/// Record before it is stored.
+struct Draft {
+    /// Set if it replaces the record with this id.
+    id: Option<String>,
+    sites: Vec<String>,
+    /// Not set for a preview.
+    content: Option<Content>,
+    reply: Value,
+}
+
+impl Draft {
+    fn new(site: String, content: Content) -> Self {
+        Self { id: None, sites: vec![site], content: Some(content), reply: json!({}) }
+    }
+}
+
+pub(super) fn routes() -> Routes<Arc<AppState>> {
+    let [listing, deleting] = [
+        Route::get("/v1/settings", Requirement::QUERY, "List the sites, or all settings of one")
+            .parameters(&[Field::SITE.or_absent()])
+            .reply(200, &[routes::Content::Json(LISTING)]),
+        Route::delete("/v1/settings", Requirement::OWNER, "Delete a record, which undoes it")
+            .parameters(&[Field::required("id", Text)])
+            .reply(204, &[]),
+    ]
+    .map(|route| route.manual("owners.md#over-http").asks_nodes());
+    Routes::default()
+        .route(listing, list)
+        .route(deleting, delete)
+        .merge(declare::<records::NewSite>("/v1/settings/sites", "Add a site, or change it"))
+        .merge(declare::<records::NewRemoval>("/v1/settings/removals", "Remove a site"))
+        .merge(declare::<records::NewPerson>("/v1/settings/people", "Invite a person"))
+        .merge(declare::<records::NewToken>("/v1/settings/tokens", "Make a token that sends events"))
+        .merge(declare::<records::NewMail>("/v1/settings/mails", "Add a summary by e-mail"))
+        .merge(declare::<corrections::NewCorrection>(
+            "/v1/settings/corrections",
+            "Hide events, or move an address",
+        ))
+}
+
+fn declare<R: RecordRequest>(path: &'static str, summary: &'static str) -> Routes<Arc<AppState>> {
+    let route = Route::post(path, Requirement::OWNER, summary)
+        .manual("owners.md#over-http")
+        .body(&[routes::Content::Json(R::SHAPE)])
+        .reply(200, &[routes::Content::Json(ADDED)])
+        .asks_nodes();
+    Routes::default().route(route, post::<R>)
+}
+
+async fn list(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    uri: Uri,
+) -> Result<Json<Value>, ApiError> {
+    let pairs = Vec::from_iter(Pairs::of(&uri)?);
+    let site = (!pairs.is_empty()).then(|| permitted_site(pairs, &caller)).transpose()?;
+    let followed = app
+        .peers
+        .settings
+        .wait_until_known()
+        .await
+        .ok_or_else(|| ApiError::of(Code::Unavailable, settings::UNKNOWN, None))?;
+    let [viewed, edited, owned] =
+        Role::ALL.map(|role| caller.sites_as(role).map(Sites::to_names).unwrap_or_default());
+    let concerns_site = |sites: &[String]| site.as_ref().is_some_and(|site| includes(sites, site));
+    let owns_site = concerns_site(&owned);
+
+    let mut records = Vec::new();
+    for record in &followed.settings.version.records {
+        let exists = !followed.settings.is_removed(only_site(record));
+        let is_shown = match &record.content {
+            Some(Content::Site(_)) => exists && includes(&viewed, only_site(record)),
+            Some(Content::Removal(_)) => includes(&owned, ALL_SITES),
+            Some(Content::Correction(_)) => exists && concerns_site(&record.sites),
+            Some(Content::Person(_)) if site.is_some() && includes(&owned, ALL_SITES) => true,
+            _ => owns_site && concerns_site(&record.sites),
+        };
+        if is_shown {
+            let mut json = records::to_json(record, app.queries.now());
+            json["sites"] = record
+                .sites
+                .iter()
+                .filter(|&site| site == ALL_SITES || includes(&viewed, site))
+                .cloned()
+                .collect();
+            json["canChange"] = record.sites.iter().all(|site| includes(&owned, site)).into();
+            json["isCaller"] = (caller.holder().and_then(owner::person_id) == Some(&record.id)).into();
+            records.push(json);
+        }
+    }
+
+    let tokens = if owns_site { app.access.file_grants() } else { Vec::new() };
+    let tokens = tokens.iter().map(|grant| FixedSetting {
+        kind: FixedKind::Token,
+        sites: grant.sites.to_names(),
+        text: grant.holder.clone(),
+    });
+    let mut fixed = Vec::from_iter(app.fixed_settings.iter().cloned().chain(tokens));
+    fixed.retain(|FixedSetting { kind, sites, .. }| match kind {
+        FixedKind::Site | FixedKind::Timezone => sites.iter().all(|site| includes(&viewed, site)),
+        FixedKind::MailServer => owns_site,
+        _ => concerns_site(sites) && sites.iter().all(|site| includes(&owned, site)),
+    });
+    fixed.sort_unstable();
+    Ok(Json(json!({ "editorOf": edited, "ownerOf": owned, "records": records, "fixed": fixed })))
+}
+
+async fn post<R: RecordRequest>(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    body: RequestBody,
+) -> Result<Json<Value>, ApiError> {
+    let author = author(&caller)?;
+    if app.peers.routing().view().has_node_before(SETTINGS_SINCE) {
+        return Err(ApiError::of(
+            Code::FailedPrecondition,
+            "a node of 0.5.0 would ignore this: finish the upgrade first",
+            None,
+        ));
+    }
+    let request: R = super::query::read(&read_body_within(MAX_BODY_BYTES, body, BODY_TIMEOUT).await?)?;
+    let Draft { id, sites, content, mut reply } = request.check(&app, &caller).await?;
+    if content.is_none() {
+        return Ok(Json(reply));
+    }
+    let attempt = app.queries.unique_name();
+    let id = id.unwrap_or_else(|| format!("{attempt:016x}"));
+    let record = v1::OwnerRecord {
+        id,
+        sites,
+        content,
+        created_ms: app.queries.now().as_unix_ms(),
+        author: String::new(),
+    };
+    settings::change(&app.peers, attempt, |version| {
+        change::put(version, &author, record.clone()).map_err(refused)
+    })
+    .await?;
+    tracing::info!(id = record.id, kind = records::kind(&record), sites = ?record.sites, by = author.holder, "changed a setting");
+    reply["id"] = record.id.into();
+    Ok(Json(reply))
+}
+
+async fn delete(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    uri: Uri,
+) -> Result<StatusCode, ApiError> {
+    let author = author(&caller)?;
+    let id = match &Vec::from_iter(Pairs::of(&uri)?)[..] {
+        [(name, id)] if name == "id" => id.clone(),
+        _ => return Err(ApiError::invalid_field("id", "is needed once, and alone: give the id of a record")),
+    };
+    let known = Arc::clone(&app.queries.followed().settings);
+    let mut links = Vec::new();
+    let record = known
+        .version
+        .records
+        .iter()
+        .find(|record| record.id == id && author.check(&known.version, &record.sites).is_ok());
+    match record.and_then(|record| record.content.as_ref()) {
+        Some(Content::Correction(v1::Correction { hidden: Some(hidden), .. })) => {
+            corrections::check_undo(&app, &caller, hidden).await?
+        }
+        Some(Content::Person(_)) => {
+            links = exchange_links(&app.peers, v1::SharedLinksRequest::default()).await.unwrap_or_default()
+        }
+        _ => {}
+    }
+    let deleting = settings::change(&app.peers, app.queries.unique_name(), |version| {
+        change::delete(version, &author, &id).map_err(refused)
+    });
+    if let Some(record) = deleting.await? {
+        tracing::info!(id, kind = records::kind(&record), sites = ?record.sites, by = author.holder, "deleted a setting");
+        // These have ended with their maker already. Deleting them only frees their room.
+        for link in links.into_iter().filter(|link| owner::person_id(&link.maker) == Some(&id)) {
+            _ = exchange_links(
+                &app.peers,
+                v1::SharedLinksRequest { site: link.site, add: None, delete: Some(link.id) },
+            )
+            .await;
+        }
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Uses up an invitation, and returns the new token of its person.
+pub(crate) async fn join(app: &AppState, secret: &str, name: &str) -> Result<String, ApiError> {
+    let ended = || {
+        ApiError::new(
+            StatusCode::UNAUTHORIZED,
+            "ended_invitation",
+            "the link has expired or was used: ask for another one",
+        )
+    };
+    let name = if name.trim().is_empty() { "Owner".to_owned() } else { short_line("name", "name", name)? };
+    let hash = hash_secret(secret);
+    // Anyone can call this, so a made-up secret must cause no request to the store.
+    let is_listed = |version: &v1::OwnerSettings| {
+        owner::people(version).any(|(_, person)| {
+            person.invitation_hash == hash && change::is_invited(person, app.queries.now())
+        })
+    };
+    if !app.peers.settings.wait_for(is_listed).await {
+        let is_known = app.peers.settings.known().is_some();
+        return Err(if is_known {
+            ended()
+        } else {
+            ApiError::of(Code::Unavailable, settings::UNKNOWN, None)
+        });
+    }
+    let (token, key) = new_token()?;
+    let joining = |version: &mut _| {
+        change::join(version, &hash, &key, &name, app.queries.now()).then_some(()).ok_or_else(ended)
+    };
+    settings::change(&app.peers, app.queries.unique_name(), joining).await?;
+    Ok(token)
+}
+
+fn new_token() -> Result<(String, v1::StoredKey), ApiError> {
+    let token = Token::for_settings(random_bytes()?);
+    Ok((token.text().to_owned(), v1::StoredKey { id: token.id().to_string(), hash: token.hash().to_hex() }))
+}
+
+fn author(caller: &Caller) -> Result<Author, Forbidden> {
+    let sites = caller.sites_as(Role::Owner).ok_or(Forbidden::Role(Role::Owner))?.to_names();
+    Ok(Author { holder: caller.holder().unwrap_or("a member").to_owned(), sites })
+}
+
+/// Returns the name of a site that the caller owns.
+fn owned_site(caller: &Caller, text: &str) -> Result<String, ApiError> {
+    let invalid = |_| ApiError::invalid_field("site", "is not a site: give a host name, like example.com");
+    let site = canonical::site(text.trim()).map_err(invalid)?.into_owned();
+    caller.may_act(Role::Owner, &site)?;
+    Ok(site)
+}
+
+/// The same for a site that exists.
+async fn known_site(app: &AppState, caller: &Caller, text: &str) -> Result<String, ApiError> {
+    let site = owned_site(caller, text)?;
+    check_known(app, caller, &site).await?;
+    Ok(site)
+}
+
+fn refused(refusal: Refusal) -> ApiError {
+    match refusal {
+        Refusal::NotOwner(_) => {
+            ApiError { message: refusal.to_string(), ..Forbidden::Role(Role::Owner).into() }
+        }
+        Refusal::Conflict(message) => ApiError::of(Code::FailedPrecondition, message, None),
+    }
+}

@@ -1,0 +1,297 @@
+//! Requests for sites, removals, people, tokens and mails, and the JSON of all records.
+
+use super::{Draft, RecordRequest, known_site, new_token, owned_site};
+use crate::api::extension::FixedKind;
+use crate::api::http::AppState;
+use crate::api::http::site_records::{new_secret, short_line};
+use crate::cluster::shared_links::hash_secret;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use tidemark_model::data::calendar::{ALL_SITES, Timezone};
+use tidemark_model::data::excerpt::quoted;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::owner::change::{ERASE_AFTER, INVITATION_LIFETIME, is_invited};
+use tidemark_model::owner::{self, Content, Role};
+use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+use tidemark_server::http_error::ApiError;
+use tidemark_server::routes::Shape::{Choice, Object, Text};
+use tidemark_server::routes::{Field, Shape};
+use url::Url;
+
+const MAX_ORIGINS: usize = 50;
+const MAX_RECEIVERS: usize = 20;
+const MAX_ADDRESS_BYTES: usize = 254;
+const INTERVALS: [&str; 3] = ["daily", "weekly", "monthly"];
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewSite {
+    site: String,
+    timezone: String,
+    #[serde(default)]
+    origins: Vec<String>,
+}
+
+impl RecordRequest for NewSite {
+    const SHAPE: Shape = Object(
+        "NewSite",
+        &[
+            Field::SITE,
+            Field::required("timezone", Text).example("Europe/Berlin"),
+            Field::optional("origins", Shape::TEXTS).about("Other websites whose pages belong to the site."),
+        ],
+    );
+
+    async fn check(self, app: &AppState, caller: &Caller) -> Result<Draft, ApiError> {
+        let site = owned_site(caller, &self.site)?;
+        // An edge would read the rest as an origin.
+        if site.contains('=') {
+            return Err(ApiError::invalid_field(
+                "site",
+                "has an equals sign: give a host name, like example.com",
+            ));
+        }
+        if app.queries.followed().settings.is_removed(&site) {
+            return Err(ApiError::invalid_field("site", "was removed: restore it instead"));
+        }
+        let timezone: Timezone =
+            self.timezone.trim().parse().map_err(|error| ApiError::invalid_field("timezone", error))?;
+        if self.origins.len() > MAX_ORIGINS {
+            return Err(ApiError::invalid_field(
+                "origins",
+                format!("are too many: give at most {MAX_ORIGINS}"),
+            ));
+        }
+        let origins = self.origins.iter().map(|text| parse_origin(text.trim())).collect::<Result<_, _>>()?;
+        let content = Content::Site(v1::AddedSite { timezone: timezone.to_string(), origins });
+        Ok(Draft { id: Some(format!("site:{site}")), ..Draft::new(site, content) })
+    }
+}
+
+fn parse_origin(text: &str) -> Result<String, ApiError> {
+    // Sandboxed frames send this.
+    if text == "null" {
+        return Ok(text.to_owned());
+    }
+    let url = if text.contains("://") { Url::parse(text) } else { Url::parse(&format!("https://{text}")) };
+    let origin = url
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https"))
+        .map(|url| url.origin().ascii_serialization());
+    origin.filter(|origin| origin.len() <= MAX_ADDRESS_BYTES && !origin.contains('*')).ok_or_else(|| {
+        ApiError::invalid_field(
+            "origins",
+            format!("have {}: give addresses like https://shop.example.com", quoted(text)),
+        )
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewRemoval {
+    site: String,
+    confirmation: String,
+}
+
+impl RecordRequest for NewRemoval {
+    const SHAPE: Shape = Object(
+        "NewRemoval",
+        &[Field::SITE, Field::required("confirmation", Text).about("The name of the site again.")],
+    );
+
+    async fn check(self, app: &AppState, caller: &Caller) -> Result<Draft, ApiError> {
+        caller.may_act(Role::Owner, ALL_SITES)?;
+        let site = owned_site(caller, &self.site)?;
+        if self.confirmation.trim() != site {
+            return Err(ApiError::invalid_field(
+                "confirmation",
+                format!("is not the name of the site: type {site}"),
+            ));
+        }
+        if app.fixed_settings.iter().any(|fixed| fixed.kind == FixedKind::Site && fixed.sites.contains(&site))
+        {
+            return Err(ApiError::invalid_field(
+                "site",
+                "is in the edge's setting sites, which wins: take it out there first",
+            ));
+        }
+        let erase_at_ms = Some(app.queries.now().plus(ERASE_AFTER).as_unix_ms());
+        let content = Content::Removal(v1::RemovedSite { erase_at_ms, ..v1::RemovedSite::default() });
+        Ok(Draft { id: Some(format!("removal:{site}")), ..Draft::new(site, content) })
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewPerson {
+    id: Option<String>,
+    name: String,
+    role: Role,
+    sites: Vec<String>,
+}
+
+impl RecordRequest for NewPerson {
+    const SHAPE: Shape = Object(
+        "NewPerson",
+        &[
+            Field::optional("id", Text)
+                .about("A person who gets these rights, and a link for another browser."),
+            Field::required("name", Text).example("Ann"),
+            Field::required("role", Choice(&["viewer", "editor", "owner"])),
+            Field::required("sites", Shape::TEXTS).about("Sites, or `*` for all.").example("example.com"),
+        ],
+    );
+
+    async fn check(self, app: &AppState, caller: &Caller) -> Result<Draft, ApiError> {
+        let sites: BTreeSet<String> = if self.sites.iter().any(|site| site == ALL_SITES) {
+            [ALL_SITES.to_owned()].into()
+        } else {
+            self.sites.iter().map(|site| owned_site(caller, site)).collect::<Result<_, _>>()?
+        };
+        if sites.is_empty() {
+            return Err(ApiError::invalid_field("sites", "are missing: choose at least one"));
+        }
+        let followed = app.queries.followed();
+        if self
+            .id
+            .as_ref()
+            .is_some_and(|id| owner::people(&followed.settings.version).all(|(record, _)| record.id != *id))
+        {
+            return Err(ApiError::invalid_field("id", "is not that of a person: leave it out for a new one"));
+        }
+        let secret = new_secret()?;
+        let person = v1::Person {
+            name: short_line("name", "name", &self.name)?,
+            role: self.role.to_string(),
+            invitation_hash: hash_secret(&secret),
+            invitation_expires_ms: app.queries.now().plus(INVITATION_LIFETIME).as_unix_ms(),
+            keys: Vec::new(),
+        };
+        Ok(Draft {
+            id: self.id,
+            sites: Vec::from_iter(sites),
+            content: Some(Content::Person(person)),
+            reply: json!({ "secret": secret }),
+        })
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewToken {
+    site: String,
+    name: String,
+}
+
+impl RecordRequest for NewToken {
+    const SHAPE: Shape =
+        Object("NewToken", &[Field::SITE, Field::required("name", Text).example("Shop server")]);
+
+    async fn check(self, app: &AppState, caller: &Caller) -> Result<Draft, ApiError> {
+        let site = known_site(app, caller, &self.site).await?;
+        let (secret, key) = new_token()?;
+        let id = Some(key.id.clone());
+        let content =
+            Content::Token(v1::SenderToken { name: short_line("name", "name", &self.name)?, key: Some(key) });
+        Ok(Draft { id, reply: json!({ "secret": secret }), ..Draft::new(site, content) })
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewMail {
+    site: String,
+    interval: String,
+    to: Vec<String>,
+}
+
+impl RecordRequest for NewMail {
+    const SHAPE: Shape = Object(
+        "NewMail",
+        &[
+            Field::SITE,
+            Field::required("interval", Choice(&INTERVALS)),
+            Field::required("to", Shape::TEXTS).example("editors@example.com"),
+        ],
+    );
+
+    async fn check(self, app: &AppState, caller: &Caller) -> Result<Draft, ApiError> {
+        let site = known_site(app, caller, &self.site).await?;
+        if !INTERVALS.contains(&self.interval.as_str()) {
+            return Err(ApiError::invalid_field(
+                "interval",
+                "is not one of mails: give daily, weekly or monthly",
+            ));
+        }
+        let to = BTreeSet::from_iter(self.to.iter().map(|address| address.trim().to_owned()));
+        if !(1..=MAX_RECEIVERS).contains(&to.len()) {
+            return Err(ApiError::invalid_field(
+                "to",
+                format!("has {} addresses: give 1 to {MAX_RECEIVERS}", to.len()),
+            ));
+        }
+        if let Some(invalid) = to.iter().find(|address| !is_mail_address(address)) {
+            return Err(ApiError::invalid_field(
+                "to",
+                format!("has {}: give addresses like ann@example.com", quoted(invalid)),
+            ));
+        }
+        Ok(Draft::new(site, Content::Mail(v1::Mail { interval: self.interval, to: Vec::from_iter(to) })))
+    }
+}
+
+/// Accepts only plain addresses, which mean the same in every header.
+fn is_mail_address(text: &str) -> bool {
+    let has_words = |part: &str, signs: &str| {
+        part.split('.').all(|word| {
+            !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || signs.contains(letter))
+        })
+    };
+    text.len() <= MAX_ADDRESS_BYTES
+        && text
+            .split_once('@')
+            .is_some_and(|(user, host)| has_words(user, "+-_'&=%#") && has_words(host, "-"))
+}
+
+pub(super) fn kind(record: &v1::OwnerRecord) -> &'static str {
+    match record.content {
+        Some(Content::Site(_)) => "site",
+        Some(Content::Removal(_)) => "removal",
+        Some(Content::Person(_)) => "person",
+        Some(Content::Token(_)) => "token",
+        Some(Content::Mail(_)) => "mail",
+        Some(Content::Correction(_)) => "correction",
+        None => "unknown",
+    }
+}
+
+/// Leaves out all hashes.
+pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
+    let time = |ms| EventTime::from_unix_ms(ms).to_string();
+    let mut json = match &record.content {
+        Some(Content::Site(site)) => json!({ "timezone": site.timezone, "origins": site.origins }),
+        Some(Content::Removal(removal)) => {
+            json!({ "eraseAt": removal.erase_at_ms.map(time), "isErased": removal.is_erased || removal.is_erasing })
+        }
+        Some(Content::Person(person)) => json!({
+            "name": person.name, "role": person.role, "hasJoined": !person.keys.is_empty(),
+            "invitedUntil": is_invited(person, now).then(|| time(person.invitation_expires_ms)),
+        }),
+        Some(Content::Token(token)) => json!({ "name": token.name }),
+        Some(Content::Mail(mail)) => json!({ "interval": mail.interval, "to": mail.to }),
+        Some(Content::Correction(v1::Correction { reason, summary, hidden, .. })) => json!({
+            "reason": reason, "summary": summary,
+            "hidden": hidden.as_ref().map(|hidden| json!({
+                "from": time(hidden.from_ms), "to": time(hidden.to_ms), "filters": hidden.filters, "amount": hidden.amount,
+            })),
+        }),
+        None => json!({}),
+    };
+    json["id"] = json!(record.id);
+    json["kind"] = json!(kind(record));
+    json["author"] = json!(owner::person_name(&record.author).unwrap_or(&record.author));
+    json["created"] = json!(time(record.created_ms));
+    json
+}

@@ -1,0 +1,103 @@
+//! Summaries that owners have chosen in the dashboard.
+//!
+//! Thousands of them can be due at eight o'clock. So one task reads them one after another, and they share the connections to the server.
+
+use crate::config::{AlertConfig, Destination, EmailDestination, Secret};
+use crate::delivery::email::EmailSender;
+use crate::delivery::{Connections, DeliveryQueue};
+use crate::metrics::AlertMetrics;
+use crate::summary::schedule::SummarySchedule;
+use reqwest::Url;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_coordinator::CoordinatorApi;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::owner::{Content, only_site};
+use tidemark_proto::v1;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+/// Server that sends the mails of owners.
+#[derive(Clone, Debug)]
+pub struct MailServer {
+    /// As in [`EmailDestination`].
+    pub smtp: Secret,
+    /// Address of the sender.
+    pub from: String,
+    /// As in [`AlertConfig`].
+    pub dashboard: Option<Url>,
+}
+
+impl MailServer {
+    /// Job of the one node that sends these mails. No alert can have this name.
+    pub const DUTY: &str = "owners.mails";
+
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let senders = EmailSender::for_each_receiver(&self.to(vec![self.from.clone()]), Duration::ZERO);
+        senders.map(drop).map_err(|error| format!("mail_server or mail_from is invalid: {error}"))
+    }
+
+    fn to(&self, to: Vec<String>) -> EmailDestination {
+        EmailDestination { smtp: self.smtp.clone(), from: self.from.clone(), to }
+    }
+
+    fn alert(&self, record: &v1::OwnerRecord, mail: &v1::Mail) -> AlertConfig {
+        AlertConfig {
+            name: format!("mail-{}", record.id),
+            site: only_site(record).to_owned(),
+            watch: Vec::new(),
+            destinations: vec![Destination::Email(self.to(mail.to.clone()))],
+            quiet: None,
+            summary: mail.interval.parse().ok(),
+            dashboard: self.dashboard.clone(),
+        }
+    }
+
+    /// Looks for due mails at this interval, without end.
+    pub(crate) async fn run(
+        self,
+        api: CoordinatorApi,
+        interval: Duration,
+        metrics: AlertMetrics,
+        shutdown: CancellationToken,
+    ) {
+        let connections = Connections::default();
+        let mut schedules = BTreeMap::new();
+        let mut last_round = api.now();
+        loop {
+            sleep(interval).await;
+            let Some(settings) = api.settings() else { continue };
+            let since = std::mem::replace(&mut last_round, api.now());
+            let mut earlier = std::mem::take(&mut schedules);
+            for (record, content) in settings.in_effect() {
+                let Content::Mail(mail) = content else { continue };
+                let alert = self.alert(record, mail);
+                let created = EventTime::from_unix_ms(record.created_ms);
+                let mut schedule =
+                    earlier.remove(&record.id).unwrap_or_else(|| SummarySchedule::new(since, created));
+                if let Some(message) = schedule.due(&api, &alert).await.map(Arc::new)
+                    && api.is_on_duty(Self::DUTY).await
+                {
+                    match DeliveryQueue::start(
+                        &alert,
+                        &alert.destinations[0],
+                        &connections,
+                        &metrics,
+                        &shutdown,
+                    ) {
+                        Ok(queues) => {
+                            for queue in queues {
+                                queue.push(Arc::clone(&message));
+                            }
+                        }
+                        Err(error) => {
+                            tracing::warn!(site = alert.site, %error, "cannot send an owner's mail")
+                        }
+                    }
+                }
+                schedules.insert(record.id.clone(), schedule);
+            }
+        }
+    }
+}

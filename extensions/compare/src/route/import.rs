@@ -1,0 +1,120 @@
+//! `POST /v1/imports?site=...`: an owner uploads the days before the site's first view.
+
+use super::{ATTEMPTS, BUSY_RETRY, MAX_PAUSE, Source, parse, receive};
+use crate::import::{Import, check_measures};
+use crate::{NumbersError, Request};
+use axum::Json;
+use axum::extract::State;
+use axum::http::Uri;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs};
+use tidemark_model::data::canonical::site_name;
+use tidemark_model::owner::Role;
+use tidemark_server::access::{Caller, Requirement};
+use tidemark_server::request_body::RequestBody;
+use tidemark_server::routes::Shape::{self, Integer, List, Object, Text};
+use tidemark_server::routes::{Content, Field, Route, Routes};
+use tidemark_server::work::budget::Budget;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+use tonic::Code;
+
+/// Pages and days of earlier imports in the same range: about those of the largest upload.
+const MAX_KNOWN_ROWS: usize = 1_000_000;
+
+const REPLY: Shape = Object(
+    "Import",
+    &[
+        Field::required("product", Text),
+        Field::required("kind", Text).about("Kind of the events, by which a correction can hide them."),
+        Field::required("firstDay", Text),
+        Field::required("lastDay", Text),
+        Field::required("stored", Integer).about("Pages and days that were stored."),
+        Field::required("views", Integer).about("Their views."),
+        Field::required("known", Integer)
+            .about("Pages and days of an earlier import. They stay as they were."),
+        Field::required("laterRows", Integer).about("Rows that are not before the first own view."),
+        Field::required("rejected", Integer),
+        Field::required("rejectedReason", Shape::TEXT_OR_NULL),
+        Field::required("badLines", Integer),
+        Field::required("problems", List(&Shape::ANY_OBJECT)),
+    ],
+);
+
+struct Imports {
+    api: CoordinatorApi,
+    permits: Budget,
+    /// An import that began during another one of the same file would give the rest another kind.
+    running: Mutex<()>,
+}
+
+pub(super) fn routes(api: &CoordinatorApi, permits: Budget) -> Routes {
+    let route = Route::post("/v1/imports", Requirement::OWNER, "Import the days before the first view")
+        .manual("switch.md#import-the-days-before-tidemark")
+        .parameters(&[Field::SITE])
+        .body(&[Content::CSV, Content::Media("application/octet-stream")])
+        .reply(200, &[Content::Json(REPLY)])
+        .asks_nodes();
+    Routes::default().route(route, post).with_state(Arc::new(Imports {
+        api: api.clone(),
+        permits,
+        running: Mutex::default(),
+    }))
+}
+
+async fn post(
+    State(imports): State<Arc<Imports>>,
+    axum::Extension(caller): axum::Extension<Caller>,
+    uri: Uri,
+    body: RequestBody,
+) -> Result<Json<Value>, ApiError> {
+    let Imports { api, permits, running } = &*imports;
+    let request = Request { max_rows: Some(MAX_KNOWN_ROWS), ..parse(Pairs::of(&uri)?)? };
+    let site = site_name(&request.site);
+    caller.may_act(Role::Owner, &site)?;
+    if api.settings().is_some_and(|settings| settings.is_removed(&site)) {
+        return Err(ApiError::invalid_field("site", "was removed: restore it first"));
+    }
+    check_measures(|name| api.schema().measure(name).is_some()).map_err(ApiError::invalid)?;
+    let (export, _held) = receive(api, permits, &caller, &site, body).await?;
+    let busy = |_| {
+        ApiError::of(
+            Code::ResourceExhausted,
+            "another import is running: retry in a moment",
+            Some(BUSY_RETRY),
+        )
+    };
+    let _running = timeout(BUSY_RETRY, running.lock()).await.map_err(busy)?;
+    let import = Import::plan(&Source { api, caller: &caller }, &request, &export, api.now()).await.map_err(
+        |error| match error {
+            NumbersError::Failed(error) => error,
+            NumbersError::Incomplete => ApiError::of(Code::Unavailable, error, Some(BUSY_RETRY)),
+            error => ApiError::invalid(error),
+        },
+    )?;
+    let corrections = api.settings().unwrap_or_default().corrections(&site);
+    if corrections.hidden().iter().any(|hidden| hidden.are_all() && import.has_events_in(&hidden.times)) {
+        let message = "a correction leaves out all events of some of these days: undo it first";
+        return Err(ApiError::of(Code::FailedPrecondition, message, None));
+    }
+    let outcome = import.store(|body| post_events(api, body)).await?;
+    let problems = Value::from_iter(
+        export.problems.iter().map(|problem| json!({ "line": problem.line, "reason": problem.reason })),
+    );
+    Ok(Json(json!({
+        "product": export.product, "kind": import.kind, "firstDay": import.range.0.to_string(), "lastDay": import.range.1.to_string(),
+        "stored": outcome.stored, "views": outcome.views, "known": outcome.known, "laterRows": import.later_rows,
+        "rejected": outcome.rejected, "rejectedReason": outcome.rejection(), "badLines": export.bad_lines, "problems": problems,
+    })))
+}
+
+async fn post_events(api: &CoordinatorApi, body: String) -> Result<Value, ApiError> {
+    for _ in 1..ATTEMPTS {
+        match api.post_events(body.clone()).await {
+            Err(ApiError { retry_after: Some(pause), .. }) => sleep(pause.min(MAX_PAUSE)).await,
+            reply => return reply,
+        }
+    }
+    api.post_events(body).await
+}

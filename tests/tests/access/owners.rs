@@ -1,0 +1,311 @@
+//! Owners run an installation over HTTP, as real processes.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use super::sign_out::{Members, address};
+use super::tenants::until;
+use futures::future::join_all;
+use reqwest::{Client, Method, Response};
+use serde_json::{Value, json};
+use std::path::Path;
+use tempfile::TempDir;
+use tidemark_model::data::time::Clock as _;
+use tidemark_node::clock::SystemClock;
+use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, run};
+use tidemark_tests::http::{plain_client, until_ready};
+use tidemark_tests::traffic::history_support::DAY;
+
+pub(super) const SHOP: &str = "shop.example";
+
+/// Browser of a person, at one server.
+#[derive(Clone)]
+pub(super) struct Browser {
+    client: Client,
+    server: String,
+    pub(super) cookie: String,
+}
+
+impl Browser {
+    fn at(&self, coordinator: &Process) -> Self {
+        Self { server: format!("https://{}", coordinator.address(READY_COORDINATOR)), ..self.clone() }
+    }
+
+    async fn send(&self, method: Method, path: &str, body: impl ToString) -> Response {
+        let request =
+            self.client.request(method, format!("{}{path}", self.server)).header("cookie", &self.cookie);
+        request
+            .header("user-agent", "Mozilla/5.0 (X11; Linux x86_64; rv:130.0) Gecko/20100101 Firefox/130.0")
+            .body(body.to_string())
+            .send()
+            .await
+            .unwrap()
+    }
+
+    async fn status(&self, path: &str) -> u16 {
+        self.send(Method::GET, path, "").await.status().as_u16()
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        self.send(Method::GET, path, "").await.json().await.unwrap()
+    }
+
+    pub(super) async fn post(&self, path: &str, body: impl ToString) -> Value {
+        let reply = self.send(Method::POST, path, body).await;
+        assert_eq!(reply.status(), 200, "{path}: {:?}", reply.text().await);
+        reply.json().await.unwrap()
+    }
+
+    async fn delete(&self, record: &Value) -> u16 {
+        self.send(Method::DELETE, &format!("/v1/settings?id={}", record["id"].as_str().unwrap()), "")
+            .await
+            .status()
+            .as_u16()
+    }
+
+    pub(super) async fn invite(&self, name: &str, role: &str, site: &str) -> Value {
+        self.post("/v1/settings/people", json!({"name": name, "role": role, "sites": [site]})).await
+    }
+
+    /// Opens an invitation in another browser.
+    pub(super) async fn join(&self, invitation: &Value) -> Option<Self> {
+        let stranger = Self { cookie: String::new(), ..self.clone() };
+        let reply =
+            stranger.send(Method::POST, "/session-by-link", json!({"secret": invitation["secret"]})).await;
+        let cookie = reply.headers().get("set-cookie")?.to_str().unwrap().split(';').next()?.to_owned();
+        Some(Self { cookie, ..stranger })
+    }
+
+    async fn first_owner(client: Client, server: String, store: &Path) -> Self {
+        let link =
+            String::from_utf8(run(&["owner", "--store", store.to_str().unwrap()]).await.stdout).unwrap();
+        let invitation = json!({"secret": link.trim().split_once("#join=").unwrap().1});
+        let owner = Self { client, server, cookie: String::new() }.join(&invitation).await.unwrap();
+        owner.post("/v1/settings/sites", json!({"site": SHOP, "timezone": "Asia/Tokyo"})).await;
+        owner
+    }
+
+    async fn total(&self, measure: &str) -> Value {
+        self.get(&format!("/v1/query?site={SHOP}&from=-30d&measures={measure}")).await["rows"][0][0].take()
+    }
+}
+
+/// `tidemark serve`, with an owner and a site.
+pub(super) struct OneServer {
+    pub(super) address: String,
+    pub(super) owner: Browser,
+    _process: Process,
+    pub(super) data: TempDir,
+}
+
+impl OneServer {
+    pub(super) async fn start() -> Self {
+        let data = tempfile::tempdir().unwrap();
+        let address = address();
+        let arguments = [
+            "serve",
+            "--listen",
+            "127.0.0.1:0",
+            "--shards",
+            "2",
+            "--http",
+            &address,
+            "--data",
+            data.path().to_str().unwrap(),
+        ];
+        let process = Process::start(&arguments, "to become an owner").await.unwrap();
+        until_ready(std::slice::from_ref(&address)).await;
+        let owner = Browser::first_owner(
+            plain_client().build().unwrap(),
+            format!("http://{address}"),
+            &data.path().join("history"),
+        )
+        .await;
+        Self { address, owner, _process: process, data }
+    }
+}
+
+#[tokio::test]
+async fn nobody_grants_more_than_they_have() {
+    let server = OneServer::start().await;
+    let owner = &server.owner;
+    let local = owner.join(&owner.invite("Lo", "owner", SHOP).await).await.unwrap();
+    let global = owner.invite("Glo", "viewer", "*").await;
+    for (route, body) in [
+        ("people", json!({"name": "X", "role": "viewer", "sites": ["*"]})),
+        ("people", json!({"name": "X", "role": "viewer", "sites": [SHOP, "other.example"]})),
+        ("people", json!({"id": global["id"], "name": "X", "role": "viewer", "sites": [SHOP]})),
+        ("sites", json!({"site": "other.example", "timezone": "UTC"})),
+        ("removals", json!({"site": SHOP, "confirmation": SHOP})),
+    ] {
+        assert_eq!(
+            local.send(Method::POST, &format!("/v1/settings/{route}"), &body).await.status(),
+            403,
+            "{body}"
+        );
+    }
+    assert_eq!(local.delete(&global).await, 403);
+
+    let token = local.post("/v1/settings/tokens", json!({"site": SHOP, "name": "Till"})).await;
+    let with_token = async |path: &str, body: Value| {
+        let request = owner
+            .client
+            .post(format!("{}{path}", owner.server))
+            .bearer_auth(token["secret"].as_str().unwrap());
+        request.json(&body).send().await.unwrap().status()
+    };
+    let sale = |id: u32| json!({"site": SHOP, "events": [{"url": "/", "kind": "purchase", "id": id, "values": {"revenue_cents": 100}}]});
+    assert_eq!(with_token("/v1/events", sale(1)).await, 200);
+    until("the edge knows the site", async || with_token("/r/v1/collect", sale(2)).await.is_success()).await;
+    assert_eq!(with_token("/v1/query", json!({"site": SHOP})).await, 403);
+    assert_eq!(local.delete(&token).await, 204);
+    assert_eq!(with_token("/v1/events", sale(3)).await, 401);
+    until("both sales count", async || owner.total("revenue_cents").await == 200).await;
+}
+
+#[tokio::test]
+async fn a_corrected_file_replaces_an_import_and_no_day_counts_twice() {
+    let server = OneServer::start().await;
+    let owner = &server.owner;
+    let day = SystemClock.now().minus(9 * DAY).to_string()[..10].to_owned();
+    let import = async |views: u32| {
+        owner
+            .post(
+                &format!("/v1/imports?site={SHOP}"),
+                format!("date,page,views\n{day},/a,{views}\n{day},/b,1.2k\n2100-01-01,/a,5\n"),
+            )
+            .await
+    };
+    let first = import(9_000).await;
+    assert_eq!([&first["stored"], &first["laterRows"], &first["problems"][0]["line"]], [1, 1, 3], "{first}");
+    owner
+        .post(
+            "/v1/settings/corrections",
+            json!({"site": SHOP, "reason": "Renamed", "page": {"from": "/a", "to": "/c"}}),
+        )
+        .await;
+    assert_eq!(import(90).await["known"], 1);
+    assert_eq!([owner.total("imported_views").await, owner.total("views").await], [9_000, 0]);
+
+    let period = owner
+        .post(
+            "/v1/settings/corrections",
+            json!({"site": SHOP, "reason": "All", "events": {"from": "-30d", "to": "now"}}),
+        )
+        .await;
+    let unseen = owner
+        .send(Method::POST, &format!("/v1/imports?site={SHOP}"), format!("date,page,views\n{day},/a,1\n"))
+        .await;
+    assert!(unseen.text().await.unwrap().contains("undo it first"));
+    assert_eq!(owner.delete(&period).await, 204);
+
+    let events =
+        json!({"from": "-30d", "to": "now", "filters": [{"dimension": "kind", "in": [first["kind"]]}]});
+    let hidden = owner
+        .post("/v1/settings/corrections", json!({"site": SHOP, "reason": "Typo", "events": events}))
+        .await;
+    assert_eq!(hidden["events"], 1);
+    assert_eq!(import(90).await["stored"], 1);
+    assert_ne!(owner.delete(&hidden).await, 204, "the day would count twice");
+    assert_eq!(owner.total("imported_views").await, 90);
+}
+
+#[tokio::test]
+async fn records_survive_two_coordinators_an_outage_and_a_backup() {
+    let members = Members::new();
+    let seed = address();
+    let node = members.node("n1", &seed, &[]).await;
+    let coordinators = [members.coordinator(&seed, &[]).await, members.coordinator(&seed, &[]).await];
+    let [store, away, backups, restored] = ["n1-store", "away", "backups", "n2-store"]
+        .map(|name| members.0.folder().join(name).display().to_string());
+    let server = format!("https://{}", coordinators[0].address(READY_COORDINATOR));
+    let first = Browser::first_owner(members.0.http(), server, store.as_ref()).await;
+    let second = first.at(&coordinators[1]);
+    let listing = format!("/v1/settings?site={SHOP}");
+    until("both know the owner", async || second.status(&listing).await == 200).await;
+
+    let names = Vec::from_iter((0..10).map(|number| format!("Editor {number}")));
+    let invitations = join_all(
+        names.iter().zip([&first, &second].repeat(5)).map(|(name, at)| at.invite(name, "editor", SHOP)),
+    )
+    .await;
+    let has_all = |text: &str| names[1..].iter().all(|name| text.contains(name));
+    until("no edit is lost", async || has_all(&first.get(&listing).await.to_string())).await;
+    let (here, there) = tokio::join!(first.join(&invitations[0]), second.join(&invitations[0]));
+    let editor = here.xor(there).unwrap().at(&coordinators[1]);
+    until("the editor is known", async || editor.status(&listing).await == 200).await;
+
+    let link = editor
+        .post(&format!("/v1/shared-links?site={SHOP}"), json!({"name": "Mine", "expires": "2100-01-01"}))
+        .await;
+    let shared = format!("/{}v1/query?site={SHOP}", link["path"].as_str().unwrap().trim_start_matches('/'));
+    second
+        .post(
+            "/v1/settings/corrections",
+            json!({"site": SHOP, "reason": "Private", "page": {"from": "/a", "to": "/b"}}),
+        )
+        .await;
+    let named = second.get(&format!("{shared}&groupBy=url")).await["facts"]["corrections"].to_string();
+    assert!(named.contains("moved") && !named.contains("Private"), "{named}");
+    let stream =
+        editor.send(Method::GET, &format!("/v1/watch?site={SHOP}"), "").await.error_for_status().unwrap();
+    assert_eq!(first.delete(&invitations[0]).await, 204);
+    assert!(tokio::time::timeout(WAIT_TIMEOUT, stream.bytes()).await.is_ok(), "the stream ends");
+    assert_eq!(editor.status(&listing).await, 401);
+    until("the link ends", async || second.status(&shared).await != 200).await;
+
+    std::fs::rename(&store, &away).unwrap();
+    assert!(first.join(&invitations[1]).await.is_none());
+    assert_eq!(first.delete(&invitations[1]).await, 503);
+    let later = members.coordinator(&seed, &[]).await;
+    assert_ne!(editor.at(&later).status(&listing).await, 200);
+    assert_eq!(first.status(&listing).await, 200);
+    std::fs::rename(&away, &store).unwrap();
+    until("the link still works", async || first.join(&invitations[1]).await.is_some()).await;
+
+    first.post("/v1/settings/removals", json!({"site": SHOP, "confirmation": SHOP})).await;
+    assert!(run(&["backup", "--store", &store, "--to", &backups]).await.status.success());
+    drop((node, coordinators, later));
+    let report =
+        String::from_utf8(run(&["restore", "--from", &backups, "--store", &restored]).await.stdout).unwrap();
+    assert!(
+        has_all(&report) && !report.contains(&names[0]) && report.contains("a link that has not been used"),
+        "{report}"
+    );
+    let seed = address();
+    let _node = members.node("n2", &seed, &[]).await;
+    let coordinator = members.coordinator(&seed, &[]).await;
+    let owner = first.at(&coordinator);
+    until("the owner is back", async || owner.status("/v1/settings").await == 200).await;
+    let removal = &owner.get("/v1/settings").await["records"][0];
+    assert_eq!([&removal["kind"], &removal["eraseAt"]], [&json!("removal"), &Value::Null]);
+}
+
+#[tokio::test]
+async fn an_edge_learns_of_a_site_and_remembers_it_while_the_nodes_are_away() {
+    let members = Members::new();
+    let [seed, http, listen] = [address(), address(), address()];
+    let node = members.node("n1", &seed, &["--single", "--http", &http]).await;
+    let [spool, token, ca] =
+        ["spool", "token", "certs/ca.crt"].map(|name| members.0.folder().join(name).display().to_string());
+    std::fs::write(&token, members.0.token()).unwrap();
+    let to = format!("https://{seed}");
+    let arguments =
+        ["edge", "--listen", &listen, "--to", &to, "--spool", &spool, "--token-file", &token, "--ca", &ca];
+    let edge = Process::start(&arguments, "edge is listening").await.unwrap();
+    let owner = Browser::first_owner(
+        members.0.http(),
+        format!("https://{http}"),
+        &members.0.folder().join("n1-store"),
+    )
+    .await;
+    let reader = Browser { server: format!("http://{listen}"), ..owner.clone() };
+    let pixel = format!("/t.gif?site={SHOP}&url=/");
+    until("the edge knows the site", async || reader.status(&pixel).await == 200).await;
+    until("the view counts", async || owner.total("views").await == 1).await;
+
+    node.kill().await;
+    edge.kill().await;
+    let _edge = Process::start(&arguments, "edge is listening").await.unwrap();
+    until("the edge remembers it", async || reader.status(&pixel).await == 200).await;
+    assert_eq!(reader.status("/t.gif?site=other.example&url=/").await, 403);
+}

@@ -1,0 +1,149 @@
+//! Corrections hold, and a removed site is erased, in every form of storage.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use super::runner::{Case, Form};
+use super::support::{clock, days_before, relax_timeouts};
+use crate::access::tenants::until;
+use serde_json::{Value, json};
+use std::time::Duration;
+use tidemark_client::Subscription;
+use tidemark_coordinator::answer_to_json;
+use tidemark_history::jobs::{self, JobContext};
+use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_model::owner::Content;
+use tidemark_proto::v1;
+use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::traffic::history_support::{DAY, MINUTE, catalog, job_settings, verify};
+use tidemark_tests::traffic::owner_records::{hide, moved};
+
+const SHOP: &str = "shop.example";
+const SHARDS: u32 = 8;
+
+async fn post(cluster: &Cluster, site: &str, time: EventTime) {
+    let mut events = Vec::new();
+    for (url, source, count) in [
+        ("/old", "", 2),
+        ("/new", "", 2),
+        ("https://blog.example/new", "", 1),
+        ("/ferry", "", 3),
+        ("/", "spam", 200),
+    ] {
+        let view = |visitor: u32| json!({"url": url, "time": time.to_string(), "visitor": visitor.to_string(), "dimensions": {"source": source}});
+        events.extend((0..count).map(view));
+    }
+    for cents in [4_400, 99_900] {
+        events.push(json!({"url": "/ferry", "time": time.to_string(), "kind": "purchase", "id": cents, "values": {"revenue_cents": cents}}));
+    }
+    let (_, reply) =
+        cluster.http.post("/v1/events", json!({"site": site, "events": events}).to_string()).await;
+    assert_eq!(reply["accepted"], events.len(), "{reply}");
+}
+
+fn corrections(time: EventTime) -> Vec<Content> {
+    vec![
+        hide(SHOP, time..time.plus(DAY), &[("source", "spam")], None),
+        hide(SHOP, time..time.plus(5 * MINUTE), &[("event.kind", "purchase")], Some(99_900)),
+        moved(SHOP, "/old", "/new"),
+        moved(SHOP, "https://blog.example", ""),
+    ]
+}
+
+async fn ask(cluster: &Cluster, question: &str) -> Value {
+    let answer: Value =
+        serde_json::from_str(&cluster.http.get(&format!("/v1/query?from=-99d&{question}")).await.1).unwrap();
+    assert_eq!(answer["facts"]["complete"], true, "{question}: {answer}");
+    answer
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spam_and_a_test_order_stay_hidden_and_a_moved_page_is_one_row() {
+    let mut cluster = Cluster::start(2, SHARDS, clock(), relax_timeouts).await;
+    let day = days_before(clock().now(), 50);
+    for site in [SHOP, "other.example"] {
+        post(&cluster, site, day).await;
+    }
+    cluster.set_records(SHOP, corrections(day)).await;
+    let (status, reply) = cluster
+        .http
+        .post("/v1/goals?site=shop.example", json!({"name": "Read", "url": "/old"}).to_string())
+        .await;
+    assert_eq!(status, 200, "{reply}");
+    let check = async |cluster: &Cluster, _| {
+        for (question, rows, named) in [
+            ("site=shop.example&measures=views,visitors,revenue_cents", json!([[8, 3, 4_400]]), 2),
+            ("site=shop.example&measures=views,revenue_cents&uncorrected=true", json!([[208, 104_300]]), 0),
+            ("site=shop.example&measures=views,visitors&groupBy=url&limit=1", json!([["/new", 5, 2]]), 3),
+            ("site=shop.example&measures=views&filter=url=/old", json!([[5]]), 3),
+            ("site=shop.example&measures=conversions&filter=goal=Read", json!([[5]]), 3),
+            ("site=other.example&measures=views&filter=url=/old", json!([[2]]), 0),
+            ("site=*&measures=views&groupBy=site", json!([["other.example", 208], [SHOP, 8]]), 2),
+        ] {
+            let answer = ask(cluster, question).await;
+            assert_eq!(answer["rows"], rows, "{question}");
+            assert_eq!(answer["facts"]["corrections"].as_array().map_or(0, Vec::len), named, "{question}");
+        }
+    };
+    Case::ONE_DAY.run(&mut cluster, check).await;
+    cluster.set_records(SHOP, Vec::new()).await;
+    assert_eq!(ask(&cluster, "site=shop.example&measures=views").await["rows"], json!([[208]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_live_answer_follows_a_correction_a_removal_and_their_undoing() {
+    let cluster = Cluster::start(2, SHARDS, clock(), relax_timeouts).await;
+    let today = days_before(clock().now(), 0);
+    post(&cluster, SHOP, today).await;
+    let top = v1::Query {
+        site: SHOP.to_owned(),
+        from: "today".to_owned(),
+        measures: vec!["views".to_owned()],
+        group_by: vec!["url".to_owned()],
+        limit: 1,
+        ..v1::Query::default()
+    };
+    let mut live = Subscription::new(
+        vec![format!("http://{}", cluster.http_address)],
+        vec![top],
+        Duration::from_millis(100),
+        1,
+    )
+    .unwrap();
+    for (records, rows) in [
+        (Vec::new(), json!([["/", 200]])),
+        (corrections(today), json!([["/new", 5]])),
+        (vec![Content::Removal(v1::RemovedSite::default())], json!([])),
+        (Vec::new(), json!([["/", 200]])),
+    ] {
+        cluster.set_records(SHOP, records).await;
+        while live.answer(0).is_none_or(|answer| answer_to_json(answer)["rows"] != rows) {
+            let update = tokio::time::timeout(WAIT_TIMEOUT, live.next()).await;
+            assert!(update.is_ok_and(|update| update.is_ok()), "{:?} is not {rows}", live.answer(0));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_erased_site_leaves_its_neighbours_whole_and_the_store_verifies() {
+    const FORMS: [&[Form]; 3] = [&[Form::ClosedTables], &[Form::NewDays], &[Form::NewDays, Form::Months]];
+    for (forms, neighbours) in
+        FORMS.into_iter().flat_map(|forms| [(forms, &["other.example"][..]), (forms, &[])])
+    {
+        let mut cluster = Cluster::start(1, SHARDS, clock(), relax_timeouts).await;
+        for site in neighbours.iter().chain([&SHOP]) {
+            post(&cluster, site, days_before(clock().now(), 50)).await;
+        }
+        Case { forms, ..Case::ONE_DAY }.run(&mut cluster, async |_, _| {}).await;
+        let store = cluster.history();
+        let context = JobContext::new(store.clone(), catalog(&store).await, job_settings(SHARDS), clock());
+        jobs::erase(&context, SHOP).await.unwrap();
+        let report = verify(&store, SHARDS).await;
+        assert!(report.is_equal(), "{:#?}", report.differences);
+        super::support::restart(&mut cluster, 1, |_| {}).await;
+        let rows = Value::from_iter(neighbours.iter().map(|site| json!([site, 210])));
+        until("only the neighbours are left", async || {
+            ask(&cluster, "site=*&measures=count()&groupBy=site").await["rows"] == rows
+        })
+        .await;
+    }
+}
