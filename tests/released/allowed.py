@@ -75,6 +75,7 @@ DIFFERENCES = [
     ("0.4.0", "read depth, outbound links", ["command verify *: body.values"]),
     ("0.4.0", "screens", ["access POST /v1/screen with a shared link: status"]),
     (UP_TO_0_3, "views", ["title *Harbour Gazette*: kind"]),
+    ("0.5.0", "imported history", ["command verify *: body.values"]),
     # These three restore the behaviour of 0.4.0, whose comparison checks the new values.
     ("0.5.0", "filters on campaigns and sources", fields("link and a * with *@: passes", "^=Spring", "=Sale", "^=Morning")),
     ("0.5.0", "ids of forms, polls and stories", fields("three readers with one id: @", "form_submit", "poll_answer", "paywall_hit")),

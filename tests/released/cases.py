@@ -164,6 +164,12 @@ ROUTES = [
     *ROUTE_BODIES,
 ]
 
+# These move to `ROUTES` with the first release that has them.
+UNRELEASED_ROUTES = [
+    *("GET /v1/settings", "DELETE /v1/settings", "POST /v1/imports", "POST /session-by-link"),
+    *fields("POST /v1/settings/@", "sites", "removals", "people", "tokens", "mails", "corrections"),
+]
+
 # Flags of `tidemark query`, beside a site and a range.
 QUERY_FLAGS = [
     *fields("--json @", "--by url --top 2", "--by country,device", "--measure views --measure load_ms.p95", "--granularity 1h"),

@@ -40,7 +40,7 @@ def wait_for_answers(node: Server, token: str) -> None:
 
 def assert_routes_are_listed(address: str) -> None:
     """Fails if a member describes a route that needs a token, and that no case requests."""
-    listed = {line.split("?")[0] for line in cases.ROUTES} | {"GET /duties/{name}"}
+    listed = {line.split("?")[0] for line in cases.ROUTES} | {"GET /duties/{name}", *cases.UNRELEASED_ROUTES}
     for path, methods in (request(address, "GET /openapi.json")["body"] or {}).get("paths", {}).items():
         for method, operation in methods.items():
             line = f"{method.upper()} {path}"

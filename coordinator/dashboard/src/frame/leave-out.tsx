@@ -16,6 +16,8 @@ export function LeaveOut({ address }: { address: Address }) {
   const isPage = view === "url" && url !== "";
   // Other views show fewer events than their filters select, or give the filters another meaning.
   if (!useIsOwner(site) || !isSite(site) || (view !== "traffic" && !isPage)) return null;
+  // A search narrows only the table of pages, so the button would hide more than it seems to.
+  if (!isPage && address.all && address.search !== "") return null;
   const { from, to, words } = rangeOf(address.range, todayOf(Date.now() / 1_000));
   const filters = filtersOf({ ...applicableFilters(address), ...(isPage && { url: [url] }) }, audience);
   return (
