@@ -40,6 +40,7 @@ use std::time::Duration;
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::shard::ShardRules;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{Clock, EventTime};
@@ -70,6 +71,7 @@ pub(crate) struct Inner {
     /// True once the shards have counted the journal.
     pub(crate) recovered: Arc<AtomicBool>,
     pub(crate) rules: ShardRules,
+    pub(crate) import_times: TimeRules,
     pub(crate) keep_params: KeepParams,
     pub(crate) acceptance: Arc<Acceptance>,
     /// Releases that may have counted batches before the upgrade.

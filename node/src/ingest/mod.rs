@@ -2,6 +2,7 @@
 
 pub(crate) mod acceptance;
 pub mod admission;
+pub(crate) mod imported_days;
 pub mod quotas;
 pub(crate) mod read_only;
 pub(crate) mod refusal;

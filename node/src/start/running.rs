@@ -11,6 +11,7 @@ use crate::api::http;
 use crate::api::serve::{limits, routes, serve};
 use crate::config::NodeConfig;
 use crate::ingest::admission::Admission;
+use crate::ingest::imported_days;
 use crate::ingest::quotas::QuotaTracker;
 use crate::query::QueryExecutor;
 use crate::query::change_notifier::ChangeNotifier;
@@ -184,6 +185,7 @@ impl RunningParts {
             recovered: Arc::clone(&self.recovered),
             rules: resources.rules.clone(),
             keep_params: config.keep_params.clone(),
+            import_times: imported_days::time_rules(config),
             acceptance: storage.acceptance,
             earlier_releases: storage.earlier_releases,
             orders: WaitingOrders::default(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tidemark_model::data::time::Clock as _;
 use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::http::client;
-use tidemark_tests::traffic::history_support::noon;
+use tidemark_tests::traffic::history_support::{DAY, noon};
 
 const PATH: &str = "/v1/compare?site=s.de";
 
@@ -63,4 +63,29 @@ async fn an_export_is_not_decompressed_beyond_the_memory_of_its_site() {
     compressed.pop();
     let (status, error) = cluster.http.post(PATH, compressed).await;
     assert!(status == 400 && error["message"].as_str().unwrap().contains("memory_budget"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_takes_old_imported_days_once_and_no_other_old_event() {
+    let mut cluster = Cluster::start(2, 4, noon(), |_, _| {}).await;
+    let post = async |cluster: &Cluster, kind: &str, days: u32| {
+        let time = noon().now().minus(days * DAY).to_string();
+        let event = |page| json!({"site": "s.de", "url": format!("/{page}"), "kind": kind, "id": format!("{kind} {days} {page}"), "time": time, "values": {"imported_views": 1}});
+        let (_, reply) =
+            cluster.http.post("/v1/events", Value::from_iter((0..20).map(event)).to_string()).await;
+        json!([reply["accepted"], reply["duplicate"]])
+    };
+    cluster.http.until_complete().await;
+    for (kind, days, expected) in [
+        ("view", 400, [0, 0]),
+        ("imported", 800, [0, 0]),
+        ("imported", 400, [20, 0]),
+        ("imported", 400, [20, 20]),
+    ] {
+        assert_eq!(post(&cluster, kind, days).await, json!(expected), "{kind} of {days} days");
+    }
+    crate::forms::support::restart(&mut cluster, 2, |_| {}).await;
+    post(&cluster, "imported", 400).await;
+    let query = json!({"site": "s.de", "from": "-500d", "to": "-300d", "measures": ["imported_views"]});
+    assert_eq!(cluster.http.rows(query).await, [[20]]);
 }

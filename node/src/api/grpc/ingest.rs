@@ -18,6 +18,7 @@ mod votes;
 
 use super::{Inner, Services};
 use crate::ingest::admission::{Permit, main_site};
+use crate::ingest::imported_days;
 use crate::ingest::refusal::refusal;
 use crate::replication::router::AdmittedBlock;
 use blocks::accept_groups;
@@ -111,7 +112,7 @@ impl Inner {
         let rules = SplitRules {
             schema: Some(&self.rules.schema),
             keep_params: &self.keep_params,
-            times: self.rules.times,
+            times: if imported_days::is_import(&batch) { self.import_times } else { self.rules.times },
             shards: self.rules.shards,
         };
         let clock = ReceiverClock { is_seal_time: clock.is_seal_time || batch.sealed_at_ms == 0, ..clock };

@@ -5,6 +5,7 @@
 
 use super::reads::reserved;
 use super::{Inner, schema_mismatch};
+use crate::ingest::imported_days;
 use crate::query::call::{NodeAnswer, NodeQuery};
 use crate::query::cursor::watermark::SnapshotName;
 use crate::query::job::{Job, JobGuard, JobOwner};
@@ -191,7 +192,12 @@ impl Inner {
         query.sought_pages = request.sought_pages;
         let ranges: Vec<_> = ranges_of(&query).collect();
         let asked: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
-        let gaps = self.gaps(routing, query.site.only(), &asked, &ranges);
+        let times = if imported_days::are_read_by(&query) {
+            &[(EventTime::EPOCH, EventTime::MAX)]
+        } else {
+            &ranges[..]
+        };
+        let gaps = self.gaps(routing, query.site.only(), &asked, times);
         if let Some(order) = &request.derived_order {
             query.set_derived_order(order);
         }
