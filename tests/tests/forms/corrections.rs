@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tidemark_client::Subscription;
 use tidemark_coordinator::answer_to_json;
+use tidemark_history::format::cold::OldEvents;
 use tidemark_history::jobs::{self, JobContext};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::owner::Content;
@@ -146,4 +147,30 @@ async fn an_erased_site_leaves_its_neighbours_whole_and_the_store_verifies() {
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn days_with_only_totals_follow_moves_and_ignore_the_corrections_of_another_site() {
+    const BLOG: &str = "totals.example";
+    let mut cluster = Cluster::start(1, SHARDS, clock(), |node, coordinator| {
+        relax_timeouts(node, coordinator);
+        node.old_events = [(BLOG.to_owned(), OldEvents::Totals)].into();
+    })
+    .await;
+    let day = days_before(clock().now(), 50);
+    for site in [SHOP, BLOG] {
+        post(&cluster, site, day).await;
+    }
+    Case { forms: &[Form::NewDays, Form::Months], ..Case::ONE_DAY }.run(&mut cluster, async |_, _| {}).await;
+    cluster.set_records(SHOP, corrections(day)).await;
+    assert_eq!(
+        ask(&cluster, "site=*&measures=views&groupBy=site").await["rows"],
+        json!([[BLOG, 208], [SHOP, 8]])
+    );
+
+    cluster.set_records(BLOG, vec![moved(BLOG, "/ferry", "/boat"), moved(BLOG, "/old", "/new")]).await;
+    let page = "site=totals.example&measures=views,visitors&filter=url=";
+    assert_eq!(ask(&cluster, &format!("{page}/boat")).await["rows"], json!([[3, 3]]));
+    let (_, both_addresses) = cluster.http.get(&format!("/v1/query?from=-99d&{page}/new")).await;
+    assert!(both_addresses.contains("visitors by moved page can be too high"), "{both_addresses}");
 }
