@@ -172,6 +172,9 @@ impl SliceBuilder {
 
     /// Adds a slice of the same day and schema, whose visitors have hashes.
     pub(crate) fn push_slice(&mut self, slice: &Slice) {
+        for bucket in slice.erased_buckets() {
+            self.keep_bucket(bucket);
+        }
         let Some(events) = &slice.events else { return };
         debug_assert!(matches!(slice.head.visitors, Visitors::Hashes(_)));
         let before = self.buckets.len();
@@ -263,6 +266,13 @@ impl SliceBuilder {
             values: values.into_iter().map(|column| reordered(&column, &order)).collect(),
         };
         Some(Slice { head, keys, facts, events: Some(events), totals: None })
+    }
+}
+
+impl Slice {
+    /// Returns the ends of the empty slice that an erased site leaves. A day that lost its last file with it would count as expired.
+    pub(super) fn erased_buckets(&self) -> impl Iterator<Item = BucketStart> {
+        [self.head.first, self.head.last].into_iter().filter(|_| self.facts.is_empty())
     }
 }
 

@@ -95,7 +95,7 @@ impl ColdWriter {
         if slice.totals.is_none() && slice.head.events >= TOTALS_FROM_EVENTS {
             slice.totals = Totals::of(&slice, &self.schema);
         }
-        self.buckets.extend(slice.facts.keys());
+        self.buckets.extend(slice.facts.keys().copied().chain(slice.erased_buckets()));
         let section = self.section.get_or_insert_with(|| SectionWriter::new(site, &self.schema, self.layout));
         section.push(&slice, &self.schema, &mut self.encoder)
     }
