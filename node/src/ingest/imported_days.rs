@@ -5,8 +5,10 @@
 use crate::config::NodeConfig;
 use tidemark_model::data::event::{DEFAULT_ACCEPT_LATE, TimeRules};
 use tidemark_model::data::event_ref::EventRef;
+use tidemark_model::data::time::EventTime;
 use tidemark_model::owner::correction::{IMPORTED, import_number};
 use tidemark_model::query::Query;
+use tidemark_model::query::scan::ranges_of;
 use tidemark_proto::encoded::EncodedBatch;
 
 /// Returns the limits for imports: all days that the store keeps, unless the operator has chosen a limit.
@@ -29,9 +31,9 @@ pub(crate) fn is_import(batch: &EncodedBatch) -> bool {
     })
 }
 
-pub(crate) fn are_read_by(query: &Query) -> bool {
-    query
-        .definitions()
-        .filter_map(|measure| measure.aggregate.value())
-        .any(|value| value.starts_with(IMPORTED))
+/// Returns the times whose gaps make the answer to a query partial.
+pub(crate) fn ranges_at_risk(query: &Query) -> impl Iterator<Item = (EventTime, EventTime)> {
+    let mut values = query.definitions().filter_map(|measure| measure.aggregate.value());
+    ranges_of(query)
+        .chain(values.any(|value| value.starts_with(IMPORTED)).then_some((EventTime::EPOCH, EventTime::MAX)))
 }

@@ -192,12 +192,8 @@ impl Inner {
         query.sought_pages = request.sought_pages;
         let ranges: Vec<_> = ranges_of(&query).collect();
         let asked: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
-        let times = if imported_days::are_read_by(&query) {
-            &[(EventTime::EPOCH, EventTime::MAX)]
-        } else {
-            &ranges[..]
-        };
-        let gaps = self.gaps(routing, query.site.only(), &asked, times);
+        let at_risk = Vec::from_iter(imported_days::ranges_at_risk(&query));
+        let gaps = self.gaps(routing, query.site.only(), &asked, &at_risk);
         if let Some(order) = &request.derived_order {
             query.set_derived_order(order);
         }

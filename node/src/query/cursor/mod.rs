@@ -31,6 +31,7 @@ use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::MAX_AHEAD;
 use tidemark_model::data::frame::{Frame, FramePosition, NewEvents};
+use tidemark_model::data::schema::REVENUE;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::Query;
@@ -210,12 +211,22 @@ impl Sources {
             }
             let queries =
                 readers.iter().filter(|(_, cursor)| Arc::ptr_eq(cursor, since)).map(|&(query, _)| query);
-            let dimensions = queries.clone().flat_map(Query::dimension_names);
-            let measures = queries.clone().flat_map(Query::definitions);
+            // The copies also need the fields that tell hidden events from the others.
+            let hidden = queries.clone().flat_map(|query| query.corrections.hidden());
+            let hidden_by = hidden
+                .clone()
+                .flat_map(|hidden| &hidden.filters)
+                .filter_map(|filter| filter.field.dimension());
+            let schema = &self.resources.rules.schema;
+            let amounts = hidden.filter(|hidden| hidden.amount.is_some()).filter_map(|_| {
+                schema.measures().iter().find(|measure| measure.aggregate.value() == Some(REVENUE))
+            });
+            let dimensions = queries.clone().flat_map(Query::dimension_names).chain(hidden_by);
+            let measures = queries.clone().flat_map(Query::definitions).chain(amounts);
             all.push(Changes {
                 since: Arc::clone(since),
                 wanted: queries.flat_map(needed_spans).collect(),
-                events: NewEvents::new(&self.resources.rules.schema, dimensions, measures, allowance),
+                events: NewEvents::new(schema, dimensions, measures, allowance),
                 frames: Vec::new(),
                 unknown: Vec::new(),
             });

@@ -6,6 +6,7 @@
 use super::batches::Batches;
 use super::cache::LockedEntry;
 use super::kept::KeptQuery;
+use crate::ingest::imported_days::ranges_at_risk;
 use crate::query::QueryExecutor;
 use crate::query::cursor::watermark::{KeptWatermarks, SnapshotName, Watermark};
 use crate::query::cursor::{Sources, Tick, Visit, visit_shards};
@@ -16,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::query::scan::ranges_of;
 use tokio::time::{Instant, timeout};
 
 /// Time after which the next batch begins beside a slow one.
@@ -72,7 +72,7 @@ impl QueryExecutor {
         let mut sites = Vec::new();
         for followed in batch {
             let mut locked = self.lock_site(followed, shards, as_of);
-            let ranges: Vec<_> = locked.kept().flat_map(|kept| ranges_of(&kept.query)).collect();
+            let ranges: Vec<_> = locked.kept().flat_map(|kept| ranges_at_risk(&kept.query)).collect();
             if ranges.is_empty() || has_gaps(locked.site.as_deref(), &ranges) {
                 locked.entries.clear();
             }

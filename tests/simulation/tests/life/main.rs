@@ -61,6 +61,16 @@ fn complete_answers_are_right_through_months_of_ordinary_use() {
     assert!(failed.is_empty(), "seeds {failed:?} have failed; see above how to repeat them");
 }
 
+#[test]
+fn a_day_with_only_an_erased_site_stays_complete_in_its_month() {
+    live(&Schedule::draw(5, "")).unwrap();
+}
+
+#[test]
+fn a_hidden_event_that_arrives_later_stays_out_of_a_live_answer() {
+    live(&Schedule::draw(10, "")).unwrap();
+}
+
 /// Runs a schedule. Returns a summary, or the diary up to the failure.
 fn live(schedule: &Schedule) -> Checked<String> {
     repeatable(schedule.seed, || {

@@ -56,5 +56,7 @@ fn find_pages<'a>(site: &SiteRows<'_>, names: impl Iterator<Item = &'a str>) -> 
         names.filter_map(find).collect()
     };
     ids.sort_unstable();
+    // Two winners of different sites can be addresses of one page on this site.
+    ids.dedup();
     ids
 }
