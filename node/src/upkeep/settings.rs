@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 /// Time after which a change through another node is known.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
-/// Interval of listings. They find the newest version if so many have come at once that the next one is deleted already.
+/// Interval of listings. Polling for the next number misses a burst of changes that has already pruned it.
 const LIST_EVERY: Duration = Duration::from_mins(10);
 const ERASE_EVERY: Duration = Duration::from_mins(1);
 const ERASE_AGAIN_AFTER: Duration = Duration::from_hours(1);

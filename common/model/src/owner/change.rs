@@ -211,7 +211,7 @@ pub fn is_invited(person: &v1::Person, now: EventTime) -> bool {
 
 /// Exchanges the link with this hash for a key. A person without a name gets this one. Returns false if the link does not work.
 ///
-/// A link that somebody else has made signs out the person's other browsers.
+/// A link made by another owner signs out the person's other browsers.
 pub fn join(
     version: &mut v1::OwnerSettings,
     hash: &str,
