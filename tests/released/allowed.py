@@ -1,6 +1,6 @@
 """Differences from the releases that are meant: corrected results, closed holes, and further defaults. Any other difference is a break.
 
-An entry has the releases that differ, the subject of a row in docs/upgrading.md or docs/older-releases.md, and patterns for `CASE: FIELD`.
+An entry has the releases that differ, the subject of a row in docs/changelog.md, and patterns for `CASE: FIELD`.
 `*` stands for any text.
 """
 

@@ -31,10 +31,10 @@ SCENARIOS = {scenario.__name__: scenario for module in (scenarios, edges, rights
 
 
 def allowed_patterns(version: str) -> list[str]:
-    manual = "".join((HERE / "../../docs" / page).read_text() for page in ("upgrading.md", "older-releases.md"))
+    manual = (HERE / "../../docs/changelog.md").read_text()
     patterns = []
     for versions, subject, row_patterns in allowed.DIFFERENCES:
-        assert f"\n| {subject} |" in manual, f"the pages about upgrades have no row {subject!r}"
+        assert f"\n| {subject} |" in manual, f"the changelog has no row {subject!r}"
         if version in versions.split():
             patterns += row_patterns
     return patterns
