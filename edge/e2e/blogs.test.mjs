@@ -136,6 +136,12 @@ test("the read depth is the mean of the deepest points of views, within the stor
   }
   await until("all gains", async () => (await world.sum("/depth", "depth_gains")) >= 160);
   assert.deepEqual(await world.rows("/depth", ["read_depth", "depth_views"], []), [[80, 2]]);
+  const passed = [0, 0, 0, 0, 0];
+  for (const [marks, events] of await world.rows("/depth", ["count()"], ["depth_marks"])) {
+    const [first, last] = marks.split("-").map(Number);
+    for (let mark = first; mark <= last; mark += 25) passed[mark / 25] += events;
+  }
+  assert.deepEqual(passed, [2, 2, 2, 1, 1], "each view passes a mark once");
 });
 
 const SHORT = '<div class="entry-content" style="height: 200px">Storm</div>';

@@ -91,6 +91,12 @@ export function noteDepth(reader, isScrolling) {
   depth = Math.round(Math.min(seen / heightWithoutComments(), 1) * 100) || 1;
 }
 
+/** Returns the dimension with the first and the last quarter mark that the view has passed since `takeDepth`, like "50-75". */
+export function passedMarks() {
+  const first = sentDepth && sentDepth - (sentDepth % 25) + 25;
+  if (depth && depth >= first) return { depth_marks: `${first}-${depth - (depth % 25)}` };
+}
+
 /** Returns the values for the depth since the last call. Gains add up to the depth of the view, in any order. */
 export function takeDepth() {
   const sent = sentDepth;

@@ -7,7 +7,7 @@ import { isStaff, obeyDashboard } from "./editors.js";
 import { all, exists } from "./elements.js";
 import { collect, hasOwnTitle } from "./markup.js";
 import { askers, outbox } from "./posts.js";
-import { noteDepth, resetDepth, takeDepth } from "./reading.js";
+import { noteDepth, passedMarks, resetDepth, takeDepth } from "./reading.js";
 import { nameSite, site, siteHash } from "./site.js";
 import { addSession, forgetVisit } from "./visit.js";
 
@@ -281,7 +281,9 @@ export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
 
   function addEngaged() {
     measure();
-    if (engaged >= 1 && !isError()) add("engage", { values: Object.assign({ engaged_ms: Math.round(engaged), load_ms: page.lateLoad }, takeDepth()) });
+    if (engaged >= 1 && !isError()) {
+      add("engage", { dimensions: passedMarks(), values: Object.assign({ engaged_ms: Math.round(engaged), load_ms: page.lateLoad }, takeDepth()) });
+    }
     engaged = 0;
     page.lateLoad = undefined;
   }
