@@ -1,4 +1,4 @@
-//! Checks the documentation: links, commands, flags, language, and the blocks of commands in the README and the quick start, which are run.
+//! Checks the documentation: links, commands, flags, language, and the blocks of commands in the README and two first pages, which are run.
 //!
 //! Owns: the list of checked documents, and the report. Skipped blocks are printed with their reason.
 //! Does not own: parsing Markdown (`docs/markdown.rs`), links (`docs/links.rs`), flags (`docs/flags.rs`), language (`docs/words.rs`),
@@ -212,7 +212,7 @@ fn documents_describe_the_present() {
 #[test]
 fn older_releases_stay_on_their_own_pages() {
     // The reference of the API repeats the comments of fields that only old members set.
-    let exempt = ["older-releases.md", "releases.md", "api.md"];
+    let exempt = ["changelog.md", "older-releases.md", "releases.md", "api.md"];
     let mut pages = Vec::new();
     collect(&repository().join("docs"), "md", &mut pages);
     pages.retain(|page| {
@@ -279,6 +279,11 @@ async fn every_command_of_the_quick_start_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_command_of_the_first_page_for_operators_runs() {
+    run("docs/operator.md").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_that_fails_is_found() {
     if let Some(why) = missing_tools() {
         return print_notice(&format!("SKIPPED: commands that fail: {why}"));
@@ -320,7 +325,7 @@ async fn run(document: &str) {
 
 async fn in_order(document: &str, page: &Page) -> Result<usize, String> {
     let session = Session::begin(&repository());
-    // The README asks its reader to stop the demo. The quick start stops nothing.
+    // The README asks its reader to stop the demo. The other pages stop nothing.
     let mut session = if document == "README.md" { session } else { session.keep_servers() };
     let mut ran = 0;
     for block in page.blocks.iter().filter(|block| block.is_commands()) {

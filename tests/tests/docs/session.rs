@@ -80,6 +80,7 @@ impl Session {
             fs::create_dir_all(at(path)).unwrap();
         }
         symlink(program(), at(PROGRAM)).unwrap();
+        symlink(program(), at("bin/tidemark")).unwrap();
         fs::write(at("bin/cargo"), CARGO).unwrap();
         fs::set_permissions(at("bin/cargo"), fs::Permissions::from_mode(0o755)).unwrap();
         fs::write(at("access.log"), log_of_yesterday(repository)).unwrap();
@@ -177,7 +178,8 @@ impl Session {
         for (large, small) in SMALLER {
             line = line.replace(large, small);
         }
-        let arguments = line.strip_prefix(PROGRAM).or(line.strip_prefix(RUN)).unwrap_or_default();
+        let calls = [PROGRAM, RUN, "tidemark"];
+        let arguments = calls.into_iter().find_map(|call| line.strip_prefix(call)).unwrap_or_default();
         let server = SERVERS.iter().find(|(name, _)| arguments.starts_with(name));
         match server {
             Some((_, words)) => {
