@@ -18,7 +18,7 @@ import { readableUrl } from "./text/names";
 import { Refusal } from "./parts/problems";
 import { shownText } from "./text/shown-text";
 import { type Address, isSite, toggleFilter } from "./state/address";
-import { type Navigate, useAddress, useAllSites, useSchema, useSiteZone, useSites, useTheme } from "./state/hooks";
+import { type Navigate, useAddress, useAllSites, useSchema, useSiteFacts, useSites, useTheme } from "./state/hooks";
 import type { Schema } from "./state/schema";
 import { useSharedLink } from "./state/shared-link";
 import { listedSites, useBusiestSite } from "./state/sites";
@@ -58,15 +58,21 @@ export function App() {
     : wanted;
   const [theme, toggleTheme] = useTheme();
   const { sites, calendars, isComplete, isUnreachable, refusal: refusalOfSites, refresh } = useSites(address.site);
-  const schema = useSchema();
+  const described = useSchema();
   const [streamed, setConnection] = useState<Connection>(CONNECTING);
   const [isHelping, setHelping] = useState(false);
   const [isFiltering, setFiltering] = useState(false);
-  const busiest = useBusiestSite(address.site ? [] : listedSites(sites ?? []), schema);
+  const busiest = useBusiestSite(address.site ? [] : listedSites(sites ?? []), described);
   const settings = useInstallation();
   const known = useMemo(() => knownSites(sites ?? [], settings), [sites, settings]);
   const site = address.site || busiest || (sites?.length === 0 && known[0]) || "";
-  const zone = useSiteZone(address.view === "sites" ? "*" : site, schema, busiest && !address.site ? calendars : []);
+  const zone = useSiteFacts(
+    address.view === "sites" ? "*" : site,
+    described,
+    busiest && !address.site ? calendars : [],
+  );
+  const lacksStories = zone?.lacksStories ?? false;
+  const schema = useMemo(() => described && { ...described, lacksStories }, [described, lacksStories]);
   const hasAll = useAllSites();
   const refusal = asksQueries(address, site) ? (zone?.refusal ?? refusalOfSites) : undefined;
   // The site has no events, so no query is opened. The list lacks sites that the token is not valid for as well.
@@ -117,7 +123,7 @@ export function App() {
         {!isBoard && !isEmpty && (
           <div class="toolbar">
             {hasRange && <Ranges range={address.range} navigate={navigate} />}
-            {address.view === "traffic" && <Versus key={siteZone()} address={address} navigate={navigate} />}
+            {address.view === "traffic" && zone && <Versus key={siteZone()} address={address} navigate={navigate} />}
             {hasRange && (
               <button
                 type="button"

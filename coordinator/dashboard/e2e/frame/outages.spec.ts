@@ -3,6 +3,8 @@
 import { expect, test } from "@playwright/test";
 import { Dashboard } from "../support/dashboard";
 import { TestCluster } from "../support/cluster";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { SubscribeRequestSchema, UpdateSchema } from "../../src/gen/tidemark/v1/live_pb";
 
 test("a partial answer says which node is missing", async ({ page }) => {
   const cluster = await TestCluster.of(2, 1);
@@ -19,6 +21,39 @@ test("a partial answer says which node is missing", async ({ page }) => {
     await cluster.start("n1");
     await expect(dashboard.partial()).toBeHidden();
     await expect(page.getByTestId("facts")).toContainText("All data is included");
+  } finally {
+    await cluster.end();
+  }
+});
+
+/** Returns the stream of a node that has just started: only the answers about its last minutes are partial. */
+function afterRestart(request: Buffer): Buffer {
+  // Five bytes of gRPC precede each message.
+  const { subscriptions } = fromBinary(SubscribeRequestSchema, request.subarray(5));
+  const frames = subscriptions.flatMap(({ query }, subscription) => {
+    const complete = !query?.measures.some((measure) => ["reading", "active"].includes(measure));
+    const value = { facts: { complete, shardsAsked: 1, shardsAnswered: 1 } };
+    const message = toBinary(UpdateSchema, create(UpdateSchema, { subscription, kind: { case: "answer", value } }));
+    return [Buffer.of(0, 0, 0, 0, message.length), message];
+  });
+  return Buffer.concat(frames);
+}
+
+test("if only the readers of this moment are partial, only their figure says so", async ({ page }) => {
+  const cluster = await TestCluster.single();
+  try {
+    await cluster.send([{ url: "/a", visitor: "a" }]);
+    await page.route(/Analytics\/Subscribe/, (route) =>
+      route.fulfill({
+        contentType: "application/grpc-web+proto",
+        body: afterRestart(route.request().postDataBuffer() ?? Buffer.of()),
+      }),
+    );
+    for (const view of ["traffic", "now", "board"] as const) {
+      const dashboard = await Dashboard.open(page, cluster, "", view);
+      await expect(page.getByTestId("readers-gap"), view).toHaveText("may be too low");
+      await expect(dashboard.partial(), view).toHaveCount(0);
+    }
   } finally {
     await cluster.end();
   }

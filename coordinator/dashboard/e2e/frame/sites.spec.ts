@@ -4,6 +4,13 @@ import { expect, test } from "@playwright/test";
 import { Dashboard, offeredSites, useAssets } from "../support/dashboard";
 import { SITE, TestCluster } from "../support/cluster";
 
+/** The screen chooses the site. The single query finds its stories, and no view waits for it. */
+const FIRST_CALLS = [
+  ...["Describe", "Query", "Sites", "Subscribe"].map((call) => `v1.Analytics/${call}`),
+  "v1.Screens/Ask",
+];
+const STORY = { url: "/", dimensions: { published_at: "2026-01-01" } };
+
 let cluster: TestCluster;
 test.beforeAll(async () => {
   cluster = await TestCluster.single();
@@ -23,7 +30,7 @@ test("a site without events shows how to send the first one, and goes live", asy
 
 test("an address without a site gets the busiest one, and the sites of load tests are hidden", async ({ page }) => {
   await cluster.send([
-    ...Array(3).fill({ site: "zoo.example", url: "/" }),
+    ...Array(3).fill({ site: "zoo.example", ...STORY }),
     ...Array(9).fill({ site: "site-0.r1.example", url: "/" }),
   ]);
   await useAssets(page);
@@ -32,27 +39,24 @@ test("an address without a site gets the busiest one, and the sites of load test
   await page.goto(cluster.url("/?range=today"));
   await expect(page).toHaveURL(cluster.url("/?site=zoo.example&view=traffic&range=today"));
   await expect(offeredSites(page).filter({ hasText: /zoo|site-0/ })).toHaveText(["zoo.example"]);
-  // The choice of the site is one of the five requests. The fifth is the list of notes, which is polled.
-  await expect
-    .poll(() => calls.filter((call) => call !== "v1/notes").sort())
-    .toEqual(["v1.Analytics/Describe", "v1.Analytics/Sites", "v1.Analytics/Subscribe", "v1.Screens/Ask"]);
+  // The list of notes is polled.
+  await expect.poll(() => calls.filter((call) => call !== "v1/notes").sort()).toEqual(FIRST_CALLS);
 });
 
-test("the busiest of more sites than a screen has queries needs no request for its zone", async ({ page }) => {
+test("the busiest of more sites than a screen has queries waits for no request for its zone", async ({ page }) => {
   const many = await TestCluster.single("--site-timezone", "64.example=Asia/Tokyo");
   try {
-    await many.send(Array.from({ length: 66 }, (_, n) => ({ site: `${Math.min(n, 64)}.example`, url: "/" })));
+    await many.send(Array.from({ length: 66 }, (_, n) => ({ site: `${Math.min(n, 64)}.example`, ...STORY })));
     await useAssets(page);
     const calls: string[] = [];
     page.on("request", (request) => calls.push(...(/v1\.[\w/]+/.exec(request.url()) ?? [])));
+    await page.route(/Analytics\/Query/, () => undefined);
     await page.goto(many.url("/?view=now"));
     await expect(page).toHaveURL(/site=64\.example/);
     const clock = new Intl.DateTimeFormat("en-GB", { timeZone: "Asia/Tokyo", timeStyle: "short" });
     const minutes = [-60_000, 0, 60_000].map((ms) => clock.format(Date.now() + ms));
     await expect(page.getByTestId("standing")).toContainText(new RegExp(minutes.join("|")));
-    await expect
-      .poll(() => calls.sort())
-      .toEqual(["v1.Analytics/Describe", "v1.Analytics/Sites", "v1.Analytics/Subscribe", "v1.Screens/Ask"]);
+    await expect.poll(() => calls.sort()).toEqual(FIRST_CALLS);
   } finally {
     await many.end();
   }

@@ -77,7 +77,7 @@ function events(now: number): Event[] {
       url: "/bridge",
       visitor: "bridge",
       time: now,
-      dimensions: { ...bridge, ...from("Facebook", "/bridge") },
+      dimensions: { ...bridge, ...from("Facebook", "/bridge"), depth_marks: "0-50" },
       values: { engaged_ms: 94_000, load_ms: 800, depth_start: 1, depth_gain: 70 },
     }),
     ...repeat(20, {

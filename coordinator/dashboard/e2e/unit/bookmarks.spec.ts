@@ -6,6 +6,7 @@ import { formatAddress, parseAddress } from "../../src/state/address";
 import { type Schema, offeredMeasuresOf } from "../../src/state/schema";
 import { panelsOf } from "../../src/queries/panels";
 import { TestCluster } from "../support/cluster";
+import { measureOf } from "../../src/queries";
 
 const SOURCES = "source channel campaign referrer referrer_url visit_source visit_campaign";
 /** Own dimensions of a user. 0.4.0 made all but the first a default. */
@@ -79,12 +80,24 @@ for (const [release, tabs] of Object.entries(TABS)) {
 }
 
 test("an own name that became a default is still offered", () => {
-  for (const view of ["traffic", "url"])
-    expect(panelsAt(`view=${view}`).flatMap(({ dimensions }) => dimensions)).toEqual(
-      expect.arrayContaining(OWN.split(" ")),
-    );
-  expect(offeredMeasuresOf(schema)).toContain("revenue_cents");
+  expect(panelsAt("view=traffic").flatMap(({ dimensions }) => dimensions)).toEqual(
+    expect.arrayContaining(OWN.split(" ")),
+  );
   expect(panelsAt("panel.content=unknown")).toEqual(panelsAt("view=traffic"));
+});
+
+test("the menu of the chart is short, and a bookmark keeps its measure", () => {
+  const wide = {
+    ...schema,
+    measures: new Map([
+      ["views", "count"],
+      ["load_ms", "distribution"],
+      ["revenue_cents", "sum"],
+    ]),
+  };
+  expect(offeredMeasuresOf(wide)).toEqual(["views", "load_ms.p50"]);
+  for (const measure of ["revenue_cents", "load_ms.p99"])
+    expect(measureOf(wide, parseAddress(`measure=${measure}`))).toBe(measure);
 });
 
 test("each parameter keeps its meaning", () => {

@@ -7,11 +7,11 @@ import { toSubscriptions } from "../../src/live/request";
 import { sortRows } from "../../src/parts/lists/order";
 import { readByline } from "../../src/queries/pages";
 import { formatAddress, parseAddress } from "../../src/state/address";
-import { duration } from "../../src/text/format";
+import { duration, roughShare } from "../../src/text/format";
 import { publicationOf } from "../../src/text/names";
 import { authorRows } from "../../src/views/authors/queries";
 import { CONVERSIONS, CONVERTING, REVENUE } from "../../src/queries/goals";
-import { formatMoney } from "../../src/views/goals/money";
+import { formatMoney } from "../../src/answers/money";
 import { patternOf } from "../../src/views/goals/patterns";
 import { goalRows } from "../../src/views/goals/rows";
 
@@ -99,7 +99,7 @@ test("the name of a co-author may have commas and quotes", () => {
   expect(readByline({ "url.author": "" }).authors).toEqual([]);
 });
 
-test("authors have no numbers of stories while those are pending, and no change without a basis", () => {
+test("authors have no numbers of stories while those are pending", () => {
   const totals = answer(
     ["author", "views", "engaged_ms"],
     [
@@ -110,23 +110,15 @@ test("authors have no numbers of stories while those are pending, and no change 
       ["Di", 0, 7],
     ],
   );
-  const rows = (facts: object) =>
-    authorRows(
-      { totals, ended: answer(["author", "views", "versus.views"], [["Bo", 30, 20]], facts) },
-      "author",
-      "views",
-    );
-  expect(rows({})[0]).toMatchObject({
+  const rows = authorRows({ totals }, "author", "views");
+  expect(rows[0]).toMatchObject({
     author: "Bo",
     stories: null,
     new_stories: null,
     time_per_view_ms: 2_000,
-    change_rate: 0.5,
   });
-  for (const facts of [{ complete: false }, { versusHardlyCounted: true }])
-    expect(rows(facts)[0]).toMatchObject({ change_rate: null });
   const orders = (["descending", "ascending"] as const).map((direction) =>
-    sortRows(rows({}), (row) => row["time_per_view_ms"], direction)
+    sortRows(rows, (row) => row["time_per_view_ms"], direction)
       .map((row) => row["author"])
       .join(),
   );
@@ -182,4 +174,10 @@ test("a source with a refund and no sale has a row", () => {
 
 test("a rise from a negative revenue is a rise", () => {
   expect([trend(990, -990), trend(-990, 990)]).toEqual([2, -2]);
+});
+
+test("a rate has two digits, whatever the other rows need", () => {
+  expect([4 / 164, 0.000_312, 0.02, 0.254, 1, 0, null].map(roughShare).join(" ")).toBe(
+    "2.4% 0.031% 2.0% 25% 100% 0% –",
+  );
 });

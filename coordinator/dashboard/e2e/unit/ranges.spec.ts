@@ -3,7 +3,16 @@
 import { expect, test } from "@playwright/test";
 import type { Answer } from "../../src/live";
 import { paceOf, seriesOf } from "../../src/answers/series";
-import { fixedRange, isRange, neighbourOf, rangeOf, spanName, stepsOf, todayOf } from "../../src/state/ranges";
+import {
+  fixedRange,
+  isRange,
+  neighbourOf,
+  rangeOf,
+  spanName,
+  stepsOf,
+  todayOf,
+  withVersus,
+} from "../../src/state/ranges";
 import { momentOf, setSiteZone, stepsUntil } from "../../src/state/zone";
 
 /** A Thursday afternoon in New York, five hours behind UTC. */
@@ -55,7 +64,7 @@ test("periods without five-minute rows are compared in whole days", () => {
     expect(compared?.from, name).toMatch(/T0[45]:00:00/);
     expect(compared?.to, name).toBe(at(24));
   }
-  expect(range("30d")).toMatchObject({ granularity: "1d", versus: "month" });
+  expect(range("30d")).toMatchObject({ granularity: "1d", versus: "30d" });
 });
 
 test("any two dates are a range", () => {
@@ -147,4 +156,23 @@ test("each range has a name with fixed times", () => {
   expect(fixed("2026-12-23T18:00..2026-12-23T20:00")).toBe("2026-12-23T18:00..2026-12-23T20:00");
   // An old link that ends at midnight does not gain a day.
   expect(withoutOldHours("2026-12-01T23:00..2026-12-02T00:00")).toMatchObject({ from: at(1), to: at(2) });
+});
+
+test("no range is compared with a part of itself", () => {
+  for (const [name, versus] of [
+    ["2026-10-26..2026-11-01", "week"],
+    ["2026-10-01..2026-10-08", "month"],
+    ["2026-10-01..2026-10-28", "month"],
+    ["2026-10-01..2026-10-29", "29d"],
+    ["2026-10-01..2026-10-31", "31d"],
+    ["2026-10-01..2026-11-01", "year"],
+    ["1y", "year"],
+    ["2025-01-01..2025-12-31", "365d"],
+    ["2y", "730d"],
+  ] as const)
+    expect(range(name).versus, name).toBe(versus);
+  const beside = (name: string, versus: string) => withVersus(range(name), versus, todayOf(NOW)).beside?.name;
+  expect(beside("30d", "month")).toBeUndefined();
+  expect(beside("2026-10-08..2026-10-14", "2026-10-02")).toBeUndefined();
+  expect(beside("2026-10-08..2026-10-14", "2026-10-01")).toBe("2026-10-01..2026-10-07");
 });

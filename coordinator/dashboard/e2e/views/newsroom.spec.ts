@@ -119,7 +119,7 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await expect(page.getByTestId("mark").first()).toHaveText("▼ 71% below usual");
   await expect(rows(page, "author")).toHaveText([
     "Ann Lee6806.3%€49.50 + ¥990",
-    "Bo Chen42015.0%€39.60",
+    "Bo Chen42015%€39.60",
     "No story1––€9.90",
   ]);
   await expect(rows(page, "visit_story").last()).toContainText("€9.90");
@@ -167,7 +167,7 @@ test("a trial before the launch is no basis for a comparison", async ({ page }) 
     await expect(page.getByRole("main")).toContainText("321");
     await expect(page.locator(".change"), view).toHaveCount(0);
   }
-  await expect(page.getByLabel("Figures")).toContainText("hardly counted four weeks before");
+  await expect(page.getByLabel("Figures")).toContainText("hardly counted 30 days before");
   await expect(page.getByTestId("chart").getByRole("img")).not.toHaveAccessibleName(/second line/);
   await open(page, "view=sites&range=30d", site);
   await expect(page.locator(`[data-site="${site}"] .site-total`)).toHaveText("321 views");
@@ -187,11 +187,11 @@ test("a visitor whom two stories of an author have won counts once for the autho
   ]);
   await openPurchases(page, site);
   const cells = rows(page, "author").getByRole("cell");
-  await expect(cells).toHaveText(["2", "4", "25.0%"]);
+  await expect(cells).toHaveText(["2", "4", "25%"]);
   await cluster.send([purchase(site, "/a", "w")]);
-  await expect(cells).toHaveText(["3", "4", "50.0%"]);
+  await expect(cells).toHaveText(["3", "4", "50%"]);
   await rows(page, "author").getByRole("button").click();
-  await expect(page.locator(".figure-value")).toHaveText(["3", "2", "50.0%"]);
+  await expect(page.locator(".figure-value")).toHaveText(["3", "2", "50%"]);
 });
 
 test("an author without views in the range keeps the conversions", async ({ page }) => {
@@ -223,7 +223,7 @@ test("a story of an earlier visit gets the credit, with its headline and author"
   await openPurchases(page, site);
   await page.setViewportSize({ width: 320, height: 700 });
   await page.getByRole("button", { name: "Last story in 30 days" }).click();
-  await expect(rows(page, "recent_story")).toHaveText([/^Storm.*1250\.0%$/, /^No story, or not known1/]);
+  await expect(rows(page, "recent_story")).toHaveText([/^Storm.*1250%$/, /^No story, or not known1/]);
   await expect(rows(page, "author").first()).toHaveText(/^Ann1/);
   expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(320);
 });
@@ -240,7 +240,7 @@ test("the 21st author with several stories has visitors and a rate, too", async 
   expect(saved.match(/^Author \d+,2,1,100\b/gm)).toHaveLength(21);
   await page.keyboard.press("Escape");
   await page.getByTestId("goal-author").getByRole("button", { name: "Show all" }).click();
-  await expect(rows(page, "author").filter({ hasText: /21100\.0%$/ })).toHaveCount(21);
+  await expect(rows(page, "author").filter({ hasText: /21100%$/ })).toHaveCount(21);
 });
 
 test("the stories of a goal are all saved, sorted and shown, however few conversions they have", async ({ page }) => {
@@ -272,10 +272,10 @@ test("a goal reaches back, and does not call an unknown visit one without a stor
 
 test("filters of a goal mean the story and the visit that won it", async ({ page }) => {
   await open(page, "view=goals&where.author=Bo+Chen");
-  await expect(page.locator(".figure-value")).toHaveText(["4", "3", "15.0%", "€39.60"]);
-  await open(page, "view=goals&where.source=Facebook&where.channel=link");
+  await expect(page.locator(".figure-value")).toHaveText(["4", "3", "15%", "€39.60"]);
+  await open(page, "view=goals&where.source=Facebook&where.referrer=facebook.com");
   await expect(page.getByTestId("total-conversions")).toHaveText("2");
-  await expect(page.getByTestId("goals-view")).toContainText("Goals ignore the filter by channel");
+  await expect(page.getByTestId("goals-view")).toContainText("Goals ignore the filter by linking site");
   await open(page, "view=goals&where.author=Nobody");
   await expect(page.getByTestId("no-conversions")).toBeVisible();
 });

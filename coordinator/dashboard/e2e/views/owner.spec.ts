@@ -151,7 +151,7 @@ test("an owner sets up two sites, invites a viewer, and corrects the past", asyn
     await page.locator('[data-kind="purchase"]').first().click();
     await expect(page.locator(".event-details")).toContainText("99900");
     await button(page, "Leave this out").click();
-    await expect(page.getByTestId("preview")).toHaveText("This hides 1 event.");
+    await expect(page.getByTestId("preview")).toHaveText("This hides 1 event and €999.00 of revenue.");
     await submit(page, "Leave out", { Reason: "Test order" });
     await expect(viewer.getByTestId("total-conversions")).toHaveText("1");
     await expect(viewer.getByTestId("corrected")).toContainText("Test order");

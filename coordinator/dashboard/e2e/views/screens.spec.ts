@@ -7,8 +7,8 @@ import { type Page, expect, test } from "@playwright/test";
 import type { Entry } from "../../src/answers/answer";
 import { QuerySchema } from "../../src/gen/tidemark/v1/query_pb";
 import { SubscribeRequestSchema } from "../../src/gen/tidemark/v1/live_pb";
-import { duration, fine, percent } from "../../src/text/format";
-import { formatMoney } from "../../src/views/goals/money";
+import { duration, fine, percent, roughShare } from "../../src/text/format";
+import { formatMoney } from "../../src/answers/money";
 import { SITE, type TestCluster } from "../support/cluster";
 import { useAssets } from "../support/dashboard";
 import { startNewsroom } from "../support/newsroom";
@@ -208,9 +208,7 @@ test("one command gives each number of Goals", async ({ page }) => {
     amounts: Entry[],
     visitors = "reached_visitors",
   ): string[] {
-    // The direct visits have a rate below 1 %, so their column has two decimals.
-    const rate =
-      conversion_rate === null ? "–" : `${(100 * Number(conversion_rate)).toFixed("visit_source" in row ? 2 : 1)}%`;
+    const rate = roughShare(conversion_rate === null ? null : Number(conversion_rate));
     const money = new Map(amounts.map(({ currency, revenue }) => [`${currency}`, Number(revenue)]));
     return [`${conversions}`, `${row[visitors] ?? "–"}`, rate, formatMoney(money)];
   }
@@ -225,7 +223,10 @@ test("one command gives each number of Goals", async ({ page }) => {
   for (const field of ["visit_story", "visit_story.author", "visit_source", "device"]) {
     const rows = query(`${goal} ${measures} --by ${field}`);
     const amounts = query(`${goal} --measure revenue --by ${field},currency`);
-    await expect(page.getByTestId(`goal-${field.split(".").at(-1)}`).locator("td"), field).toHaveText(
+    await expect(
+      page.getByTestId(`goal-${field.split(".").at(-1)}`).locator("tr:not(:has(.number:text-is('0'))) td"),
+      field,
+    ).toHaveText(
       rows.flatMap((row) =>
         cells(
           row,

@@ -71,7 +71,7 @@ test("which story won the most subscribers this week, and where do they come fro
   ]);
   await expect(stories.getByTestId("conversions")).toHaveText(["4", "2", "1"]);
   const sources = page.getByTestId("goal-visit_source");
-  await expect(sources.getByRole("rowheader")).toHaveText(["Google", "Facebook", "Direct or unknown"]);
+  await expect(sources.getByRole("rowheader")).toHaveText(["Google", "Facebook", "Direct or unknown", "Newsletter"]);
   for (const card of [stories, sources])
     await expect(card.getByTestId("goal-row").first()).toBeInViewport({ ratio: 1 });
 });
@@ -93,7 +93,7 @@ test("how far is this story read, and whom did it win", async ({ page }) => {
   await page.getByRole("link", { name: "Bridge closes" }).click();
   await expect(page.getByLabel("Figures")).toContainText("Read depth70%Subscriptions2");
   await expect(page.getByLabel("Figures")).toBeInViewport({ ratio: 1 });
-  await expect(page.getByTestId("depth")).toContainText("70% of the text");
+  await expect(page.getByTestId("depth")).toContainText("100% stop in the third quarter");
   await expect(page.getByTestId("onward")).toHaveText("13% went on to another story");
   await expect(page.getByTestId("won").getByRole("listitem")).toHaveText(["Facebook2"]);
 });

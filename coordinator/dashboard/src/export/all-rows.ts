@@ -30,8 +30,9 @@ export function exportPath({
   return `v1/query?${parameters}`;
 }
 
-function conditionOf({ dimension, in: values = [], notIn = [], contains }: Filter): string {
+function conditionOf({ dimension, in: values = [], notIn = [], contains, containsAnyCase }: Filter): string {
   if (contains !== undefined) return `${dimension}*=${contains}`;
+  if (containsAnyCase !== undefined) return `${dimension}~=${containsAnyCase}`;
   return notIn.length > 0 ? `${dimension}!=${notIn.map(listed).join()}` : `${dimension}=${values.map(listed).join()}`;
 }
 

@@ -16,7 +16,17 @@ import { OTHER, dimensionTitle, typedUrl, valueName } from "../text/names";
 
 const SUGGESTIONS = 250;
 const TIMEOUT_MS = 10_000;
-const COMMON = ["title", "author", "section", "tag", "visit_source", "visit_campaign", "country", "device"];
+const COMMON = [
+  "title",
+  "author",
+  "section",
+  "tag",
+  "visit_source",
+  "visit_channel",
+  "visit_campaign",
+  "country",
+  "device",
+];
 
 export function FilterForm({
   address,
@@ -90,7 +100,7 @@ export function FilterForm({
         pattern=".*\S.*"
         autocomplete="off"
         list="filter-values"
-        placeholder={operator === "*" ? "Text, with its capitals" : "Value"}
+        placeholder={operator === "*" ? "Text" : "Value"}
       />
       <datalist id="filter-values">
         {operator !== "*" && values.map((value) => <option key={value} value={valueName(dimension, value)} />)}

@@ -45,8 +45,10 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
   const { view } = address;
   const link = useSharedLink();
   const hasSites = view === "sites" || (hasAll && listedSites(sites ?? []).length > 1);
-  const offered = FOR_EDITORS.filter((name) => (link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites));
-  const tabs = offered.slice(0, useMedia(NARROW) ? PHONE_TABS : WIDE_TABS);
+  const useful = FOR_EDITORS.filter((name) => name !== "authors" || name === view || !schema?.lacksStories);
+  const offered = useful.filter((name) => (link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites));
+  const room = useMedia(NARROW) ? PHONE_TABS : WIDE_TABS;
+  const tabs = offered.filter((name) => FOR_EDITORS.indexOf(name) < room);
   const others = offered.slice(tabs.length);
   const viewLink = (name: ViewName) => <ViewLink key={name} view={name} address={address} navigate={navigate} />;
   return (

@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { Select } from "../parts/select";
 import { NARROW, type Navigate, useMedia, useToday } from "../state/hooks";
-import { COMMON_RANGES, PERIODS, RANGE_NAMES, rangeOf, withVersus } from "../state/ranges";
+import { COMMON_RANGES, PERIODS, RANGE_NAMES, isFarEnough, lengthInDays, rangeOf, withVersus } from "../state/ranges";
 import { canHaveUsual } from "../queries/usual";
 import type { Address } from "../state/address";
 import { dateAfter, dateOf } from "../state/zone";
@@ -47,9 +47,11 @@ export function Ranges({ range, navigate }: { range: string; navigate: Navigate 
 export function Versus({ address: { range: name, versus }, navigate }: { address: Address; navigate: Navigate }) {
   const today = useToday();
   const range = rangeOf(name, today);
-  const latest = dateAfter(dateOf(range.start ?? today.now - range.seconds), -1);
+  const latest = dateAfter(dateOf(range.start ?? today.now - range.seconds), -lengthInDays(range));
   const isDate = versus.includes("-");
-  const periods = Object.entries(PERIODS).map(([name, { versusLabel }]) => [name, `Beside ${versusLabel}`] as const);
+  const periods = Object.entries(PERIODS)
+    .filter(([, { days }]) => isFarEnough(range, days))
+    .map(([name, { versusLabel }]) => [name, `Beside ${versusLabel}`] as const);
   return (
     <div class="control">
       <Select
@@ -60,7 +62,7 @@ export function Versus({ address: { range: name, versus }, navigate }: { address
           ...periods,
           [isDate ? versus : latest, "Beside another date"],
         ]}
-        value={versus}
+        value={isDate || periods.some(([name]) => name === versus) ? versus : ""}
         onChoose={(versus) => navigate({ versus })}
       />
       {isDate && (

@@ -34,7 +34,7 @@ export const SHORTCUTS: [key: string, target: Partial<Address>, help: string][] 
   ["r", { view: "traffic" }, "Traffic: pages and sources of any time range"],
   ["8", { view: "traffic", range: "today", versus: "week" }, "Traffic: today beside a week before"],
   ["p", { view: "traffic", measure: "", panels: { places: "map" } }, "Traffic: the map"],
-  ["g", { view: "goals" }, "Goals: what wins subscribers"],
+  ["g", { view: "goals" }, "Goals: what wins subscribers and buyers"],
   ["0", { view: "authors" }, "Authors: authors and sections in one table"],
   ["9", { view: "links" }, "Homepage: the links that readers follow"],
   ["2", { view: "url" }, "Page: the numbers of one page"],

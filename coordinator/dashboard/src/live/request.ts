@@ -9,6 +9,7 @@ export interface Filter {
   prefix?: string;
   suffix?: string;
   contains?: string;
+  containsAnyCase?: string;
   part?: string;
   /** Selects the values that an earlier query lists. */
   rowsOf?: { query: string; first?: number };

@@ -114,10 +114,18 @@ export function deleteRecord(id: string): Promise<void> {
   return request("DELETE", `settings?${new URLSearchParams({ id })}`, null);
 }
 
-/** Returns the number of events that a correction would hide. */
-export async function countHidden(site: string, selection: Selection): Promise<number> {
+/** Effect of a correction. Only that of an order has more than its events. */
+export interface Preview {
+  events: number;
+  revenue?: { currency: string; cents: number }[];
+  /** Other orders that cannot be told from this one. */
+  equalOrders?: number;
+  laterRefunds?: number;
+}
+
+export function previewCorrection(site: string, selection: Selection): Promise<Preview> {
   const body = JSON.stringify({ site, preview: true, ...selection });
-  return (await request<{ events: number }>("POST", "settings/corrections", body)).events;
+  return request("POST", "settings/corrections", body);
 }
 
 export function postImport(site: string, file: File): Promise<ImportResult> {

@@ -9,10 +9,13 @@ import { completenessOf } from "../answers/completeness";
 import { dimensionTitle } from "../text/names";
 import { counted, duration, share } from "../text/format";
 import { appliedCorrections } from "../text/corrections";
+import { figure } from "../answers/answer";
 
 type Facts = NonNullable<Answer["facts"]>;
 
 const FEW_CORRECTIONS = 2;
+/** Up to 2,048 visitors are counted exactly. The estimate of a few more can be a little lower than that. */
+const EXACT_VISITORS = 2_000;
 
 /** Banner for incomplete answers. */
 export function PartialBanner({ answers }: { answers: Answers }) {
@@ -134,14 +137,31 @@ export function errorOf(facts: Facts | undefined, measure: string): string | und
   return error !== undefined && error > 0 ? `An estimate, typically within ${share(error)}` : undefined;
 }
 
+interface EstimatedProps {
+  answer: Answer | undefined;
+  measure: string;
+  /** Number of one row. The error of an answer is that of its worst row. */
+  value?: number | null;
+}
+
 /** Sign before a number, if it is an estimate. */
-export function Estimated({ answer, measure }: { answer: Answer | undefined; measure: string }) {
+export function Estimated({ answer, measure, value = figure(answer, measure) }: EstimatedProps) {
   const error = errorOf(answer?.facts, measure);
-  if (error === undefined) return null;
+  if (error === undefined || (measure.endsWith("visitors") && (value ?? 0) < EXACT_VISITORS)) return null;
   return (
     <small class="muted" title={error}>
       <span aria-hidden="true">≈ </span>
       <span class="hidden">about </span>
     </small>
+  );
+}
+
+/** Words beside the readers of this moment, if some of them are not known. */
+export function ReadersGap({ answer }: { answer: Answer | undefined }) {
+  const { isComplete, text } = completenessOf({ answer });
+  return isComplete ? null : (
+    <span class="gap" title={text} data-testid="readers-gap">
+      may be too low
+    </span>
   );
 }

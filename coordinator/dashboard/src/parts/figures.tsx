@@ -5,7 +5,7 @@
 import type { ComponentChildren } from "preact";
 import { type Entry, entries, figure, number, sum } from "../answers/answer";
 import { ifComparable, ifComplete } from "../answers/completeness";
-import { CONVERSIONS, goalName } from "../queries/goals";
+import { CONVERSIONS, REVENUE, goalName } from "../queries/goals";
 import type { Answer, Answers } from "../live";
 import { lacksUsual, readStanding, usualProblem } from "../queries/usual";
 import { IMPORTED_VIEWS, isAdditive, readingMeasure } from "../state/schema";
@@ -21,8 +21,9 @@ import {
 } from "../text/measures";
 import { type Scope, countOf, figuresOf, hasActive, shownMeasure } from "../queries";
 import { UsualMark } from "./usual/mark";
-import { Estimated } from "./facts";
+import { Estimated, ReadersGap } from "./facts";
 import { Trend } from "./trend";
+import { formatMoney, readMoney } from "../answers/money";
 
 interface Props {
   answers: Answers;
@@ -32,7 +33,8 @@ interface Props {
 }
 
 export function Figures({ answers, scope, without = [] }: Props) {
-  const { active, totals, ended, usual, goal, goalVersus } = answers;
+  const { active, totals, ended, usual, goal, goalVersus, goalRevenue } = answers;
+  const revenue = readMoney(entries(ifComplete(goalRevenue)), REVENUE);
   const reading = readingMeasure(scope.schema);
   const goalTitle = goalName(goal);
   const count = countOf(scope);
@@ -81,6 +83,14 @@ export function Figures({ answers, scope, without = [] }: Props) {
           )}
         </Figure>
       )}
+      {totals && goalTitle && revenue.size > 0 && (
+        <Figure
+          id="total-revenue"
+          title="Revenue"
+          hint="Revenue of the site’s first goal, less refunds"
+          value={formatMoney(revenue)}
+        />
+      )}
       {totals && hasActive(scope) && (
         <Figure
           id="active"
@@ -88,7 +98,9 @@ export function Figures({ answers, scope, without = [] }: Props) {
           hint={READING_HINT}
           value={active ? exact(figure(active, reading) ?? 0) : NONE}
           estimate={{ answer: active, measure: reading }}
-        />
+        >
+          <ReadersGap answer={active} />
+        </Figure>
       )}
     </dl>
   );

@@ -13,6 +13,7 @@ const PATHS = {
   save: "M10 3.5v9M6.5 9.5l3.5 3.5 3.5-3.5M4 16.5h12",
   search: "M14 9a5 5 0 1 1-10 0 5 5 0 0 1 10 0M13 13l4 4",
   theme: "M16.5 11.8A6.8 6.8 0 1 1 8.2 3.5a6 6 0 0 0 8.3 8.3z",
+  up: "M10 16V4M5.5 8.5L10 4l4.5 4.5",
 };
 
 export function Icon({ name }: { name: keyof typeof PATHS }) {

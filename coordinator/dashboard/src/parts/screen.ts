@@ -14,6 +14,8 @@ import { type ViewProps, useConnectionReport } from "./problems";
 
 export interface ViewScreen<Settings = unknown> {
   answers: Answers;
+  /** False until the first answers are there. */
+  hasAnswers: boolean;
   /** Settings that the answers belong to. */
   settings: Settings;
   /** Class of the view. It dims old answers. */
@@ -53,6 +55,7 @@ export function useScreen<Settings extends { scope: Scope }>(
   const shown = kept.current?.key === key ? kept.current : undefined;
   return {
     answers: shown?.answers ?? {},
+    hasAnswers: shown !== undefined,
     settings: shown?.settings ?? settings,
     class: shown && !live.isLoaded ? "view is-old" : "view",
     reported: { ...shown?.reported, ...reported },
@@ -63,6 +66,8 @@ export function useScreen<Settings extends { scope: Scope }>(
 
 /** A missing usual is told where it would stand, because all numbers are right without it. */
 function isReported(query: Query | undefined, answer: Answer): boolean {
+  // After a restart only the last minutes are missing, and their figure says so. The cards of all sites do not.
+  if (["reading", "active"].includes(query?.measures[0] ?? "")) return query?.site === "*";
   return !query?.isOptional || (!query.versus?.startsWith("usual") && completenessOf({ answer }).isTemporary);
 }
 

@@ -4,8 +4,9 @@
 
 import type { Answer, Query } from "../live";
 import { IS_SHARED_PAGE } from "../live/token";
-import { type Scope, filtersOf } from "./index";
+import { ALL_URLS, type Scope, filtersOf } from "./index";
 import { PANEL_MS } from "./usual";
+import type { Schema } from "../state/schema";
 
 /** Dimension with the page that a conversion is credited to. */
 export type Credit = "visit_story" | "visit_entry" | "recent_story";
@@ -36,33 +37,53 @@ const OF_VISIT = new Map([
 ]);
 
 /** Returns the field that a filter of the dashboard means for conversions, or undefined if it means none. */
-function goalField(dimension: string, credit: Credit | undefined): string | undefined {
+function goalField(dimension: string, credit: Credit | undefined, schema: Schema): string | undefined {
   if (OF_STORY.includes(dimension)) return credit && (dimension === "url" ? credit : `${credit}.${dimension}`);
+  if (dimension === "channel" && schema.dimensions.includes("visit_channel")) return "visit_channel";
   return OF_LINK.includes(dimension) ? undefined : (OF_VISIT.get(dimension) ?? dimension);
 }
 
 /** Returns the dimensions whose filters mean nothing for conversions. */
-export function ignoredFilters({ where }: Scope, credit: Credit | undefined): string[] {
-  return filtersOf(where).flatMap(({ dimension }) => (goalField(dimension, credit) ? [] : dimension));
+export function ignoredFilters({ where, schema }: Scope, credit: Credit | undefined): string[] {
+  return filtersOf(where).flatMap(({ dimension }) => (goalField(dimension, credit, schema) ? [] : dimension));
 }
 
 /** Returns the query for the conversions of a goal, or without an id those of the site's first one. */
-export function conversionsQuery({ site, range, where }: Scope, credit: Credit | undefined, id?: string): Query {
+export function conversionsQuery(
+  { site, range, where, schema }: Scope,
+  credit: Credit | undefined,
+  id?: string,
+): Query {
   const filters = filtersOf(id === undefined ? { "goal.position": ["1"] } : { "goal.id": [id] });
   for (const filter of filtersOf(where)) {
-    const dimension = goalField(filter.dimension, credit);
+    const dimension = goalField(filter.dimension, credit, schema);
     if (dimension !== undefined) filters.push({ ...filter, dimension });
   }
   return { site, from: range.from, to: range.to, filters, measures: [CONVERSIONS] };
 }
 
+export function siteCredit({ lacksStories }: Schema): Credit {
+  return lacksStories ? "visit_entry" : "visit_story";
+}
+
+/** Returns the query for the revenue of conversions. Events have their currency also if the schema lacks it. */
+export function revenueQuery({ groupBy = [], limit = 0, ...table }: Query, { dimensions }: Schema): Query {
+  const currency = dimensions.includes("currency") ? "currency" : "more.currency";
+  return {
+    ...table,
+    measures: [REVENUE],
+    groupBy: [...groupBy.slice(0, 1), currency],
+    limit: Math.max(limit, ALL_URLS),
+    isOptional: true,
+  };
+}
+
 /** Returns the query for the site's goal beside other numbers, if it can follow their filters. */
-export function siteGoalQuery(scope: Scope): Query | undefined {
+export function siteGoalQuery(scope: Scope, credit = siteCredit(scope.schema)): Query | undefined {
   const { site, audience, schema } = scope;
-  if (IS_SHARED_PAGE || site === "*" || audience === "bots" || !schema.dimensions.includes("visit_story"))
-    return undefined;
-  if (ignoredFilters(scope, "visit_story").length > 0) return undefined;
-  return { ...conversionsQuery(scope, "visit_story"), everyMs: PANEL_MS, isOptional: true };
+  if (IS_SHARED_PAGE || site === "*" || audience === "bots" || !schema.dimensions.includes(credit)) return undefined;
+  if (ignoredFilters(scope, credit).length > 0) return undefined;
+  return { ...conversionsQuery(scope, credit), everyMs: PANEL_MS, isOptional: true };
 }
 
 /** Returns the name of the goal that an answer counts. Undefined if the site has no goal. */

@@ -38,7 +38,7 @@ export interface Scope extends Pick<Address, "site" | "where" | "audience" | "pa
 export function filtersOf(where: Filters, audience: Address["audience"] = "people"): Filter[] {
   const filters = Object.entries(where).flatMap(([condition, values]): Filter[] => {
     const { dimension, operator } = parseCondition(condition);
-    if (operator === "*") return values.map((contains) => ({ dimension, contains }));
+    if (operator === "*") return values.map((containsAnyCase) => ({ dimension, containsAnyCase }));
     return [{ dimension, [operator === "!" ? "notIn" : "in"]: spellings(dimension, values) }];
   });
   return audience === "bots"

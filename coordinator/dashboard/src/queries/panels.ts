@@ -23,10 +23,14 @@ export const MAP = "map";
 /** The first panel stands beside the pages or the chart, and fills their height. */
 const ROWS = { besidePages: 15, besideChart: 7, other: 5 };
 
-const SOURCES = ["visit_source", "channel", "visit_campaign", "referrer", "referrer_url", "source", "campaign"];
+/** Tags of the link that began a visit, beside its source and campaign. */
+export const VISIT_TAGS = ["visit_medium", "visit_content", "visit_term"];
+const OF_LINK = ["referrer", "referrer_url", "source", "channel", "campaign"];
+const SOURCES = ["visit_source", "visit_channel", "visit_campaign", ...VISIT_TAGS, ...OF_LINK];
 /** Sources of whole visits, each with the dimension that stands in for it if events have no visits. */
 export const STAND_INS = new Map([
   ["visit_source", "source"],
+  ["visit_channel", "channel"],
   ["visit_campaign", "campaign"],
 ]);
 const PLACES = ["country", "subdivision", "region", "city", "language"];
@@ -38,14 +42,14 @@ const BYLINE = ["section", "author", "tag"];
 /**
  * Dimensions that serve other parts of the page: their values are times, addresses and positions, which make no list.
  */
-export const UNLISTED = ["published_at", "previous_url", "link_place", "link_url"];
+export const UNLISTED = ["published_at", "previous_url", "link_place", "link_url", "depth_marks"];
 export const VISIT_PAGES = ["visit_entry", "visit_story", "recent_story"];
 /**
  * Last tabs of the content. As defaults they serve the Goals view, but a schema may have own dimensions of these names.
  */
 const OF_GOALS = ["currency", ...VISIT_PAGES];
 /** Dimensions that are the same for all events of a visit, unless its reader signs in. */
-const OF_VISIT = [...STAND_INS.keys(), ...PLACES, ...DEVICES, ...READER_DIMENSIONS, "visit_entry"];
+const OF_VISIT = [...STAND_INS.keys(), ...VISIT_TAGS, ...PLACES, ...DEVICES, ...READER_DIMENSIONS, "visit_entry"];
 /** Measures of whole visits. Pages and sources have only a part of a visit's time and views. */
 const PER_VISIT = ["visit_duration_ms", "views_per_visit"];
 /** A schema can have more dimensions than a request has room for. */
@@ -58,13 +62,13 @@ export function panelsOf(
 ): PanelChoice[] {
   const known = schema.dimensions.filter((name) => canDivide(measure, name));
   const has = (names: string[]) => names.filter((name) => known.includes(name));
-  // A page has its section and its author under its headline.
-  const content = [
-    ...(isPage ? [] : has(BYLINE)),
-    ...has(configuredDimensions(schema)),
-    ...has(isPage ? ["title", "tag"] : ["title"]),
-    ...(PER_VISIT.includes(measure) ? [] : has(OF_GOALS)),
-  ];
+  const configured = configuredDimensions(schema);
+  // All views of a page have the same section, authors and tags. Only its headline may have changed.
+  const content = has(
+    isPage
+      ? ["title", ...configured]
+      : [...BYLINE, ...configured, "title", ...(PER_VISIT.includes(measure) ? [] : OF_GOALS)],
+  );
   const groups: [name: string, dimensions: string[]][] =
     audience === "bots"
       ? [
@@ -136,5 +140,5 @@ export function canDivide(measure: string, dimension: string): boolean {
 
 /** Returns true for dimensions of the link to a single view. Pages of the site itself are listed apart for them. */
 export function isOfLink(dimension: string): boolean {
-  return SOURCES.includes(dimension) && !STAND_INS.has(dimension);
+  return OF_LINK.includes(dimension);
 }

@@ -12,6 +12,8 @@ const LONGEST_SECONDS = 7 * STEP_SECONDS["1d"] + STEP_SECONDS["1h"];
 /** Intervals of a comparison that is the only source of its number, and of one that stands beside a live number. */
 export const PANEL_MS = 5_000;
 const BESIDE_MS = 30_000;
+/** Comparison whose answer also has the reason for a verdict. Each of its measures then costs some lists. */
+export const WHY = "usual:why";
 
 export type Verdict = "better" | "usual" | "weaker" | "unclear";
 

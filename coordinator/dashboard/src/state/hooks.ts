@@ -7,10 +7,12 @@ import { client, refusalOf } from "../live";
 import { DONE, poll } from "../live/poll";
 import { type Address, formatAddress, parseAddress } from "./address";
 import { type Today, todayOf } from "./ranges";
-import { type Schema, mainMeasure } from "./schema";
+import type { Schema } from "./schema";
 import { useSession } from "./session";
 import { setSiteZone } from "./zone";
 import { useChangeCount } from "./settings";
+import { answerOf } from "../live/change";
+import { findStories, recentStoriesQuery } from "./stories";
 
 /** Part of an address, or a function that returns it from the current address. */
 type AddressChange = Partial<Address> | ((address: Address) => Partial<Address>);
@@ -164,41 +166,49 @@ export function forgetZones(): void {
   dispatchEvent(new Event(NEW_ZONE));
 }
 
-/** Clocks of a site, or the reason why the server does not answer for it. */
-interface SiteFacts extends Pick<SiteCalendar, "timezone" | "weekStart"> {
+/** Clocks and kind of a site, or the reason why the server does not answer for it. */
+interface SiteFacts extends Pick<SiteCalendar, "timezone" | "weekStart">, Pick<Schema, "lacksStories"> {
   refusal?: string;
 }
 
-/** Sets the time zone of a site. Returns undefined until it is known. A `listed` one spares the request. */
-export function useSiteZone(site: string, schema: Schema | undefined, listed: SiteCalendar[]): SiteFacts | undefined {
-  const [zones, setZones] = useState<Record<string, SiteFacts>>({});
-  const measure = schema && mainMeasure(schema);
-  const zone = own(zones, site);
-  const isKnown = zone !== undefined;
+/** Sets the time zone of a site. Returns undefined until it is known. With a `listed` one, views need not wait. */
+export function useSiteFacts(site: string, schema: Schema | undefined, listed: SiteCalendar[]): SiteFacts | undefined {
+  const [sites, setSites] = useState<Record<string, SiteFacts>>({});
+  const [turn, setTurn] = useState(0);
   useEffect(() => {
-    const forget = () => setZones({});
+    function forget() {
+      setSites({});
+      setTurn((turn) => turn + 1);
+    }
     addEventListener(NEW_ZONE, forget);
     return () => removeEventListener(NEW_ZONE, forget);
   }, []);
   useEffect(() => {
-    if (site === "" || measure === undefined || isKnown) return undefined;
-    const remember = (zone: SiteFacts) => setZones((zones) => ({ ...zones, [site]: zone }));
+    if (site === "" || !schema) return undefined;
+    const remember = (facts: SiteFacts) => setSites((sites) => ({ ...sites, [site]: facts }));
     const calendar = listed.find((calendar) => [site, "*"].includes(calendar.site));
-    if (calendar) return remember(calendar);
-    return poll(async (signal) => {
+    if (calendar) remember(calendar);
+    let hasStories = own(sites, site)?.lacksStories ? false : undefined;
+    async function renew(signal: AbortSignal, schema: Schema) {
       try {
-        const { facts } = await client.query({ site, measures: [measure], from: "-5m", limit: 1 }, { signal });
-        remember({ timezone: facts?.timezone ?? "", weekStart: facts?.weekStart ?? "" });
+        const recent = answerOf(await client.query(recentStoriesQuery(site, schema), { signal }));
+        const { timezone = "", weekStart = "" } = recent.facts ?? {};
+        hasStories = (await findStories(site, schema, recent)) ?? hasStories;
+        if (!signal.aborted) remember({ timezone, weekStart, lacksStories: hasStories === false });
+        // The first story of a new site may be yet to come.
+        return hasStories ? DONE : SITES_POLL_MS;
       } catch (error) {
         const refusal = refusalOf(error);
         if (refusal === undefined) return ZONE_RETRY_MS;
         remember({ timezone: "", weekStart: "", refusal });
+        return DONE;
       }
-      return DONE;
-    });
-  }, [site, measure, isKnown]);
-  if (zone) setSiteZone(zone.timezone || "UTC", zone.weekStart);
-  return zone;
+    }
+    return poll((signal) => renew(signal, schema));
+  }, [site, schema, turn]);
+  const facts = own(sites, site);
+  if (facts) setSiteZone(facts.timezone || "UTC", facts.weekStart);
+  return facts;
 }
 
 export interface Sites {

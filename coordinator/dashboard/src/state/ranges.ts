@@ -67,7 +67,7 @@ export const PERIODS = {
   month: { days: 28, versus: "month", versusLabel: "four weeks before" },
   year: { days: 364, versus: "year", versusLabel: "a year before" },
 } as const;
-type Period = (typeof PERIODS)[keyof typeof PERIODS];
+type Period = Pick<Range, "versus" | "versusLabel"> & { days: number };
 
 /** Ranges that move with the clock. */
 const ROLLING: Record<string, { label: string; words: string; seconds: number }> = {
@@ -183,7 +183,7 @@ function isCoarse(start: number, end: number, today: Today): boolean {
 }
 
 /** Over more than six hours, steps of five minutes would mostly show chance. */
-function fineSteps(seconds: number): Granularity {
+export function fineSteps(seconds: number): Granularity {
   return seconds > 6 * HOUR ? "1h" : "5m";
 }
 
@@ -201,9 +201,8 @@ function between(
   chosenEnd = Number.POSITIVE_INFINITY,
 ): Range {
   const latest = end ?? Math.min(chosenEnd, startOfDay(dateAfter(today.date, 1)));
-  const days = (latest - start) / DAY;
   const granularity = isCoarse(start, latest, today) ? "1d" : fineSteps(latest - start);
-  const period = days <= 8 ? PERIODS.week : days <= 31 ? PERIODS.month : PERIODS.year;
+  const period = earlierPeriod({ seconds: latest - start, granularity, end });
   const comparesSteps = granularity !== "1d" && start - period.days * DAY >= oldestFine(today);
   return {
     name,
@@ -219,6 +218,26 @@ function between(
     compared: comparesSteps ? comparedSteps(start, end, today) : comparedDays(start, end, today),
     comparesSteps,
   };
+}
+
+type Extent = Pick<Range, "seconds" | "granularity" | "end">;
+
+/** Returns the length of a range in whole days. A day on which the clocks are set back is still one. */
+export function lengthInDays({ seconds }: Extent): number {
+  return Math.max(1, Math.ceil((seconds - HOUR) / DAY));
+}
+
+/** Returns true if a range, moved back by some days, has no compared part in common with itself. */
+export function isFarEnough(range: Extent, days: number): boolean {
+  // The running day of a range in days is not compared.
+  return days >= lengthInDays(range) - (range.granularity === "1d" && range.end === undefined ? 1 : 0);
+}
+
+/** Returns a period with the same weekdays, or else the days right before the range. */
+function earlierPeriod(range: Extent): Period {
+  const days = lengthInDays(range);
+  const period = days <= 7 ? PERIODS.week : days <= 31 ? PERIODS.month : PERIODS.year;
+  return isFarEnough(range, period.days) ? period : { days, versus: `${days}d`, versusLabel: `${days} days before` };
 }
 
 function comparedSteps(start: number, end: number | undefined, today: Today): Range["compared"] {
@@ -292,12 +311,12 @@ export function fixedRange(name: string, today: Today): string {
   return `${inputOf(from)}..${inputOf(stepStart(today.now, step) + step)}`;
 }
 
-/** Returns the range beside a chosen period. Without one that begins on an earlier day, the range stays as it is. */
+/** Returns the range beside a chosen period. Without one that ends before it, the range stays as it is. */
 export function withVersus(range: Range, versus: string, today: Today): Range {
   const start = range.start ?? stepStart(today.now - range.seconds, STEP_SECONDS["5m"]);
   const period = own(PERIODS, versus);
   const days = period?.days ?? (Date.parse(dateOf(start)) - Date.parse(versus)) / (DAY * 1_000);
-  if (!(days > 0)) return range;
+  if (!isFarEnough(range, days)) return range;
   const whole = shifted(start, start + range.seconds, days, today);
   const step = STEP_SECONDS["5m"];
   const isRunning = range.end === undefined && start <= today.now;
@@ -308,7 +327,10 @@ export function withVersus(range: Range, versus: string, today: Today): Range {
     beside,
     versus: `${days}d`,
     versusLabel: period?.versusLabel ?? whole.label,
-    compared: hasHours ? { from: range.from, to: range.to } : comparedDays(start, range.end, today),
+    compared:
+      hasHours && days >= lengthInDays(range)
+        ? { from: range.from, to: range.to }
+        : comparedDays(start, range.end, today),
     comparesSteps: hasHours && range.granularity !== "1d",
   };
 }

@@ -9,6 +9,8 @@ export type MeasureKind = string;
 export interface Schema {
   dimensions: readonly string[];
   measures: ReadonlyMap<string, MeasureKind>;
+  /** True if the chosen site is known to have no stories, like a shop. */
+  lacksStories?: boolean;
 }
 
 /** Names of the cluster's ratios, such as bounce_rate. */
@@ -28,7 +30,7 @@ export function measuresOf({ measures }: Schema): string[] {
 export const IMPORTED_VIEWS = "imported_views";
 
 /** Kinds that the tracker, edges and logs send by themselves. */
-export const AUTOMATIC_KINDS = ["view", "engage", "link_click", "http_request", "visit_continued"];
+export const AUTOMATIC_KINDS = ["view", "engage", "link_click", "http_request", "visit_continued", "view_continued"];
 
 /** Returns true for the kind of an import's events. Each import has its own. */
 export function isImportKind(kind: string): boolean {
@@ -37,6 +39,9 @@ export function isImportKind(kind: string): boolean {
 
 /** Measures that other numbers are computed from, and that say little by themselves. */
 const INGREDIENTS = [
+  "bounces",
+  "exits",
+  "revenue_cents",
   "visit_views",
   "visit_ms",
   "continued_visits",
@@ -50,7 +55,8 @@ const INGREDIENTS = [
 
 /** Returns the measures that a chart offers. An address can name the others, too. */
 export function offeredMeasuresOf(schema: Schema): string[] {
-  return measuresOf(schema).filter((name) => !INGREDIENTS.includes(name));
+  // The other load times have a card of their own.
+  return measuresOf(schema).filter((name) => !INGREDIENTS.includes(name) && !/^load_ms\.(?!p50)/.test(name));
 }
 
 /** Returns the dimensions of the Authors view that the schema has. */

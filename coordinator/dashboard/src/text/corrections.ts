@@ -17,7 +17,16 @@ export function describeFilters(filters: readonly Filter[]): string {
   );
 }
 
-function condition({ dimension, in: listed = [], notIn = [], contains, prefix, suffix, part }: Filter): string {
+function condition({
+  dimension,
+  in: listed = [],
+  notIn = [],
+  containsAnyCase,
+  contains = containsAnyCase,
+  prefix,
+  suffix,
+  part,
+}: Filter): string {
   if (contains) return `contains ${contains}`;
   if (prefix) return `begins with ${prefix}`;
   if (suffix) return `ends with ${suffix}`;

@@ -7,6 +7,11 @@ const TENTH = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 const SHORT = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
 const PERCENT = new Intl.NumberFormat("en", { style: "percent", maximumFractionDigits: 0, signDisplay: "never" });
 const SHARE = new Intl.NumberFormat("en", { style: "percent", maximumFractionDigits: 1 });
+const ROUGH = new Intl.NumberFormat("en", {
+  style: "percent",
+  minimumSignificantDigits: 2,
+  maximumSignificantDigits: 2,
+});
 
 /** Text for a missing number. */
 export const NONE = "–";
@@ -21,7 +26,8 @@ export function fine(number: number | null | undefined): string {
   return number === null || number === undefined ? NONE : (number < 10 ? TENTH : WHOLE).format(number);
 }
 
-const PLURAL = /\b(view|visitor|visit|request|event|page|reason|share|click|reader|conversion|row|line)s\b/;
+const PLURAL =
+  /\b(view|visitor|visit|request|event|page|reason|share|click|reader|conversion|order|refund|row|line)s\b/;
 
 /**
  * Returns the words that follow a formatted number: "view" after "1". Names from the configuration have no known
@@ -107,6 +113,11 @@ export function share(ratio: number): string {
 /** Formats a ratio in a column, whose numbers all have the same decimals. */
 export function fixedShare(ratio: number | null | undefined, decimals = 1): string {
   return typeof ratio === "number" ? `${(100 * ratio).toFixed(decimals)}%` : NONE;
+}
+
+/** Formats a rate of rare events, whose third digit would be chance: "15%", "2.4%", "0.031%". */
+export function roughShare(ratio: number | null): string {
+  return ratio === null ? NONE : ratio === 0 ? "0%" : ROUGH.format(ratio);
 }
 
 const TIME = { hour: "2-digit", minute: "2-digit" } as const;

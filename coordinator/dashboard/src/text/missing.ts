@@ -1,4 +1,12 @@
-// Explanations for dimensions that no view of a site has.
+// Explanations for empty lists, and for dimensions that no view of a site has.
+
+import type { Filters } from "../state/address";
+import { type Range, during } from "../state/ranges";
+
+export function nothingCounted({ where, range, isPage }: { where: Filters; range: Range; isPage?: boolean }): string {
+  const isFiltered = Object.keys(where).some((condition) => !isPage || condition !== "url");
+  return `Nothing ${isFiltered ? "matches the filter" : "was counted"} ${during(range)}.`;
+}
 
 const NO_CAMPAIGNS = "No campaigns. Links that are tagged with the name of a campaign show here.";
 const NO_LINKS = "No links from other sites.";

@@ -10,11 +10,11 @@ import { placeName } from "./places";
 const TITLES: Record<string, [one: string, many: string]> = {
   url: ["Page", "Pages"],
   site: ["Site", "Sites"],
-  source: ["Source of the view", "View sources"],
-  channel: ["Channel", "Channels"],
+  source: ["Source of the view", "Sources by view"],
+  channel: ["Channel of the view", "Channels by view"],
   referrer: ["Linking site", "Linking sites"],
   referrer_url: ["Linking page", "Linking pages"],
-  campaign: ["Campaign of the view", "View campaigns"],
+  campaign: ["Campaign of the view", "Campaigns by view"],
   section: ["Section", "Sections"],
   title: ["Headline", "Headlines"],
   author: ["Author", "Authors"],
@@ -40,7 +40,11 @@ const TITLES: Record<string, [one: string, many: string]> = {
   request: ["Kind of request", "Kinds of requests"],
   status: ["Status", "Status codes"],
   visit_source: ["Source", "Sources"],
+  visit_channel: ["Channel", "Channels"],
   visit_campaign: ["Campaign", "Campaigns"],
+  visit_medium: ["Medium (utm_medium)", "Media"],
+  visit_content: ["Ad or link (utm_content)", "Ads and links"],
+  visit_term: ["Keyword (utm_term)", "Keywords"],
 };
 
 /** Names of values that differ from the value with a capital letter. */
@@ -64,6 +68,7 @@ const VALUES: Record<string, Record<string, string>> = {
 /** Dimensions whose values are words, and not names. */
 const WORDS = new Set(["channel", "device", "request", "visitor_type", "reader", "loyalty"]);
 
+const NO_TAG = "None, or not recorded";
 /** Names of a missing value. */
 const EMPTY: Record<string, string> = {
   referrer: "Direct, or from this site",
@@ -76,7 +81,11 @@ const EMPTY: Record<string, string> = {
   published_at: "No date",
   previous_url: "None on this site",
   visit_source: "Direct or unknown",
+  visit_channel: "Not recorded",
   visit_campaign: "No campaign",
+  visit_medium: NO_TAG,
+  visit_content: NO_TAG,
+  visit_term: NO_TAG,
 };
 
 /** Returns the title of a dimension. */
@@ -102,6 +111,7 @@ export function valueName(dimension: string, value: string): string {
     const published = publicationOf(value);
     return published === undefined ? value : (publicationDay(value) ?? dateAndTime(published));
   }
+  if (dimension === "visit_channel") return valueName("channel", value);
   if (!WORDS.has(dimension)) return placeName(dimension, value) ?? value;
   return own(VALUES[dimension], value) ?? inWords(value);
 }

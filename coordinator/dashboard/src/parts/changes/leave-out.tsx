@@ -2,10 +2,11 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { type Selection, type SettingsError, countHidden, postRecord } from "../../live/settings";
+import { type Preview, type Selection, type SettingsError, previewCorrection, postRecord } from "../../live/settings";
 import { counted, sentence } from "../../text/format";
 import { Field } from "../field";
 import { ChangeForm, MAX_CHARACTERS, fieldText } from "./form";
+import { addMoney, formatMoney } from "../../answers/money";
 
 interface Props {
   site: string;
@@ -20,14 +21,15 @@ interface Props {
 
 export function LeaveOutForm({ site, selection, example, onHidden, onClose, children }: Props) {
   const key = JSON.stringify([site, selection]);
-  const [preview, setPreview] = useState<{ key: string; events?: number; problem?: string }>();
+  const [preview, setPreview] = useState<{ key: string; effect?: Preview; problem?: string }>();
   useEffect(() => {
-    countHidden(site, selection).then(
-      (events) => setPreview({ key, events }),
+    previewCorrection(site, selection).then(
+      (effect) => setPreview({ key, effect }),
       ({ field, message }: SettingsError) => setPreview({ key, problem: field ? `the ${field} ${message}` : message }),
     );
   }, [key]);
-  const { events, problem } = preview?.key === key ? preview : {};
+  const { effect, problem } = preview?.key === key ? preview : {};
+  const { events, equalOrders = 0, laterRefunds = 0 } = effect ?? {};
 
   async function hide(fields: FormData): Promise<void> {
     await postRecord("corrections", { site, reason: fieldText(fields, "reason"), ...selection });
@@ -38,8 +40,17 @@ export function LeaveOutForm({ site, selection, example, onHidden, onClose, chil
     <ChangeForm action="Leave out" isDestructive isDisabled={!events} onSubmit={hide} onClose={onClose}>
       <p>{children}</p>
       <p class="band" data-kind={problem ? "error" : "note"} role="status" data-testid="preview">
-        {problem ? sentence(problem) : previewText(events)}
+        {problem ? sentence(problem) : previewText(effect)}
       </p>
+      {equalOrders > 0 && (
+        <p class="band" data-kind="partial" role="status">
+          That includes {counted(equalOrders, "other orders")} of the same five minutes, which cannot be told from this
+          one. To take out only this one, send a refund instead.
+        </p>
+      )}
+      {laterRefunds > 0 && (
+        <p>The site has had {counted(laterRefunds, "refunds")} since. If one is for this order, leave it out too.</p>
+      )}
       <Field label="Reason" name="reason" required maxLength={MAX_CHARACTERS} placeholder={example} />
       <p class="muted">
         The events stay stored, but count for no one. You can undo this in Settings, under Corrections.
@@ -48,7 +59,10 @@ export function LeaveOutForm({ site, selection, example, onHidden, onClose, chil
   );
 }
 
-function previewText(events: number | undefined): string {
-  if (events === undefined) return "Counting the events …";
-  return events === 0 ? "No event that still counts matches this." : `This hides ${counted(events, "events")}.`;
+function previewText(effect: Preview | undefined): string {
+  if (!effect) return "Counting the events …";
+  const { events, revenue = [] } = effect;
+  if (events === 0) return "No event that still counts matches this.";
+  const money = addMoney(revenue.map(({ currency, cents }) => [currency, cents]));
+  return `This hides ${counted(events, "events")}${money.size > 0 ? ` and ${formatMoney(money)} of revenue` : ""}.`;
 }

@@ -22,7 +22,7 @@ import { useArrowKeys } from "./arrow-keys";
 import { useOrder } from "./order";
 import { Tabs } from "../tabs";
 import { ValueIcon } from "./value-icon";
-import { MISSING } from "../../text/missing";
+import { MISSING, nothingCounted } from "../../text/missing";
 import { usePlaceNames } from "../../text/places";
 import { SortButton } from "./sort";
 import { OTHER, dimensionTitle, valueName } from "../../text/names";
@@ -96,7 +96,7 @@ export const Breakdown = memo((props: Props) => {
   const hasShare = total !== null && measure !== "visitors" && isAdditive(measure);
   const row = (value: number | null, then: number | null = null) => (
     <>
-      <Estimated answer={answer} measure={measure} />
+      <Estimated answer={answer} measure={measure} value={value} />
       <span data-testid="count">{measureFormat(measure)(value)}</span>
       {(isCompared || hasShare) && (
         <span class="entry-share">
@@ -127,9 +127,7 @@ export const Breakdown = memo((props: Props) => {
       {children}
       <Gap answer={answer} />
       {answer && answer.facts?.complete !== false && isEmpty && (rows.length > 0 ? missing : !internal) && (
-        <p class="nothing">
-          {(rows.length > 0 ? missing : props.empty) ?? `Nothing was counted ${during(scope.range)}.`}
-        </p>
+        <p class="nothing">{(rows.length > 0 ? missing : props.empty) ?? nothingCounted(scope)}</p>
       )}
       <ul class={isOpened ? "entries opened" : "entries"} {...keys}>
         {shown.length > 0 && (
@@ -183,6 +181,9 @@ export const Breakdown = memo((props: Props) => {
           {row(internal)}
         </div>
       )}
+      {tab === "visit_channel" && dimension !== tab && (
+        <p class="nothing">These visits have no recorded channel, so only their first views count here.</p>
+      )}
       {withoutVisit > 0 && (
         <p class="nothing">
           Views without a visit: {exact(withoutVisit)}. Their sources are under “{dimensionTitle("source", true)}”.
@@ -225,7 +226,8 @@ export const Breakdown = memo((props: Props) => {
   );
 });
 
-function titleOf(dimension: string, { audience }: Pick<Scope, "audience">): string {
+function titleOf(dimension: string, { audience, schema }: Scope): string {
+  if (dimension === "channel" && !schema.dimensions.includes("visit_channel")) return "Channels";
   return audience === "bots" && dimension === "browser" ? "Bots" : dimensionTitle(dimension, true);
 }
 

@@ -16,7 +16,7 @@ type IconSet = "marks" | "symbols";
 
 const ICONS = new DataFile<Record<IconSet, Icon[]>>(new URL("../../gen/icons.json", import.meta.url));
 const WITH_MARKS = ["source", "visit_source", "referrer", "browser", "os"];
-const WITH_SYMBOLS = ["device", "channel"];
+const WITH_SYMBOLS = ["device", "channel", "visit_channel"];
 /** Distance from a capital letter to its regional indicator. Fonts draw two indicators as a flag. */
 const INDICATOR_OFFSET = 0x1f1e6 - 0x41;
 

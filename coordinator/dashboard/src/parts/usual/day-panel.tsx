@@ -17,6 +17,7 @@ import { dateAfter, inputOf, siteFormat, startOfDay } from "../../state/zone";
 import { memo } from "../memo";
 import { spanOf } from "./mark";
 import { type Plot, UsualPanel, thereAre } from "./panel";
+import type { ComponentChildren } from "preact";
 
 const STEP = STEP_SECONDS["5m"];
 
@@ -32,9 +33,11 @@ interface Props extends Pick<Plot, "size"> {
   day: Answer | undefined;
   scope: Scope;
   date: string;
+  /** Reason for the verdict. */
+  children?: ComponentChildren;
 }
 
-export const DayPanel = memo(({ day, scope, date, size }: Props) => {
+export const DayPanel = memo(({ day, scope, date, size, children }: Props) => {
   const start = startOfDay(date);
   const length = startOfDay(dateAfter(date, 1)) - start;
   const elapsed = useNow() - start;
@@ -61,6 +64,7 @@ export const DayPanel = memo(({ day, scope, date, size }: Props) => {
         <b>{counted(number(latest[count]) ?? 0, views)}</b> {axis.point(elapsed)}.{" "}
         {standing && <span class="usual-span">Usual by then: {spanOf(standing)}.</span>}
       </p>
+      {children}
       {!standing && (
         <p class="muted">
           {latest[`reason.${count}`] === "too_few_weeks"

@@ -8,7 +8,7 @@ import { sortRows } from "../../parts/lists/order";
 import { useScreen } from "../../parts/screen";
 import { LAST_MINUTES, type Scope, countOf, countQuery } from "../../queries";
 import { useScope } from "../../queries/scope";
-import { type Entry, entries, number, text } from "../../answers/answer";
+import { entries, number, text } from "../../answers/answer";
 import { MISSING } from "../../text/missing";
 import { Export } from "../../export/export";
 import { AnswerFacts, Estimated, Gap, Pending } from "../../parts/facts";
@@ -20,7 +20,6 @@ import { linkTo } from "../../parts/link";
 import { Tabs } from "../../parts/tabs";
 import { Problems, type ViewProps } from "../../parts/problems";
 import { type Direction, SortHead } from "../../parts/lists/sort";
-import { Trend } from "../../parts/trend";
 import type { Address } from "../../state/address";
 import { NARROW, useMedia } from "../../state/hooks";
 import { Select } from "../../parts/select";
@@ -69,12 +68,6 @@ function columnsOf(scope: Scope, isDated: boolean, goal = ""): Column[] {
     { name: "engaged_ms", title: measureTitle("engaged_ms"), unit: "minutes" },
     { name: "time_per_view_ms", title: READING_TIME, unit: "minutes" },
     { name: "exit_rate", title: "Exit rate", hint: "Share of the views after which the visit ended", unit: "%" },
-    {
-      name: "change_rate",
-      title: `Against ${scope.range.versusLabel}`,
-      hint: `${measureTitle(count)} compared with ${scope.range.versusLabel}`,
-      unit: "%",
-    },
     { name: "conversions", title: goal, hint: "Conversions after one of these stories" },
   ];
 }
@@ -118,13 +111,13 @@ interface TableProps extends Pick<ViewProps, "address" | "navigate"> {
 }
 
 function Table({ answers, scope, dimension, address, navigate }: TableProps) {
-  const { totals, pages, ended, goal } = answers;
+  const { totals, pages, goal } = answers;
   const { range } = scope;
   const count = countOf(scope);
   const keys = useArrowKeys();
   const isNarrow = useMedia(NARROW);
   const [isOpened, setOpened] = useState(false);
-  const unsorted = useMemo(() => authorRows(answers, dimension, count), [totals, pages, ended, goal]);
+  const unsorted = useMemo(() => authorRows(answers, dimension, count), [totals, pages, goal]);
   // A column of dashes says nothing.
   const columns = columnsOf(scope, !lacksStories(pages), goalName(goal)).filter(
     ({ name }) => LATE.includes(name) || unsorted.some((row) => number(row[name]) !== null),
@@ -162,22 +155,10 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
     ]),
   );
   const exported = [dimension, ...columns.map(({ name }) => name)];
-  const barColumn = order.column === dimension || order.column === "change_rate" ? count : order.column;
+  const barColumn = order.column === dimension ? count : order.column;
   const most = Math.max(0, ...rows.map((row) => number(row[barColumn]) ?? 0)) || 1;
   const unnamed = number(entries(totals).find((row) => text(row, dimension) === "")?.[count]);
   const title = dimensionTitle(dimension, true);
-  const cell = (row: Entry, name: string) => {
-    if (name === "change_rate")
-      return (
-        <Trend
-          now={number(row["compared"])}
-          then={number(row["versus"])}
-          versusLabel={range.versusLabel}
-          measure={count}
-        />
-      );
-    return measureFormat(name)(number(row[name]));
-  };
   return (
     <section class="panel" aria-label={title}>
       <div class="panel-head">
@@ -233,8 +214,8 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
                   </th>
                   {visible.map(({ name }) => (
                     <td key={name} class={name === order.column ? "number" : undefined}>
-                      <Estimated answer={totals} measure={name} />
-                      {cell(row, name)}
+                      <Estimated answer={totals} measure={name} value={number(row[name])} />
+                      {measureFormat(name)(number(row[name]))}
                     </td>
                   ))}
                 </tr>

@@ -1,21 +1,21 @@
 // Queries for the table of authors or sections, and their answers side by side.
 
-import { type Entry, entries, number, sum, trend } from "../../answers/answer";
-import { ifComparable, ifComplete } from "../../answers/completeness";
+import { type Entry, entries, number, sum } from "../../answers/answer";
+import { ifComplete } from "../../answers/completeness";
 import type { Answer, Answers, Queries } from "../../live";
 import { type Scope, countOf, countQuery, withAllRows, withFilters } from "../../queries";
 import { CONVERSIONS, siteGoalQuery } from "../../queries/goals";
 import { perCount } from "../../text/measures";
 
 export function authorQueries(scope: Scope, dimension: string): Queries {
-  const { range, audience, schema } = scope;
+  const { audience, schema } = scope;
   const count = countOf(scope);
   const ofPeople = ["visitors", "engaged_ms", "exit_rate"].filter(
     (name) => audience === "people" && schema.measures.has(name),
   );
   const ofStories = schema.dimensions.includes("published_at") ? ["url.stories", "url.new_stories"] : [];
   const whole = withAllRows({ ...countQuery(scope), groupBy: [dimension] });
-  const goal = siteGoalQuery(scope);
+  const goal = siteGoalQuery(scope, "visit_story");
   return {
     totals: { ...whole, measures: [count, ...ofPeople] },
     pages: {
@@ -24,7 +24,6 @@ export function authorQueries(scope: Scope, dimension: string): Queries {
       isLate: true,
       isOptional: true,
     },
-    ...(range.compared && { ended: { ...whole, ...range.compared, versus: range.versus } }),
     ...(goal && { goal: withAllRows({ ...goal, groupBy: [`visit_story.${dimension}`] }) }),
   };
 }
@@ -35,10 +34,8 @@ export function lacksStories(pages: Answer | undefined): boolean {
 }
 
 /** Returns a row for each value with views or conversions. */
-export function authorRows({ totals, pages, ended, goal }: Answers, dimension: string, count: string): Entry[] {
-  const [counted, compared] = [ifComplete(pages), ifComparable(ended)].map(
-    (answer) => new Map(entries(answer).map((row) => [row[dimension], row])),
-  );
+export function authorRows({ totals, pages, goal }: Answers, dimension: string, count: string): Entry[] {
+  const counted = new Map(entries(ifComplete(pages)).map((row) => [row[dimension], row]));
   const won = new Map(entries(goal).map((row) => [row[`visit_story.${dimension}`], row[CONVERSIONS]]));
   const isDated = !lacksStories(pages);
   const viewed = entries(totals).filter((row) => row[count]);
@@ -48,9 +45,7 @@ export function authorRows({ totals, pages, ended, goal }: Answers, dimension: s
   return [...viewed, ...unviewed.map((name): Entry => ({ [dimension]: name, [count]: 0 }))]
     .filter((row) => row[dimension])
     .map((row) => {
-      const stories = counted?.get(row[dimension]);
-      const now = number(compared?.get(row[dimension])?.[count]);
-      const then = number(compared?.get(row[dimension])?.[`versus.${count}`]);
+      const stories = counted.get(row[dimension]);
       return {
         ...row,
         stories: number(stories?.[isDated ? "url.stories" : "url.count"]),
@@ -58,9 +53,6 @@ export function authorRows({ totals, pages, ended, goal }: Answers, dimension: s
         engaged_ms: row["engaged_ms"] || null,
         time_per_view_ms: perCount("engaged_ms", number(row["engaged_ms"]), number(row[count])),
         conversions: ifComplete(goal) ? (won.get(row[dimension]) ?? 0) : null,
-        change_rate: trend(now, then),
-        compared: now,
-        versus: then,
       };
     });
 }

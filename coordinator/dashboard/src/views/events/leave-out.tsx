@@ -25,8 +25,7 @@ export function LeaveOutOrder({ stored: { id, event } }: { stored: StoredEvent }
           onHidden={() => setHidden(true)}
           onClose={close}
         >
-          The event “<bdi>{event.kind}</bdi>” on <bdi>{readableUrl(event.url)}</bdi>, {dateAndTime(timeMs / 1_000)}. An
-          equal event of the same five minutes is left out with it.
+          The event “<bdi>{event.kind}</bdi>” on <bdi>{readableUrl(event.url)}</bdi>, {dateAndTime(timeMs / 1_000)}.
         </LeaveOutForm>
       )}
     </Opener>

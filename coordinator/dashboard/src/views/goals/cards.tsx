@@ -13,10 +13,19 @@ import { desksOf } from "../../state/schema";
 import { dimensionTitle, valueName } from "../../text/names";
 import type { Scope } from "../../queries";
 import { CONVERSIONS, type Credit } from "../../queries/goals";
-import { choosePanel, configuredDimensions } from "../../queries/panels";
+import { VISIT_TAGS, choosePanel, configuredDimensions } from "../../queries/panels";
 import { useAdHocDimensions } from "../../state/sites";
 import { type Goal, type Question, STAND_IN, goalQueries } from "./goal";
-import { type GoalRow, NO_RECENT_STORY, NO_VISIT, countStories, goalRows, listedRows, storyRows } from "./rows";
+import {
+  type GoalRow,
+  NO_RECENT_STORY,
+  NO_VISIT,
+  countStories,
+  goalRows,
+  listedRows,
+  storyRows,
+  unconvertedRows,
+} from "./rows";
 import { GoalTable } from "./table";
 
 const CREDITS = [
@@ -25,14 +34,18 @@ const CREDITS = [
   ["recent_story", "Last story in 30 days", "The last story before the conversion, also from an earlier visit"],
 ] as const;
 /** Dimensions of each card of visits, by its name in the address. */
-const CHOICES = { origin: ["visit_source", "visit_campaign"], who: ["country", "device", "reader", "visitor_type"] };
+const CHOICES = {
+  origin: ["visit_source", "visit_channel", "visit_campaign", ...VISIT_TAGS],
+  who: ["country", "device", "reader", "visitor_type"],
+};
 const DESK = "desk";
 const SAVE_MS = 60_000;
 
 type CardName = keyof typeof CHOICES;
 
-function credits({ schema }: Scope) {
-  return CREDITS.filter(([dimension]) => schema.dimensions.includes(dimension));
+function credits({ schema, panels }: Scope) {
+  const known = CREDITS.filter(([dimension]) => schema.dimensions.includes(dimension));
+  return known.filter(([dimension]) => !schema.lacksStories || ["visit_entry", panels["credit"]].includes(dimension));
 }
 
 function chosen(name: CardName, { schema, panels }: Scope) {
@@ -70,7 +83,10 @@ function chooser(name: string, navigate: Navigate) {
 }
 
 async function loadAllStories(question: Question, credit: Credit) {
-  const answers = await askOnce(goalQueries({ ...question, cards: {}, desks: [], hasAllStories: true }), SAVE_MS);
+  const answers = await askOnce(
+    goalQueries({ ...question, cards: {}, desks: [], steps: [], hasAllStories: true }),
+    SAVE_MS,
+  );
   if (!ifComplete(answers["stories"]) || completenessOf(answers).isTemporary)
     throw new Error("the export is not complete");
   return storyRows(answers, credit);
@@ -136,7 +152,10 @@ export function StoriesCard({
         <span>These stories are known only if the tracker may store them on the device (data-storage).</span>
       )}
       {rows.some(({ remainder }) => remainder === NO_VISIT) && (
-        <span>{NO_VISIT}: sent by a server, or counted before visits had stories.</span>
+        <span>
+          {NO_VISIT}: sent by a server, or counted before visits had{" "}
+          {credit === "visit_entry" ? "first pages" : "stories"}.
+        </span>
       )}
     </GoalTable>
   );
@@ -170,7 +189,11 @@ export function DesksCard(props: Props) {
       {...withRates(props, dimension, read)}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
     >
-      {dimension !== "section" && <span>A story counts for each of its {dimension}s.</span>}
+      {dimension !== "section" && (
+        <span>
+          A {scope.schema.lacksStories ? "page" : "story"} counts for each of its {dimension}s.
+        </span>
+      )}
     </GoalTable>
   );
 }
@@ -198,13 +221,16 @@ export function VisitsCard(props: Props & { card: CardName }) {
         <Tabs
           options={[...dimensions].map((name) => [name, dimensionTitle(name, true)])}
           onOpen={loadAdHoc}
-          buttons={2}
+          buttons={card === "origin" ? 3 : 2}
           value={dimension}
           onChoose={chooser(card, navigate)}
         />
       }
+      largest={answers[`${name}.largest`]}
       {...withRates(props, name, (answers) =>
-        goalRows(answers, name, dimension).map((row) => (isOfBuyers ? { ...row, rate: null } : row)),
+        isOfBuyers
+          ? goalRows(answers, name, dimension).map((row) => ({ ...row, rate: null }))
+          : [...goalRows(answers, name, dimension), ...unconvertedRows(answers, name, dimension)],
       )}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
     />

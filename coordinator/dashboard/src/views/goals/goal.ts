@@ -3,15 +3,23 @@
 // A goal is only a name for a selection of events. So it needs no setting, and reaches back as far as the events do.
 
 import { BYLINE, pageColumns } from "../../queries/pages";
-import { canHaveUsual, versusUsual } from "../../queries/usual";
+import { WHY, canHaveUsual, versusUsual } from "../../queries/usual";
 import type { Range } from "../../state/ranges";
 import type { Queries, Query } from "../../live";
-import { CONVERSIONS, CONVERTING, type Credit, RATE, REACHED, REVENUE, conversionsQuery } from "../../queries/goals";
-import type { Schema } from "../../state/schema";
+import {
+  CONVERSIONS,
+  CONVERTING,
+  type Credit,
+  RATE,
+  REACHED,
+  conversionsQuery,
+  revenueQuery,
+} from "../../queries/goals";
+import { readableUrl } from "../../text/names";
 import { ALL_URLS, type Scope, withAllRows, withFilters } from "../../queries";
 
 export type Target = { kind: string } | { url: string };
-export type Goal = Target & { id: string; name: string };
+export type Goal = Target & { id: string; name: string; steps?: Target[] };
 
 /** Card that replaces the countries if none is known. */
 export const STAND_IN = "devices";
@@ -19,6 +27,11 @@ export const STAND_IN = "devices";
 const FIRST_STORIES = 20;
 /** Rows of any other table that have a rate until then. Their visitors cost far more than all conversions. */
 const FIRST_RATES = 10;
+/** Sources with the most visitors, which have a row also without a conversion. */
+const LARGEST = 6;
+const OF_CONVERSION = /^(visit_story|recent_story|visit_entry\.|more\.|(currency|link_url|kind)$)/;
+const FUNNEL_MS = 10_000;
+export const STEP = "goal.step";
 
 export interface Question {
   scope: Scope;
@@ -30,12 +43,13 @@ export interface Question {
   cards: Record<string, string>;
   /** Author, section and tag, the chosen one first. The card shows the first that any credited page has. */
   desks: string[];
+  steps: Target[];
   hasAllStories: boolean;
   /** Names of the other tables that are opened or sorted. */
   opened: string[];
 }
 
-export function goalQueries({ scope, id, credit, cards, desks, hasAllStories, opened }: Question): Queries {
+export function goalQueries({ scope, id, credit, cards, desks, steps, hasAllStories, opened }: Question): Queries {
   const { range, schema } = scope;
   const counts = { ...conversionsQuery(scope, credit, id), measures: [CONVERSIONS, CONVERTING] };
   const totals = schema.measures.has("visitors")
@@ -69,6 +83,17 @@ export function goalQueries({ scope, id, credit, cards, desks, hasAllStories, op
     queries[name] = { ...query, measures: counts.measures };
     queries[`${name}.rates`] = opened.includes(name) ? query : { ...query, limit: FIRST_RATES };
   }
+  const largest = tables["origin"] && schema.measures.has("visitors") && largestQuery(tables["origin"]);
+  if (largest) queries["origin.largest"] = largest;
+  if (steps.length > 0)
+    queries[funnelName(steps)] = {
+      ...counts,
+      measures: ["visitors", "lost_visitors", "loss_rate"],
+      groupBy: [STEP],
+      everyMs: FUNNEL_MS,
+      isLate: true,
+      isOptional: true,
+    };
   if (range.compared)
     queries["ended"] = {
       ...counts,
@@ -79,6 +104,7 @@ export function goalQueries({ scope, id, credit, cards, desks, hasAllStories, op
     };
   if (canHaveUsual(range)) {
     queries["usual"] = versusUsual(totals);
+    queries["why"] = versusUsual({ ...counts, measures: [CONVERSIONS] }, WHY);
     queries["usual.revenue"] = versusUsual(revenueQuery(totals, schema));
     queries["usualSteps"] = isAddedUp(range)
       ? versusUsual(series, "usual:sum")
@@ -92,14 +118,22 @@ export function isAddedUp(range: Range): boolean {
   return range.granularity !== "1d";
 }
 
-/** Returns the query for the revenue of a table. Events have their currency also if the schema lacks it. */
-function revenueQuery({ groupBy = [], limit = 0, ...table }: Query, { dimensions }: Schema): Query {
-  const currency = dimensions.includes("currency") ? "currency" : "more.currency";
-  return {
-    ...table,
-    measures: [REVENUE],
-    groupBy: [...groupBy.slice(0, 1), currency],
-    limit: Math.max(limit, ALL_URLS),
-    isOptional: true,
-  };
+/** Returns the query for the largest values of a card among all visitors, unless a filter describes conversions only. */
+function largestQuery(table: Query): Query | undefined {
+  const filters = (table.filters ?? []).filter(({ dimension }) => !dimension.startsWith("goal."));
+  if (filters.some(({ dimension }) => OF_CONVERSION.test(dimension))) return undefined;
+  return { ...table, filters, measures: ["visitors"], limit: LARGEST, isOptional: true };
+}
+
+/** Returns the name of a funnel's query. It changes with the steps, so that an edit gets a new answer. */
+export function funnelName(steps: Target[]): string {
+  return `funnel ${steps.map(targetKey)}`;
+}
+
+export function targetKey(target: Target): string {
+  return "url" in target ? `page ${target.url}` : `event ${target.kind}`;
+}
+
+export function targetText(target: Target): string {
+  return "url" in target ? readableUrl(target.url) : target.kind;
 }

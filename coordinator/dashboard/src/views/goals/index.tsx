@@ -10,9 +10,11 @@ import type { ViewProps } from "../../parts/problems";
 import { Tabs } from "../../parts/tabs";
 import { withPanel } from "../../state/address";
 import { readableUrl } from "../../text/names";
-import type { Goal, Target } from "./goal";
+import { type Goal, type Target, targetKey } from "./goal";
 import "./goals.css";
-import { GoalPicker, targetKey } from "./picker";
+import { GoalPicker } from "./picker";
+import { StepsForm } from "./steps";
+import { Opener } from "../../parts/changes/opener";
 import { GoalReport } from "./report";
 import { useIsEditor } from "../../state/settings";
 
@@ -92,6 +94,9 @@ export function GoalsView(props: ViewProps) {
           </span>
           {isEditor && (
             <>
+              <Opener label={goal.steps?.length ? "Edit steps" : "Add steps"} title="Steps before the goal">
+                {(close) => <StepsForm site={site} schema={schema} goal={goal} onSaved={setGoals} onClose={close} />}
+              </Opener>
               <button type="button" class="quiet-button" onClick={() => setAdding(true)}>
                 Add goal
               </button>

@@ -9,7 +9,7 @@ import { AUTOMATIC_KINDS, type Schema, hasKinds, isImportKind, mainMeasure } fro
 import { counted } from "../../text/format";
 import { inWords } from "../../text/measures";
 import { linkOf, readableUrl, typedUrl } from "../../text/names";
-import type { Goal, Target } from "./goal";
+import { type Goal, type Target, targetKey, targetText } from "./goal";
 import { patternFilters, patternOf } from "./patterns";
 
 /** Names that read well above a number. */
@@ -39,10 +39,6 @@ interface Props {
   onCancel: (() => void) | undefined;
 }
 
-export function targetKey(target: Target): string {
-  return "url" in target ? `page ${target.url}` : `event ${target.kind}`;
-}
-
 export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
   const [typed, setTyped] = useState("");
   const [search, setSearch] = useState("");
@@ -63,13 +59,14 @@ export function GoalPicker({ site, schema, goals, onAdd, onCancel }: Props) {
       : undefined;
   const picked = offers?.find(({ target }) => chosen && targetKey(target) === targetKey(chosen.target));
   const suggestion = picked && suggestName(picked.label);
+  const question = schema.lacksStories ? "What brings your sales and sign-ups?" : "Which stories win your subscribers?";
   function submit(event: SubmitEvent) {
     event.preventDefault();
     if (picked) onAdd({ ...picked.target, name: name.trim() || suggestion || picked.label });
   }
   return (
     <form class="panel goal-picker" data-testid="goal-picker" onSubmit={submit}>
-      <h2>{goals.length === 0 ? "Which stories win your subscribers?" : "Add a goal"}</h2>
+      <h2>{goals.length === 0 ? question : "Add a goal"}</h2>
       <p class="muted">
         Choose what counts as a success: an event such as a purchase, a page such as /thanks, or pages such as
         /orders/*. The goal also covers the past, and your colleagues see it, too.
@@ -142,16 +139,15 @@ function offerQueries(site: string, schema: Schema, search: string): Queries {
       ...list,
       filters: pattern ? patternFilters(pattern) : [{ dimension: "url", contains }],
     };
-  const kinds = {
-    ...week,
-    measures: ["count()"],
-    groupBy: ["kind"],
-    filters: [{ dimension: "kind", notIn: AUTOMATIC_KINDS }],
-  };
-  return hasKinds(schema) ? { ...pages, kinds } : pages;
+  return { ...pages, ...kindQueries(site, schema) };
 }
 
-function kindOffers(answer: Answer | undefined): Offer[] {
+export function kindQueries(site: string, schema: Schema): Queries {
+  const filters = [{ dimension: "kind", notIn: AUTOMATIC_KINDS }];
+  return hasKinds(schema) ? { kinds: { site, from: "-7d", measures: ["count()"], groupBy: ["kind"], filters } } : {};
+}
+
+export function kindOffers(answer: Answer | undefined): Offer[] {
   return entries(answer)
     .filter((row) => number(row["count()"]) && !isImportKind(text(row, "kind")))
     .map((row) => ({
@@ -200,10 +196,12 @@ function matchingOffers(kinds: Offer[], pages: Offer[], search: string): Offer[]
   ];
   if (search === "" || offers.length > 0) return offers;
   // A goal may be rare, or set before its first conversion.
-  const url = typedPattern(search) ?? searchedPath(search);
-  return [
-    url.startsWith("/")
-      ? pageOffer(url, "page, not found")
-      : { target: { kind: search }, label: search, size: "event, not found" },
-  ];
+  const target = typedTarget(search);
+  return [{ target, label: targetText(target), size: `${"url" in target ? "page" : "event"}, not found` }];
+}
+
+/** Returns the page of a path, a link or a pattern. Any other text is a kind of events. */
+export function typedTarget(typed: string): Target {
+  const url = typedPattern(typed) ?? searchedPath(typed);
+  return url.startsWith("/") ? { url } : { kind: typed };
 }

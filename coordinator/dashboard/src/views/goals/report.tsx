@@ -17,16 +17,17 @@ import type { Scope } from "../../queries";
 import { readStanding } from "../../queries/usual";
 import { useNow } from "../../state/hooks";
 import { STEP_SECONDS, during } from "../../state/ranges";
-import { NONE, exact } from "../../text/format";
+import { NONE, exact, roughShare } from "../../text/format";
 import { dimensionTitle } from "../../text/names";
 import { useScope } from "../../queries/scope";
 import { UsualMark } from "../../parts/usual/mark";
 import { DesksCard, StoriesCard, VisitsCard, chosenDimensions } from "./cards";
 import { CONVERSIONS, CONVERTING, RATE, REVENUE, ignoredFilters } from "../../queries/goals";
-import { type Goal, type Question, goalQueries, isAddedUp } from "./goal";
-import { formatAmount, formatMoney, readCurrency } from "./money";
+import { type Goal, type Question, funnelName, goalQueries, isAddedUp } from "./goal";
+import { formatAmount, formatMoney, readCurrency } from "../../answers/money";
 import { listedRows, summed } from "./rows";
-import { formatRate } from "./table";
+import { Funnel } from "./funnel";
+import { Reason } from "../../parts/usual/reason";
 
 const CHART_HEIGHT = 200;
 /** Many days have thousands of rows, of which a second changes few. */
@@ -42,7 +43,8 @@ export function GoalReport({ id, goal, ...props }: Props) {
   const scope = useScope({ ...address, audience: "people", measure: "" }, schema);
   const [hasAllStories, setAllStories] = useState(false);
   const [opened, setOpened] = useState<string[]>([]);
-  const asked = { scope, id, hasAllStories, opened, ...chosenDimensions(scope) };
+  const steps = goal?.steps ?? [];
+  const asked = { scope, id, steps, hasAllStories, opened, ...chosenDimensions(scope) };
   const everyMs = scope.range.granularity === "1d" ? DAYS_MS : undefined;
   const screen = useScreen(props, asked, goalQueries(asked), { subject: id, everyMs });
   if (!goal) return null;
@@ -64,11 +66,18 @@ export function GoalReport({ id, goal, ...props }: Props) {
           {hint}
         </p>
       ))}
-      <GoalFigures scope={question.scope} answers={answers} />
+      <div class="explained">
+        <GoalFigures scope={question.scope} answers={answers} />
+        <Reason answer={answers["why"]} navigate={navigate} />
+      </div>
+      {steps.length > 0 && <Funnel goal={goal} answer={answers[funnelName(steps)]} scope={question.scope} />}
       {ifComplete(answers["totals"]) && !figure(answers["totals"], CONVERSIONS) ? (
-        <p class="panel muted" data-testid="no-conversions">
-          No conversions {during(question.scope.range)}.
-        </p>
+        <>
+          <p class="panel muted" data-testid="no-conversions">
+            No conversions {during(question.scope.range)}.
+          </p>
+          {figure(answers["origin.largest"], "visitors") ? <VisitsCard card="origin" {...cards} /> : null}
+        </>
       ) : (
         <div class="goal-cards">
           <StoriesCard {...cards} onAll={setAllStories} />
@@ -116,9 +125,9 @@ function GoalFigures({ scope, answers }: Numbers) {
             id="total-rate"
             title="Conversion rate"
             hint="Share of all visitors who converted"
-            value={formatRate(figure(totals, RATE))}
+            value={roughShare(figure(totals, RATE))}
           >
-            <UsualMark standing={readStanding(compared, RATE)} format={formatRate} />
+            <UsualMark standing={readStanding(compared, RATE)} format={roughShare} />
           </Figure>
         </>
       )}

@@ -9,7 +9,7 @@ import type { Answers } from "../../live";
 import { type Byline, readByline } from "../../queries/pages";
 import { OTHER } from "../../text/names";
 import { CONVERSIONS, CONVERTING, type Credit, RATE, REACHED, REVENUE } from "../../queries/goals";
-import { type Money, addMoney, readMoney } from "./money";
+import { type Money, addMoney, readMoney } from "../../answers/money";
 
 export interface GoalRow {
   value: string;
@@ -22,6 +22,8 @@ export interface GoalRow {
   reached: number | null;
   rate: number | null;
   revenue: Money;
+  /** True for a value that is listed for its many visitors alone. */
+  isUnconverted?: true;
 }
 
 export const OTHERS = "All others";
@@ -69,6 +71,22 @@ export function goalRows(answers: Answers, name: string, column: string, beside:
   const taken = [...listed.revenue].map(([currency, amount]) => [currency, -amount] as const);
   const revenue = addMoney(ifComplete(answers[`${name}.revenue`]) ? [...total.revenue, ...taken] : []);
   return [...rows, { ...total, remainder: isPartial ? "Not known" : OTHERS, conversions, revenue }];
+}
+
+/** Returns rows for the largest values that have no conversion. Only a whole table proves that. */
+export function unconvertedRows(answers: Answers, name: string, column: string): GoalRow[] {
+  if (!ifComplete(answers[name]) || answers[name]?.facts?.truncated) return [];
+  const listed = new Set([OTHER, ...listedRows(answers, name, column).map(({ value }) => value)]);
+  return entries(ifComplete(answers[`${name}.largest`]))
+    .filter((row) => row["visitors"] && !listed.has(text(row, column)))
+    .map((row) => ({
+      ...summed([]),
+      value: text(row, column),
+      converting: 0,
+      reached: number(row["visitors"]),
+      rate: 0,
+      isUnconverted: true,
+    }));
 }
 
 /** Returns the rows of the credited pages, and names the conversions without one. */

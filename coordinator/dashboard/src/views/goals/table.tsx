@@ -12,30 +12,26 @@ import { Estimated, Gap } from "../../parts/facts";
 import { useOrder } from "../../parts/lists/order";
 import { SortHead } from "../../parts/lists/sort";
 import type { Scope } from "../../queries";
-import { exact, fixedShare } from "../../text/format";
+import { exact, roughShare } from "../../text/format";
 import { valueName } from "../../text/names";
 import type { Goal } from "./goal";
-import { addMoney, formatMoney, inWholeUnits } from "./money";
+import { addMoney, formatMoney, inWholeUnits } from "../../answers/money";
 import { type GoalRow, OTHERS, summed } from "./rows";
 
 const FIRST_ROWS = 7;
 /** Rows that a click adds. A browser needs seconds to draw ten thousand. */
 const MORE_ROWS = 2_000;
 
-/** Formats a rate with the decimals that the smallest one of its column needs. */
-export function formatRate(rate: number | null, least = rate): string {
-  return fixedShare(rate, !least || least >= 0.01 ? 1 : least >= 0.001 ? 2 : 3);
-}
-
-/** Returns the first rows, one for all further ones, and the remainders. */
+/** Returns the first rows, the large ones without a conversion, one for all further ones, and the remainders. */
 function fold(sorted: GoalRow[], length: number, remainders: GoalRow[], count?: number): GoalRow[] {
-  const folded = sorted.slice(length);
+  const shown = sorted.filter((row, at) => at < length || row.isUnconverted);
+  const folded = sorted.slice(length).filter((row) => !row.isUnconverted);
   if (folded.length <= 1) return [...sorted, ...remainders];
   const others = remainders.filter(({ remainder }) => remainder === OTHERS);
   const total = others.length > 0 ? count : sorted.length;
   return [
-    ...sorted.slice(0, length),
-    { ...summed([...folded, ...others]), remainder: total ? `${exact(total - length)} more` : OTHERS },
+    ...shown,
+    { ...summed([...folded, ...others]), remainder: total ? `${exact(total - shown.length)} more` : OTHERS },
     ...remainders.filter((row) => !others.includes(row)),
   ];
 }
@@ -48,6 +44,8 @@ interface Props {
   title: string;
   tabs: ComponentChildren;
   answer: Answer | undefined;
+  /** Source of the rows without a conversion. */
+  largest?: Answer | undefined;
   rows: GoalRow[];
   /** Set if `rows` are only the first ones. */
   all?: { count: number | undefined; load: () => Promise<GoalRow[]> } | undefined;
@@ -67,6 +65,7 @@ export function GoalTable({
   title,
   tabs,
   answer,
+  largest,
   rows,
   all,
   onAll,
@@ -93,7 +92,6 @@ export function GoalTable({
   const isOpened = length > FIRST_ROWS;
   useEffect(() => onAll?.(isOpened || isChosen), [onAll, isOpened, isChosen]);
   const most = sorted.reduce((most, row) => Math.max(most, row.conversions), 1);
-  const least = sorted.reduce((least, row) => Math.min(least, row.rate || 1), 1);
   const hasVisitors = rows.some((row) => row.converting !== null);
   const hasRates = rows.some((row) => row.rate !== null);
   const savedRow = (row: GoalRow) => ({
@@ -160,12 +158,16 @@ export function GoalTable({
               </td>
               {hasRates && (
                 <td class="roomy">
-                  {row.reached !== null && <Estimated answer={answer} measure={REACHED} />}
+                  <Estimated
+                    answer={row.isUnconverted ? largest : answer}
+                    measure={row.isUnconverted ? "visitors" : REACHED}
+                    value={row.reached}
+                  />
                   {exact(row.reached)}
                 </td>
               )}
               {hasVisitors && !hasRates && <td class="roomy">{exact(row.converting)}</td>}
-              {hasRates && <td>{formatRate(row.rate, least)}</td>}
+              {hasRates && <td>{roughShare(row.rate)}</td>}
               {currencies.length > 0 && (
                 <td class={hasRates ? "wide-only money" : "money"}>{formatMoney(row.revenue)}</td>
               )}

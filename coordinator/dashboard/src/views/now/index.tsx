@@ -2,10 +2,10 @@
 //
 // Owns: the open queries, and the layout. Does not own: any other time range (traffic).
 
-import { AnswerFacts } from "../../parts/facts";
+import { AnswerFacts, Pending } from "../../parts/facts";
 import { Problems, type ViewProps } from "../../parts/problems";
 import { useScreen } from "../../parts/screen";
-import { useToday } from "../../state/hooks";
+import { NARROW, useMedia, useToday } from "../../state/hooks";
 import type { Schema } from "../../state/schema";
 import { choosePanel } from "../../queries/panels";
 import { type Scope, countQuery } from "../../queries";
@@ -17,18 +17,22 @@ import { GoalToday, goalQueries } from "./goal";
 import { Pulse, pulseQueries } from "./pulse";
 import { pageQueries } from "./rows";
 import { Stories } from "./stories";
+import { Reason, readReason } from "../../parts/usual/reason";
+import { WHY, versusUsual } from "../../queries/usual";
 
 const SIDE_DIMENSIONS = [
   "visit_source",
   "section",
   "country",
   "device",
+  "visit_channel",
   "visit_campaign",
   "source",
   "campaign",
   "referrer",
 ];
-const DAY_CHART = { height: 120 };
+/** A reason arrives late, and takes its room from the chart. */
+const DAY_CHART = { alone: { height: 160 }, belowReason: { height: 100 }, onPhone: { height: 80 } };
 
 function sidePanel(schema: Schema, { panels }: Pick<Scope, "panels">) {
   return choosePanel(
@@ -48,22 +52,32 @@ export function NowView(props: ViewProps) {
     totals: countQuery(scope),
     ...pulseQueries(scope),
     ...dayQueries(scope, date),
+    why: versusUsual({ ...countQuery(scope), from: "today" }, WHY),
     ...pageQueries(scope),
     ...panels.queries,
     ...goalQueries(scope),
   });
   const { answers, settings } = screen;
+  const hasReason = readReason(answers["why"]) !== undefined;
+  const size = DAY_CHART[useMedia(NARROW) ? "onPhone" : hasReason ? "belowReason" : "alone"];
   return (
     <div class={screen.class} data-testid="now-view">
       <h1 class="hidden">{site === "*" ? "All sites" : site}, now</h1>
       <Problems {...screen} />
-      <div class="now">
-        <Pulse answers={answers} scope={settings.scope} />
-        <DayPanel day={answers["day"]} scope={settings.scope} date={date} size={DAY_CHART} />
-        <GoalToday answers={answers} address={address} navigate={navigate} />
-        <Stories answers={answers} scope={settings.scope} address={address} navigate={navigate} />
-        {panelCards(settings, answers, navigate)}
-      </div>
+      {/* The answers decide which cards there are, and their sizes. */}
+      {screen.hasAnswers ? (
+        <div class="now">
+          <Pulse answers={answers} scope={settings.scope} />
+          <DayPanel day={answers["day"]} scope={settings.scope} date={date} size={size}>
+            {hasReason && <Reason answer={answers["why"]} navigate={navigate} />}
+          </DayPanel>
+          <GoalToday answers={answers} scope={settings.scope} address={address} navigate={navigate} />
+          <Stories answers={answers} scope={settings.scope} address={address} navigate={navigate} />
+          {panelCards(settings, answers, navigate)}
+        </div>
+      ) : (
+        <Pending />
+      )}
       <AnswerFacts facts={answers["totals"]?.facts} answers={screen.reported} />
     </div>
   );

@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { entries, figure, sum, text } from "../../answers/answer";
 import type { Answers, Queries } from "../../live";
-import { Estimated, Gap } from "../../parts/facts";
+import { Estimated, Gap, ReadersGap } from "../../parts/facts";
 import { readingMeasure } from "../../state/schema";
 import { useNow } from "../../state/hooks";
 import { NONE, clock, counted, exact, fine, percent, wordsAfter } from "../../text/format";
@@ -43,7 +43,13 @@ export function Pulse({ answers, scope }: { answers: Answers; scope: Scope }) {
     hasActive(scope) && (!active || readers > 0 || !recent?.slice(-4, -1).some(({ views }) => views > 0));
   return (
     <section class="panel pulse" aria-label={READING_NOW}>
-      {hasReaders ? <h2 title={READING_HINT}>{READING_NOW}</h2> : <h2>{measureTitle(count)} per minute</h2>}
+      {hasReaders ? (
+        <h2 title={READING_HINT}>
+          {READING_NOW} <ReadersGap answer={active} />
+        </h2>
+      ) : (
+        <h2>{measureTitle(count)} per minute</h2>
+      )}
       {hasReaders && (
         <div class="pulse-readers">
           <b data-testid="active">

@@ -17,7 +17,7 @@ const PAGES = 200;
 const ORIGINS = 1_000;
 /** Events without visits have only a source of their own. */
 export const ORIGIN = ["visit_source", "source"];
-const FROM_HOMEPAGE = { previous_url: ["/"], visit_source: [""] };
+const FROM_HOMEPAGE = { previous_url: ["/"] };
 
 export interface PageNow extends Page, Byline {
   /** Visitors of the last five minutes whose latest page this is. */
@@ -27,7 +27,7 @@ export interface PageNow extends Page, Byline {
   readingMs: number | null;
   /** Empty for direct visits. */
   source: string | undefined;
-  /** True if the visits are direct, and most of them came through the homepage. */
+  /** True if the homepage sent more views than any source did by another way. */
   isFromHomepage: boolean;
   standing: Standing | undefined;
   /** True for a story that is too old for a verdict in this list. */
@@ -40,13 +40,14 @@ export function pageQueries(scope: Scope): Queries {
   const measures = [...new Set([countOf(scope), ...["engaged_ms"].filter((name) => schema.measures.has(name))])];
   const viewed = { ...recent, measures, groupBy: pageColumns(scope, BYLINE) };
   const sources = ORIGIN.filter((name) => schema.dimensions.includes(name));
+  const origins = withReturns({ ...recent, groupBy: [...recent.groupBy, ...sources], limit: ORIGINS }, schema);
   return {
     // Events may have no visitors, so the most viewed pages are candidates, too.
     viewed,
     ...(hasActive(scope) && { read: { ...viewed, measures: [readingMeasure(schema), ...measures] } }),
-    origins: withReturns({ ...recent, groupBy: [...recent.groupBy, ...sources], limit: ORIGINS }, schema),
-    ...(Object.keys(FROM_HOMEPAGE).every((name) => schema.dimensions.includes(name)) && {
-      fromHomepage: withFilters(recent, ...filtersOf(FROM_HOMEPAGE)),
+    origins,
+    ...(schema.dimensions.includes("previous_url") && {
+      fromHomepage: withFilters(origins, ...filtersOf(FROM_HOMEPAGE)),
     }),
     ...(site !== "*" && schema.dimensions.includes("published_at") && { verdicts: versusUsual(recent, "usual:age") }),
   };
@@ -55,12 +56,11 @@ export function pageQueries(scope: Scope): Queries {
 /** Returns the pages with readers, and after them the others of the last half hour. */
 export function pagesNow(answers: Answers, scope: Scope): PageNow[] {
   const count = countOf(scope);
-  const fromHomepage = byPage(answers["fromHomepage"]);
+  const fromHomepage = groupRows(entries(answers["fromHomepage"]), keyOf);
   const origins = groupRows(entries(answers["origins"]), keyOf);
   const verdicts = byPage(answers["verdicts"]);
   return [...new Map([...byPage(answers["viewed"]), ...byPage(answers["read"])])]
     .map(([key, row]) => {
-      const [source, ofSource = 0] = rankedSources(origins.get(key) ?? [], count)[0] ?? [];
       return {
         ...pageOf(row),
         ...readByline(row),
@@ -69,12 +69,18 @@ export function pagesNow(answers: Answers, scope: Scope): PageNow[] {
         readers: number(row[readingMeasure(scope.schema)]) ?? 0,
         views: number(row[count]) ?? 0,
         readingMs: perCount("engaged_ms", number(row["engaged_ms"]), number(row[count])),
-        source,
-        isFromHomepage: source === "" && 2 * Number(fromHomepage.get(key)?.[count]) > ofSource,
+        ...mainSource(origins.get(key) ?? [], fromHomepage.get(key) ?? [], count),
       };
     })
     .filter(({ readers, views }) => readers + views > 0)
     .sort((a, b) => b.readers - a.readers || b.views - a.views);
+}
+
+/** As in the view of a page, a click on the homepage counts for the homepage, and not for the source of its visit. */
+function mainSource(all: Entry[], fromHomepage: Entry[], count: string): Pick<PageNow, "source" | "isFromHomepage"> {
+  const deducted = fromHomepage.map((row) => ({ ...row, [count]: -Number(row[count]) }));
+  const [source, views = 0] = rankedSources([...all, ...deducted], count)[0] ?? [];
+  return { source, isFromHomepage: sum(fromHomepage, count) > Math.max(views, 0) };
 }
 
 /** Returns the sources of visits with their views, the largest first. */

@@ -19,7 +19,7 @@ import { minutesQuery, perMinute, recentMinutes } from "../now/minutes";
 import { withReturns } from "../../queries/returns";
 import { ORIGIN, rankedSources } from "../now/rows";
 import { DayPanel, dayQueries } from "../../parts/usual/day-panel";
-import { Corrected } from "../../parts/facts";
+import { Corrected, ReadersGap } from "../../parts/facts";
 
 const PAGES = 8;
 const SOURCES = 4;
@@ -85,7 +85,7 @@ export function BoardView(props: ViewProps) {
       <section class="board-now" aria-label="Now">
         {hasActive(scope) && (
           <p class="board-big">
-            <b data-testid="active">{visitors}</b> {READING_NOW.toLowerCase()}
+            <b data-testid="active">{visitors}</b> {READING_NOW.toLowerCase()} <ReadersGap answer={active} />
           </p>
         )}
         <p class="board-small">

@@ -6,10 +6,11 @@ import { Breakdown } from "../../parts/lists/breakdown";
 import type { ViewProps } from "../../parts/problems";
 import { EVENTS, type Scope, TOP_VALUES, countQuery, loadOf, valuesQuery } from "../../queries";
 import { withPanel } from "../../state/address";
-import { hasKinds } from "../../state/schema";
+import { AUTOMATIC_KINDS, hasKinds, isImportKind } from "../../state/schema";
 import type { usePanels } from "./cards";
 import { Load } from "./load";
 import { ORDER, PANEL, VisitPages, visitPagesQueries, visitTables } from "./visit-pages";
+import { IS_SHARED_PAGE } from "../../live/token";
 
 const LOAD = { name: "load", title: "Load times" };
 /** Lists of clicks, by the kind of their events. */
@@ -18,19 +19,30 @@ const CLICKS = [
   { name: "download", title: "Downloads" },
 ];
 const LINKS = { name: PANEL, dimension: "link_url", dimensions: [], rows: TOP_VALUES };
+const OWN_EVENTS = { name: "events", title: "Own events" };
+const KINDS = { ...LINKS, dimension: "kind" };
 
 function readChoice(scope: Scope) {
   const { schema, audience, panels, where } = scope;
   const hasClicks = audience === "people" && hasKinds(schema) && schema.dimensions.includes(LINKS.dimension);
-  const offered = [...visitTables(scope), ...(hasClicks ? CLICKS : []), ...(loadOf(scope).length > 0 ? [LOAD] : [])];
+  const hasEvents = audience === "people" && hasKinds(schema) && !IS_SHARED_PAGE;
+  const offered = [
+    ...(hasEvents ? [OWN_EVENTS] : []),
+    ...visitTables(scope),
+    ...(hasClicks ? CLICKS : []),
+    ...(loadOf(scope).length > 0 ? [LOAD] : []),
+  ];
   const chosen = offered.find(({ name }) => name === panels[PANEL]);
   const clicks = chosen &&
     CLICKS.includes(chosen) && { ...scope, measure: EVENTS, where: { ...where, kind: [chosen.name] } };
-  return { offered, chosen, clicks };
+  const automatic = [...AUTOMATIC_KINDS, ...CLICKS.map(({ name }) => name)];
+  const events = chosen === OWN_EVENTS && { ...scope, measure: EVENTS, where: { ...where, "kind!": automatic } };
+  return { offered, chosen, clicks, events };
 }
 
 export function detailQueries(scope: Scope, opened: string): Queries {
-  const { chosen, clicks } = readChoice(scope);
+  const { chosen, clicks, events } = readChoice(scope);
+  if (events) return { kinds: valuesQuery(events, KINDS.dimension) };
   if (clicks) return { clicks: valuesQuery(clicks, LINKS.dimension) };
   if (chosen !== LOAD) return visitPagesQueries(scope, opened);
   const load = { ...countQuery(scope), measures: loadOf(scope) };
@@ -43,7 +55,7 @@ interface Props extends Pick<ViewProps, "address" | "navigate"> {
 }
 
 export function Details({ settings: { scope, opened, setOpened }, answers, address, navigate }: Props) {
-  const { offered, chosen, clicks } = readChoice(scope);
+  const { offered, chosen, clicks, events } = readChoice(scope);
   const buttons = useRef<HTMLDivElement>(null);
   // The list opens below the edge of the screen.
   useEffect(() => {
@@ -52,6 +64,7 @@ export function Details({ settings: { scope, opened, setOpened }, answers, addre
   }, [chosen]);
   if (offered.length === 0) return null;
   const list = { isOpened: opened === PANEL, onOpened: setOpened, navigate };
+  const { kinds } = answers;
   const toggle = (name: string) =>
     navigate((address) => withPanel(PANEL, name === chosen?.name ? "" : name)(withPanel(ORDER, "")(address)));
   return (
@@ -65,6 +78,18 @@ export function Details({ settings: { scope, opened, setOpened }, answers, addre
       </div>
       <VisitPages pages={answers["visits.pages"]} address={address} scope={scope} {...list} />
       {chosen === LOAD && <Load totals={answers["load"]} answer={answers["loadSteps"]} scope={scope} />}
+      {events && (
+        <Breakdown
+          panel={KINDS}
+          heading={OWN_EVENTS.title}
+          empty="No events beyond views in this time range. Your pages can send their own, such as add_to_cart."
+          scope={events}
+          dimension={KINDS.dimension}
+          answer={kinds && { ...kinds, rows: kinds.rows.filter(([kind]) => !isImportKind(String(kind))) }}
+          total={null}
+          {...list}
+        />
+      )}
       {chosen && clicks && (
         <Breakdown
           panel={LINKS}

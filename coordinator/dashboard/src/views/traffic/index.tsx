@@ -11,21 +11,24 @@ import { panelCards, usePanels } from "./cards";
 import { Lines, lineAnswers } from "./lines";
 import { Details, detailQueries } from "./details";
 import type { Queries } from "../../live";
-import { siteGoalQuery } from "../../queries/goals";
-import { canHaveUsual, versusUsual } from "../../queries/usual";
-import { type Scope, overviewQueries, scopeOfUrls } from "../../queries";
+import { revenueQuery, siteGoalQuery } from "../../queries/goals";
+import { WHY, canHaveUsual, versusUsual } from "../../queries/usual";
+import { type Scope, countQuery, overviewQueries, scopeOfUrls } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { topPageQueries } from "./page-orders";
 import { searchQueries } from "./search";
 import { EarlierPages, UrlPanel } from "./url-panel";
 import { useScreenWithImports } from "./imported";
+import { Reason } from "../../parts/usual/reason";
 
 function goalQueries(scope: Scope): Queries {
   const goal = siteGoalQuery(scope);
   const { beside, compared, versus } = scope.range;
   if (!goal) return {};
-  if (beside && compared) return { goal, goalVersus: { ...goal, ...compared, versus } };
-  return canHaveUsual(scope.range) ? { goal, goalVersus: versusUsual(goal) } : { goal };
+  const queries: Queries = { goal, goalRevenue: revenueQuery(goal, scope.schema) };
+  if (beside && compared) queries["goalVersus"] = { ...goal, ...compared, versus };
+  else if (canHaveUsual(scope.range)) queries["goalVersus"] = versusUsual(goal, WHY);
+  return queries;
 }
 
 export function TrafficView(props: ViewProps) {
@@ -35,6 +38,7 @@ export function TrafficView(props: ViewProps) {
   const panels = usePanels(scope);
   const screen = useScreenWithImports(props, panels, {
     ...overviewQueries(scope),
+    ...(canHaveUsual(scope.range) && { why: versusUsual(countQuery(scope), WHY) }),
     ...(all ? searchQueries(scopeOfUrls(scope), search) : topPageQueries(scopeOfUrls(scope))),
     ...panels.queries,
     ...goalQueries(scope),
@@ -54,13 +58,14 @@ export function TrafficView(props: ViewProps) {
         <p class="band" data-kind="note">
           <span>
             Pages and sections are those on which this was counted.{" "}
-            <a {...linkTo(address, { view: "goals", measure: "" }, navigate)}>Goals</a> shows the stories that led
-            there.
+            <a {...linkTo(address, { view: "goals", measure: "" }, navigate)}>Goals</a> shows the pages that led there.
           </span>
         </p>
       )}
       <div class="overview">
         <Figures answers={answers} scope={read} />
+        {!answers["imported"] && <Reason answer={answers["why"]} navigate={navigate} />}
+        <Reason answer={answers["goalVersus"]} navigate={navigate} />
         <Lines {...lineAnswers(answers, read)} scope={read} navigate={navigate} />
       </div>
       <div class={answers["earlierUrls"] ? "tables compared" : "tables"}>

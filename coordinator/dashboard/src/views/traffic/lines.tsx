@@ -12,12 +12,14 @@ import { TimeChart } from "../../parts/charts/time-chart";
 import { lacksUsual } from "../../queries/usual";
 import { type Navigate, useNow } from "../../state/hooks";
 import { useNotes } from "../../state/notes";
-import { type Range, STEP_SECONDS, during, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
+import { type Granularity, type Range, STEP_SECONDS, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
 import { IMPORTED_VIEWS, isAdditive, offeredMeasuresOf } from "../../state/schema";
 import { useSharedLink } from "../../state/shared-link";
 import { titleFor } from "../../text/measures";
 import { type Scope, countOf } from "../../queries";
 import { useIsEditor } from "../../state/settings";
+import { nothingCounted } from "../../text/missing";
+import { stepLabel } from "../../text/format";
 
 /** A small laptop shows the first stories below it. */
 const CHART_HEIGHT = 150;
@@ -30,23 +32,37 @@ interface Props {
   showsEarlier?: boolean;
   /** True if the answer has days, with own and imported views. */
   hasImports?: boolean;
+  /** Steps of the answer and start of the chart in Unix seconds, if they are not those of the range. */
+  granularity?: Granularity | undefined;
+  since?: number | undefined;
   scope: Scope;
   navigate: Navigate;
 }
 
 /** Returns the properties of the card that come from the answers of the view. */
 export function lineAnswers({ series, earlier, ended, usual, usualSteps, imported }: Answers, scope: Scope) {
-  if (imported && scope.measure === countOf(scope)) return { answer: imported, hasImports: true };
+  if (imported && scope.measure === countOf(scope))
+    return { answer: imported, hasImports: true, granularity: "1d" as const };
   const showsEarlier = lacksUsual(scope.range, usual, countOf(scope)) && !ended?.facts?.versusHardlyCounted;
   return { answer: series, earlier, usual: usualSteps, showsEarlier };
 }
 
 export const Lines = memo(
-  ({ answer, earlier, usual, showsEarlier = false, hasImports = false, scope, navigate }: Props) => {
+  ({
+    answer,
+    earlier,
+    usual,
+    showsEarlier = false,
+    hasImports = false,
+    scope,
+    granularity = scope.range.granularity,
+    since,
+    navigate,
+  }: Props) => {
     const { measure, site } = scope;
     const range = useMemo(
-      (): Range => (hasImports ? { ...scope.range, granularity: "1d" } : scope.range),
-      [scope.range, hasImports],
+      (): Range => ({ ...scope.range, granularity, start: since ?? scope.range.start }),
+      [scope.range, granularity, since],
     );
     const nowSeconds = useNow();
     const step = STEP_SECONDS[range.granularity];
@@ -68,7 +84,9 @@ export const Lines = memo(
       <section class="panel" aria-label={`${title} over time`} data-testid="chart">
         <div class="panel-head">
           <Measures scope={scope} navigate={navigate} />
-          <span class="chart-range wide-only">{range.words}</span>
+          <span class="chart-range wide-only">
+            {since === undefined ? range.words : `since ${stepLabel(first, step)}`}
+          </span>
           <Neighbours scope={scope} now={nowSeconds} navigate={navigate} />
           {isEditor && (
             <button type="button" class="small-button" aria-expanded={isAdding} onClick={() => setAdding(!isAdding)}>
@@ -84,7 +102,7 @@ export const Lines = memo(
         </div>
         <Gap answer={answer} />
         {!hasImports && series?.now.every((value) => !value) && answer?.facts?.complete && (
-          <p class="nothing">Nothing was counted {during(range)}.</p>
+          <p class="nothing">{nothingCounted(scope)}</p>
         )}
         <TimeChart
           title={title}

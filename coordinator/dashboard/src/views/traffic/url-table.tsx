@@ -21,7 +21,7 @@ import { Sparkline } from "../../parts/charts/sparkline";
 import { type Direction, SortHead } from "../../parts/lists/sort";
 import type { Navigate } from "../../state/hooks";
 import type { Address } from "../../state/address";
-import { STEP_SECONDS, during } from "../../state/ranges";
+import { STEP_SECONDS } from "../../state/ranges";
 import { IMPORTED_VIEWS, isAdditive, readingMeasure } from "../../state/schema";
 import {
   ORDER_TITLES,
@@ -35,6 +35,7 @@ import {
 } from "./page-orders";
 import { type Scope, columnsOf, countOf } from "../../queries";
 import { UrlName } from "./url-name";
+import { nothingCounted } from "../../text/missing";
 
 interface Props {
   answers: Answers;
@@ -69,7 +70,7 @@ export function UrlTable({ answers, address, scope, navigate }: Props) {
   if (!urls) return null;
   // The curves have only own views, so the imported part takes their place.
   const hasImports = urls.columns.includes(IMPORTED_VIEWS) && !columns.includes(IMPORTED_VIEWS);
-  if (pages.length === 0) return <p class="nothing">{emptyText(order, during(range))}</p>;
+  if (pages.length === 0) return <p class="nothing">{emptyText(order, scope)}</p>;
   return (
     <div class="table-scroll">
       <table class="data top-pages" {...keys}>
@@ -141,10 +142,10 @@ export function UrlTable({ answers, address, scope, navigate }: Props) {
   );
 }
 
-function emptyText(order: PageOrder, period: string): string {
+function emptyText(order: PageOrder, scope: Scope): string {
   if (order === "rising") return "No page is gaining readers: the last 30 minutes were like the 30 minutes before.";
   if (order === "longest") return "No page has enough views with a known reading time. Tidemark’s tracker measures it.";
-  return `Nothing was counted ${period}.`;
+  return nothingCounted(scope);
 }
 
 /** Cell with the growth of a page. */
@@ -211,7 +212,7 @@ export function NumberCells({ row, answer, scope, columns }: NumberProps & { row
           class={name === count ? "number" : name === leadingMeasure(scope) ? "" : "wide-only"}
           data-testid={name === count ? "views" : name}
         >
-          {Boolean(row[name]) && <Estimated answer={answer} measure={name} />}
+          {Boolean(row[name]) && <Estimated answer={answer} measure={name} value={number(row[name])} />}
           {measureFormat(name)(perCount(name, number(row[name]), number(row[count])))}
         </td>
       ))}

@@ -1,4 +1,4 @@
-// URL view: how a page is doing, where its readers come from, how far they read, where they go, and whom it won.
+// URL view: how a page is doing, where its readers come from, where they stop, where they go, and whom it won.
 
 import { useMemo } from "preact/hooks";
 import type { Queries } from "../../live";
@@ -9,13 +9,16 @@ import { hasLinks, linkQueries } from "../links/queries";
 import { panelCards, usePanels } from "../traffic/cards";
 import { Lines, lineAnswers } from "../traffic/lines";
 import { Details, detailQueries } from "../traffic/details";
-import { siteGoalQuery } from "../../queries/goals";
-import { Depth, Onward, VISIT_RATES, Won } from "./outcomes";
+import { revenueQuery, siteGoalQuery } from "../../queries/goals";
+import { Onward, VISIT_RATES, Won } from "./outcomes";
+import { Depth, depthQueries } from "./depth";
+import { Origins, PREVIOUS, originQueries } from "./origins";
+import { storyLine, storyLineQueries } from "./story-line";
 import { StoryPanel, storyQuery } from "../../parts/usual/story-panel";
 import { countOf, countQuery, filtersOf, overviewQueries, withFilters } from "../../queries";
 import { pageLink } from "../links/demo";
 import { useScope } from "../../queries/scope";
-import { entries } from "../../answers/answer";
+import { entries, hasValues } from "../../answers/answer";
 import { AnswerFacts } from "../../parts/facts";
 import { dateAndTime } from "../../text/format";
 import { linkTo } from "../../parts/link";
@@ -63,6 +66,10 @@ export function UrlView(props: ViewProps) {
     }),
     ...panels.queries,
     ...(goal && { goal, goalSources: { ...goal, groupBy: ["visit_source"], limit: ROWS } }),
+    ...(goal && schema.lacksStories && { goalRevenue: revenueQuery(goal, schema) }),
+    ...originQueries(scope, panels.opened),
+    ...depthQueries(scope),
+    ...storyLineQueries(scope),
     ...detailQueries(scope, panels.opened),
   };
   const screen = useScreenWithImports(props, panels, queries, url);
@@ -73,13 +80,22 @@ export function UrlView(props: ViewProps) {
   const useful = settings.panels.filter(
     ({ name, dimension }) => dimension !== "title" || !hasOneTitle || read.panels[name],
   );
-  const [first, ...others] = panelCards({ ...settings, panels: useful }, answers, navigate);
+  const cards = panelCards({ ...settings, panels: useful }, answers, navigate);
+  // Without readers from other pages, the sources of visits tell the same.
+  if (hasValues(answers["previousPages"], PREVIOUS, countOf(read)))
+    cards.unshift(<Origins settings={settings} answers={answers} address={address} navigate={navigate} />);
+  const [first, ...others] = cards;
   const page = pageLink(site, url);
   const byline = readByline(entries(answers["byline"])[0] ?? {});
   const { title } = byline;
   const isStory = byline.published !== undefined;
-  // A story has one yardstick: other stories at its age. Other pages are not credited with conversions.
-  const figures = { ...answers, ...(isStory ? { ended: undefined, usual: undefined } : { goal: undefined }) };
+  const isCredited = isStory || schema.lacksStories;
+  // A story has one yardstick: other stories at its age.
+  const figures = {
+    ...answers,
+    ...(isStory && { ended: undefined, usual: undefined }),
+    ...(!isCredited && { goal: undefined }),
+  };
   return (
     <div class={screen.class} data-testid="url-view" data-url={url}>
       <div class="url-head story-head">
@@ -106,14 +122,16 @@ export function UrlView(props: ViewProps) {
       )}
       <div class="charts">
         <Lines
-          {...(isStory && !answers["imported"] ? { answer: answers["series"] } : lineAnswers(answers, read))}
+          {...(byline.published !== undefined && !answers["imported"]
+            ? storyLine(answers, read, byline.published)
+            : lineAnswers(answers, read))}
           scope={read}
           navigate={navigate}
         />
         {first}
       </div>
       <div class="thirds outcomes">
-        <Depth answers={answers} />
+        <Depth answer={answers["depth"]} />
         {showsLinks && (
           <LinksPanel
             title="Where readers go next"
@@ -131,7 +149,7 @@ export function UrlView(props: ViewProps) {
             </button>
           </LinksPanel>
         )}
-        {isStory && <Won answers={answers} address={address} navigate={navigate} />}
+        {isCredited && <Won schema={schema} answers={answers} address={address} navigate={navigate} />}
       </div>
       <div class="thirds quiet">{others}</div>
       <Details settings={settings} answers={answers} address={address} navigate={navigate} />

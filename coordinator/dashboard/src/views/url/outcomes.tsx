@@ -1,4 +1,4 @@
-// Cards about a page's readers: how far they read, if they went on, and if they converted.
+// Cards about a page's readers: if they went on, and if they converted.
 
 import { figure } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
@@ -15,22 +15,6 @@ import { shareOfReaders } from "../links/queries";
 import "./outcomes.css";
 
 export const VISIT_RATES = ["bounce_rate", "exit_rate"];
-
-export function Depth({ answers: { totals } }: { answers: Answers }) {
-  const depth = figure(totals, "read_depth");
-  if (depth === null) return null;
-  return (
-    <section class="panel depth" aria-label="How far they read" data-testid="depth">
-      <div class="panel-head">
-        <h2>How far they read</h2>
-      </div>
-      <p class="outcome">
-        <b>{measureFormat("read_depth")(depth)}</b> of the text, on average
-      </p>
-      <div class="depth-text" style={{ "--depth": `${depth}%` }} />
-    </section>
-  );
-}
 
 /** Sentence above the links that the readers of a story followed. */
 export function Onward({ answers }: { answers: Answers }) {
@@ -54,9 +38,10 @@ export function Onward({ answers }: { answers: Answers }) {
 
 export function Won({
   answers: { goal, goalSources },
+  schema,
   address,
   navigate,
-}: { answers: Answers } & Pick<ViewProps, "address" | "navigate">) {
+}: { answers: Answers } & Pick<ViewProps, "schema" | "address" | "navigate">) {
   const name = goalName(goal);
   if (name === undefined) return null;
   const total = figure(ifComplete(goal), CONVERSIONS);
@@ -69,7 +54,7 @@ export function Won({
       <p class="outcome">
         <b>{exact(total)}</b> {wordsAfter(exact(total), "conversions")}
         <small>
-          <bdi>{name}</bdi> with this as the last story
+          <bdi>{name}</bdi> with this as the {schema.lacksStories ? "first page of the visit" : "last story"}
         </small>
       </p>
       <ul class="entries" aria-label="By source">

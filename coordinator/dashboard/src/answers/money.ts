@@ -1,7 +1,7 @@
 // Amounts of money. Different currencies are never added up.
 
-import { type Entry, number, text } from "../../answers/answer";
-import { NONE } from "../../text/format";
+import { type Entry, number, text } from "./answer";
+import { NONE } from "../text/format";
 
 /** Amounts in the smallest unit of each currency. The key is empty if events name none. */
 export type Money = ReadonlyMap<string, number>;
@@ -33,7 +33,7 @@ function isCode(currency: string): boolean {
 }
 
 /**
- * Returns the decimal places of ISO 4217, as edge/src/trackers/fields.rs does. Those of browsers differ, for example
+ * Returns the decimal places of ISO 4217, as common/model/src/data/digits.rs does. Those of browsers differ, for example
  * for the forint.
  */
 function decimals(currency: string): number {
