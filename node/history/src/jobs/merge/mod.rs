@@ -1,7 +1,8 @@
 //! The merge: leads from commits to the [parts](crate::catalog::part) of hours, days and months.
 //!
-//! A commit has five minutes of all sites, and a query wants a long time of one site. At 20,000 events a second, a day is far too large to
-//! sort at once. So the merge works like an external sort, in steps of bounded memory:
+//! A commit has five minutes of all sites, and a query wants a long time of one site. For a blog's last week, it would open more than 2,000
+//! tables, and find a few events in each. So history must be sorted by site. But at 20,000 events a second, a day is far too large to sort
+//! at once. The merge therefore works like an external sort, in steps of bounded memory:
 //!
 //! 1. It reads as many commits as fit into memory, and writes their events by site. These parts are a *run* (`commits`).
 //! 2. It joins the runs of an hour, one site after the other, into a larger run. After the end of the day it does the same with the hours (`parts`).
@@ -21,10 +22,12 @@ mod months;
 mod parts;
 mod plan;
 mod returning;
+mod schedule;
 
 pub(crate) use commits::compacted;
 pub use commits::repair;
-pub use plan::{Schedule, Step, due_since, plan};
+pub use plan::{due_since, plan};
+pub use schedule::{Schedule, Step};
 
 use super::retention::Retention;
 use super::steps::day::check_damage;
@@ -34,7 +37,7 @@ use crate::catalog::replacement::ReplacementRecord;
 use crate::catalog::{History, RefreshScope};
 use crate::day::DayStart;
 use futures::future::BoxFuture;
-use plan::Work;
+use schedule::Work;
 use std::sync::Arc;
 
 /// Memory of a step for each of its [merged events](super::JobSettings::merged_events), if they are of thousands of sites and have all dimensions of an edge.
@@ -70,7 +73,7 @@ pub fn run<'a>(
 fn log_step(context: &JobContext, step: &Step, record: &ReplacementRecord) {
     let Step { day, events, .. } = *step;
     let number = record.number();
-    if record.message().reason == months::REASON {
+    if record.message().reason == parts::MONTH_REASON {
         return tracing::info!(through = %day, events, number, "merged days into their month");
     }
     let schedule = Schedule::new(context);

@@ -3,8 +3,8 @@
 //! A visitor of a month is a number within a local day, so all slices of a site and local day must meet in one merge. A local day can lie in two
 //! UTC days. Its first half then waits in a part of its own, until the second one is due.
 
-use super::parts::PartMerge;
-use super::plan::{Schedule, Step, count_events, replaced_at};
+use super::parts::{MonthMove, PartMerge};
+use super::schedule::{Schedule, Step, count_events, replaced_at};
 use crate::catalog::part::Lanes;
 use crate::catalog::{DayForm, DayRecord, History};
 use crate::day::DayStart;
@@ -15,7 +15,6 @@ use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
-pub(super) const REASON: &str = "month";
 /// Merges after which the small parts of a month are joined, although the month is not over. More would rewrite each event less often, and
 /// give a query more parts to read.
 const MAX_MERGES: usize = 6;
@@ -23,17 +22,6 @@ const MAX_MERGES: usize = 6;
 const LOOK_AHEAD: Duration = Duration::from_secs(7 * 86_400);
 /// Distance of the months whose choice to keep hashes is followed.
 const LOOK_AROUND: Duration = Duration::from_secs(31 * 86_400);
-
-/// Move of days into their month.
-#[derive(Clone, Debug)]
-pub(super) struct MonthMove {
-    /// Last UTC day of the month whose raw events have expired.
-    pub(super) through: DayStart,
-    /// Days that name any input. The others have expired.
-    pub(super) live: BTreeSet<DayStart>,
-    /// Parts that show whether a site has returning visitors.
-    pub(super) nearby: Vec<v1::Segment>,
-}
 
 /// Cold table with the days that name it.
 struct NamedCold<'a> {

@@ -3,7 +3,6 @@
 //! The slices of a site and local day become one, as far as they fit into memory. So a small site gets one slice a day, and a large one
 //! several that follow each other in time. Slices with different schemas stay apart: "not set" differs from a dimension that a schema lacks.
 
-use super::months::{self, MonthMove};
 use super::returning::ReturningVisitors;
 use crate::catalog::History;
 use crate::day::DayStart;
@@ -14,13 +13,16 @@ use crate::jobs::files::cold_output::{ColdOutput, Division};
 use crate::jobs::files::segment_store::ObjectError;
 use crate::jobs::steps::replace::{ReplaceAttempt, replace_cold};
 use crate::jobs::{JobContext, JobError};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::RandomState;
 use std::sync::Arc;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 use tidemark_server::work;
+
+/// Reason in the record of a replacement that moves days into their month.
+pub(super) const MONTH_REASON: &str = "month";
 
 /// Parts that are replaced by others with the same events.
 #[derive(Clone, Debug)]
@@ -29,6 +31,17 @@ pub(super) struct PartMerge {
     pub(super) kind: ColdKind,
     pub(super) division: Division,
     pub(super) month: Option<MonthMove>,
+}
+
+/// Move of days into their month.
+#[derive(Clone, Debug)]
+pub(super) struct MonthMove {
+    /// Last UTC day of the month whose raw events have expired.
+    pub(super) through: DayStart,
+    /// Days that name any input. The others have expired.
+    pub(super) live: BTreeSet<DayStart>,
+    /// Parts that show whether a site has returning visitors.
+    pub(super) nearby: Vec<v1::Segment>,
 }
 
 impl PartMerge {
@@ -52,7 +65,7 @@ pub(super) async fn merge_parts(
     for merge in merges {
         changes.push(ColdChange { old: merge.inputs.clone(), new: Merger::run(context, merge).await? });
     }
-    let reason = if merges.iter().any(|merge| merge.month.is_some()) { months::REASON } else { "compaction" };
+    let reason = if merges.iter().any(|merge| merge.month.is_some()) { MONTH_REASON } else { "compaction" };
     replace_cold(context, history, reason, &changes).await
 }
 
