@@ -31,8 +31,8 @@ pub use error::AnswerError;
 pub(crate) use error::BUSY_RETRY;
 pub(crate) use event_search::{CheckedSearch, EVENT_FACTOR, place_of};
 pub(crate) use form::{Form, Merged};
-pub use partial_cache::RefreshCache;
-pub(crate) use refresh::{FollowedQuery, has_long_range};
+pub(crate) use refresh::FollowedQuery;
+pub use refresh::RefreshCache;
 
 use crate::admission::{Held, Job, ReadResources, Reader};
 use crate::cluster::fanout::Deadline;
@@ -73,6 +73,9 @@ use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
 use tidemark_server::work::budget::{Budget, Reservation};
 use tokio::time::Instant;
+
+/// Length beyond which a range may take seconds until the nodes have its rows in their caches.
+const LONG_RANGE: Duration = Duration::from_secs(14 * 86_400);
 
 /// Time limit for a page of an export and for a long range of a screen or subscription, unless that of queries is longer. Their callers ask
 /// again anyway, so giving up early only repeats the work.
@@ -446,4 +449,8 @@ async fn derive<F: Form>(Plan { wire, stages, .. }: &Plan, answer: Held<F>) -> R
 pub(crate) fn request_bytes(request: &impl prost::Message, filters: &[v1::Filter]) -> usize {
     let values: usize = filters.iter().map(|filter| filter.r#in.len() + filter.not_in.len()).sum();
     (24 << 10) + 8 * (request.encoded_len() + values * 2 * size_of::<String>())
+}
+
+pub(crate) fn has_long_range(query: &Query) -> bool {
+    query.to.since(query.from) > LONG_RANGE
 }

@@ -4,35 +4,13 @@
 //! Does not own: the choice of the replies that count (`scheduler`), the time of repetitions (`crate::live`).
 
 use super::node_partial::{CollectedPartials, NodePartial};
-use super::refresh::{FollowedQuery, RefreshTimes};
 use super::round::NodeReply;
-use super::shortlist::RankedList;
 use super::{QueryService, missing};
 use crate::cluster::routing::{Peer, ReadRouting};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use tidemark_model::cluster::member::View;
 use tidemark_model::query::Query;
-
-/// Partials of a repeated query.
-#[derive(Default)]
-pub struct RefreshCache {
-    /// Partials of the query itself.
-    pub(super) answer: PartialCache,
-    /// Replaces the partials of the query and its probe while nodes send increments.
-    pub(super) followed: Option<Box<FollowedQuery>>,
-    /// Partials of its probe (see [`tidemark_model::query::versus`]).
-    pub(super) probe: PartialCache,
-    /// Partials of the lookups of its URLs.
-    pub(super) lookups: Vec<PartialCache>,
-    /// True if the last answer needed all rows of the nodes, because the site has several spellings.
-    pub(super) has_spread_urls: bool,
-    /// Set once a node has asked for a ranking.
-    pub(super) list: Option<Box<RankedList>>,
-    pub(super) times: RefreshTimes,
-    /// Digest of the corrections that the partials have.
-    pub(super) corrections: u64,
-}
 
 /// Partials of the last answer to a query.
 #[derive(Default)]

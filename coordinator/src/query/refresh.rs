@@ -10,10 +10,12 @@ pub(super) use calls::FollowCalls;
 pub(crate) use followed::FollowedQuery;
 
 use super::collector::{contents, has_spread_urls};
-use super::partial_cache::{PartialCache, RefreshCache};
+use super::partial_cache::PartialCache;
 use super::probe::collect_probe;
 use super::shortlist::{RankedList, needs_ranking};
-use super::{AnswerError, Form, LONG_TIMEOUT, LONGEST_TIMEOUT, QueryService, derive, missing};
+use super::{
+    AnswerError, Form, LONG_TIMEOUT, LONGEST_TIMEOUT, QueryService, derive, has_long_range, missing,
+};
 use crate::admission::{Held, Job};
 use crate::cluster::fanout::Deadline;
 use futures::future::BoxFuture;
@@ -24,19 +26,33 @@ use tidemark_model::query::Query;
 use tidemark_proto::v1;
 use tokio::time::Instant;
 
-/// Length beyond which a range may take seconds until the nodes have its rows in their caches.
-const LONG_RANGE: Duration = Duration::from_secs(14 * 86_400);
 /// Time limit when the range of a kept query moves. That happens to all of them at once, and is no outage.
 const MOVING_TIMEOUT: Duration = Duration::from_secs(8);
 const MISSES_PER_LONG_ATTEMPT: u64 = 32;
 
-pub(crate) fn has_long_range(query: &Query) -> bool {
-    query.to.since(query.from) > LONG_RANGE
+/// Partials of a repeated query.
+#[derive(Default)]
+pub struct RefreshCache {
+    /// Partials of the query itself.
+    answer: PartialCache,
+    /// Replaces the partials of the query and its probe while nodes send increments.
+    followed: Option<Box<FollowedQuery>>,
+    /// Partials of its probe (see [`tidemark_model::query::versus`]).
+    probe: PartialCache,
+    /// Partials of the lookups of its URLs.
+    lookups: Vec<PartialCache>,
+    /// True if the last answer needed all rows of the nodes, because the site has several spellings.
+    has_spread_urls: bool,
+    /// Set once a node has asked for a ranking.
+    list: Option<Box<RankedList>>,
+    times: RefreshTimes,
+    /// Digest of the corrections that the partials have.
+    corrections: u64,
 }
 
 /// Outcomes of the earlier answers to a query.
 #[derive(Clone, Copy, Default)]
-pub(super) struct RefreshTimes {
+struct RefreshTimes {
     /// Longest time in which all nodes have replied.
     slowest: Option<Duration>,
     /// Answers since the last such one.

@@ -6,11 +6,12 @@
 //! A query is followed while its answer is complete, its range stays, and the first reader of each shard keeps it. Otherwise it is *lost*,
 //! and the next refresh asks for whole partials, with failover.
 
+use super::RefreshCache;
 use super::calls::Wanted;
 use crate::admission::{Held, Job, Lease, run_in_place};
 use crate::cluster::routing::ReadRouting;
 use crate::query::node_partial::NodePartial;
-use crate::query::partial_cache::{PartialCache, RefreshCache};
+use crate::query::partial_cache::PartialCache;
 use crate::query::{AnswerError, FACTS_BYTES, Form, Merged, QueryService};
 use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
