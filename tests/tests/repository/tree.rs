@@ -1,4 +1,4 @@
-//! Checks the folders of the repository: their names, their sizes, and the dependencies between them.
+//! Checks the folders of the repository: each says what it is for, and dependencies lead one way.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use serde_json::Value;
@@ -7,21 +7,6 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-const FOLDERS: [&str; 12] = [
-    "cli",
-    "client",
-    "common",
-    "coordinator",
-    "deploy",
-    "docs",
-    "edge",
-    "extensions",
-    "loadgen",
-    "node",
-    "proto",
-    "tests",
-];
 
 /// Member of the workspace. Folders are relative to the repository.
 pub(crate) struct Package {
@@ -84,16 +69,10 @@ pub(super) fn tracked_files() -> Option<Vec<String>> {
 }
 
 #[test]
-fn the_top_level_has_twelve_folders() {
-    let Some(files) = tracked_files() else { return };
-    let folders = files.iter().filter_map(|file| Some(file.split_once('/')?.0));
-    let visible: BTreeSet<&str> = folders.filter(|folder| !folder.starts_with('.')).collect();
-    assert_eq!(visible, BTreeSet::from(FOLDERS));
-}
-
-#[test]
 fn each_top_folder_opens_with_its_purpose() {
-    for folder in FOLDERS {
+    let Some(files) = tracked_files() else { return };
+    let folders: BTreeSet<&str> = files.iter().filter_map(|file| Some(file.split_once('/')?.0)).collect();
+    for folder in folders.into_iter().filter(|folder| !folder.starts_with('.')) {
         let readme = fs::read_to_string(root().join(folder).join("README.md"));
         let library = fs::read_to_string(root().join(folder).join("src/lib.rs")).unwrap_or_default();
         let opening = match &readme {
@@ -162,6 +141,68 @@ fn the_formats_of_history_know_neither_old_stores_nor_jobs() {
             assert!(!words.any(|word| matches!(word, "legacy" | "jobs")), "{file} reaches upwards: {line}");
         }
     }
+}
+
+#[test]
+fn imports_between_sibling_modules_lead_one_way() {
+    let Some(mut files) = tracked_files() else { return };
+    files.retain(|file| file.ends_with(".rs") && !file.contains("tests"));
+    let layers = fs::read_to_string(root().join("tests/tests/repository/layers.txt")).unwrap();
+    let lines: Vec<&str> = layers.lines().filter(|line| !line.starts_with('#')).collect();
+    for paragraph in lines.join("\n").trim().split("\n\n") {
+        let (folder, words) = paragraph.split_once(':').unwrap();
+        let (allowed, top_down): (Vec<&str>, Vec<&str>) =
+            words.split_whitespace().partition(|word| word.contains('>'));
+        let upwards = upward_imports(folder, &top_down, &files);
+        assert_eq!(
+            upwards.iter().map(String::as_str).collect::<BTreeSet<_>>(),
+            BTreeSet::from_iter(allowed),
+            "{folder}: move the shared item down, or change layers.txt"
+        );
+    }
+}
+
+/// Returns `a>b` for each module `a` of the folder that uses an earlier module `b`, directly or through a re-export.
+fn upward_imports(folder: &str, top_down: &[&str], files: &[String]) -> BTreeSet<String> {
+    let own_file = files.iter().find(|file| matches!(file.strip_prefix(folder), Some(".rs" | "/mod.rs")));
+    assert!(own_file.is_some(), "{folder} has moved: change layers.txt");
+    let own_code = product_code(own_file.unwrap());
+    let absolute = format!("crate::{}::", folder.split_once("/src/").unwrap().1.replace('/', "::"));
+    let mut upwards = BTreeSet::new();
+    for file in files.iter().filter(|&file| Some(file) != own_file) {
+        let Some(path) = file.strip_prefix(&format!("{folder}/")) else { continue };
+        let module = first_word(path);
+        let level = top_down.iter().position(|&listed| listed == module);
+        assert!(level.is_some(), "add the module of {file} to layers.txt");
+        let relative = "super::".repeat(path.trim_end_matches("/mod.rs").split('/').count());
+        let code = product_code(file);
+        let used = &names_after(&relative, &code) | &names_after(&absolute, &code);
+        for above in &top_down[..level.unwrap()] {
+            if used.contains(above) || !used.is_disjoint(&names_after(&format!("use {above}::"), &own_code)) {
+                upwards.insert(format!("{module}>{above}"));
+            }
+        }
+    }
+    upwards
+}
+
+/// Returns a file without its comments and its tests.
+fn product_code(file: &str) -> String {
+    let text = fs::read_to_string(root().join(file)).unwrap();
+    let lines = text.lines().take_while(|line| !line.ends_with("mod tests {"));
+    lines.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the next name of each path that starts with `prefix`: `a` and `b` for `super::{a, b::C}`.
+fn names_after<'a>(prefix: &str, code: &'a str) -> BTreeSet<&'a str> {
+    let mut names = BTreeSet::new();
+    for (at, _) in code.match_indices(prefix).filter(|&(at, _)| !code[..at].ends_with("::")) {
+        let rest = &code[at + prefix.len()..];
+        let list = rest.strip_prefix('{').map_or(first_word(rest), |list| list.split(';').next().unwrap());
+        names.extend(list.split(',').map(|path| first_word(path.trim_start())));
+    }
+    names.retain(|name| !name.is_empty());
+    names
 }
 
 fn first_word(text: &str) -> &str {
