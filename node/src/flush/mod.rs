@@ -1,11 +1,17 @@
 //! Flushes closed buckets: writes their uncommitted blocks as a table, and commits it.
 //!
-//! Owns: the schedule of flushes, selecting uncommitted blocks, and writing them.
-//! Does not own: the format of segments and commits (`tidemark-history`), the journal's files (`tidemark-journal`).
+//! Memory and journal are limited, so events must move to the store. Several owners have each block, and any of them may crash in the middle
+//! of an upload. Yet the store must get each block once. So a flush starts from the journal and the commits alone, and any owner may repeat it:
 //!
-//! A flush starts from the journal: it writes all blocks that are there and in no commit, whichever node counted them. So it may be
-//! interrupted at any point, and run on several nodes. The first owner of a shard flushes. The others check that commits cover their
-//! blocks, and commit blocks that have been missing for long.
+//! 1. The first owner of a shard waits until the bucket is due (`schedule`). The other owners wait longer, and mostly find nothing left.
+//! 2. It collects the blocks of its journal that no commit of the bucket covers (`uncommitted`).
+//! 3. It uploads their events as a table (`write`). A table without a commit does not count.
+//! 4. It creates a commit under the bucket's next number (`commit`). The store gives each number to one writer. If another node was first
+//!    with some of the same blocks, the flush returns to step 2.
+//! 5. Each owner that reads the commit drops its blocks from the journal.
+//!
+//! For example, A uploads the blocks 1 to 8 of the bucket of 12:00, and crashes before the commit. B finds them uncommitted, and commits a
+//! table of its own. After its restart, A reads that commit, and only trims its journal. A late block 9 gets the bucket's next commit.
 //!
 //! Invariants:
 //! * A block leaves the journal only if a commit covers it that was read back after it was made.
