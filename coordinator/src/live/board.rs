@@ -3,7 +3,7 @@
 //! A reader has one bell for all its boards, so a stream with twenty queries wakes once for their updates.
 
 use super::card::CardState;
-use super::ticker::lock;
+use super::lock;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use tokio::sync::Notify;
 

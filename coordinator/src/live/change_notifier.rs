@@ -5,7 +5,7 @@
 //!
 //! A missed change is recovered: all listeners are notified whenever a stream breaks or the view changes.
 
-use super::ticker::lock;
+use super::lock;
 use crate::cluster::peers::Peers;
 use crate::screen::PastStamps;
 use futures::StreamExt as _;

@@ -1,8 +1,15 @@
 //! Live queries: subscriptions to answers that are kept up to date.
 //!
-//! Owns: the open subscriptions, one shared upstream for all subscribers of the same group of queries, and the limits on both.
-//! Does not own: the groups (`live::group`), repeating one (`live::upstream`), updates for one subscriber (`live::feed`), detecting changes
-//! (`live::change_notifier`), the wire formats (`grpc`, `http::watch`).
+//! A newsroom has *Now* open on 200 screens, and a new view should show on all of them within a second. If each screen polled, the nodes would
+//! scan the same day 200 times a second. Instead, the screens share one loop, which usually reads only the new events:
+//!
+//! 1. The queries of a screen are divided into groups (`group`). All subscribers of an equal group share one *upstream*, which repeats it.
+//! 2. A node reports that the site has new events (`change_notifier`). The upstream waits for the site's next tick (`ticker`), so a thousand
+//!    views within a tick cause one round.
+//! 3. The upstream repeats each query (`card`). The nodes have kept its rows, and reply with an increment, such as three more views of
+//!    `/budget`. If the range has moved or a node has failed, the upstream asks for whole partials again.
+//! 4. The upstream publishes the answers of the round together (`board`). A slow query skips ticks, and is published when it is done.
+//! 5. Each subscriber's `feed` sends the difference between the answer that the subscriber has and the newest one.
 //!
 //! ```text
 //! nodes -- changes --> notifier --> ticker (one per site) --> upstream (one per group) --> feed (one per subscriber) --> gRPC, SSE
@@ -15,6 +22,7 @@
 mod board;
 mod card;
 mod change_notifier;
+mod context;
 mod error;
 pub(crate) mod event_feed;
 mod fallback;
@@ -35,14 +43,15 @@ use crate::query::link_scope::LinkScope;
 use crate::query::{AnswerError, BUSY_RETRY, CheckedSearch, request_bytes};
 use crate::screen::{self, CheckedQuery, ScreenService};
 use change_notifier::{ChangeListener, ChangeNotifier};
+use context::UpstreamContext;
 use dashmap::mapref::entry::Entry;
 use feed::Slot;
 use group::{Group, Source, belong_together};
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use ticker::{Tickers, lock};
+use ticker::Tickers;
 use tidemark_model::query::QueryError;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -50,7 +59,7 @@ use tidemark_server::net::listener::{OpenStream, RequestConnection};
 use tidemark_server::work::budget::{Budget, Reservation};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use upstream::{Upstream, UpstreamContext, UpstreamRegistration, UpstreamRegistry};
+use upstream::{Upstream, UpstreamRegistration, UpstreamRegistry};
 
 const MAX_PER_STREAM: usize = 32;
 /// Most subscriptions that a screen counts as. Its queries share their rounds, so further ones need only memory.
@@ -371,4 +380,8 @@ fn interval(every_ms: u32, caller: &Caller) -> Result<Duration, QueryError> {
         let message = format!("{interval:?} is not between {MIN_INTERVAL:?} and {MAX_INTERVAL:?}");
         QueryError::new("every", message)
     })
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,15 +8,16 @@
 //! together, and share one call to each node.
 
 use super::change_notifier::{ChangeListener, ChangeNotifier};
+use super::context::UpstreamContext;
 use super::group::Group;
-use super::upstream::UpstreamContext;
+use super::lock;
 use crate::admission::SharedTurns;
 use crate::cluster::peers::Peers;
 use crate::screen::PastStamps;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tidemark_server::access::Caller;
 use tokio::sync::mpsc;
@@ -154,8 +155,4 @@ impl Tick {
         let turns = SharedTurns::new(&context.short_ranges);
         Arc::new(Self { name, changes, started: Instant::now(), stamps, turns })
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -9,14 +9,13 @@
 
 use super::board::Board;
 use super::card::{Card, CardState, Health, SourceStates};
+use super::context::UpstreamContext;
 use super::group::{Group, GroupKey, Source};
 use super::pace::{Delay, Pace};
 use super::ticker::{Tick, Ticker};
-use crate::admission::{FairQueue, Lease, Reader, Turn};
-use crate::cluster::peers::Peers;
-use crate::metrics::CoordinatorMetrics;
-use crate::query::{BUSY_RETRY, QueryService, link_scope};
-use crate::screen::{Asker, ScreenService};
+use crate::admission::{Lease, Reader, Turn};
+use crate::query::{BUSY_RETRY, link_scope};
+use crate::screen::Asker;
 use dashmap::DashMap;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -39,17 +38,6 @@ use tokio_util::sync::DropGuard;
 const WAIT_FOR_OTHERS: Duration = Duration::from_millis(500);
 /// Time in which a new notifier usually has its streams open.
 const OPENING_STREAMS: Duration = Duration::from_millis(50);
-
-pub(super) struct UpstreamContext {
-    pub(super) queries: Arc<QueryService>,
-    pub(super) screens: Arc<ScreenService>,
-    pub(super) peers: Arc<Peers>,
-    /// Limits the number of upstreams that query the nodes at the same time.
-    pub(super) short_ranges: Arc<FairQueue>,
-    /// Separate, so that the view of a year does not keep all others waiting.
-    pub(super) long_ranges: FairQueue,
-    pub(super) metrics: CoordinatorMetrics,
-}
 
 pub(super) type UpstreamRegistry = DashMap<GroupKey, Weak<Upstream>>;
 
