@@ -68,9 +68,7 @@ impl KnownSites {
     }
 
     fn replace(&self, fixed: &Sites, added: &str) {
-        // A line that a later release has written must not cost the other sites their events.
-        let valid = added.lines().filter(|&line| Sites::parse([line]).is_ok());
-        self.0.send_replace(Arc::new(fixed.with_added(Sites::parse(valid).unwrap_or_default())));
+        self.0.send_replace(Arc::new(fixed.with_added(added)));
     }
 }
 

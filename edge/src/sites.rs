@@ -19,8 +19,8 @@ pub struct Sites {
     origins: BTreeMap<String, AllowedOrigins>,
     /// Sites that accept [`SANDBOX_ORIGIN`] too. It names no host, so it does not replace their own pages.
     sandboxed: BTreeSet<String>,
-    /// The only site of the edge's own settings. Posts that name no site go on counting for it when owners add others.
-    fixed_only: Option<String>,
+    /// The site that was the only one before owners added others. Posts that name no site go on counting for it.
+    first: Option<String>,
 }
 
 /// Origins whose pages may send events of a site.
@@ -79,12 +79,17 @@ impl Sites {
                 }
             }
         }
-        Ok(Self { origins: sites, sandboxed, fixed_only: None })
+        Ok(Self { origins: sites, sandboxed, first: None })
     }
 
-    /// Returns these sites with those that owners have added. A site that is here already keeps its origins.
-    pub(crate) fn with_added(&self, added: Self) -> Self {
-        let mut all = Self { fixed_only: self.only().map(str::to_owned), ..self.clone() };
+    /// Returns these sites with the lines of those that owners have added, the oldest first. A site that is here already keeps its origins.
+    pub(crate) fn with_added(&self, lines: &str) -> Self {
+        // A line that a later release has written must not cost the other sites their events.
+        let valid = lines.lines().filter(|&line| Self::parse([line]).is_ok());
+        let oldest = Self::parse(valid.clone().take(1)).unwrap_or_default();
+        let added = Self::parse(valid).unwrap_or_default();
+        let first = if self.is_empty() { oldest.default_site() } else { self.default_site() };
+        let mut all = Self { first: first.map(str::to_owned), ..self.clone() };
         all.sandboxed.extend(added.sandboxed.into_iter().filter(|site| self.known(site).is_none()));
         all.origins.extend(added.origins.into_iter().filter(|(site, _)| self.known(site).is_none()));
         all
@@ -100,9 +105,9 @@ impl Sites {
         self.origins.keys().map(String::as_str)
     }
 
-    /// Returns the site, if there is only one.
-    pub(crate) fn only(&self) -> Option<&str> {
-        self.fixed_only.as_deref().or(self.names().next().filter(|_| self.origins.len() == 1))
+    /// Returns the site of events that name none, unless the edge has begun with several.
+    pub(crate) fn default_site(&self) -> Option<&str> {
+        self.first.as_deref().or(self.names().next().filter(|_| self.origins.len() == 1))
     }
 
     /// Returns the configured name of a site. `www.` and the spelling of letters beyond ASCII do not matter.
@@ -201,6 +206,18 @@ pub(crate) fn origin_of(url: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_further_site_does_not_change_the_site_of_events_without_a_page() {
+        for (fixed, expected) in
+            [("", Some("z.example")), ("m.example", Some("m.example")), ("m.example n.example", None)]
+        {
+            let fixed = Sites::parse(fixed.split_whitespace()).unwrap();
+            for added in ["z.example", "z.example\nz.example=https://shop.example\na.example"] {
+                assert_eq!(fixed.with_added(added).default_site(), expected, "{added}");
+            }
+        }
+    }
 
     #[test]
     fn an_origin_past_the_limit_has_no_host() {

@@ -123,22 +123,26 @@ impl TrackerRequest<'_> {
         if self.body.is_empty() { self.query.as_bytes() } else { self.body }
     }
 
-    /// Returns the host of a page. A path belongs to the edge's site, if there is only one.
+    /// Returns the host of a page. A path belongs to the edge's default site.
     fn site_of(&self, field: &str, page: &str) -> Result<String, String> {
-        let only_site = self.sites.only().filter(|_| page.starts_with('/')).map(str::to_owned);
+        let default_site = self.sites.default_site().filter(|_| page.starts_with('/')).map(str::to_owned);
         let takes = "the address of a page, like https://example.com/";
-        host_of(page).or(only_site).ok_or_else(|| wrong(field, page, takes))
+        host_of(page).or(default_site).ok_or_else(|| wrong(field, page, takes))
     }
 
-    /// Returns the page of an event. Only a view needs one, if the edge has a single site.
+    /// Returns the page of an event. Only a view needs one, if the edge has a default site.
     fn page(&self, url: String, is_view: bool) -> String {
-        if url.is_empty() && !is_view && self.sites.only().is_some() { NO_PAGE.to_owned() } else { url }
+        if url.is_empty() && !is_view && self.sites.default_site().is_some() {
+            NO_PAGE.to_owned()
+        } else {
+            url
+        }
     }
 
-    /// Returns the site of the first page that belongs to one of the edge, or its only site.
+    /// Returns the site of the first page that belongs to one of the edge, or its default site.
     fn known_site(&self, pages: &[&str]) -> Option<String> {
         let site = pages.iter().find_map(|page| self.sites.known(&host_of(page)?));
-        site.or(self.sites.only()).map(str::to_owned)
+        site.or(self.sites.default_site()).map(str::to_owned)
     }
 }
 
