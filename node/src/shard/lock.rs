@@ -82,6 +82,12 @@ impl StateReader {
         drop(guarded);
         Some(scan(snapshot))
     }
+
+    /// Holds the lock as a change does.
+    #[cfg(test)]
+    pub(super) async fn hold(&self) -> impl Send {
+        self.0.write().await
+    }
 }
 
 impl std::fmt::Debug for StateReader {

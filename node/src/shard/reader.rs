@@ -33,7 +33,7 @@ impl ShardReader {
     }
 
     /// Scans a view on this thread: all blocks that were acknowledged before [`count_backlog`](Self::count_backlog), and maybe later ones.
-    /// Returns `None` if the actor must do work first.
+    /// Returns `None` if the actor must do work first. Like the other `try_` methods it may block, which panics in a task.
     pub(crate) fn try_view<T>(&self, ctx: &QueryContext, scan: impl FnOnce(ShardView) -> T) -> Option<T> {
         self.mailbox.state()?.scan(|state| state.try_view(ctx), scan)
     }

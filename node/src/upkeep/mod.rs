@@ -10,7 +10,7 @@ mod job_contexts;
 mod maintenance;
 mod memory;
 mod merge;
-mod recall;
+pub(crate) mod recall;
 mod rollback;
 mod settings;
 mod store_usage;

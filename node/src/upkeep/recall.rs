@@ -35,7 +35,7 @@ enum RecallError {
 }
 
 /// Waits until the node knows its shards and the commits. It tries once, because the gap ends by itself within minutes.
-pub(super) async fn recall_last_minutes(context: TaskContext) {
+pub(crate) async fn recall_last_minutes(context: TaskContext) {
     _ = context.resources.routing.clone().wait_for(|routing| routing.state() != MemberState::Joining).await;
     _ = context.history.watch().wait_for(|committed| committed.history().is_some()).await;
     let Some(history) = context.history.committed().history().cloned() else { return };
@@ -49,9 +49,10 @@ pub(super) async fn recall_last_minutes(context: TaskContext) {
     }
 }
 
-async fn recall(context: &TaskContext, commit: &CommitRecord) -> Result<(), RecallError> {
+async fn recall(context: &TaskContext, commit: &Arc<CommitRecord>) -> Result<(), RecallError> {
     let TaskContext { history, admission, resources, .. } = context;
-    let wanted = lacking_blocks(context, commit);
+    let (node, record) = (context.clone(), Arc::clone(commit));
+    let wanted = work::run(move || lacking_blocks(&node, &record)).await;
     let Some(raw) = commit.raw().filter(|_| !wanted.is_empty()) else { return Ok(()) };
     // Beyond this, the node would evict.
     let room_bytes = (admission.memory_budget_bytes() / 5 * 4).saturating_sub(admission.memory_used_bytes());
@@ -67,7 +68,7 @@ async fn recall(context: &TaskContext, commit: &CommitRecord) -> Result<(), Reca
     Ok(())
 }
 
-/// Returns the blocks of a commit that belong to this node's shards, and that memory lacks.
+/// Returns the blocks of a commit that belong to this node's shards, and that memory lacks. Blocks the thread while a shard changes.
 fn lacking_blocks(context: &TaskContext, commit: &CommitRecord) -> BTreeMap<ShardId, Coverage> {
     let committed = context.history.committed();
     let routing = Arc::clone(&context.resources.routing.borrow());

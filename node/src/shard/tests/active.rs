@@ -1,11 +1,13 @@
 //! The measure `active`, with and without all data of its window in memory.
 
-use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
+use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event, manual_merges};
+use crate::upkeep::recall::recall_last_minutes;
+use futures::FutureExt as _;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_history::store::StoreLocation;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::time::EventTime;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::Partial;
@@ -124,4 +126,24 @@ async fn a_start_loads_the_commits_of_the_window_or_reports_their_gap() {
         "22:15 has passed"
     );
     assert_eq!(ask(&cluster, "visitors", now).await, (100, BTreeSet::new()), "history has them all the same");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_window_is_loaded_although_a_shard_is_changing() {
+    let cluster = TestCluster::of(&["a"], manual_merges).await;
+    let node = &cluster.nodes[0].context;
+    let ago = Duration::from_secs(250);
+    let bucket = BucketStart::containing(EventTime::from_unix_ms(NOW_MS).minus(ago));
+    cluster.rows(0, vec![batch(1, visits(100, ago))]).await;
+    cluster.commit(bucket).await;
+    node.history.hand_over.drop_tables(bucket.next()).await;
+    assert_eq!(ask(&cluster, "active", Duration::ZERO).await.0, 0);
+
+    let state = node.shards[0].reader().mailbox.state().unwrap();
+    let change = state.hold().await;
+    let mut recall = Box::pin(recall_last_minutes(node.clone()));
+    assert!(recall.as_mut().now_or_never().is_none());
+    drop(change);
+    recall.await;
+    assert_eq!(ask(&cluster, "active", Duration::ZERO).await, (100, BTreeSet::new()));
 }
