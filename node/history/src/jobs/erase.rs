@@ -12,21 +12,22 @@ use super::steps::tables::{ReplacedTables, put_table, replace_tables};
 use super::{JobContext, JobError};
 use crate::catalog::{DayForm, DayHistory, DayRecord, History, RefreshScope};
 use crate::day::DayStart;
-use crate::format::cold::SliceBuilder;
+use crate::format::cold::{ColdRequest, SliceBuilder};
 use crate::format::table::{TableWriter, is_table};
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::canonical::is_same_site;
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
 const REASON: &str = "erase";
 
-/// Removes a site from all days but the [days of rows](DayForm::Rows) of an old store, which keep it until they are migrated or expire.
+/// Removes a site from all days.
 ///
 /// # Errors
-/// See [`JobError`]. A damaged day is reported after all others are done.
+/// See [`JobError`]. A damaged day, or a [day of rows](DayForm::Rows) with the site, is reported after all others are done.
 pub fn erase<'a>(context: &'a JobContext, site: &'a str) -> BoxFuture<'a, Result<(), JobError>> {
     Box::pin(async move {
         context.catalog.refresh(RefreshScope::All).await?;
@@ -34,7 +35,9 @@ pub fn erase<'a>(context: &'a JobContext, site: &'a str) -> BoxFuture<'a, Result
         let mut outcome = Ok(());
         for day in days {
             match erase_day(context, day, site).await {
-                Err(error) if error.is_damage() || matches!(error, JobError::Busy) => outcome = Err(error),
+                Err(error) if error.is_damage() || matches!(error, JobError::Busy | JobError::HasRows(_)) => {
+                    outcome = Err(error)
+                }
                 other => other?,
             }
         }
@@ -46,7 +49,7 @@ async fn erase_day(context: &JobContext, start: DayStart, site: &str) -> Result<
     for _ in 0..MAX_ATTEMPTS {
         let history = context.catalog.current();
         check_damage(&history, start)?;
-        let Some(day) = history.day(start).filter(|day| !day.has_rows()) else { return Ok(()) };
+        let Some(day) = history.day(start) else { return Ok(()) };
         match take_step(context, &history, day, site).await {
             Ok(None) => return Ok(()),
             Err(error) if !is_outdated(context, &history, start).await => return Err(error),
@@ -56,13 +59,16 @@ async fn erase_day(context: &JobContext, start: DayStart, site: &str) -> Result<
     Err(JobError::Busy)
 }
 
-/// Merges the site's commits, or else writes the day without the site. Returns `None` if the day has none of its events.
+/// Merges the site's commits, or else writes the day without the site. Returns `None` if the day has neither its events nor its receipts.
 async fn take_step(
     context: &JobContext,
     history: &History,
     day: &DayHistory,
     site: &str,
 ) -> Result<Option<ReplaceAttempt>, JobError> {
+    if day.has_rows() {
+        return check_rows(context, day, site).await.map(|()| None);
+    }
     let mut buckets = BTreeSet::new();
     for commit in day.commits() {
         if let Some(table) = commit.queried()
@@ -77,10 +83,10 @@ async fn take_step(
         return replace(context, history, REASON, &[record]).await.map(Some);
     }
     let Some(mut record) = day.record().cloned() else { return Ok(None) };
-    let changes = parts_without_site(context, &record.form, site).await?;
-    if changes.is_empty() {
+    if !parts_have_site(context, day, site).await? {
         return Ok(None);
     }
+    let changes = parts_without_site(context, &record.form, site).await?;
     if let DayForm::Cold { .. } = record.form {
         return replace_cold(context, history, REASON, &changes).await.map(Some);
     }
@@ -96,6 +102,35 @@ async fn has_site(context: &JobContext, table: &v1::Segment, site: &str) -> Resu
     Ok(context.segments().footer(table).await?.sites().into_iter().any(|other| is_same_site(other, site)))
 }
 
+/// Fails if a day of rows has the site.
+async fn check_rows(context: &JobContext, day: &DayHistory, site: &str) -> Result<(), JobError> {
+    let mut segments = day.form().finest_segments().to_vec();
+    segments.extend(day.commits().filter_map(|commit| commit.queried().cloned()));
+    let mut is_left = parts_have_site(context, day, site).await?;
+    for segment in &segments {
+        is_left = is_left || has_site(context, segment, site).await?;
+    }
+    if is_left { Err(JobError::HasRows(day.start())) } else { Ok(()) }
+}
+
+/// The name of an erased site stays in its parts, so only events and receipts tell.
+async fn parts_have_site(context: &JobContext, day: &DayHistory, site: &str) -> Result<bool, ObjectError> {
+    for part in day.form().parts_for(Some(site)) {
+        let footer = context.segments().cold_footer(part).await?;
+        if footer.count_events(Some(site)) > 0 {
+            return Ok(true);
+        }
+        let request = ColdRequest::of_facts(Some(site), day.start().buckets());
+        for frame in context.segments().cold_rows(&footer, request).await?.frames {
+            if frame.sites().filter_map(|name| frame.facts(name)).any(|facts| *facts != SiteFacts::default())
+            {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
 async fn parts_without_site(
     context: &JobContext,
     form: &DayForm,
@@ -104,9 +139,6 @@ async fn parts_without_site(
     let parts: Vec<v1::Segment> = form.parts_for(Some(site)).into_iter().cloned().collect();
     let files = ColdFile::open_all(context.segments(), &parts).await?;
     let mut changes = Vec::new();
-    if files.iter().all(|file| file.footer.count_events(Some(site)) == 0) {
-        return Ok(changes);
-    }
     for (part, file) in parts.into_iter().zip(files) {
         let schema = Arc::clone(file.footer.schema());
         let site = site.to_owned();

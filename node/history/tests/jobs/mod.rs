@@ -1,6 +1,7 @@
 //! Jobs that rewrite, check, copy and delete history.
 
 mod compaction;
+mod erase;
 mod event_tables;
 mod forget;
 mod local_days;
