@@ -39,7 +39,7 @@ pub struct PageList {
     start: BucketStart,
     groups: Vec<(Field, String)>,
     hashes: Vec<u64>,
-    /// Minutes since the Unix epoch. Ranges are whole minutes.
+    /// Minutes since the Unix epoch. Ranges are whole minutes. Empty if the query reads no times.
     published: Vec<i32>,
 }
 
@@ -50,6 +50,16 @@ impl PageList {
     /// Starts a list with room for some pages. Groups that it does not name are empty.
     pub fn new(start: BucketStart, groups: Vec<(Field, String)>, pages: usize) -> Self {
         Self { start, groups, hashes: Vec::with_capacity(pages), published: Vec::with_capacity(pages) }
+    }
+
+    /// Returns a complete list. `published` has the [`minute`](Self::minute) of each page, or is empty.
+    pub fn from_columns(
+        start: BucketStart,
+        groups: Vec<(Field, String)>,
+        hashes: Vec<u64>,
+        published: Vec<i32>,
+    ) -> Self {
+        Self { start, groups, hashes, published }
     }
 
     /// Returns a time of publication as a list keeps it.
@@ -71,7 +81,8 @@ impl PageList {
         size_of::<Self>()
             + size_of_val(self.groups.as_slice())
             + groups.sum::<usize>()
-            + self.hashes.capacity() * (size_of::<u64>() + size_of::<i32>())
+            + self.hashes.capacity() * size_of::<u64>()
+            + self.published.capacity() * size_of::<i32>()
     }
 
     fn value(&self, field: &Field) -> &str {
@@ -79,25 +90,25 @@ impl PageList {
     }
 
     fn entries(&self, query: &Query) -> Vec<CountedPage> {
+        let mut pages =
+            Vec::from_iter(self.hashes.iter().map(|&hash| CountedPage::new(hash, PageCount::Pages)));
+        for (site, moves) in query.corrections.all_moves() {
+            let moved = moves.current_hashes(site);
+            for page in &mut pages {
+                page.0 = moved.get(&page.0).copied().unwrap_or(page.0);
+            }
+        }
         let range = query.step_range(query.step_of(self.start.time()));
-        // A list does not tell if a time had a zone. That matters only near the ends of the range.
+        // A list does not tell if a time had a zone. Near the ends of the range a story thus gets both counts, and its facts decide.
         let zone = &query.calendar.timezone;
         let local_range = zone.local_time(range.start)..zone.local_time(range.end);
-        let moved =
-            Vec::from_iter(query.corrections.all_moves().map(|(site, moves)| moves.current_hashes(site)));
-        let entries = self.hashes.iter().zip(&self.published).map(|(&hash, &minute)| {
-            let hash =
-                moved.iter().find_map(|hashes| hashes.get(&(hash & !COUNT_BITS))).copied().unwrap_or(hash);
-            let time =
-                (minute != Self::UNPUBLISHED).then(|| EventTime::from_unix_ms(i64::from(minute) * MINUTE_MS));
-            let count = PageCount::narrowest(time, &range);
-            if count == PageCount::narrowest(time, &local_range) {
-                CountedPage::new(hash, count)
-            } else {
-                CountedPage::disputed(hash)
-            }
-        });
-        entries.collect()
+        let [utc, local] =
+            [range, local_range].map(|range| Self::minute(Some(range.start))..Self::minute(Some(range.end)));
+        for (page, &minute) in pages.iter_mut().zip(&self.published) {
+            let minute = (minute != Self::UNPUBLISHED).then_some(minute);
+            page.0 |= PageCount::narrowest(minute, &utc) as u64 | PageCount::narrowest(minute, &local) as u64;
+        }
+        pages
     }
 }
 
@@ -137,7 +148,12 @@ impl PageSet {
 
     fn insert(&mut self, pages: impl Iterator<Item = CountedPage>) {
         for new in pages {
-            match self.distinct.entry(slot_hash(&new), |known| known.hash() == new.hash(), slot_hash) {
+            let slot = slot_hash(&new);
+            // Most pages are known from an earlier file. A write would keep the next lookups waiting.
+            if self.distinct.find(slot, |known| known.0 == new.0).is_some() {
+                continue;
+            }
+            match self.distinct.entry(slot, |known| known.hash() == new.hash(), slot_hash) {
                 Entry::Occupied(known) => known.into_mut().0 |= new.0,
                 Entry::Vacant(vacant) => {
                     vacant.insert(new);

@@ -11,7 +11,7 @@ use crate::data::frames::cardinality::OTHER;
 use crate::data::frames::dictionary::mix;
 use crate::data::web::canonical::site_name;
 use crate::pages::Fact;
-use crate::query::partial::{PageSet, counted_hash};
+use crate::query::partial::counted_hash;
 use hashbrown::HashTable;
 use std::sync::Arc;
 
@@ -35,9 +35,7 @@ impl StatedValues {
     pub fn new(rows: PageRows<'_>, fact: Fact) -> Self {
         let Some(group) = rows.group(fact.name()) else { return Self::default() };
         let group = &rows.partial.groups[group];
-        let count =
-            (0..rows.partial.len()).map(|row| rows.partial.packed_pages(row).map_or(1, PageSet::len)).sum();
-        let mut pages: HashTable<StatedPage> = HashTable::with_capacity(count);
+        let mut pages: HashTable<StatedPage> = HashTable::with_capacity(rows.max_pages());
         for row in 0..rows.partial.len() {
             let id = group.ids[row];
             // `(other)` hides values, which may differ.

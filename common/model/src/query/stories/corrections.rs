@@ -12,8 +12,7 @@ use crate::data::web::canonical::site_name;
 use crate::pages::{Fact, is_name};
 use crate::query::MAX_FILTER_VALUES;
 use crate::query::partial::counted_hash;
-use hashbrown::HashMap;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use tidemark_proto::v1;
 
 /// Most pages that a query [seeks](crate::query::Query::sought_pages).
@@ -44,9 +43,22 @@ impl Corrections {
     /// Finds the pages that have several values of one of these facts.
     pub fn find(rows: PageRows<'_>, facts: &[Fact]) -> Self {
         let mut corrections = Self::default();
-        for &fact in facts {
-            for hash in differing_pages(rows, fact) {
-                corrections.disputed.entry(hash).or_default().push(fact);
+        let groups = Vec::from_iter(facts.iter().filter_map(|&fact| Some((fact, rows.group(fact.name())?))));
+        let mut pages = Vec::with_capacity(rows.max_pages());
+        for (row, &step) in (0..).zip(&rows.partial.time) {
+            pages.extend(rows.counted_pages(row as usize).map(|page| PageInRow { page, row, step }));
+        }
+        pages.sort_unstable_by_key(|seen| seen.page.hash());
+        for same in pages.chunk_by_mut(|a, b| a.page.hash() == b.page.hash()) {
+            for &(fact, group) in &groups {
+                let differs = if fact == Fact::PublishedAt {
+                    times_differ(same)
+                } else {
+                    names_differ(same, rows, group)
+                };
+                if differs {
+                    corrections.disputed.entry(same[0].page.hash()).or_default().push(fact);
+                }
             }
         }
         corrections.with_names(rows)
@@ -112,29 +124,22 @@ pub fn find_names(rows: PageRows<'_>, hashes: &[u64]) -> PageNames {
     names
 }
 
-/// Returns the pages whose views differ in a fact. Times differ only if they change a count.
-fn differing_pages(rows: PageRows<'_>, fact: Fact) -> BTreeSet<u64> {
-    let mut differing = BTreeSet::new();
-    let Some(group) = rows.group(fact.name()) else { return differing };
-    let mut first_values = HashMap::new();
-    let mut state = |page: CountedPage, step: u32, value: u32| {
-        if *first_values.entry((page.hash(), step)).or_insert(value) != value {
-            differing.insert(page.hash());
-        }
-    };
-    for row in 0..rows.partial.len() {
-        if fact == Fact::PublishedAt {
-            for page in rows.counted_pages(row) {
-                // A story is new in one step and old in the next.
-                for count in page.story_counts() {
-                    state(page, rows.partial.time[row], count as u32);
-                }
-            }
-        } else if is_name(value(rows.partial, group, row)) {
-            for page in rows.counted_pages(row) {
-                state(page, 0, rows.partial.groups[group].ids[row]);
-            }
-        }
-    }
-    differing
+struct PageInRow {
+    page: CountedPage,
+    row: u32,
+    step: u32,
+}
+
+/// Returns true if the rows of one page have several names in a group.
+fn names_differ(same: &[PageInRow], rows: PageRows<'_>, group: usize) -> bool {
+    let mut names =
+        same.iter().map(|seen| value(rows.partial, group, seen.row as usize)).filter(|name| is_name(name));
+    same.len() > 1 && names.next().is_some_and(|first| names.any(|name| name != first))
+}
+
+/// Returns true if the times of one page give it two counts within a step. Any story is new in one step and old in the next.
+fn times_differ(same: &mut [PageInRow]) -> bool {
+    same.sort_unstable_by_key(|seen| seen.step);
+    same.chunk_by(|a, b| a.step == b.step)
+        .any(|step| CountedPage(step.iter().fold(0, |bits, seen| bits | seen.page.0)).is_disputed())
 }

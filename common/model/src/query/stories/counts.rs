@@ -7,7 +7,6 @@
 
 use super::regroup::{PageRows, value};
 use super::{SITE, URL};
-use crate::data::time::EventTime;
 use crate::data::web::canonical::site_name;
 use crate::pages::{Fact, publication_time_on};
 use crate::query::Statistic;
@@ -58,7 +57,7 @@ impl PageCount {
     }
 
     /// Returns the last of the counts that include a page.
-    pub(crate) fn narrowest(published: Option<EventTime>, range: &Range<EventTime>) -> Self {
+    pub(crate) fn narrowest<T: PartialOrd>(published: Option<T>, range: &Range<T>) -> Self {
         match published {
             None => Self::Pages,
             Some(time) if range.contains(&time) => Self::NewStories,
@@ -76,11 +75,6 @@ impl CountedPage {
         Self((hash & !COUNT_BITS) | count as u64)
     }
 
-    /// Returns a story that may be new or not, so that its facts must decide.
-    pub(crate) const fn disputed(hash: u64) -> Self {
-        Self(hash | COUNT_BITS)
-    }
-
     /// Returns the page's [`counted_hash`].
     pub(crate) const fn hash(self) -> u64 {
         self.0 & !COUNT_BITS
@@ -90,11 +84,9 @@ impl CountedPage {
         (self.0 & COUNT_BITS) >= count as u64
     }
 
-    /// Returns the counts that the page's times of publication give it. They are two if its events disagree.
-    pub(super) fn story_counts(self) -> impl Iterator<Item = PageCount> {
-        [PageCount::Stories, PageCount::NewStories]
-            .into_iter()
-            .filter(move |&count| (self.0 & count as u64) != 0)
+    /// Returns true if the story is new by some of its events, and old by others.
+    pub(super) const fn is_disputed(self) -> bool {
+        self.0 & COUNT_BITS == COUNT_BITS
     }
 }
 
@@ -104,6 +96,11 @@ impl<'a> PageRows<'a> {
         let url = value(self.partial, self.group(URL)?, row);
         let site = self.query.site.only().or_else(|| Some(value(self.partial, self.group(SITE)?, row)))?;
         (!url.is_empty()).then_some((site, url))
+    }
+
+    /// Returns an upper bound on the [counted pages](Self::counted_pages) of all rows.
+    pub(super) fn max_pages(self) -> usize {
+        (0..self.partial.len()).map(|row| 1 + self.partial.packed_pages(row).map_or(0, PageSet::len)).sum()
     }
 
     /// Returns the pages that a row stands for.

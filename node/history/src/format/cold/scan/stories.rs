@@ -2,8 +2,6 @@
 
 use super::{ScanOutput, SiteScan};
 use crate::format::SegmentError;
-use crate::format::cold::footer::Entries;
-use crate::format::cold::numbers::gather;
 use crate::format::cold::plan::NamedField;
 use crate::format::cold::slice::URL;
 use crate::format::cold::stories::{MINUTE, PAGE, VIEWS};
@@ -30,8 +28,9 @@ impl SiteScan<'_, '_> {
         let names = self.section.story_column(stories, column, Some(byline.field))?;
         let pages = self.section.story_column(stories, PAGE, Some(URL))?;
         let views = self.section.story_column(stories, VIEWS, None)?;
-        let minutes = self.story_minutes(stories)?;
-        let hashes = gather(&self.counted_hashes(self.site)?, &pages);
+        let has_times = plan.fields.iter().any(NamedField::is_publication);
+        let minutes = has_times.then(|| self.section.story_column(stories, MINUTE, None)).transpose()?;
+        let hashes = self.counted_hashes(self.site)?;
         let texts = self.section.texts(byline.field)?;
         let passing_names = self.passes(byline.field)?;
         let passing_pages = self.passes(URL)?;
@@ -50,22 +49,17 @@ impl SiteScan<'_, '_> {
             self.add_views(span, byline, name, included.iter().map(|&story| u64::from(views[story])).sum())?;
             let groups =
                 vec![(Field::Site, self.site.to_owned()), (byline.name.clone(), texts.text(name).to_owned())];
-            let mut list = PageList::new(plan.request.spans[span].first, groups, included.len());
-            plan.allowed(output.frames_memory.add(list.bytes()))?;
             // The empty URL is not a page, and neither are files and errors, which have no views.
-            for story in included.into_iter().filter(|&story| pages[story] != 0 && views[story] > 0) {
-                list.push(hashes[story], minutes[story].cast_signed());
-            }
+            included.retain(|&story| pages[story] != 0 && views[story] > 0);
+            let listed = included.iter().map(|&story| hashes[pages[story] as usize]).collect();
+            let published = minutes.as_ref().map_or_else(Vec::new, |minutes| {
+                included.iter().map(|&story| minutes[story].cast_signed()).collect()
+            });
+            let list = PageList::from_columns(plan.request.spans[span].first, groups, listed, published);
+            plan.allowed(output.frames_memory.add(list.bytes()))?;
             output.rows.page_lists.push(list);
         }
         Ok(())
-    }
-
-    fn story_minutes(&mut self, stories: &Entries) -> Result<Vec<u32>, SegmentError> {
-        if self.plan.fields.iter().any(NamedField::is_publication) {
-            return self.section.story_column(stories, MINUTE, None);
-        }
-        Ok(vec![PageList::UNPUBLISHED.cast_unsigned(); stories.range.len()])
     }
 
     /// Adds to the row of a name, which has neither a URL nor a time of publication.

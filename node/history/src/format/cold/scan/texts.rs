@@ -269,6 +269,26 @@ impl SiteScan<'_, '_> {
     }
 
     fn find_pages(&mut self, listed: &[&str], summary: &SummaryPlace) -> Result<KnownTexts, SegmentError> {
+        let mut found =
+            if listed.is_empty() { BTreeMap::new() } else { self.find_unsalted(listed, summary)? };
+        // These come last: salt 0 has the hash of its URL.
+        let (named, names) =
+            if summary.has_salts { self.section.named_pages(summary)? } else { Default::default() };
+        found
+            .extend(named.iter().copied().zip(names.iter()).filter(|(_, page)| unsalted_url(page).is_some()));
+
+        let mut texts = PackedTexts::default();
+        for page in found.values() {
+            texts.push(page);
+        }
+        Ok(KnownTexts::with_positions(Arc::new(found.into_keys().collect()), texts, summary))
+    }
+
+    fn find_unsalted<'p>(
+        &self,
+        listed: &[&'p str],
+        summary: &SummaryPlace,
+    ) -> Result<BTreeMap<u32, &'p str>, SegmentError> {
         let listed = listed.iter().copied().filter(|page| unsalted_url(page).is_none());
         let by_hash: HashMap<u64, &str, RandomState> =
             listed.map(|page| (page_hash(self.site, page), page)).collect();
@@ -284,17 +304,6 @@ impl SiteScan<'_, '_> {
                 found.extend(by_hash.get(&hash).map(|&page| (at, page)));
             }
         }
-        let mut found = BTreeMap::from_iter(found);
-        // These come last: salt 0 has the hash of its URL.
-        let (named, names) =
-            if summary.has_salts { self.section.named_pages(summary)? } else { Default::default() };
-        found
-            .extend(named.iter().copied().zip(names.iter()).filter(|(_, page)| unsalted_url(page).is_some()));
-
-        let mut texts = PackedTexts::default();
-        for page in found.values() {
-            texts.push(page);
-        }
-        Ok(KnownTexts::with_positions(Arc::new(found.into_keys().collect()), texts, summary))
+        Ok(BTreeMap::from_iter(found))
     }
 }
