@@ -5,10 +5,11 @@
 use crate::config::NodeConfig;
 use tidemark_model::data::event::{DEFAULT_ACCEPT_LATE, TimeRules};
 use tidemark_model::data::event_ref::EventRef;
+use tidemark_model::data::schema::{Aggregate, KIND_FIELD, Measure};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::owner::correction::{IMPORTED, import_number};
-use tidemark_model::query::Query;
 use tidemark_model::query::scan::ranges_of;
+use tidemark_model::query::{Predicate, Query};
 use tidemark_proto::encoded::EncodedBatch;
 
 /// Returns the limits for imports: all days that the store keeps, unless the operator has chosen a limit.
@@ -33,7 +34,22 @@ pub(crate) fn is_import(batch: &EncodedBatch) -> bool {
 
 /// Returns the times whose gaps make the answer to a query partial.
 pub(crate) fn ranges_at_risk(query: &Query) -> impl Iterator<Item = (EventTime, EventTime)> {
-    let mut values = query.definitions().filter_map(|measure| measure.aggregate.value());
-    ranges_of(query)
-        .chain(values.any(|value| value.starts_with(IMPORTED)).then_some((EventTime::EPOCH, EventTime::MAX)))
+    let reads_imports = query.definitions().any(counts_imports) && !lists_other_kinds(query);
+    ranges_of(query).chain(reads_imports.then_some((EventTime::EPOCH, EventTime::MAX)))
+}
+
+/// Imported days have no visitor, and only values of their own.
+fn counts_imports(measure: &Measure) -> bool {
+    if measure.aggregate != Aggregate::Count {
+        return measure.aggregate.value().is_some_and(|value| value.starts_with(IMPORTED));
+    }
+    let mut named = measure.event_kind.iter().flat_map(|kinds| kinds.split('|'));
+    measure.counts(IMPORTED) || named.any(|kind| import_number(kind).is_some())
+}
+
+fn lists_other_kinds(query: &Query) -> bool {
+    query.filters.iter().any(|filter| {
+        filter.field.dimension() == Some(KIND_FIELD)
+            && matches!(&filter.predicate, Predicate::In(kinds) if kinds.iter().all(|kind| import_number(kind).is_none()))
+    })
 }

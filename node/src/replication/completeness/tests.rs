@@ -1,10 +1,13 @@
 use super::*;
+use crate::ingest::imported_days::ranges_at_risk;
 use tidemark_model::cluster::acceptance::AcceptanceRules;
 use tidemark_model::cluster::member::{Incarnation, Member, MemberState, View};
 use tidemark_model::cluster::ownership::Ownership;
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::query::Query;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -87,4 +90,44 @@ fn lost_events_of_the_journal_are_missing_until_they_are_given_up() {
     }
     open(std::slice::from_ref(&damage)).give_up(&id("a:damaged-journal"));
     assert_eq!(open(&[damage]).lost_journal(), None, "the journal still has the damaged part");
+}
+
+#[test]
+fn answers_that_count_imported_days_name_the_missing_node_at_any_age() {
+    let data = tempfile::tempdir().unwrap();
+    let open = |now| Completeness::open(data.path(), &id("a"), &[], None, &rules(), now);
+    open(at(0)).confirm(at(10));
+    let completeness = open(at(20));
+    let routing = routing_without_b(&completeness);
+    completeness.observe(routing.may_lack(), true, at(20));
+    let shards: Vec<ShardId> = routing.placement.shards().collect();
+    for (measure, kind, is_partial) in [
+        ("imported_views", None, true),
+        ("imported_visitors", None, true),
+        ("count()", None, true),
+        ("count(*)", None, true),
+        ("count(view|imported-2)", None, true),
+        ("count()", Some("imported-2"), true),
+        ("count()", Some("purchase"), false),
+        ("views", None, false),
+        ("visitors", None, false),
+    ] {
+        let filter = kind.map(|kind| tidemark_proto::v1::Filter {
+            dimension: "kind".to_owned(),
+            r#in: vec![kind.to_owned()],
+            ..Default::default()
+        });
+        let wire = tidemark_proto::v1::Query {
+            site: "a.example".to_owned(),
+            from: at(0).to_string(),
+            to: at(1).to_string(),
+            measures: vec![measure.to_owned()],
+            filters: Vec::from_iter(filter),
+            ..Default::default()
+        };
+        let query = Query::parse(&wire, &Schema::default(), at(20)).unwrap();
+        let gaps =
+            completeness.gaps(&routing, &shards, &Vec::from_iter(ranges_at_risk(&query)), &rules(), at(20));
+        assert_eq!(!gaps.is_empty(), is_partial, "{measure} of {kind:?}");
+    }
 }
