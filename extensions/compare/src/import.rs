@@ -17,6 +17,7 @@ use tidemark_model::data::digits::thousands;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::owner::correction::{IMPORTED_VIEWS, import_kind};
+use tidemark_model::query::corrections::Corrections;
 
 /// Measures that the cluster needs, with their definitions.
 pub(crate) const MEASURES: [(&str, &str); 2] = [
@@ -40,6 +41,8 @@ pub struct Import {
     pub views: u64,
     /// Rows of the export that are outside of these days.
     pub later_rows: usize,
+    /// False if no correction can [hide](Self::check_visible) these days.
+    pub is_corrected: bool,
     /// Changes only after an import was hidden. So two runs of one file at the same time send the same ids, which count once.
     id_prefix: String,
     site: String,
@@ -114,6 +117,7 @@ impl Import {
                 .iter()
                 .filter(|row| row.day.is_some_and(|day| !days.contains(&day)))
                 .count(),
+            is_corrected: earlier.is_corrected,
             site: request.site.clone(),
             product: export.product,
             timezone,
@@ -152,10 +156,26 @@ impl Import {
         Ok(outcome)
     }
 
-    pub(crate) fn has_events_in(&self, times: &Range<EventTime>) -> bool {
-        self.new
-            .iter()
-            .any(|((day, _), _)| times.contains(&EventTime::from_unix_ms(self.noon(*day).as_millisecond())))
+    /// Checks that all events would count under the corrections of their site.
+    ///
+    /// # Errors
+    /// The first page and day that would not, with the remedy.
+    pub fn check_visible(&self, corrections: &Corrections) -> Result<(), String> {
+        for pages in self.new.chunk_by(|((day, _), _), ((next, _), _)| day == next) {
+            let ((day, _), _) = pages[0];
+            let time = EventTime::from_unix_ms(self.noon(day).as_millisecond());
+            for hidden in corrections.hidden().iter().filter(|hidden| hidden.times.contains(&time)) {
+                if let Some(((_, url), _)) =
+                    pages.iter().find(|((_, url), _)| hidden.include_bare(&self.kind, url))
+                {
+                    return Err(format!(
+                        "a correction would leave out {} on {day}: undo it first under Settings, or take such rows out of the export",
+                        quoted(url)
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Noon belongs to the same day in the time zones nearby, if that of the site changes.
@@ -222,6 +242,7 @@ mod tests {
             id_prefix: import_kind(1),
             views: 9,
             later_rows: 0,
+            is_corrected: false,
             site: "example.com".to_owned(),
             product: "CSV",
             timezone: TimeZone::get("Asia/Tokyo").unwrap(),

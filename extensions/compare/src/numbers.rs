@@ -135,6 +135,8 @@ pub(crate) struct EarlierImports {
     pub(crate) last: u32,
     /// The same among those that an owner has left out.
     pub(crate) last_hidden: u32,
+    /// True if a correction hides events of the range, or around it.
+    pub(crate) is_corrected: bool,
     /// Days and pages of the others.
     pub(crate) pages: BTreeSet<(Date, String)>,
 }
@@ -227,7 +229,8 @@ impl Numbers {
         let mut hidden = BTreeSet::new();
         // The export has a moved page under its old address, as it was stored.
         let mut query = v1::Query { uncorrected: true, ..reader.query(range, "", "1d", &measures, &["url"]) };
-        if !counting.facts.corrections.is_empty() {
+        let is_corrected = !counting.facts.corrections.is_empty();
+        if is_corrected {
             if !stored.complete || !counting.complete {
                 return Err(NumbersError::Incomplete);
             }
@@ -244,6 +247,7 @@ impl Numbers {
         let rows = reader.read_complete(query).await?.rows;
         let imported = rows.iter().filter(|row| count(row, 2) > 0 || count(row, 3) > 0);
         Ok(EarlierImports {
+            is_corrected,
             last: kinds(&stored).pop_last().unwrap_or(0),
             last_hidden: hidden.pop_last().unwrap_or(0),
             pages: imported.filter_map(|row| Some((day(row)?, text(row, 1).to_owned()))).collect(),

@@ -7,17 +7,19 @@ use super::show::bad_lines;
 use crate::failure::UsageError;
 use crate::output;
 use anyhow::Context as _;
-use reqwest::Client;
 use reqwest::header::HeaderMap;
+use reqwest::{Client, Url};
 use serde_json::Value;
 use std::time::Duration;
 use tidemark_compare::clusters::ComparedCluster as _;
 use tidemark_compare::import::{Import, check_measures};
 use tidemark_compare::{Export, NumbersError, Request};
 use tidemark_model::data::digits::thousands;
-use tidemark_model::data::time::Clock as _;
+use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::owner::correction::IMPORTED_VIEWS;
+use tidemark_model::query::corrections::Corrections;
 use tidemark_node::clock::SystemClock;
+use tidemark_proto::v1;
 
 /// Attempts for a post that is not accepted.
 const MAX_ATTEMPTS: u32 = 10;
@@ -44,6 +46,12 @@ pub(super) async fn run(options: &CompareOptions, request: &Request, export: &Ex
         credential.add_to(&mut headers);
     }
     let client = client_for(address, headers, ca.as_deref())?;
+    if import.is_corrected {
+        let corrections = read_corrections(&client, address, &request.site).await;
+        let corrections =
+            corrections.with_context(|| format!("cannot read the site's corrections from {address}"))?;
+        import.check_visible(&corrections).map_err(UsageError::new)?;
+    }
     let outcome = import.store(|body| post(&client, address, body)).await?;
 
     let (first, last) = import.range;
@@ -62,6 +70,27 @@ pub(super) async fn run(options: &CompareOptions, request: &Request, export: &Ex
         );
     }
     outcome.rejection().map_or(Ok(()), |rejection| Err(anyhow::Error::msg(rejection)))
+}
+
+/// Returns the corrections of a site that hide events.
+async fn read_corrections(client: &Client, address: &str, site: &str) -> anyhow::Result<Corrections> {
+    let url =
+        Url::parse_with_params(&format!("{}/v1/settings", address.trim_end_matches('/')), [("site", site)])?;
+    let listing: Value =
+        serde_json::from_str(&client.get(url).send().await?.error_for_status()?.text().await?)?;
+    let mut corrections = v1::Corrections::default();
+    for record in listing["records"].as_array().context("the reply has no records")? {
+        let hidden = &record["hidden"];
+        let (Some(from), Some(to)) = (hidden["from"].as_str(), hidden["to"].as_str()) else { continue };
+        corrections.hidden.push(v1::HiddenEvents {
+            site: record["sites"][0].as_str().unwrap_or(site).to_owned(),
+            from_ms: EventTime::parse_rfc3339(from)?.as_unix_ms(),
+            to_ms: EventTime::parse_rfc3339(to)?.as_unix_ms(),
+            filters: serde_json::from_value(hidden["filters"].clone())?,
+            amount: hidden["amount"].as_u64(),
+        });
+    }
+    Corrections::parse(corrections).map_err(anyhow::Error::msg)
 }
 
 async fn post(client: &Client, address: &str, body: String) -> anyhow::Result<Value> {

@@ -13,7 +13,8 @@ pub use moves::Moves;
 
 use super::scan::ranges_of;
 use super::urls::has_own_pages;
-use super::{Field, Filter, Predicate, Query, SiteSelection, StoredUrls, UrlPredicate};
+use super::{Field, Filter, Predicate, Query, QueryError, SiteSelection, StoredUrls, UrlPredicate};
+use crate::data::schema::{KIND_FIELD, Schema};
 use crate::data::time::EventTime;
 use crate::data::web::canonical::{KeepParams, is_same_site, site_name};
 use prost::Message as _;
@@ -62,6 +63,19 @@ impl HiddenEvents {
     /// Returns true if they are all events of their period.
     pub fn are_all(&self) -> bool {
         self.filters.is_empty() && self.amount.is_none()
+    }
+
+    /// Returns true if they include an event of their period that has neither dimensions nor an amount.
+    pub fn include_bare(&self, kind: &str, url: &str) -> bool {
+        self.amount.unwrap_or(0) == 0
+            && self.filters.iter().all(|Filter { field, predicate }| {
+                let value = match field.dimension() {
+                    None => url,
+                    Some(KIND_FIELD) => kind,
+                    Some(_) => "",
+                };
+                predicate.passes_on(&self.site, value)
+            })
     }
 
     /// Returns the dimensions by which stored rows must be divided to tell them from the others.
@@ -199,7 +213,34 @@ impl MovedPredicate {
     }
 }
 
+/// Takes out the filter by which a coordinator leaves out removed sites. It follows those of the user, and so is beyond their limits.
+pub fn take_removed_sites(filters: &mut Vec<v1::Filter>) -> Option<Predicate> {
+    let filter = filters.last().filter(|filter| excludes_sites(filter))?;
+    let predicate = Predicate::parse(filter).ok()?.for_field(&Field::Site);
+    filters.pop();
+    Some(predicate)
+}
+
+fn excludes_sites(filter: &v1::Filter) -> bool {
+    filter.dimension == Field::Site.name() && !filter.not_in.is_empty()
+}
+
 impl Query {
+    /// Parses the query of a coordinator, which may have a [further filter](take_removed_sites).
+    ///
+    /// # Errors
+    /// As [`parse`](Self::parse).
+    pub fn parse_on_node(wire: &v1::Query, schema: &Schema, now: EventTime) -> Result<Self, QueryError> {
+        if !wire.filters.last().is_some_and(excludes_sites) {
+            return Self::parse(wire, schema, now);
+        }
+        let mut wire = wire.clone();
+        let removed = take_removed_sites(&mut wire.filters);
+        let mut query = Self::parse(&wire, schema, now)?;
+        query.filters.extend(removed.map(|predicate| Filter { field: Field::Site, predicate }));
+        Ok(query)
+    }
+
     /// Returns true if the query groups or filters by pages.
     pub fn names_pages(&self) -> bool {
         self.group_by.iter().chain(self.filters.iter().map(|filter| &filter.field)).any(has_own_pages)

@@ -1,6 +1,6 @@
 //! `POST /v1/imports?site=...`: an owner uploads the days before the site's first view.
 
-use super::{ATTEMPTS, BUSY_RETRY, MAX_PAUSE, Source, parse, receive};
+use super::{ATTEMPTS, BUSY_RETRY, MAX_COMPARISONS, MAX_PAUSE, Source, parse, receive};
 use crate::import::{Import, check_measures};
 use crate::{NumbersError, Request};
 use axum::Json;
@@ -15,9 +15,8 @@ use tidemark_server::access::{Caller, Requirement};
 use tidemark_server::request_body::RequestBody;
 use tidemark_server::routes::Shape::{self, Integer, List, Object, Text};
 use tidemark_server::routes::{Content, Field, Route, Routes};
-use tidemark_server::work::budget::Budget;
-use tokio::sync::Mutex;
-use tokio::time::{sleep, timeout};
+use tidemark_server::work::budget::{Budget, Owner, Reservation, Share};
+use tokio::time::sleep;
 use tonic::Code;
 
 /// Pages and days of earlier imports in the same range: about those of the largest upload.
@@ -46,7 +45,7 @@ struct Imports {
     api: CoordinatorApi,
     permits: Budget,
     /// An import that began during another one of the same file would give the rest another kind.
-    running: Mutex<()>,
+    running: Budget,
 }
 
 pub(super) fn routes(api: &CoordinatorApi, permits: Budget) -> Routes {
@@ -59,7 +58,7 @@ pub(super) fn routes(api: &CoordinatorApi, permits: Budget) -> Routes {
     Routes::default().route(route, post).with_state(Arc::new(Imports {
         api: api.clone(),
         permits,
-        running: Mutex::default(),
+        running: Budget::new(MAX_COMPARISONS),
     }))
 }
 
@@ -78,14 +77,7 @@ async fn post(
     }
     check_measures(|name| api.schema().measure(name).is_some()).map_err(ApiError::invalid)?;
     let (export, _held) = receive(api, permits, &caller, &site, body).await?;
-    let busy = |_| {
-        ApiError::of(
-            Code::ResourceExhausted,
-            "another import is running: retry in a moment",
-            Some(BUSY_RETRY),
-        )
-    };
-    let _running = timeout(BUSY_RETRY, running.lock()).await.map_err(busy)?;
+    let _running = begin(running, &site)?;
     let import = Import::plan(&Source { api, caller: &caller }, &request, &export, api.now()).await.map_err(
         |error| match error {
             NumbersError::Failed(error) => error,
@@ -94,10 +86,9 @@ async fn post(
         },
     )?;
     let corrections = api.settings().unwrap_or_default().corrections(&site);
-    if corrections.hidden().iter().any(|hidden| hidden.are_all() && import.has_events_in(&hidden.times)) {
-        let message = "a correction leaves out all events of some of these days: undo it first";
-        return Err(ApiError::of(Code::FailedPrecondition, message, None));
-    }
+    import
+        .check_visible(&corrections)
+        .map_err(|message| ApiError::of(Code::FailedPrecondition, message, None))?;
     let outcome = import.store(|body| post_events(api, body)).await?;
     let problems = Value::from_iter(
         export.problems.iter().map(|problem| json!({ "line": problem.line, "reason": problem.reason })),
@@ -109,6 +100,17 @@ async fn post(
     })))
 }
 
+/// Admits one import for each site: the smallest share is rounded up to that.
+fn begin(running: &Budget, site: &str) -> Result<Reservation, ApiError> {
+    running.reserve(&Owner::default().and("site", site, Share::sixteenths(1)), 1).map_err(|_| {
+        ApiError::of(
+            Code::ResourceExhausted,
+            "another import of this site is running: retry in a moment",
+            Some(BUSY_RETRY),
+        )
+    })
+}
+
 async fn post_events(api: &CoordinatorApi, body: String) -> Result<Value, ApiError> {
     for _ in 1..ATTEMPTS {
         match api.post_events(body.clone()).await {
@@ -117,4 +119,19 @@ async fn post_events(api: &CoordinatorApi, body: String) -> Result<Value, ApiErr
         }
     }
     api.post_events(body).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_import_excludes_only_those_of_its_site() {
+        let running = Budget::new(MAX_COMPARISONS);
+        let first = begin(&running, "a.example").unwrap();
+        assert!(begin(&running, "a.example").is_err());
+        assert!(begin(&running, "b.example").is_ok());
+        drop(first);
+        assert!(begin(&running, "a.example").is_ok());
+    }
 }
