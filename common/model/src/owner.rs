@@ -147,7 +147,7 @@ impl Settings {
                 Some(Content::Correction(correction)) => {
                     for site in [only_site(record), ALL_SITES] {
                         let (wire, records) = by_site.entry(site).or_default();
-                        wire.hidden.extend(correction.hidden.clone());
+                        wire.hidden.extend_from_slice(&correction.hidden);
                         wire.moves.extend_from_slice(&correction.moves);
                         records.push(position);
                     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::access::caller::{LinkFilter, LinkGrant};
-use tidemark_server::access::token::TokenHash;
+use tidemark_server::access::token::hash_secret;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -52,11 +52,6 @@ struct Listing {
     confirmed_at: Option<Instant>,
     /// Links by the hash of their secret.
     grants: BTreeMap<String, Arc<LinkGrant>>,
-}
-
-/// Returns the form in which a secret is stored.
-pub(crate) fn hash_secret(secret: &str) -> String {
-    TokenHash::of(secret).to_hex()
 }
 
 impl SharedLinks {

@@ -26,7 +26,7 @@ pub fn hide(site: &str, times: Range<EventTime>, values: &[(&str, &str)], amount
     Content::Correction(v1::Correction {
         summary: "Left out".to_owned(),
         reason: "spam".to_owned(),
-        hidden: Some(hidden),
+        hidden: vec![hidden],
         moves: Vec::new(),
     })
 }

@@ -13,9 +13,11 @@ use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, run};
 use tidemark_tests::http::{plain_client, until_ready};
-use tidemark_tests::traffic::history_support::DAY;
+use tidemark_tests::traffic::history_support::{DAY, MINUTE};
 
 pub(super) const SHOP: &str = "shop.example";
+const CORRECTIONS: &str = "/v1/settings/corrections";
+const FIREFOX: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:130.0) Gecko/20100101 Firefox/130.0";
 
 /// Browser of a person, at one server.
 #[derive(Clone)]
@@ -33,12 +35,7 @@ impl Browser {
     async fn send(&self, method: Method, path: &str, body: impl ToString) -> Response {
         let request =
             self.client.request(method, format!("{}{path}", self.server)).header("cookie", &self.cookie);
-        request
-            .header("user-agent", "Mozilla/5.0 (X11; Linux x86_64; rv:130.0) Gecko/20100101 Firefox/130.0")
-            .body(body.to_string())
-            .send()
-            .await
-            .unwrap()
+        request.header("user-agent", FIREFOX).body(body.to_string()).send().await.unwrap()
     }
 
     async fn status(&self, path: &str) -> u16 {
@@ -162,6 +159,108 @@ async fn nobody_grants_more_than_they_have() {
     until("both sales count", async || owner.total("revenue_cents").await == 200).await;
 }
 
+/// Shop whose events have one time, so that no test depends on the end of a bucket.
+struct Shop {
+    server: OneServer,
+    token: Value,
+    time: String,
+}
+
+impl Shop {
+    async fn open() -> Self {
+        let server = OneServer::start().await;
+        let token = server.owner.post("/v1/settings/tokens", json!({"site": SHOP, "name": "Till"})).await;
+        Self { server, token, time: SystemClock.now().minus(10 * MINUTE).to_string() }
+    }
+
+    /// Posts with the token.
+    async fn post(&self, kind: &str, id: &str, url: &str, cents: u32) {
+        let Browser { client, server, .. } = &self.server.owner;
+        let mut event = sale(kind, id, url, cents);
+        event["time"] = json!(self.time);
+        let request =
+            client.post(format!("{server}/v1/events")).bearer_auth(self.token["secret"].as_str().unwrap());
+        request
+            .json(&json!({"site": SHOP, "events": [event]}))
+            .send()
+            .await
+            .unwrap()
+            .error_for_status()
+            .unwrap();
+    }
+
+    /// Returns the request that hides a purchase on a page.
+    async fn hiding(&self, url: &str) -> Value {
+        let listing = self
+            .server
+            .owner
+            .get(&format!("/v1/events?site={SHOP}&filter=kind=purchase&filter=url={url}"))
+            .await;
+        let order = &listing["events"][0];
+        json!({"site": SHOP, "reason": "Test", "order": {"id": order["id"], "time": order["time"]}})
+    }
+}
+
+fn sale(kind: &str, id: &str, url: &str, cents: u32) -> Value {
+    json!({"kind": kind, "id": id, "url": url, "order": true, "values": {"revenue_cents": cents}, "dimensions": {"currency": "EUR"}})
+}
+
+#[tokio::test]
+async fn an_order_is_hidden_with_the_amount_that_replaced_its_own() {
+    let shop = Shop::open().await;
+    let owner = &shop.server.owner;
+    let sales = json!({"site": SHOP, "events": [sale("purchase", "test", "/test", 100), sale("purchase", "real", "/real", 200)]});
+    let from_page = async || {
+        let request = owner.client.post(format!("{}/r/v1/collect", owner.server));
+        request
+            .header("origin", format!("https://{SHOP}"))
+            .header("user-agent", FIREFOX)
+            .json(&sales)
+            .send()
+            .await
+            .unwrap()
+    };
+    until("the edge knows the site", async || from_page().await.status().is_success()).await;
+    until("both count", async || owner.total("revenue_cents").await == 300).await;
+    shop.post("purchase", "test", "/checkout", 99_900).await;
+    shop.post("purchase", "real", "/checkout", 4_400).await;
+    assert_eq!(owner.total("revenue_cents").await, 104_300);
+
+    let hidden = owner.post(CORRECTIONS, shop.hiding("/test").await).await;
+    assert_eq!([&hidden["events"], &hidden["equalOrders"], &hidden["laterRefunds"]], [3, 0, 0]);
+    assert_eq!(hidden["revenue"], json!([{"currency": "EUR", "cents": 99_900}]));
+    assert_eq!(owner.total("revenue_cents").await, 4_400);
+    assert_eq!(owner.delete(&hidden).await, 204);
+    assert_eq!(owner.total("revenue_cents").await, 104_300);
+}
+
+#[tokio::test]
+async fn hiding_an_order_changes_no_other_one_in_silence() {
+    let shop = Shop::open().await;
+    let owner = &shop.server.owner;
+    for (id, url, cents) in
+        [("a", "/equal", 100), ("b", "/equal", 20), ("c", "/c", 5_000), ("d", "/d", 5_000)]
+    {
+        shop.post("purchase", id, url, 0).await;
+        shop.post("purchase", id, "/checkout", cents).await;
+    }
+    shop.post("refund", "r", "/checkout", 3).await;
+    let mut request = shop.hiding("/equal").await;
+    request["preview"] = true.into();
+    let preview = json!({"events": 4, "equalOrders": 1, "laterRefunds": 1, "revenue": [{"currency": "EUR", "cents": 120}]});
+    assert_eq!(owner.post(CORRECTIONS, request).await, preview);
+
+    for id in 0..101 {
+        shop.post("purchase", &format!("m{id}"), "/many", 0).await;
+    }
+    for (url, reason) in [("/c", "another order"), ("/many", "too many")] {
+        let refusal =
+            owner.send(Method::POST, CORRECTIONS, shop.hiding(url).await).await.text().await.unwrap();
+        assert!(refusal.contains(reason) && refusal.contains("send a refund"), "{refusal}");
+    }
+    assert_eq!(owner.total("revenue_cents").await, 10_117);
+}
+
 #[tokio::test]
 async fn a_corrected_file_replaces_an_import_and_no_day_counts_twice() {
     let server = OneServer::start().await;
@@ -178,19 +277,13 @@ async fn a_corrected_file_replaces_an_import_and_no_day_counts_twice() {
     let first = import(9_000).await;
     assert_eq!([&first["stored"], &first["laterRows"], &first["problems"][0]["line"]], [1, 1, 3], "{first}");
     owner
-        .post(
-            "/v1/settings/corrections",
-            json!({"site": SHOP, "reason": "Renamed", "page": {"from": "/a", "to": "/c"}}),
-        )
+        .post(CORRECTIONS, json!({"site": SHOP, "reason": "Renamed", "page": {"from": "/a", "to": "/c"}}))
         .await;
     assert_eq!(import(90).await["known"], 1);
     assert_eq!([owner.total("imported_views").await, owner.total("views").await], [9_000, 0]);
 
     let period = owner
-        .post(
-            "/v1/settings/corrections",
-            json!({"site": SHOP, "reason": "All", "events": {"from": "-30d", "to": "now"}}),
-        )
+        .post(CORRECTIONS, json!({"site": SHOP, "reason": "All", "events": {"from": "-30d", "to": "now"}}))
         .await;
     let unseen = owner
         .send(Method::POST, &format!("/v1/imports?site={SHOP}"), format!("date,page,views\n{day},/a,1\n"))
@@ -200,9 +293,7 @@ async fn a_corrected_file_replaces_an_import_and_no_day_counts_twice() {
 
     let events =
         json!({"from": "-30d", "to": "now", "filters": [{"dimension": "kind", "in": [first["kind"]]}]});
-    let hidden = owner
-        .post("/v1/settings/corrections", json!({"site": SHOP, "reason": "Typo", "events": events}))
-        .await;
+    let hidden = owner.post(CORRECTIONS, json!({"site": SHOP, "reason": "Typo", "events": events})).await;
     assert_eq!(hidden["events"], 1);
     assert_eq!(import(90).await["stored"], 1);
     assert_ne!(owner.delete(&hidden).await, 204, "the day would count twice");
@@ -239,10 +330,7 @@ async fn records_survive_two_coordinators_an_outage_and_a_backup() {
         .await;
     let shared = format!("/{}v1/query?site={SHOP}", link["path"].as_str().unwrap().trim_start_matches('/'));
     second
-        .post(
-            "/v1/settings/corrections",
-            json!({"site": SHOP, "reason": "Private", "page": {"from": "/a", "to": "/b"}}),
-        )
+        .post(CORRECTIONS, json!({"site": SHOP, "reason": "Private", "page": {"from": "/a", "to": "/b"}}))
         .await;
     let named = second.get(&format!("{shared}&groupBy=url")).await["facts"]["corrections"].to_string();
     assert!(named.contains("moved") && !named.contains("Private"), "{named}");

@@ -16,7 +16,7 @@ use tidemark_history::settings;
 use tidemark_model::data::time::Clock as _;
 use tidemark_model::owner::change::invite_owner;
 use tidemark_node::clock::SystemClock;
-use tidemark_server::access::token::TokenHash;
+use tidemark_server::access::token::{hash_secret, new_secret};
 
 /// Options of `tidemark owner`.
 #[derive(Clone, Debug, Args)]
@@ -43,8 +43,8 @@ pub(crate) async fn run(options: &OwnerOptions) -> anyhow::Result<()> {
 /// Stores an invitation, and prints its link.
 pub(crate) async fn invite(location: &StoreSettings, dashboard: &Url) -> anyhow::Result<()> {
     let (store, ..) = super::open(location, None).await?;
-    let secret = format!("{:032x}", u128::from_le_bytes(random::bytes()?));
-    let hash = TokenHash::of(&secret).to_hex();
+    let secret = new_secret(random::bytes()?);
+    let hash = hash_secret(&secret);
     let attempt = random::seed()?;
     let id = format!("{attempt:016x}");
     settings::change(&store, attempt, |version| invite_owner(version, &id, &hash, SystemClock.now())).await?;

@@ -60,7 +60,7 @@ fn limit(record: &v1::OwnerRecord) -> (&'static str, usize) {
         Some(Content::Person(_)) => ("people", 500),
         Some(Content::Token(_)) => ("tokens", 20),
         Some(Content::Mail(_)) => ("mails", 10),
-        Some(Content::Correction(correction)) if correction.hidden.is_some() => {
+        Some(Content::Correction(correction)) if !correction.hidden.is_empty() => {
             ("corrections that hide events", 100)
         }
         Some(Content::Correction(_)) => ("moved addresses", 1_000),

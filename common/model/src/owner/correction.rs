@@ -9,6 +9,7 @@ use crate::plan::Plan;
 use crate::query::corrections::{Moves, hidden_times};
 use crate::query::{Field, Predicate, QueryError, StoredUrls, has_own_pages};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 use tidemark_proto::v1;
 
@@ -114,12 +115,20 @@ pub fn hide_event(site: &str, event: &v1::Event, schema: &Schema) -> v1::HiddenE
     }
 }
 
+/// Returns the period from the first of some hidden events to the last.
+pub fn hidden_period(hidden: &[v1::HiddenEvents]) -> Range<EventTime> {
+    let period =
+        hidden.iter().map(hidden_times).reduce(|all, next| all.start.min(next.start)..all.end.max(next.end));
+    period.unwrap_or(EventTime::EPOCH..EventTime::EPOCH)
+}
+
 /// Describes hidden events by their period alone, so that a shared link may show the text.
-pub fn describe_hidden(hidden: &v1::HiddenEvents, calendar: &Calendar) -> String {
+pub fn describe_hidden(hidden: &[v1::HiddenEvents], calendar: &Calendar) -> String {
     let date = |ms| {
         calendar.format(EventTime::from_unix_ms(ms)).chars().take("2026-12-21".len()).collect::<String>()
     };
-    let [first, last] = [hidden.from_ms, hidden.to_ms - 1].map(date);
+    let times = hidden_period(hidden);
+    let [first, last] = [times.start.as_unix_ms(), times.end.as_unix_ms() - 1].map(date);
     let period = if first == last { first } else { format!("{first} to {last}") };
     format!("Some events of {period} are left out")
 }
@@ -205,11 +214,10 @@ impl Settings {
             self.correction_records(query.site.name()).filter(|_| !plan.wire.uncorrected)
         {
             let v1::Correction { summary, reason, hidden, .. } = correction;
-            if let Some(mut times) = hidden.as_ref().map(hidden_times) {
-                if plan.stages.usual.is_some() {
-                    times.end = times.end.plus(USUAL_REACH);
-                }
-                if query.reads_times(&times) {
+            if !hidden.is_empty() {
+                let reach = if plan.stages.usual.is_some() { USUAL_REACH } else { Duration::ZERO };
+                let mut periods = hidden.iter().map(hidden_times);
+                if periods.any(|times| query.reads_times(&(times.start..times.end.plus(reach)))) {
                     applied.push(v1::AppliedCorrection {
                         ids: vec![record.id.clone()],
                         summary: summary.clone(),

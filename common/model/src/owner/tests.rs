@@ -77,7 +77,7 @@ fn a_link_works_once_and_until_it_expires() {
 
 #[test]
 fn one_record_past_a_limit_is_refused_only_on_its_site() {
-    let hiding = v1::Correction { hidden: Some(v1::HiddenEvents::default()), ..v1::Correction::default() };
+    let hiding = v1::Correction { hidden: vec![v1::HiddenEvents::default()], ..v1::Correction::default() };
     let large = v1::Correction { reason: "x".repeat(200 << 10), ..v1::Correction::default() };
     for (content, most) in [
         (Content::Token(v1::SenderToken::default()), 20),

@@ -148,6 +148,16 @@ impl fmt::Debug for TokenHash {
     }
 }
 
+/// Returns the secret of an invitation or a shared link.
+pub fn new_secret(random: [u8; 16]) -> String {
+    format!("{:032x}", u128::from_le_bytes(random))
+}
+
+/// Returns the form in which such a secret is stored.
+pub fn hash_secret(secret: &str) -> String {
+    TokenHash::of(secret).to_hex()
+}
+
 /// Token with its secret. Only [`text`](Self::text) reveals it.
 pub struct Token {
     id: TokenId,

@@ -11,7 +11,6 @@ use super::{AppState, read_body_within};
 use crate::api::extension::{FixedKind, FixedSetting};
 use crate::cluster::notes::exchange_links;
 use crate::cluster::settings;
-use crate::cluster::shared_links::hash_secret;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::{Extension, Json};
@@ -24,7 +23,7 @@ use tidemark_model::owner::change::{self, Author, Refusal};
 use tidemark_model::owner::{self, Content, Role, includes, only_site};
 use tidemark_proto::v1;
 use tidemark_server::access::caller::Sites;
-use tidemark_server::access::token::Token;
+use tidemark_server::access::token::{Token, hash_secret};
 use tidemark_server::access::{Caller, Forbidden, Requirement};
 use tidemark_server::http_error::ApiError;
 use tidemark_server::request_body::RequestBody;
@@ -53,6 +52,12 @@ const ADDED: Shape = Object(
         Field::optional("secret", Text)
             .about("The token, or the end of the link `#join=`. No later reply has it."),
         Field::optional("events", Integer).about("Events that a correction hides."),
+        Field::optional("revenue", List(&Shape::ANY_OBJECT))
+            .about("For an order: the `cents` that it hides, for each `currency`."),
+        Field::optional("equalOrders", Integer)
+            .about("Other orders that are hidden with it, because old days cannot tell them apart."),
+        Field::optional("laterRefunds", Integer)
+            .about("Refunds of the site since the order. They go on counting."),
     ],
 );
 
@@ -224,7 +229,7 @@ async fn delete(
         .iter()
         .find(|record| record.id == id && author.check(&known.version, &record.sites).is_ok());
     match record.and_then(|record| record.content.as_ref()) {
-        Some(Content::Correction(v1::Correction { hidden: Some(hidden), .. })) => {
+        Some(Content::Correction(v1::Correction { hidden, .. })) if !hidden.is_empty() => {
             corrections::check_undo(&app, &caller, hidden).await?
         }
         Some(Content::Person(_)) => {

@@ -7,7 +7,7 @@ mod goals;
 mod notes;
 mod shared_links;
 
-pub(super) use shared_links::{new_secret, random_bytes};
+pub(super) use shared_links::random_bytes;
 
 use super::AppState;
 use super::body::read_body_within;

@@ -56,7 +56,7 @@ impl Correction {
                     r#in: vec![value.to_string()],
                     ..v1::Filter::default()
                 }));
-                correction.hidden = Some(v1::HiddenEvents {
+                correction.hidden.push(v1::HiddenEvents {
                     site,
                     from_ms: times.start,
                     to_ms: times.end,

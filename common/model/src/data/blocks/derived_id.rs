@@ -76,6 +76,11 @@ impl ProducerId {
         Self::derived(VOTES | winner)
     }
 
+    /// Returns true if the blocks of this producer have won a contest.
+    pub(super) const fn has_winners(self) -> bool {
+        self.has_derived_ids() && self.as_u128() as u64 / PRODUCERS == ORDERS / PRODUCERS
+    }
+
     /// Returns true if the blocks of this producer are requests with an idempotency key.
     pub const fn has_keyed_requests(self) -> bool {
         self.has_derived_ids() && (self.as_u128() as u64) < EVENTS_WITH_TIME

@@ -14,6 +14,7 @@
 mod claim;
 mod copy;
 mod id_rule;
+pub mod stored;
 #[cfg(test)]
 mod tests;
 mod vote;

@@ -1,8 +1,9 @@
 //! Searches the events of a block.
 
 use super::{EventCursor, EventField, EventSearch, NewestEvents};
-use crate::data::blocks::block::{BlockId, DecodedBlock};
+use crate::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
 use crate::data::blocks::hot_keys::url_of;
+use crate::data::blocks::order::stored::order_key;
 use crate::data::events::event::GRACE;
 use crate::data::events::event_id::EventId;
 use crate::data::time::{BucketStart, EventTime};
@@ -35,7 +36,16 @@ impl EventSearch {
             if self.continues_at(place) {
                 matched += 1;
                 if newest.admits(time_ms) {
-                    newest.add(place, stored_event(place, block.event(at), block.sealed_at_ms, bucket));
+                    newest.add(
+                        place,
+                        stored_event(
+                            place,
+                            (id.producer, id.seq),
+                            block.event(at),
+                            block.sealed_at_ms,
+                            bucket,
+                        ),
+                    );
                 }
             }
         }
@@ -104,6 +114,7 @@ impl EventSearch {
 /// Returns an event with the facts that its block has.
 pub fn stored_event(
     place: EventCursor,
+    (producer, seq): (ProducerId, u64),
     mut event: v1::Event,
     sealed_at_ms: i64,
     bucket: BucketStart,
@@ -115,6 +126,7 @@ pub fn stored_event(
     let event = v1::Event { site: name.into(), ..event };
     v1::StoredEvent {
         id: place.id.to_string(),
+        order_key: order_key(producer, seq, &event),
         event: Some(event),
         sealed_at_ms,
         late: EventTime::from_unix_ms(sealed_at_ms) > bucket.end().plus(GRACE),

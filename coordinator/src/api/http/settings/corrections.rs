@@ -2,6 +2,8 @@
 //!
 //! The number of events that one hides is the difference between two answers, with it and without it. So the preview cannot disagree with the effect.
 
+mod order;
+
 use super::{Draft, RecordRequest, known_site};
 use crate::admission::{Job, Reader};
 use crate::api::http::AppState;
@@ -10,13 +12,13 @@ use crate::query::{AnswerError, LONG_TIMEOUT};
 use crate::screen::is_lasting;
 use serde::Deserialize;
 use serde_json::json;
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::owner::Content;
 use tidemark_model::owner::correction::{self, IMPORTED};
 use tidemark_model::query::corrections::Corrections;
-use tidemark_model::query::{MAX_LIMIT, kind_filter_name};
+use tidemark_model::query::kind_filter_name;
 use tidemark_proto::v1::{self, value::Kind};
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
@@ -76,7 +78,8 @@ impl RecordRequest for NewCorrection {
             Field::optional("reason", Text).about("One line. Only a preview needs none.").example("Spam"),
             Field::optional("preview", Boolean).about("Only counts the events."),
             Field::optional("events", EVENTS).about("Hides the events of a query."),
-            Field::optional("order", ORDER).about("Hides an event, as `GET /v1/events` lists it."),
+            Field::optional("order", ORDER)
+                .about("Hides an event, as `GET /v1/events` lists it, with its later amounts."),
             Field::optional("page", MOVE),
             Field::optional("host", MOVE),
         ],
@@ -88,21 +91,18 @@ impl RecordRequest for NewCorrection {
         let mut new = v1::Correction { reason, ..v1::Correction::default() };
         let earlier = app.queries.followed().settings.corrections(&site);
         let moves = earlier.moves(&site);
+        let mut reply = json!({});
         match (self.events, self.order, self.page, self.host) {
             (Some(FilteredEvents { from, to, filters }), None, None, None) => {
                 let query = v1::Query { site: site.clone(), from, to, filters, ..counting() };
                 let plan = app.queries.plan(&query, app.queries.now());
-                new.hidden = Some(
+                new.hidden.push(
                     plan.and_then(|plan| correction::hide_matching(&plan, moves))
                         .map_err(AnswerError::from)?,
                 );
             }
             (None, Some(order), None, None) => {
-                new.hidden = Some(correction::hide_event(
-                    &site,
-                    &find_event(app, caller, &site, order).await?,
-                    &app.schema,
-                ));
+                (new.hidden, reply) = Box::pin(order::hide(app, caller, &site, order)).await?;
             }
             (None, None, Some(Move { from, to }), None) => {
                 new.moves = correction::move_page(&site, &from, &to, moves).map_err(AnswerError::from)?;
@@ -114,14 +114,14 @@ impl RecordRequest for NewCorrection {
             }
             _ => return Err(ApiError::invalid("give exactly one of events, order, page and host")),
         }
-        let mut reply = json!({});
-        if let Some(hidden) = &new.hidden {
+        let hidden = &new.hidden;
+        if !hidden.is_empty() {
             new.summary = correction::describe_hidden(hidden, &app.queries.calendar(&site));
-            let events = count_hidden(app, caller, hidden).await?;
+            let events = count_hidden(app, caller, hidden, hidden_so_far(app, &site)).await?;
             // An import may be within another correction, which cannot be undone until this one exists.
             let names_import = hidden
-                .filters
                 .iter()
+                .flat_map(|hidden| &hidden.filters)
                 .flat_map(|filter| &filter.r#in)
                 .any(|kind| correction::import_number(kind).is_some());
             if events == 0 && !self.preview && !names_import {
@@ -140,34 +140,6 @@ impl RecordRequest for NewCorrection {
     }
 }
 
-async fn find_event(
-    app: &AppState,
-    caller: &Caller,
-    site: &str,
-    order: StoredOrder,
-) -> Result<v1::Event, ApiError> {
-    let time = EventTime::parse_rfc3339(&order.time)
-        .map_err(|error| ApiError::invalid_field("order.time", error))?;
-    let request = v1::EventsRequest {
-        site: site.to_owned(),
-        from: time.to_string(),
-        to: time.plus(Duration::from_millis(1)).to_string(),
-        limit: MAX_LIMIT as u32,
-        ..v1::EventsRequest::default()
-    };
-    // The caller owns the site, and so sees its events.
-    debug_assert!(caller.sees_events(Some(site)));
-    let found = app.queries.find_events(&app.queries.check_search(&request, &Caller::Member)?, None).await?;
-    let event =
-        found.value.events.into_iter().find(|stored| stored.id == order.id).and_then(|stored| stored.event);
-    event.ok_or_else(|| {
-        ApiError::invalid_field(
-            "order",
-            "was not found: give the id and the time that /v1/events lists for it",
-        )
-    })
-}
-
 fn count(row: &v1::Row) -> u64 {
     if let Some(v1::Value { kind: Some(Kind::Integer(count)) }) = row.values.last() { *count } else { 0 }
 }
@@ -176,19 +148,31 @@ fn counting() -> v1::Query {
     v1::Query { measures: vec!["count()".to_owned()], ..v1::Query::default() }
 }
 
+fn in_period(site: &str, times: &Range<EventTime>, query: v1::Query) -> v1::Query {
+    v1::Query { site: site.to_owned(), from: times.start.to_string(), to: times.end.to_string(), ..query }
+}
+
+fn unreadable() -> ApiError {
+    ApiError::of(
+        Code::Unavailable,
+        "some events of the period cannot be read at the moment: retry later",
+        None,
+    )
+}
+
 /// Answers a query for the period of some hidden events: with the site's other corrections, and with these too.
 async fn without_and_with(
     app: &AppState,
     caller: &Caller,
-    hidden: &v1::HiddenEvents,
+    hidden: &[v1::HiddenEvents],
     others: Vec<v1::HiddenEvents>,
     query: v1::Query,
 ) -> Result<[v1::Answer; 2], ApiError> {
-    let [from, to] = [hidden.from_ms, hidden.to_ms].map(|ms| EventTime::from_unix_ms(ms).to_string());
-    let query = v1::Query { site: hidden.site.clone(), from, to, ..query };
-    let job = app.queries.admit_for(&Reader::new(&hidden.site, caller))?;
+    let site = &hidden[0].site;
+    let query = in_period(site, &correction::hidden_period(hidden), query);
+    let job = app.queries.admit_for(&Reader::new(site, caller))?;
     app.screens.share_snapshot(&job);
-    let all = others.iter().chain([hidden]).cloned().collect();
+    let all = others.iter().chain(hidden).cloned().collect();
     let (without, with) =
         tokio::try_join!(answer_hiding(app, &job, &query, others), answer_hiding(app, &job, &query, all))?;
     Ok([without, with])
@@ -205,11 +189,7 @@ async fn answer_hiding(
         Corrections::parse(v1::Corrections { hidden, moves: Vec::new() }).map_err(ApiError::invalid)?;
     let answer: v1::Answer = app.queries.answer_plain(job, &plan, LONG_TIMEOUT).await?.value;
     if !answer.facts.as_ref().is_some_and(is_lasting) {
-        return Err(ApiError::of(
-            Code::Unavailable,
-            "some events of the period cannot be read at the moment: retry later",
-            None,
-        ));
+        return Err(unreadable());
     }
     Ok(answer)
 }
@@ -219,12 +199,17 @@ fn hidden_so_far(app: &AppState, site: &str) -> Vec<v1::HiddenEvents> {
         .followed()
         .settings
         .correction_records(site)
-        .filter_map(|(_, correction)| correction.hidden.clone())
+        .flat_map(|(_, correction)| correction.hidden.clone())
         .collect()
 }
 
-async fn count_hidden(app: &AppState, caller: &Caller, hidden: &v1::HiddenEvents) -> Result<u64, ApiError> {
-    let answers = without_and_with(app, caller, hidden, hidden_so_far(app, &hidden.site), counting()).await?;
+async fn count_hidden(
+    app: &AppState,
+    caller: &Caller,
+    hidden: &[v1::HiddenEvents],
+    others: Vec<v1::HiddenEvents>,
+) -> Result<u64, ApiError> {
+    let answers = without_and_with(app, caller, hidden, others, counting()).await?;
     if let Some(gap) = answers.iter().flat_map(|answer| &answer.facts).find_map(|facts| facts.missing.first())
     {
         return Err(ApiError::invalid(format!(
@@ -240,10 +225,10 @@ async fn count_hidden(app: &AppState, caller: &Caller, hidden: &v1::HiddenEvents
 pub(super) async fn check_undo(
     app: &AppState,
     caller: &Caller,
-    hidden: &v1::HiddenEvents,
+    hidden: &[v1::HiddenEvents],
 ) -> Result<(), ApiError> {
-    let mut others = hidden_so_far(app, &hidden.site);
-    others.retain(|other| other != hidden);
+    let mut others = hidden_so_far(app, &hidden[0].site);
+    others.retain(|other| !hidden.contains(other));
     let imported = v1::Filter {
         dimension: kind_filter_name(&app.schema).to_owned(),
         prefix: Some(IMPORTED.to_owned()),

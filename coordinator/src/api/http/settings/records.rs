@@ -3,8 +3,7 @@
 use super::{Draft, RecordRequest, known_site, new_token, owned_site};
 use crate::api::extension::FixedKind;
 use crate::api::http::AppState;
-use crate::api::http::site_records::{new_secret, short_line};
-use crate::cluster::shared_links::hash_secret;
+use crate::api::http::site_records::{random_bytes, short_line};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -15,6 +14,7 @@ use tidemark_model::owner::change::{ERASE_AFTER, INVITATION_LIFETIME, is_invited
 use tidemark_model::owner::{self, Content, Role};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
+use tidemark_server::access::token::{hash_secret, new_secret};
 use tidemark_server::http_error::ApiError;
 use tidemark_server::routes::Shape::{Choice, Object, Text};
 use tidemark_server::routes::{Field, Shape};
@@ -161,7 +161,7 @@ impl RecordRequest for NewPerson {
         {
             return Err(ApiError::invalid_field("id", "is not that of a person: leave it out for a new one"));
         }
-        let secret = new_secret()?;
+        let secret = new_secret(random_bytes()?);
         let person = v1::Person {
             name: short_line("name", "name", &self.name)?,
             role: self.role.to_string(),
@@ -283,7 +283,7 @@ pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
         Some(Content::Mail(mail)) => json!({ "interval": mail.interval, "to": mail.to }),
         Some(Content::Correction(v1::Correction { reason, summary, hidden, .. })) => json!({
             "reason": reason, "summary": summary,
-            "hidden": hidden.as_ref().map(|hidden| json!({
+            "hidden": hidden.first().map(|hidden| json!({
                 "from": time(hidden.from_ms), "to": time(hidden.to_ms), "filters": hidden.filters, "amount": hidden.amount,
             })),
         }),

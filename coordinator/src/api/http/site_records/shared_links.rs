@@ -3,7 +3,6 @@
 use super::{AppState, MAX_CHARACTERS, NewRecord, short_line};
 use crate::api::http::link_gateway::PREFIX;
 use crate::cluster::notes::exchange_links;
-use crate::cluster::shared_links::hash_secret;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidemark_model::data::excerpt::quoted;
@@ -11,6 +10,7 @@ use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
+use tidemark_server::access::token::{hash_secret, new_secret};
 use tidemark_server::http_error::ApiError;
 use tidemark_server::routes::Shape::{List, Object, Text};
 use tidemark_server::routes::{Field, Shape};
@@ -109,7 +109,7 @@ impl NewRecord for NewLink {
         add: Option<Self::Checked>,
         delete: Option<String>,
     ) -> Result<Value, ApiError> {
-        let secret = add.as_ref().map(|_| new_secret()).transpose()?.unwrap_or_default();
+        let secret = add.as_ref().map(|_| random_bytes().map(new_secret)).transpose()?.unwrap_or_default();
         let hash = hash_secret(&secret);
         let by = caller.holder();
         let maker = by.unwrap_or_default().chars().take(MAX_CHARACTERS).collect();
@@ -139,10 +139,6 @@ pub(crate) fn random_bytes<const COUNT: usize>() -> Result<[u8; COUNT], ApiError
     let mut random = [0; COUNT];
     getrandom::fill(&mut random).map_err(|error| ApiError::of(Code::Internal, error, None))?;
     Ok(random)
-}
-
-pub(crate) fn new_secret() -> Result<String, ApiError> {
-    Ok(format!("{:032x}", u128::from_le_bytes(random_bytes()?)))
 }
 
 /// Returns the origin of a page.

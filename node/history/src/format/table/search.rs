@@ -149,12 +149,15 @@ impl RawSearch<'_> {
         let table = flat.into_blocks()?;
         let mut places = rows.values();
         let mut decoded = DecodedBlock::default();
-        for block in table.to_blocks(schema)? {
+        for (block, head) in table.to_blocks(schema)?.into_iter().zip(&table.blocks) {
             decoded.read(&block, self.shards).map_err(|error| error.to_string())?;
             for (event, &(place, (bucket, commit))) in decoded.to_events().into_iter().zip(places.by_ref()) {
                 newest.add(
                     place,
-                    v1::StoredEvent { commit, ..stored_event(place, event, block.sealed_at_ms, bucket) },
+                    v1::StoredEvent {
+                        commit,
+                        ..stored_event(place, (head.producer, head.seq), event, block.sealed_at_ms, bucket)
+                    },
                 );
             }
         }

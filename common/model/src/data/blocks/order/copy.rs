@@ -1,6 +1,7 @@
 //! The way of one copy of an order, from its block to its outcome. The node reads and writes; this file decides.
 
 use super::claim::{Claim, Contest, Detail, Fate, HASHED_CENTS, Origin, bucket_bits};
+use super::stored::amount_kinds;
 use super::vote::{RowNote, Tally, Vote, tally};
 use super::{Amount, CURRENCY, IdRule, cents, order_hash, record_block, set_cents};
 use crate::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
@@ -8,7 +9,7 @@ use crate::data::blocks::coverage::Coverage;
 use crate::data::blocks::derived_id::DerivedId;
 use crate::data::blocks::sharding::{ShardCount, ShardId, page_hash};
 use crate::data::blocks::split::columns_for_events;
-use crate::data::events::refund::{amount_kind, is_refund};
+use crate::data::events::refund::is_refund;
 use crate::data::schema::REVENUE;
 use crate::data::time::EventTime;
 use crate::data::web::canonical::{self, MAX_URL_BYTES};
@@ -390,15 +391,15 @@ impl OrderCopy {
 
     /// Returns the events that the winner of this contest adds.
     fn winning_events(&self, mut event: v1::Event) -> Vec<v1::Event> {
+        let [amount_kind, reversal_kind] = amount_kinds(&self.kind());
         if matches!(self.contest, Contest::Amount | Contest::Correction { .. }) {
-            event.kind = amount_kind(&self.kind()).into();
+            event.kind = amount_kind.into();
             event.values.retain(|entry| entry.key == REVENUE);
         }
         let Contest::Correction { cents: cents @ 1.., has_currency } = self.contest else {
             return vec![event];
         };
-        let mut reversal =
-            v1::Event { kind: amount_kind(&format!("refund:{}", self.kind())).into(), ..event.clone() };
+        let mut reversal = v1::Event { kind: reversal_kind.into(), ..event.clone() };
         set_cents(&mut reversal, cents.into());
         reversal.dimensions.retain(|entry| has_currency || entry.key != CURRENCY);
         vec![event, reversal]
