@@ -14,7 +14,7 @@ use std::{env, fs, io};
 const CODEC: &str = "crate::codec::FastCodec";
 /// Folder of the generated servers, in the build's output folder.
 const SERVERS: &str = "servers";
-const QUERY_TYPES: [&str; 5] = ["Query", "Filter", "RowsOf", "Screen", "AppliedCorrection"];
+const QUERY_TYPES: [&str; 7] = ["Query", "Filter", "RowsOf", "Screen", "AppliedCorrection", "Why", "Culprit"];
 const FILES: [&str; 16] = [
     "events.proto",
     "query.proto",
@@ -62,6 +62,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ("Filter", "not_suffix"),
         ("Filter", "not_contains"),
         ("Filter", "rows_of"),
+        ("Filter", "contains_any_case"),
     ] {
         let path = format!("tidemark.v1.{message}.{name}");
         config = config.field_attribute(path, format!("#[serde(alias = \"{name}\")]"));
@@ -69,7 +70,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Coordinators up to 0.4.0 refuse the name.
     config = config
         .field_attribute("tidemark.v1.Filter.rows_of", "#[serde(skip_serializing_if = \"Option::is_none\")]");
-    // Those up to 0.5.0 refuse this one.
+    // Those up to 0.5.0 refuse these.
+    config = config.field_attribute(
+        "tidemark.v1.Filter.contains_any_case",
+        "#[serde(skip_serializing_if = \"Option::is_none\")]",
+    );
     config = config.field_attribute(
         "tidemark.v1.Query.uncorrected",
         "#[serde(skip_serializing_if = \"std::ops::Not::not\")]",

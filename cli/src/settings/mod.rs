@@ -128,6 +128,8 @@ impl ClusterSettings {
         SchemaLists {
             dimensions: self.dimensions.clone(),
             measures: self.measures.iter().flat_map(|list| list.0.clone()).collect(),
+            // The default is one list, and a file has one for each measure.
+            has_written_measures: self.measures.len() > 1,
             added_dimensions: self.add_dimensions.clone(),
             added_measures: self.add_measures.iter().flat_map(|list| list.0.clone()).collect(),
         }

@@ -52,10 +52,14 @@ pub(crate) fn line(facts: &v1::Facts) -> String {
     line
 }
 
-/// Formats each correction and hint in one line.
+/// Formats each reason, correction and hint in one line.
 pub(crate) fn hints(facts: &v1::Facts) -> Vec<String> {
     let corrections = facts.corrections.iter().map(|applied| format!("corrected: {}", sentence(applied)));
-    corrections
+    facts
+        .why
+        .iter()
+        .map(|why| format!("why: {}", why.text))
+        .chain(corrections)
         .chain(facts.hints.iter().map(|hint| format!("hint: {hint}")))
         .map(|line| one_line(&line, " ").to_string())
         .collect()

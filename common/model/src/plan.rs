@@ -9,13 +9,21 @@
 //! facts      those by story, which are then added up by author
 //! nodes      count
 //! ```
+//!
+//! [`Plan::new`] takes the stages off from the outside, so that an invalid query is refused before any node is asked:
+//!
+//! 1. Each stage checks its own fields, and leaves a *stand-in*: the same query with only the fields that the next stage knows.
+//! 2. Derived measures are replaced by their inputs: `bounce_rate` becomes `visits` and `continued_visits`.
+//! 3. The rest is parsed into the [`Query`] of the nodes, in which a time like `-24h` is absolute.
+//!
+//! The coordinator's layers run the stages. A live query keeps its plan until its range moves ([`Plan::at`]).
 
 use crate::data::calendar::SiteCalendars;
 use crate::data::schema::Schema;
 use crate::data::time::EventTime;
 use crate::query::derived::DerivedQuery;
-use crate::query::stories::fields;
 use crate::query::stories::goal::GoalQuery;
+use crate::query::stories::{fields, funnel};
 use crate::query::{Query, QueryError, with_site_calendar};
 use crate::usual::{self, Mode};
 use std::sync::Arc;
@@ -60,6 +68,7 @@ impl Plan {
         let mut rest = wire.clone();
         // Otherwise the parser refuses it below.
         if Query::is_within_limits(wire) {
+            funnel::check(wire, schema)?;
             stages.usual = Mode::parse(&wire.versus)?;
             rest = usual::stand_in(&rest, schema)?.unwrap_or(rest);
             stages.goal = GoalQuery::parse(&rest, schema)?;

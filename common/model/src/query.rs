@@ -40,6 +40,7 @@ use crate::data::frames::dictionary::hash_text;
 use crate::data::frames::measure::MeasureColumn;
 use crate::data::schema::{Aggregate, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, Measure, is_ad_hoc};
 pub use crate::data::similar;
+use crate::data::text::contains_any_case;
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use derived::Formula;
 use std::collections::BTreeSet;
@@ -246,6 +247,8 @@ pub enum Predicate {
     Contains(String),
     /// Values that do not contain this text.
     NotContains(String),
+    /// Values that contain this text in upper or lower case.
+    ContainsAnyCase(String),
     /// Part of all values.
     Part(ValuePart),
     /// URLs in all their spellings. [`Predicate::match_urls`] makes it from a condition as it was written.
@@ -294,6 +297,7 @@ impl Predicate {
             Self::NotSuffix(suffix) => !value.ends_with(suffix),
             Self::Contains(text) => value.contains(text),
             Self::NotContains(text) => !value.contains(text),
+            Self::ContainsAnyCase(text) => contains_any_case(value, text),
             Self::Part(part) => part.includes(value),
             Self::Url(urls) => urls.passes(None, value),
             Self::List(list, on_item) => match &**on_item {

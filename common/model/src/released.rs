@@ -13,6 +13,7 @@ use crate::data::frames::frame::Frame;
 use crate::data::frames::rows::FramePart;
 use crate::data::frames::rows::builder::FrameBuilder;
 use crate::data::frames::shard::{ScratchPool, Shard};
+use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, Granularity};
 use crate::data::web::canonical::{self, KeepParams};
 use crate::query::event_search::{EventField, EventSearch};
@@ -44,6 +45,14 @@ pub mod table {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct CardinalityCutoffs;
+
+impl Schema {
+    /// Returns true for a column that follows those of 0.4.0 in exported tables.
+    #[deprecated(note = "use `column_rank`")]
+    pub fn is_appended_column(&self, name: &str) -> bool {
+        self.column_rank(name) > 0
+    }
+}
 
 /// Earlier name of [`FrameBuilder`].
 #[deprecated(note = "use `FrameBuilder`")]
@@ -177,6 +186,7 @@ fn add_url_names(predicate: &mut Predicate, site: &SiteSelection, keep: &KeepPar
         | Predicate::Suffix(text)
         | Predicate::NotSuffix(text)
         | Predicate::Contains(text)
+        | Predicate::ContainsAnyCase(text)
         | Predicate::NotContains(text) => {
             let path = canonical::url(site, text, keep).map(|page| page.url.into_owned());
             // Only whole addresses: any other text may begin or end within an escape or a name.

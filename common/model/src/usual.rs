@@ -21,6 +21,7 @@ pub mod surges;
 #[cfg(test)]
 mod tests;
 mod weeks;
+pub mod why;
 
 pub use columns::{Completeness, Part, STORY_COLUMNS};
 pub use curve::Curve;
@@ -38,6 +39,8 @@ use tidemark_proto::v1;
 
 /// Value of `versus` for the comparison with earlier weeks.
 pub const USUAL: &str = "usual";
+/// The same with the [reason](why) for an unusual total.
+pub const WHY: &str = "usual:why";
 
 const BUCKET: Duration = Duration::from_secs(BUCKET_SECONDS as u64);
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -49,7 +52,7 @@ const LONGEST_TOTAL: Duration = Duration::from_secs(7 * 86_400 + 2 * 3_600);
 /// Form of a comparison with the usual.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// `usual`: the same times of earlier weeks. Young stories in a list of pages are compared by age.
+    /// `usual` and `usual:why`: the same times of earlier weeks. Young stories in a list of pages are compared by age.
     Weeks,
     /// `usual:sum`: the same, with time steps added up.
     Sum,
@@ -69,7 +72,7 @@ impl Mode {
     pub fn parse(versus: &str) -> Result<Option<Self>, QueryError> {
         let Some(form) = versus.strip_prefix(USUAL) else { return Ok(None) };
         let mode = match form {
-            "" => Some(Self::Weeks),
+            "" | ":why" => Some(Self::Weeks),
             ":sum" => Some(Self::Sum),
             ":age" => Some(Self::Age),
             ":previous" => Some(Self::Previous),
@@ -80,7 +83,7 @@ impl Mode {
                 .filter(|length| (HOUR..=WEEK).contains(length))
                 .map(Self::Share),
         };
-        let remedy = "give usual, usual:sum, usual:age, usual:previous, or usual:share:1h to usual:share:7d";
+        let remedy = "give usual, usual:why, usual:sum, usual:age, usual:previous, or usual:share:1h to usual:share:7d";
         mode.map(Some).ok_or_else(|| {
             QueryError::new("versus", format!("{} is not a comparison: {remedy}", quoted(versus)))
         })
@@ -96,6 +99,7 @@ pub fn stand_in(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>,
     let has_groups = !query.group_by.is_empty();
     let measures = JudgedMeasures::new(query, schema);
     let need = match mode {
+        Mode::Weeks if query.versus == WHY && (has_groups || has_steps(query)) => "no groups and no steps",
         Mode::Sum if has_groups || !has_steps(query) || query.granularity == MINUTE_STEPS => {
             "steps of 5m or more, and no groups"
         }

@@ -154,7 +154,7 @@ fn names_of_dimensions_are_limited_in_length_and_number() {
     let mut decoded = DecodedBlock::default();
     decoded.read(&split.blocks[0], shards).unwrap();
     let kept = decoded.to_events().remove(0).dimensions;
-    assert_eq!((kept.len(), kept[0].key.len()), (64 - schema.dimensions().len(), 64));
+    assert_eq!((kept.len(), kept[0].key.len()), (64, 64));
     let dropped = split.ignored.iter().filter(|ignored| ignored.why() == v1::IgnoredWhy::DroppedName);
     assert_eq!(dropped.map(|ignored| ignored.events).sum::<u32>(), 5_002 - kept.len() as u32);
 }

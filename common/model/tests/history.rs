@@ -64,6 +64,7 @@ fn text_of(rows: &SegmentRows) -> String {
             .map(|column| match column {
                 MeasureColumn::Integers(values) => values[row].to_string(),
                 MeasureColumn::Uniques(values) => format!("{:?}", values[row]),
+                MeasureColumn::Moments(..) => unreachable!("no file stores moments"),
                 MeasureColumn::Distributions(values) => {
                     let mut bytes = Vec::new();
                     values[row].encode(&mut bytes);

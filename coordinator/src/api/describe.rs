@@ -61,6 +61,7 @@ fn kind(aggregate: &Aggregate) -> &'static str {
         Aggregate::Unique => "unique",
         Aggregate::Distribution(_) => "distribution",
         Aggregate::Active => "active",
+        Aggregate::Moments(_) => "moments",
     }
 }
 

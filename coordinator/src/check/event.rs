@@ -46,7 +46,7 @@ impl CountedEvent {
         let adds_to = |measure: &&Measure| {
             let has_input = match &measure.aggregate {
                 Aggregate::Count => true,
-                Aggregate::Unique | Aggregate::Active => event.visitor_hash != 0,
+                Aggregate::Unique | Aggregate::Active | Aggregate::Moments(_) => event.visitor_hash != 0,
                 Aggregate::Sum(value) | Aggregate::Distribution(value) => has_value(value),
             };
             has_input && measure.counts(kind)

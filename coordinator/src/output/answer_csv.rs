@@ -13,13 +13,17 @@ use tidemark_proto::v1;
 use v1::value::Kind;
 
 /// Names of a missing value, by dimension.
-const EMPTY: [(&str, &str); 13] = [
+const EMPTY: [(&str, &str); 17] = [
     ("referrer", "Direct, or from this site"),
     ("referrer_url", "Direct, or from this site"),
     ("source", "Direct or unknown"),
     ("campaign", "No campaign"),
     ("visit_source", "Direct or unknown"),
     ("visit_campaign", "No campaign"),
+    ("visit_channel", "Not recorded"),
+    ("visit_medium", "None, or not recorded"),
+    ("visit_content", "None, or not recorded"),
+    ("visit_term", "None, or not recorded"),
     ("visit_entry", "Visit not known"),
     ("visit_story", "No story, or visit not known"),
     ("recent_story", "No story, or not known"),

@@ -174,6 +174,10 @@ struct FactsJson {
     goal: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     corrections: Vec<v1::AppliedCorrection>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    why: Vec<v1::Why>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    five_minute_times: bool,
 }
 
 #[derive(Serialize)]
@@ -235,6 +239,8 @@ impl FactsJson {
             delay_ms: Some(facts.delay_ms).filter(|&ms| ms > 0),
             goal: facts.goal.clone(),
             corrections: facts.corrections.clone(),
+            why: facts.why.clone(),
+            five_minute_times: facts.five_minute_times,
         }
     }
 }

@@ -64,7 +64,10 @@ fn condition(field: &str, predicate: &Predicate) -> String {
     let (not, values) = match predicate.on_item() {
         Predicate::In(values) => ("", list(values)),
         Predicate::NotIn(values) => ("not", list(values)),
-        Predicate::Prefix(text) | Predicate::Suffix(text) | Predicate::Contains(text) => ("", text.clone()),
+        Predicate::Prefix(text)
+        | Predicate::Suffix(text)
+        | Predicate::Contains(text)
+        | Predicate::ContainsAnyCase(text) => ("", text.clone()),
         Predicate::NotPrefix(text) | Predicate::NotSuffix(text) | Predicate::NotContains(text) => {
             ("not", text.clone())
         }

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{EventTime, Granularity};
 use tidemark_model::query::derived::Formula;
+use tidemark_model::query::stories::funnel::LOSS_RATE;
 use tidemark_model::query::stories::goal::GoalMeasure;
 use tidemark_model::query::{Query, split_ratio, split_statistic};
 use tidemark_model::usual::{Part, STORY_COLUMNS};
@@ -140,6 +141,7 @@ fn has_fractions(measure: &str, schema: &Schema) -> bool {
         || split_statistic(measure).1 == Some("mean")
         || Formula::parse(measure, schema).is_some_and(|formula| formula.is_ratio())
         || GoalMeasure::parse(measure, schema) == Some(GoalMeasure::Rate)
+        || (measure == LOSS_RATE && !schema.has_name(measure))
 }
 
 fn is_percentile(measure: &str) -> bool {
@@ -190,7 +192,7 @@ fn event_columns(rows: &[(&str, &v1::Event)], schema: &Schema) -> Columns {
     columns.push((free("more"), Arc::new(more)));
     columns.push((free("properties"), texts(events().map(|event| text(&event.properties)))));
     columns.push((free("id"), texts(rows.iter().map(|&(id, _)| id))));
-    columns.sort_by_key(|(name, _)| schema.is_appended_column(name));
+    columns.sort_by_key(|(name, _)| schema.event_column_rank(name));
     columns
 }
 

@@ -7,14 +7,19 @@ use super::node_partial::CollectedPartials;
 use super::{AnswerError, FollowedQuery, missing};
 use crate::admission::{Job, Lease, rows_bytes};
 use std::sync::Arc;
+use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::{answer, answer_within, size};
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::partial::Partial;
+use tidemark_model::query::stories::regroup::PageRows;
 use tidemark_model::query::versus::add_open_bucket;
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;
+
+/// Rough size of a row by page. It decides whether the rows are regrouped on another thread.
+const ROW_BYTES: usize = 256;
 
 /// Computation of one result.
 pub(crate) struct Merging<'a> {
@@ -129,6 +134,14 @@ pub(crate) struct Merged {
 }
 
 impl Merged {
+    pub(crate) fn page_rows<'a>(&'a self, calendars: &'a SiteCalendars) -> PageRows<'a> {
+        PageRows { query: &self.query, partial: &self.partial, calendars }
+    }
+
+    pub(crate) fn regrouped_bytes(&self) -> usize {
+        self.partial.counted_bytes().max(self.partial.len() * ROW_BYTES)
+    }
+
     pub(super) fn new(partial: Partial, query: &Arc<Query>, now: EventTime) -> Self {
         let mut without_rows = Partial::new(query);
         without_rows.facts = partial.facts.clone();

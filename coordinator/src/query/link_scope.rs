@@ -37,6 +37,7 @@ const DIMENSIONS: &[&str] = &[
     "channel",
     "city",
     "country",
+    "depth_marks",
     "device",
     "link_place",
     "loyalty",
@@ -50,6 +51,7 @@ const DIMENSIONS: &[&str] = &[
     "tag",
     "title",
     "visit_campaign",
+    "visit_channel",
     "visit_source",
     "visitor_type",
 ];
@@ -240,6 +242,7 @@ impl LinkScope {
             timezone: facts.timezone,
             week_start: facts.week_start,
             other_days: facts.other_days,
+            why: facts.why,
             ..v1::Facts::default()
         });
         answer

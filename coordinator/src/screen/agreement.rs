@@ -3,7 +3,6 @@
 //! Owns: the periods that are cached apart, and the cases in which their answers prove nothing.
 //! Does not own: the values (`tidemark_model::query::stories`), their use (`facts`, `corrections`).
 
-use super::pages::{page_rows, regrouped_bytes};
 use super::{Asker, Loaded, is_lasting};
 use crate::admission::run_in_place;
 use crate::query::AnswerError;
@@ -60,9 +59,9 @@ async fn read_values(asker: &Asker, query: &v1::Query, fact: Fact) -> Result<Loa
     if !is_lasting || facts.missing.iter().any(|missing| missing.cause() != Cause::NotKept) {
         return Ok(Loaded { value: None, bytes: 0, is_lasting });
     }
-    let scratch = asker.job().lease(regrouped_bytes(&rows.value))?;
+    let scratch = asker.job().lease(rows.value.regrouped_bytes())?;
     let values =
-        run_in_place(scratch.bytes(), || StatedValues::new(page_rows(&rows.value, asker.calendars()), fact));
+        run_in_place(scratch.bytes(), || StatedValues::new(rows.value.page_rows(asker.calendars()), fact));
     drop(scratch);
     let bytes = values.bytes();
     // The cache may refuse the values.

@@ -117,6 +117,11 @@ impl Asker {
         Self { evaluation: Arc::new(evaluation), repeats: None, is_loading: false }
     }
 
+    /// Returns an asker whose queries the nodes do not keep, for a value that is [reused](Self::reused).
+    pub(super) fn unrepeated(&self) -> Self {
+        Self { repeats: None, ..self.clone() }
+    }
+
     pub(super) fn repeating(&self, repeats: &Arc<Repeats>, is_loading: bool) -> Self {
         Self { evaluation: Arc::clone(&self.evaluation), repeats: Some(Arc::clone(repeats)), is_loading }
     }

@@ -25,7 +25,8 @@ use tidemark_model::plan::Plan;
 use tidemark_model::query::QueryError;
 use tidemark_model::query::SiteSelection;
 use tidemark_model::query::stories::codes::{has_codes, has_odd_codes};
-use tidemark_model::query::stories::hints::may_have_hints;
+use tidemark_model::query::stories::funnel::refuse_moments;
+use tidemark_model::query::stories::hints::{may_have_hints, sender_hint};
 use tidemark_model::query::stories::labels::Labels;
 use tidemark_model::query::stories::revenue::NetRevenue;
 use tidemark_model::usual::counted::ComparedCount;
@@ -43,7 +44,7 @@ pub(crate) struct CheckedQuery {
     /// True if the answer comes straight from the nodes, so that no copy of it is needed.
     is_direct: bool,
     /// True if [`finish_direct`](Self::finish_direct) also leaves each answer as it is, unless `compared` raises a doubt.
-    is_bare: bool,
+    needs_only_nodes: bool,
     compared: Option<ComparedCount>,
     is_in_screen: bool,
     link_scope: Option<LinkScope>,
@@ -60,7 +61,12 @@ impl ScreenService {
         caller: &Caller,
     ) -> Result<CheckedQuery, AnswerError> {
         let mut query = query.clone();
-        let references = references::take(&mut query, earlier.unwrap_or_default())?;
+        let sources: Vec<_> = earlier
+            .unwrap_or_default()
+            .iter()
+            .map(|source| source.as_ref().map(CheckedQuery::wire))
+            .collect();
+        let references = references::take(&mut query, &sources)?;
         if query.uncorrected && LinkScope::for_caller(caller).is_some() {
             return Err(QueryError::new("uncorrected", "is not for shared links: leave it out").into());
         }
@@ -71,6 +77,7 @@ impl ScreenService {
             &*self.queries.restrict(&query, caller)?,
             self.queries.now(),
         )?;
+        refuse_moments(&plan.query)?;
         self.queries.authorize(&plan.query, caller)?;
         Ok(CheckedQuery {
             settings_digest: Some(followed.digest(plan.query.site.name())).filter(|_| !query.uncorrected),
@@ -94,7 +101,7 @@ impl CheckedQuery {
         schema: &Schema,
     ) -> Self {
         let is_direct = plan.is_plain() && references.is_empty();
-        let is_bare = is_direct
+        let needs_only_nodes = is_direct
             && link_scope.is_none()
             && !has_codes(&plan.wire)
             && NetRevenue::for_query(&plan.wire, schema).is_none()
@@ -102,8 +109,8 @@ impl CheckedQuery {
         Self {
             is_long: has_long_range(&plan.query),
             is_direct,
-            is_bare,
-            compared: is_bare.then(|| ComparedCount::new(&plan.wire, &plan.query, schema)).flatten(),
+            needs_only_nodes,
+            compared: needs_only_nodes.then(|| ComparedCount::new(&plan.wire, &plan.query, schema)).flatten(),
             is_in_screen,
             link_scope,
             settings_digest: None,
@@ -124,7 +131,7 @@ impl CheckedQuery {
         let plan = queries.plan(&labels.rows, query.as_of).ok()?;
         let rows =
             Self::new(plan, self.references.clone(), self.is_in_screen, self.link_scope, queries.schema());
-        rows.is_bare.then_some((labels, rows))
+        rows.needs_only_nodes.then_some((labels, rows))
     }
 
     pub(crate) fn site(&self) -> &SiteSelection {
@@ -148,6 +155,10 @@ impl CheckedQuery {
             } else {
                 current.compose(asker, sources).await?
             };
+            if !self.is_in_screen && self.link_scope.is_none() {
+                let hint = sender_hint(self.wire(), asker.schema(), &answer.value);
+                answer.value.facts.get_or_insert_default().hints.extend(hint.map(str::to_owned));
+            }
             asker.note_corrections(&current.plan, answer.value.facts.get_or_insert_default());
             Ok(answer)
         };

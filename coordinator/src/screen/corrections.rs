@@ -3,7 +3,6 @@
 //! Owns: the order of the queries, and the time for which their results are kept.
 //! Does not own: the queries and the comparison (`tidemark_model::query::stories`), the facts of these pages (`facts`).
 
-use super::pages::{page_rows, regrouped_bytes};
 use super::{Asker, Loaded, agreement, is_lasting};
 use crate::admission::run_in_place;
 use crate::query::{AnswerError, Merged};
@@ -40,9 +39,9 @@ pub(super) async fn in_rows(
     if facts.is_empty() {
         return Ok(Found::default());
     }
-    let scratch = asker.job().lease(regrouped_bytes(rows))?;
+    let scratch = asker.job().lease(rows.regrouped_bytes())?;
     let corrections =
-        run_in_place(scratch.bytes(), || Corrections::find(page_rows(rows, asker.calendars()), facts));
+        run_in_place(scratch.bytes(), || Corrections::find(rows.page_rows(asker.calendars()), facts));
     drop(scratch);
     add_names(asker, by_page, corrections).await
 }
@@ -98,7 +97,7 @@ async fn find_in_days(
     }
     let query = source.pages_query(days, None);
     let rows = asker.packed_uncached(&query, Vec::new()).await?;
-    let find = || Corrections::without_agreement(page_rows(&rows.value, asker.calendars()), &agreement);
+    let find = || Corrections::without_agreement(rows.value.page_rows(asker.calendars()), &agreement);
     let Some(corrections) = run_in_place(rows.lease.bytes(), find) else { return Ok(None) };
     let mut found = add_names(asker, &query, corrections).await?;
     found.add_gap(&rows.value.facts);
@@ -109,7 +108,7 @@ async fn load_names(asker: &Asker, query: &v1::Query, hashes: &[u64]) -> Result<
     let rows = asker.packed_uncached(query, hashes.to_vec()).await?;
     let mut found = Found::default();
     found.corrections.names =
-        run_in_place(rows.lease.bytes(), || find_names(page_rows(&rows.value, asker.calendars()), hashes));
+        run_in_place(rows.lease.bytes(), || find_names(rows.value.page_rows(asker.calendars()), hashes));
     let has_all = found.corrections.names.len() == hashes.len();
     if !has_all {
         found.add_gap(&rows.value.facts);

@@ -3,6 +3,8 @@
 //! Owns: fetching a site's goals, and the order of the queries for conversions and for all visitors.
 //! Does not own: these queries, the numbers and the hints (`tidemark_model::query::stories`).
 
+use super::funnel;
+use super::goal_pattern::stored_pattern;
 use super::{Asker, add_gaps, facts, pages, revenue};
 use crate::admission::run_in_place;
 use crate::cluster::notes::exchange_goals;
@@ -17,8 +19,9 @@ use tidemark_model::query::answer::size::VALUE_BYTES;
 use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_model::query::stories::bylines::Bylines;
 use tidemark_model::query::stories::conversions::Conversions;
+use tidemark_model::query::stories::funnel::is_funnel;
 use tidemark_model::query::stories::hints::hints;
-use tidemark_model::query::stories::page_pattern::{self, ParameterPattern};
+use tidemark_model::query::stories::page_pattern;
 use tidemark_model::query::stories::reach::Reach;
 use tidemark_model::query::stories::revenue::NetRevenue;
 use tidemark_proto::v1;
@@ -33,6 +36,9 @@ pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, Ans
     let site = &plan.query.site;
     let goals = site_goals(asker, site.name()).await?;
     let goal = asked.choose(&goals)?;
+    if is_funnel(&plan.wire) {
+        return Box::pin(funnel::answer(asker, &plan.query, &asked, goal)).await;
+    }
     let (url, probes) = Box::pin(stored_pattern(asker, site.name(), &goal.url)).await?;
     let counted = v1::Goal { url, ..goal.clone() };
     let mut plan = Conversions::plan(asked, &counted, asker.schema());
@@ -74,6 +80,10 @@ pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, Ans
 
 /// Adds hints if an answer about conversions could mislead.
 pub(super) fn add_hints(query: &v1::Query, schema: &Schema, answer: &mut v1::Answer) {
+    // Its filters are not those of conversions.
+    if is_funnel(query) {
+        return;
+    }
     let hints = hints(query, schema, answer);
     if let Some(facts) = &mut answer.facts {
         facts.hints.extend(hints);
@@ -92,26 +102,6 @@ async fn site_goals(asker: &Asker, site: &str) -> Result<Arc<Vec<v1::Goal>>, Ans
         Err(AnswerError::Refused { code: Code::Unavailable, message })
     };
     asker.once(&format!("goals of {site}"), fetching).await
-}
-
-/// Returns a goal's pattern without the parameters that its pages lose, and the answers that tell so.
-pub(super) async fn stored_pattern(
-    asker: &Asker,
-    site: &str,
-    url: &str,
-) -> Result<(String, Vec<v1::Answer>), AnswerError> {
-    let Some(pattern) = ParameterPattern::parse(url) else { return Ok((url.to_owned(), Vec::new())) };
-    let mut stored = Vec::new();
-    let mut probes = Vec::new();
-    for &parameter in &pattern.parameters {
-        let probe = pages::ask(asker, &pattern.probe(site, parameter)).await?;
-        if probe.rows.is_empty() {
-            probes.push(probe);
-        } else {
-            stored.push(parameter);
-        }
-    }
-    Ok((pattern.with_only(&stored), probes))
 }
 
 /// Answers a query for all visitors. If their pages are too many, the caller still gets the conversions, with a gap.

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! once, live --> checked --> usual --> goals --> revenue --> pages --> asker --> nodes
-//!                   '--> references                            |--> facts  '--> past
+//!                   '--> references     '--> funnel            |--> facts  '--> past
 //!                                                              '--> corrections --> agreement
 //! ```
 //!
@@ -16,6 +16,8 @@ mod asker;
 mod checked;
 mod corrections;
 mod facts;
+mod funnel;
+mod goal_pattern;
 mod goals;
 mod once;
 mod pages;

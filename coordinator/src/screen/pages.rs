@@ -15,12 +15,10 @@ use tidemark_model::query::stories::bylines::Bylines;
 use tidemark_model::query::stories::codes::{all_codes, has_codes, has_odd_codes, has_split_codes};
 use tidemark_model::query::stories::fields::{KnownPages, WantedPages};
 use tidemark_model::query::stories::labels::Labels;
-use tidemark_model::query::stories::regroup::{PageRows, Regrouped, Regrouping};
+use tidemark_model::query::stories::regroup::{Regrouped, Regrouping};
 use tidemark_model::query::stories::selection::Selection;
 use tidemark_proto::v1;
 
-/// Rough size of a row by page. It decides whether the rows are merged on another thread.
-const ROW_BYTES: usize = 256;
 /// Each lookup takes several rounds, and a permit on each node.
 const SITES_AT_ONCE: usize = 4;
 
@@ -145,7 +143,7 @@ async fn select(asker: &Asker, query: &mut v1::Query, parsed: &Query) -> Result<
 async fn regroup(asker: &Asker, plans: &[Plan]) -> Result<v1::Answer, AnswerError> {
     let asking: Vec<_> = plans.iter().map(|plan| RowsByPage::ask(asker, plan)).collect();
     let parts = try_join_all(asking).await?;
-    let bytes = parts.iter().map(|part| regrouped_bytes(&part.merged)).sum();
+    let bytes = parts.iter().map(|part| part.merged.regrouped_bytes()).sum();
     let merging = asker.job().compute(bytes, move |job| {
         let lease = job.empty_lease();
         merge_parts(&parts, &|bytes| {
@@ -207,17 +205,9 @@ impl RowsByPage {
     }
 
     fn regroup(&self, reserve: Reserve<'_>) -> Result<Regrouped, AnswerError> {
-        let probed = self.merged.probe.as_deref().map(|probed| page_rows(probed, &self.calendars));
-        self.plan.regroup(page_rows(&self.merged, &self.calendars), probed, &self.pages, reserve)
+        let probed = self.merged.probe.as_deref().map(|probed| probed.page_rows(&self.calendars));
+        self.plan.regroup(self.merged.page_rows(&self.calendars), probed, &self.pages, reserve)
     }
-}
-
-pub(super) fn regrouped_bytes(merged: &Merged) -> usize {
-    merged.partial.counted_bytes().max(merged.partial.len() * ROW_BYTES)
-}
-
-pub(super) fn page_rows<'a>(merged: &'a Merged, calendars: &'a SiteCalendars) -> PageRows<'a> {
-    PageRows { query: &merged.query, partial: &merged.partial, calendars }
 }
 
 /// Facts of pages of any sites.

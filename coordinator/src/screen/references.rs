@@ -5,7 +5,6 @@
 //!
 //! Invariant: a query refers only to earlier ones, so there are no cycles.
 
-use super::CheckedQuery;
 use crate::query::AnswerError;
 use std::collections::BTreeSet;
 use tidemark_model::data::cardinality::OTHER;
@@ -30,7 +29,7 @@ pub(crate) struct Reference {
 /// Takes the references out of a query. It then selects no events, until they are [resolved](Reference::resolve).
 pub(super) fn take(
     query: &mut v1::Query,
-    earlier: &[Result<CheckedQuery, AnswerError>],
+    earlier: &[Result<&v1::Query, &AnswerError>],
 ) -> Result<Vec<Reference>, AnswerError> {
     let mut references = Vec::new();
     for at in 0..query.filters.len() {
@@ -70,7 +69,7 @@ pub(crate) fn source_failed(error: &AnswerError) -> AnswerError {
 }
 
 impl Reference {
-    fn check(&self, field: &str, earlier: &[Result<CheckedQuery, AnswerError>]) -> Result<(), AnswerError> {
+    fn check(&self, field: &str, earlier: &[Result<&v1::Query, &AnswerError>]) -> Result<(), AnswerError> {
         let Some(source) = earlier.get(self.source) else {
             let message = format!(
                 "{} is not an earlier query: send both as a screen, the other one first, and count from 0",
@@ -78,7 +77,7 @@ impl Reference {
             );
             return Err(QueryError::new(format!("{field}.query"), message).into());
         };
-        if source.as_ref().map_err(source_failed)?.wire().group_by.contains(&self.column) {
+        if source.map_err(source_failed)?.group_by.contains(&self.column) {
             return Ok(());
         }
         let message = format!(

@@ -3,7 +3,7 @@
 //! Owns: the order of its queries.
 //! Does not own: these queries and the subtraction (`tidemark_model::query::stories::revenue`).
 
-use super::goals::stored_pattern;
+use super::goal_pattern::stored_pattern;
 use super::{Asker, add_gaps, is_lasting, pages};
 use crate::admission::{rows_bytes, run_in_place};
 use crate::query::AnswerError;

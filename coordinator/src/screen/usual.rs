@@ -4,6 +4,7 @@
 //! Does not own: these queries and the verdicts (`tidemark_model::usual`), keeping the answers about earlier weeks (`past`).
 
 mod stories;
+mod why;
 
 use super::{Asker, add_gaps, goals};
 use crate::admission::{Lease, rows_bytes, run_in_place};
@@ -16,7 +17,7 @@ use tidemark_model::usual::ages::{Ages, lists_pages};
 use tidemark_model::usual::counted::Doubt;
 use tidemark_model::usual::period::{self, Period};
 use tidemark_model::usual::shares::Shares;
-use tidemark_model::usual::{Completeness, EarlierWeeks, Mode, Part};
+use tidemark_model::usual::{Completeness, EarlierWeeks, Mode, Part, WHY};
 use tidemark_proto::v1;
 
 pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, AnswerError> {
@@ -25,7 +26,7 @@ pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, Ans
     match mode {
         Mode::Weeks | Mode::Sum => {
             let period = Period::new(mode, wire, query, asker.schema())?;
-            let answer = Box::pin(compare_weeks(asker, period)).await?;
+            let answer = Box::pin(compare_weeks(asker, plan, period)).await?;
             if !lists_pages(wire) {
                 return Ok(answer);
             }
@@ -53,7 +54,11 @@ pub(super) async fn check_basis(asker: &Asker, plan: &Plan, answer: &mut v1::Ans
     }
 }
 
-async fn compare_weeks(asker: &Asker, mut period: Period<'_>) -> Result<v1::Answer, AnswerError> {
+async fn compare_weeks(
+    asker: &Asker,
+    asked: &Plan,
+    mut period: Period<'_>,
+) -> Result<v1::Answer, AnswerError> {
     let (mut weeks, total) = try_join(Weeks::load(asker, &period), total_lumps(asker, &period)).await?;
     if let Some((lumps, total)) = total {
         period.total_lumps = lumps;
@@ -62,7 +67,14 @@ async fn compare_weeks(asker: &Asker, mut period: Period<'_>) -> Result<v1::Answ
     weeks.find_births(asker, &period).await?;
     let Weeks { own, plan, earlier, memory } = weeks;
     let bytes = reserve_columns(asker, &own, period.row_count(&own))?;
-    Ok(run_in_place(bytes + memory.bytes(), || period.finish(own, &plan, &earlier)))
+    let mut answer = run_in_place(bytes + memory.bytes(), || period.finish(own, &plan, &earlier));
+    if asked.wire.versus == WHY {
+        for unusual in period.unusual_counts(&answer, &earlier) {
+            Box::pin(why::explain(asker, &asked.query, &unusual, answer.facts.get_or_insert_default()))
+                .await?;
+        }
+    }
+    Ok(answer)
 }
 
 /// Returns the lumps of a running sum, and the total that tells them.

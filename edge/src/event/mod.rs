@@ -195,11 +195,13 @@ impl EventBuilder {
             // The device remembers where its visit came from, so this edge need not have seen the first view.
             let referrer =
                 posted.visit.as_ref().and_then(|visit| visit.referrer.as_deref()).unwrap_or_default();
-            let query = first.split_once('?').map_or("", |(_, query)| query);
-            let tags = LinkTags::in_query(query.as_bytes());
-            let origin = sources.origin(referrer.as_bytes(), tags, context.site);
+            let tags = link_tags(first);
+            let origin = sources.origin(referrer.as_bytes(), tags.clone(), context.site);
             set(visits::VISIT_SOURCE, texts.add_lossy(origin.source));
             set(visits::VISIT_CAMPAIGN, origin.campaign.map(Bytes::from));
+            for (name, value) in visits::LinkDetails::new(&origin.channel, tags.visit_tags()).dimensions() {
+                set(name, Some(value));
+            }
         }
         for (name, value) in posted.story.iter().flat_map(|story| story.dimensions()) {
             set(name, Some(texts.add(value)));
@@ -250,6 +252,10 @@ impl EventBuilder {
         };
         Ok(BuiltEvent { event, rejected, bot, visit })
     }
+}
+
+fn link_tags(url: &str) -> LinkTags {
+    url.split_once('?').map(|(_, query)| LinkTags::in_query(query.as_bytes())).unwrap_or_default()
 }
 
 fn expected_dimensions(posted: &PostedEvent<'_>) -> usize {
@@ -384,7 +390,7 @@ pub(crate) mod tests {
             views: 3,
             ms: Some(9_000),
             page: Some("https://a.example/b?y=1".to_owned()),
-            url: Some("https://a.example/?utm_campaign=spring".to_owned()),
+            url: Some("https://a.example/?utm_campaign=spring&utm_term=Ferry".to_owned()),
             referrer: Some("https://www.google.com/".to_owned()),
             story: Some("https://a.example/ferry?fbclid=1".to_owned()),
             loyalty: serde_json::Value::Null,
@@ -393,6 +399,7 @@ pub(crate) mod tests {
             builder().event(&mut PostedEvent { visit: Some(visit), ..posted("/c") }, &context()).unwrap();
         let dimensions = dimensions(&made.event);
         assert_eq!((dimensions["visit_source"], dimensions["visit_campaign"]), ("Google", "spring"));
+        assert_eq!((dimensions["visit_channel"], dimensions["visit_term"]), ("search", "ferry"));
         assert!(!dimensions.contains_key("source"), "{dimensions:?}");
         let place = DevicePlace { views: 3, pause_ms: Some(9_000), previous_url: Some("/b".into()) };
         let trail = DeviceTrail { entry: Some("/".into()), story: LastStory::Url("/ferry".into()) };

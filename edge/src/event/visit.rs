@@ -3,7 +3,7 @@
 //! Owns: the choice among the ways to a visit, and the link of a page.
 //! Does not own: placing the event (`visits`).
 
-use super::{EventBuilder, RequestContext, visitor_address};
+use super::{EventBuilder, RequestContext, link_tags, visitor_address};
 use crate::post::trail::Landing;
 use crate::post::{PostedEvent, PostedVisit};
 use crate::visits::{DeviceVisit, VisitOf};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use std::io;
 use std::sync::Arc;
 use tidemark_model::data::canonical;
-use tidemark_model::data::enrich::{LinkTags, NO_HOST, referrer_host};
+use tidemark_model::data::enrich::{NO_HOST, referrer_host};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{
     Clues, DevicePlace, DeviceTrail, LastStory, Link, LinkPlace, Page, Session,
@@ -72,9 +72,13 @@ impl EventBuilder {
     }
 
     fn link(&self, posted: &PostedEvent<'_>, event: &v1::Event, site: &str) -> Link {
-        let query = posted.url.split_once('?').map(|(_, query)| query.as_bytes());
-        let names_source = query.is_some_and(|query| LinkTags::in_query(query).source.is_some());
-        Link::new(event, self.link_place(&posted.referrer, &posted.url, site), names_source)
+        let tags = link_tags(&posted.url);
+        Link::with_tags(
+            event,
+            self.link_place(&posted.referrer, &posted.url, site),
+            tags.source.is_some(),
+            tags.visit_tags(),
+        )
     }
 
     fn link_place(&self, referrer: &str, url: &str, site: &str) -> LinkPlace {

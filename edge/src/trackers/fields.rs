@@ -7,6 +7,7 @@ use crate::post::PostedEvent;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tidemark_model::data::digits::currency_decimals;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::json::{self, WrongValue};
 use tidemark_model::data::list::ListDimension;
@@ -149,8 +150,8 @@ pub(super) fn add_revenue(event: &mut PostedEvent<'_>, amount: &str, currency: &
     let is_given = !amount.trim().is_empty();
     let amount =
         if is_refund(&event.kind) { amount.replacen(['-', '−'], "", 1) } else { amount.to_owned() };
-    let amount =
-        parse_amount(&amount).map(|amount| (amount * 10_f64.powi(decimals(&currency))).round() as i64);
+    let amount = parse_amount(&amount)
+        .map(|amount| (amount * 10_f64.powi(currency_decimals(&currency).into())).round() as i64);
     if is_given && amount.is_none() {
         event.unreadable_values.push("revenue_cents".to_owned());
     }
@@ -187,16 +188,6 @@ fn is_decimal_mark(whole: &str, rest: &str) -> bool {
     let is_thousand =
         rest.starts_with(',') && rest.len() == 4 && !whole.contains('.') && !matches!(whole, "" | "0");
     !is_thousand && !whole.contains(&rest[..1])
-}
-
-/// Returns the number of decimals of a currency (ISO 4217).
-fn decimals(currency: &str) -> i32 {
-    match currency {
-        "BIF" | "CLP" | "DJF" | "GNF" | "ISK" | "JPY" | "KMF" | "KRW" | "PYG" | "RWF" | "UGX" | "UYI"
-        | "VND" | "VUV" | "XAF" | "XOF" | "XPF" => 0,
-        "BHD" | "IQD" | "JOD" | "KWD" | "LYD" | "OMR" | "TND" => 3,
-        _ => 2,
-    }
 }
 
 /// Hashes the id of a browser as that of a visitor is hashed.

@@ -159,6 +159,10 @@ fn is_start(event: &v1::Event) -> bool {
 
 /// Checks the sale after these pages: at one edge, and with storage at a new edge for each post, with and without replies.
 fn check(pages: &[Value], visits: usize, expected: &str) {
+    check_with(credit, pages, visits, expected);
+}
+
+fn check_with(credit: fn(&v1::Event) -> String, pages: &[Value], visits: usize, expected: &str) {
     for (has_storage, loses_replies) in [(false, false), (true, false), (true, true)] {
         let edge = TestEdge::new();
         let mut device = Device { loses_replies, ..Device::default() };
@@ -309,6 +313,9 @@ fn texts_of_0_5_0_still_open() {
     ] {
         let visit = TestEdge::new().memory.visits.texts.read("a.example", text).unwrap();
         assert!(format!("{visit:?}").contains("/offer"), "{visit:?}");
+        let mut sale = v1::Event::default();
+        assert!(visit.credit(&mut sale));
+        assert_eq!(details(&sale), ",,,", "a channel that was not recorded is not `direct`");
     }
 }
 
@@ -545,4 +552,46 @@ fn the_buyers_edge_adds_the_story_that_a_text_has_overtaken() {
     edge.post(&body(view("/storm", GOOGLE), 1), 3);
     edge.send(view("/s2", OWN), 4);
     assert_eq!(credit(&edge.send(with(sale(), "visit", result.visit.visit), 5)), "Google,,/storm,/storm");
+}
+
+const AD: &str = "/a?utm_source=google&utm_medium=CPC&utm_content=Blue&utm_term=Rain+Coat";
+const AD_DETAILS: &str = "paid search,cpc,blue,rain coat";
+
+fn details(event: &v1::Event) -> String {
+    ["visit_channel", "visit_medium", "visit_content", "visit_term"]
+        .map(|name| dimension(event, name))
+        .join(",")
+}
+
+#[test]
+fn a_sale_has_the_channel_and_the_tags_of_its_first_view() {
+    let landed =
+        with(view("/b", OWN), "landing", json!({"url": format!("https://a.example{AD}"), "referrer": ""}));
+    for (first, expected) in [
+        (view(AD, GOOGLE), AD_DETAILS),
+        (landed, AD_DETAILS),
+        (view("/a?gclid=abc", GOOGLE), "paid search,,,"),
+        (view("/a", GOOGLE), "search,,,"),
+        (view("/gone?mtm_kwd=coat", GOOGLE), "search,,,coat"),
+        (view("/a", ""), "direct,,,"),
+        (view("/a", OWN), "direct,,,"),
+        (view("/a", "https://www.paypal.com/"), "direct,,,"),
+    ] {
+        check_with(details, &[first, view("/pay?utm_content=banner", OWN)], 1, expected);
+    }
+    let mail = view("/b?utm_source=letter&utm_medium=email", "");
+    check_with(details, &[view(AD, GOOGLE), mail], 2, "email,email,,");
+}
+
+#[test]
+fn channel_and_tags_reach_a_servers_sale_and_a_mark_at_another_edge() {
+    let (_, result) = TestEdge::new().post(&with(body(view(AD, GOOGLE), 0), "ask", true), 0);
+    assert_eq!(details(&TestEdge::new().send(with(sale(), "visit", result.visit.visit), 1)), AD_DETAILS);
+
+    let mut device = Device::default();
+    device.send(&TestEdge::new(), view(AD, GOOGLE), 0);
+    let next = with(view("/b", OWN), "session", json!({"id": "0", "ms": 1}));
+    let (events, _) =
+        TestEdge::new().post(&with(body(next, 1), "trail", json!({"known": device.known, "steps": []})), 1);
+    assert_eq!(Vec::from_iter(events.iter().map(details)), [AD_DETAILS; 2]);
 }

@@ -35,6 +35,29 @@ mod tests {
     }
 
     #[test]
+    fn all_lines_of_a_visit_have_the_channel_and_the_tags_of_its_first() {
+        let options = crate::log::ParseOptions::new(crate::log::LogFormat::Combined, "a.example");
+        let mut events = ["/a?gclid=1&utm_term=Coat", "/b?utm_term=other&utm_content=banner"].map(|url| {
+            let agent = "Mozilla/5.0 (X11; Linux x86_64; rv:123.0) Gecko/20100101 Firefox/123.0";
+            let line = format!(
+                r#"192.0.2.7 - - [12/Mar/2024:10:00:01 +0000] "GET {url} HTTP/1.1" 200 5 "-" "{agent}""#
+            );
+            crate::log::parse_line(line.as_bytes(), &options).unwrap().unwrap().to_event(&"a.example".into())
+        });
+        LogVisits::new().place(&mut events, &mut Vec::new());
+        for event in &events {
+            let values = ["visit_channel", "visit_content", "visit_term"].map(|name| {
+                event
+                    .dimensions
+                    .iter()
+                    .find(|entry| entry.key == name)
+                    .map(|entry| str::from_utf8(&entry.value).unwrap())
+            });
+            assert_eq!(values, [Some("paid search"), None, Some("coat")]);
+        }
+    }
+
+    #[test]
     fn lines_continue_visits_in_the_order_of_their_times() {
         let mut events = [view(1, 60_000), view(1, 0), view(2, 30_000)];
         let mut marks = Vec::new();

@@ -188,7 +188,7 @@ fn rows_columns(schema: &Schema) -> Vec<(DeltaColumn, RowsColumn)> {
             columns.push((DeltaColumn::new(&name, ColumnType::Text), RowsColumn::Period));
         }
     }
-    columns.sort_by_key(|(column, _)| schema.is_appended_column(&column.name));
+    columns.sort_by_key(|(column, _)| schema.column_rank(&column.name));
     columns
 }
 
@@ -323,7 +323,7 @@ fn events_columns(schema: &Schema) -> Vec<(DeltaColumn, TableColumn)> {
         Some((DeltaColumn::new(&name, column_type), column))
     });
     let mut columns: Vec<_> = columns.collect();
-    columns.sort_by_key(|(column, _)| schema.is_appended_column(&column.name));
+    columns.sort_by_key(|(column, _)| schema.event_column_rank(&column.name));
     columns
 }
 

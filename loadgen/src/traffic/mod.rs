@@ -11,7 +11,7 @@
 //!
 //! Every profile draws its readers from an `audience`. A load test sends at the times of its schedule and from many tasks, so each of its
 //! views is a function of a number. A newspaper has a rhythm of its own, and each page of a visit follows from the previous one.
-//! For a load test with stories, `publishers` makes the events of visits as a function of a number, too.
+//! For a load test with stories, `publishers` makes the events of visits as a function of a number, too. The demo's `shop` stands alone.
 
 pub mod access_log;
 pub(crate) mod audience;
@@ -19,6 +19,7 @@ pub mod newspaper;
 pub mod profile;
 mod publishers;
 pub(crate) mod random;
+pub mod shop;
 pub(crate) mod views;
 
 use bytes::Bytes;

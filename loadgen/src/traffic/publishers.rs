@@ -15,8 +15,8 @@ use rand::RngExt as _;
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, PREVIOUS_URL};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{
-    RECENT_STORY, VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS, VISIT_SOURCE,
-    VISIT_START, VISIT_STORY, VISIT_VIEW,
+    RECENT_STORY, VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CHANNEL, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS,
+    VISIT_SOURCE, VISIT_START, VISIT_STORY, VISIT_VIEW,
 };
 use tidemark_proto::v1::{self, event::DimensionsEntry};
 
@@ -190,6 +190,7 @@ impl Publishers {
             match &origin.key[..] {
                 b"source" => dimensions.push(dimension(VISIT_SOURCE, origin.value.clone())),
                 b"campaign" => dimensions.push(dimension(VISIT_CAMPAIGN, origin.value.clone())),
+                b"channel" => dimensions.push(dimension(VISIT_CHANNEL, origin.value.clone())),
                 _ => {}
             }
         }
@@ -309,7 +310,17 @@ mod tests {
                 lacking.remove(text(&entry.key));
             }
         }
-        assert_eq!(lacking, BTreeSet::from(["link_place", "link_url"]));
+        assert_eq!(
+            lacking,
+            BTreeSet::from([
+                "depth_marks",
+                "link_place",
+                "link_url",
+                "visit_content",
+                "visit_medium",
+                "visit_term"
+            ])
+        );
         let smallest_third: u32 = events[2_000..].iter().sum();
         assert!((1_000..events[0]).contains(&smallest_third), "{smallest_third} and {}", events[0]);
     }

@@ -5,6 +5,7 @@
 //!
 //! Invariants:
 //! * The id is a hash of the content. So writers need no agreement, retries are idempotent, and a cached record never becomes outdated.
+//!   The steps of a goal are the exception: the last writer wins, and readers fetch goals again.
 //! * The paths are no [`ObjectPath`](crate::store::paths::ObjectPath)s, so garbage collection and verification of every version ignore them.
 
 use crate::store::{Store, StoreError};
@@ -24,6 +25,8 @@ pub trait SiteRecord: Message + Default + Clone + 'static {
     const FOLDER: &str;
     /// False if the records of all sites are in one folder, and are read together.
     const HAS_SITE_FOLDERS: bool = true;
+    /// True if a record can change without its id.
+    const IS_MUTABLE: bool = false;
 
     /// Returns the id.
     fn id(&self) -> &str;
@@ -55,6 +58,7 @@ impl SiteRecord for Note {
 
 impl SiteRecord for Goal {
     const FOLDER: &str = "goals";
+    const IS_MUTABLE: bool = true;
 
     fn id(&self) -> &str {
         &self.id
@@ -65,8 +69,9 @@ impl SiteRecord for Goal {
     }
 
     fn for_site(self, site: &str) -> Self {
-        let content = Self { id: String::new(), site: site.to_owned(), ..self };
-        Self { id: hash(&content.encode_to_vec()), ..content }
+        // 0.5.0 drops the steps when it decodes a goal, and must arrive at the same id.
+        let content = Self { id: String::new(), site: site.to_owned(), steps: None, ..self };
+        Self { id: hash(&content.encode_to_vec()), steps: self.steps, ..content }
     }
 }
 
@@ -131,8 +136,8 @@ pub async fn read<R: SiteRecord>(store: &Store, site: &str, cached: &[R]) -> Res
     for folder in folders::<R>(site) {
         for object in store.list(&folder).await? {
             match object.path.rsplit('/').next().and_then(|id| cached.get(id)) {
-                Some(&record) => records.push(record.clone()),
-                None => reads.push(read_one::<R>(store, object.path)),
+                Some(&record) if !R::IS_MUTABLE => records.push(record.clone()),
+                _ => reads.push(read_one::<R>(store, object.path)),
             }
         }
     }

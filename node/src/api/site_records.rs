@@ -31,6 +31,11 @@ pub(super) trait RecordRules: SiteRecord {
         self.id() == other.id()
     }
 
+    /// Returns the record as a duplicate of it changes it.
+    fn amended_by(&self, _duplicate: Self) -> Option<Self> {
+        None
+    }
+
     /// Adapts a new record to one that exists.
     fn follow(&mut self, _earlier: &Self) {}
 
@@ -58,6 +63,10 @@ impl RecordRules for v1::Goal {
 
     fn is_duplicate(&self, other: &Self) -> bool {
         self.kind == other.kind && self.url == other.url
+    }
+
+    fn amended_by(&self, duplicate: Self) -> Option<Self> {
+        Some(Self { steps: Some(duplicate.steps?), ..self.clone() })
     }
 
     /// The order decides which goal gets refunds, so a new goal is the last one whatever the clocks say.
@@ -152,7 +161,11 @@ impl<R: RecordRules> CachedFolder<R> {
     }
 
     async fn add(&mut self, store: &Store, record: R, now: EventTime) -> Result<(), Status> {
-        if self.records.iter().any(|other| other.is_duplicate(&record)) {
+        if let Some(known) = self.records.iter_mut().find(|other| other.is_duplicate(&record)) {
+            if let Some(amended) = known.amended_by(record) {
+                site_records::write(store, &amended).await.map_err(unavailable)?;
+                *known = amended;
+            }
             return Ok(());
         }
         let in_site = self.current(record.site(), now).count();

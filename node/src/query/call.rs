@@ -6,55 +6,24 @@
 use super::cursor::Tick;
 use super::cursor::watermark::{SnapshotName, Watermark};
 use super::job::Job;
-use super::live::cache::{CacheKey, LockedEntry, Repetition};
-use super::live::spans::ALL_TIME;
+use super::live::cache::{CacheKey, LockedEntry};
 use super::part_readers::{PartReaders, RANKED_FROM_EVENTS};
 use super::query_context::QueryContext;
 use super::shared_reads::SharedReads;
-use super::{NodePartial, QueryExecutor, QueryRefused};
+use super::spans::ALL_TIME;
+use super::{NodeAnswer, NodeQuery, QueryExecutor, QueryRefused};
 use crate::shard::ShardReader;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::part::is_part;
 use tidemark_history::reader::ShardFilter;
-use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::query::ListStage;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{ScanContext, ranges_of};
-use tidemark_model::query::{ListStage, Query};
+use tidemark_model::query::scan::ranges_of;
 use tidemark_server::explain::Step;
 use tokio::time::{Instant, timeout_at};
-
-/// One query of a call.
-pub(crate) struct NodeQuery {
-    pub(crate) job: Job,
-    pub(crate) shards: Arc<[ShardReader]>,
-    pub(crate) query: Query,
-    pub(crate) scan_context: ScanContext,
-    pub(crate) part_readers: PartReaders,
-    /// Set if the partial is kept for the next time.
-    pub(crate) repetition: Option<Repetition>,
-    pub(crate) steps: Step,
-}
-
-/// Result of a query, as the reply has it.
-#[derive(Default)]
-pub(crate) struct NodeAnswer {
-    /// Not set if the caller has this version.
-    pub(crate) partial: Option<Partial>,
-    pub(crate) answered: Vec<ShardId>,
-    /// 0 if the partial is not kept.
-    pub(crate) version: u64,
-    pub(crate) slack: u64,
-    pub(crate) needs_ranking: bool,
-}
-
-impl NodeAnswer {
-    pub(super) fn once(NodePartial { partial, answered, slack }: NodePartial) -> Self {
-        Self { partial: Some(partial), answered, slack, ..Self::default() }
-    }
-}
 
 /// A query with its part of the call's state.
 struct SeatedQuery {

@@ -8,7 +8,7 @@
 //! call.rs                 plan.rs                                           read.rs
 //! ```
 
-pub(crate) mod call;
+mod call;
 pub(crate) mod change_notifier;
 pub(crate) mod cursor;
 mod day_merger;
@@ -24,6 +24,7 @@ mod receipts;
 mod refusal;
 pub(crate) mod segment_selection;
 pub(crate) mod shared_reads;
+pub(crate) mod spans;
 pub(crate) mod stored_events;
 
 use crate::committed::history::NodeHistory;
@@ -34,14 +35,15 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use job::{Job, QueryBudgets, SiteTurns};
 use live::batches::Batches;
-use live::cache::LiveCache;
+use live::cache::{LiveCache, Repetition};
 use part_readers::PartReaders;
 use pass::ReadPass;
-use plan::{Attempt, LARGE_SEGMENT_ROWS, MANY_ROWS, Ranking, ShardScope, Snapshot, Strategy, can_rank, plan};
+use plan::{Attempt, MANY_ROWS, Ranking, ShardScope, Snapshot, Strategy, can_rank, plan};
 use query_context::QueryContext;
 use read::{ReadResult, ReadScope};
 pub(crate) use refusal::QueryRefused;
-use segment_selection::{SelectedSegments, select_segments, whole_days};
+use segment_selection::unrecorded::UnrecordedDays;
+use segment_selection::{LARGE_SEGMENT_ROWS, SelectedSegments, select_segments, whole_days};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +53,7 @@ use tidemark_model::data::schema::Measure;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::partial::{Partial, TooManyRows};
-use tidemark_model::query::scan::{OtherUrls, RankedUrls, order_query};
+use tidemark_model::query::scan::{OtherUrls, RankedUrls, ScanContext};
 use tidemark_model::query::{ListStage, Query};
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
@@ -63,6 +65,36 @@ const TRIES: usize = 5;
 const FULL_RANKING_PERMITS: u32 = 3;
 /// Concurrent calls for the receipts of a site. Others wait.
 const MAX_RECEIPT_CALLS: usize = 4;
+
+/// One query of a call.
+pub(crate) struct NodeQuery {
+    pub(crate) job: Job,
+    pub(crate) shards: Arc<[ShardReader]>,
+    pub(crate) query: Query,
+    pub(crate) scan_context: ScanContext,
+    pub(crate) part_readers: PartReaders,
+    /// Set if the partial is kept for the next time.
+    pub(crate) repetition: Option<Repetition>,
+    pub(crate) steps: Step,
+}
+
+/// Result of a query, as the reply has it.
+#[derive(Default)]
+pub(crate) struct NodeAnswer {
+    /// Not set if the caller has this version.
+    pub(crate) partial: Option<Partial>,
+    pub(crate) answered: Vec<ShardId>,
+    /// 0 if the partial is not kept.
+    pub(crate) version: u64,
+    pub(crate) slack: u64,
+    pub(crate) needs_ranking: bool,
+}
+
+impl NodeAnswer {
+    fn once(NodePartial { partial, answered, slack }: NodePartial) -> Self {
+        Self { partial: Some(partial), answered, slack, ..Self::default() }
+    }
+}
 
 /// This node's part of an answer.
 #[derive(Debug)]
@@ -200,13 +232,15 @@ impl QueryExecutor {
         let footers =
             join_all(files.cold.iter().map(|file| self.history.reader.cold_footer(&file.segment))).await;
         let mut cold_days = ctx.days.clone();
+        let mut unrecorded = UnrecordedDays::new(&dimensions, &self.resources.rules.schema);
         for (file, footer) in files.cold.iter().zip(footers) {
             let suffices = footer.is_ok_and(|footer| {
-                footer
-                    .schema()
-                    .names_without_column(dimensions.iter().copied(), query.definitions())
-                    .is_empty()
-                    || footer.count_events(query.site.only()) == 0
+                let stored = footer.schema();
+                footer.count_events(query.site.only()) == 0
+                    || (unrecorded.check(stored, &file.days)
+                        && stored
+                            .names_without_column(dimensions.iter().copied(), query.definitions())
+                            .is_empty())
             });
             if suffices {
                 continue;
@@ -217,11 +251,11 @@ impl QueryExecutor {
                 }
             }
         }
-        if cold_days == ctx.days {
+        unrecorded.add_gap(if cold_days == ctx.days {
             files
         } else {
             select_segments(query, &ctx.span, history, &cold_days, filter)
-        }
+        })
     }
 
     /// Returns an upper bound on the rows of the queried sites in large files.
@@ -323,19 +357,10 @@ impl QueryExecutor {
         ranking: Ranking,
         scope: ReadScope<'_>,
     ) -> Result<(NodePartial, Option<OtherUrls>), QueryRefused> {
-        match ranking {
-            Ranking::FirstPages(pages) => {
-                self.rank_urls(ReadScope { first_pages: Some(pages), ..scope }).await
-            }
-            Ranking::UrlSums => self.rank_urls(scope).await,
-            Ranking::Rows => Ok((self.rank_rows(scope).await?, None)),
-        }
-    }
-
-    async fn rank_urls(
-        &self,
-        scope: ReadScope<'_>,
-    ) -> Result<(NodePartial, Option<OtherUrls>), QueryRefused> {
+        let scope = match ranking {
+            Ranking::FirstPages(pages) => ReadScope { first_pages: Some(pages), ..scope },
+            Ranking::UrlSums => scope,
+        };
         let ReadResult { pass, part, .. } = self.read(scope, ReadPass::UrlSums(Arc::default())).await?;
         let ReadPass::UrlSums(sums) = pass else {
             unreachable!("a read ends with the pass that it began with")
@@ -345,16 +370,6 @@ impl QueryExecutor {
             scope.ctx.job.run(move || sums.winners(&ctx.query)).await??;
         rows.facts = part.partial.facts;
         Ok((NodePartial { partial: rows.checked()?, ..part }, (!is_exact).then_some(others)))
-    }
-
-    async fn rank_rows(&self, scope: ReadScope<'_>) -> Result<NodePartial, QueryRefused> {
-        let ctx =
-            Arc::new(QueryContext { query: order_query(&scope.ctx.query), ..QueryContext::clone(scope.ctx) });
-        // The planned files would be read with all measures.
-        let part =
-            self.read(ReadScope { ctx: &ctx, planned: None, ..scope }, ReadPass::Everything).await?.part;
-        let all = NodePartial { partial: part.partial.checked()?, ..part };
-        Ok(all.change(&ctx, Partial::truncate_to_limit).await?.0)
     }
 
     /// The future is boxed, because each half has a plan of its own.

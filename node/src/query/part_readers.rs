@@ -4,8 +4,8 @@
 //! part counts for one shard, which all nodes derive from the catalog. That is right only if they see the same catalog. Each reply therefore
 //! has a digest of these parts, and if two differ, the coordinator asks again, shard by shard.
 
-use super::live::spans::{overlap, span_of_day};
 use super::segment_selection::{SelectedCold, may_have_site};
+use super::spans::{overlap, span_of_day};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_history::catalog::History;

@@ -17,8 +17,6 @@ use tidemark_model::query::{Field, Predicate, Query};
 
 /// Stored rows from which a pass loads only the columns and URLs that it needs. With fewer, both passes share what the first one has loaded.
 pub(super) const MANY_ROWS: u64 = 250_000;
-/// Smaller segments are not counted for that: each adds few URLs.
-pub(super) const LARGE_SEGMENT_ROWS: u64 = 16_384;
 /// Segments up to which a query takes two passes even if they have few rows. Many small ones are faster to read once.
 const FEW_SEGMENTS: usize = 16;
 /// Listed URLs up to which a query takes one pass.
@@ -69,7 +67,7 @@ pub(super) struct Attempt {
 pub(super) enum Strategy {
     /// Reads all rows with all measures.
     OnePass,
-    /// Ranks the rows by one measure. A second pass reads the first rows, unless the ranking has all their numbers. Few large reads run at a
+    /// Ranks the URLs by one measure. A second pass reads the first rows, unless the ranking has all their numbers. Few large reads run at a
     /// time, and each of their passes loads only the columns and URLs that it needs.
     Ranked { by: Ranking, is_large: bool },
     /// Plans for half of the shards at a time, so that fewer rows are in memory.
@@ -82,8 +80,6 @@ pub(super) enum Ranking {
     FirstPages(usize),
     /// Adds up a number for each page, which takes less memory and time than a row.
     UrlSums,
-    /// Reads all rows, with the measure that orders them.
-    Rows,
 }
 
 /// Plans a query.
@@ -91,7 +87,7 @@ pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snaps
     let is_large = stored_rows >= MANY_ROWS;
     let has_few_segments = files.segments.len() <= FEW_SEGMENTS;
     let has_cold_tables = !files.cold.is_empty();
-    let ranks_urls = can_rank_urls(query, shards);
+    let ranks_urls = can_rank(query, shards);
     // Sums of visitors are only bounds, because one visitor can be in many rows.
     let has_exact_sums = ranks_urls && !ranks_urls_by_bounds(query);
 
@@ -104,14 +100,6 @@ pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snaps
             strategies.push(Strategy::Ranked { by: Ranking::FirstPages(pages), is_large });
         }
         strategies.push(Strategy::Ranked { by: Ranking::UrlSums, is_large });
-    }
-    // A second pass over a cold table reads less only if it can leave out URLs.
-    if drops_rows
-        && can_rank_rows(query, shards)
-        && has_few_segments
-        && (!has_cold_tables || query.has_shard_local_groups())
-    {
-        strategies.push(Strategy::Ranked { by: Ranking::Rows, is_large });
     }
     strategies.push(Strategy::OnePass);
     // One pass fails only if its rows are too many or too large.
@@ -133,21 +121,11 @@ pub(super) fn first_pages_for_days(most: usize, days: usize, query: &Query) -> u
     (days * FIRST_PAGES_PER_DAY).max(MIN_FIRST_PAGES).max(query.wanted_rows() * FIRST_PAGES_PER_ROW).min(most)
 }
 
-/// Returns true if the node may drop rows before it has read all their measures: no other node has rows of the same groups.
+/// Returns true if the node may drop URLs before it has read all their measures: no other node has rows of the same URLs.
 pub(super) fn can_rank(query: &Query, shards: ShardScope) -> bool {
-    can_rank_urls(query, shards) || can_rank_rows(query, shards)
-}
-
-fn can_rank_urls(query: &Query, shards: ShardScope) -> bool {
     ranks_urls_by_sums(query)
         && !query.needs_all_rows()
         && (shards.asked == shards.all || !query.has_spread_urls)
-}
-
-fn can_rank_rows(query: &Query, shards: ShardScope) -> bool {
-    let has_all_rows =
-        query.has_shard_local_groups() || shards.asked == shards.all && query.benefits_from_two_passes();
-    has_all_rows && !query.needs_only_order_measure()
 }
 
 /// Returns true if a filter leaves so few URLs that a ranking would cost more than it saves.
@@ -164,7 +142,7 @@ pub(super) fn ranks_each_update(query: &Query, snapshot: &Snapshot) -> bool {
         && query.as_of.since(query.from) > LAST_DAY
         && can_omit_small_pages(query)
         && snapshot.stored_rows >= MANY_ROWS
-        && can_rank_urls(query, snapshot.shards)
+        && can_rank(query, snapshot.shards)
         && !lists_few_urls(query)
         && !selects_few_stories(query)
 }
@@ -197,7 +175,6 @@ impl fmt::Display for Ranking {
         match self {
             Self::FirstPages(pages) => write!(f, "{pages} URLs per cold table"),
             Self::UrlSums => f.write_str("all URLs"),
-            Self::Rows => f.write_str("all groups"),
         }
     }
 }

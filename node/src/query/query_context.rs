@@ -5,9 +5,9 @@
 
 use super::cursor::watermark::Watermark;
 use super::job::Job;
-use super::live::spans::Span;
 use super::part_readers::PartReaders;
 use super::shared_reads::Seat;
+use super::spans::Span;
 use crate::committed::closed_tables::BucketTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use std::collections::{BTreeMap, BTreeSet};

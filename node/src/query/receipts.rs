@@ -1,7 +1,7 @@
 //! Other reads of history: receipts and sites.
 
 use super::job::Job;
-use super::live::spans::ALL_TIME;
+use super::spans::ALL_TIME;
 use super::{QueryExecutor, QueryRefused, TRIES};
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::committed::history::HistoryError;

@@ -4,9 +4,9 @@
 //! Does not own: whether daily rows fit the steps of a query (`day_fit`), reading segments (`tidemark-history`), scanning them (`query`).
 
 mod day_fit;
+pub(super) mod unrecorded;
 
-use super::live::spans::{Span, overlap, span_of_day};
-use super::plan::LARGE_SEGMENT_ROWS;
+use super::spans::{Span, overlap, span_of_day};
 use day_fit::{DayFit, OtherDays, day_fit};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +27,8 @@ use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Field, Predicate, Query};
 use tidemark_proto::v1::{self, Cause};
 
+/// Rows from which a file counts as large. A smaller one adds few URLs to a ranking.
+pub(super) const LARGE_SEGMENT_ROWS: u64 = 16_384;
 /// Most URLs that a request to a segment lists. The request of each day has 17 pages for each, and a longer list leaves out few rows.
 const MAX_LISTED_URLS: usize = 2_000;
 
@@ -408,7 +410,7 @@ fn scan_request(query: &Query, from: BucketStart, to: BucketStart) -> ScanReques
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::query::live::spans::ALL_TIME;
+    use crate::query::spans::ALL_TIME;
     use tidemark_history::catalog::replacement::ReplacementRecord;
     use tidemark_history::store::paths::{DaySegment, ObjectPath};
     use tidemark_model::cluster::member::NodeId;

@@ -148,7 +148,7 @@ impl DayMaintainer {
 
     /// Gives one day the dimensions that had no columns during the time for going back. The oldest comes first: its raw events expire next.
     async fn widen_next_day(&mut self, view: &View, stop: &CancellationToken) {
-        if !self.job_contexts.rules().schema.is_wide() {
+        if !self.job_contexts.rules().schema.needs_widening() {
             return;
         }
         let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return };

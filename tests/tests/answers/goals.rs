@@ -2,7 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::notes::{cluster_with_sites, delete, listed};
-use serde_json::json;
+use crate::access::tenants::until;
+use serde_json::{Value, json};
 
 const PATH: &str = "/v1/goals?site=example.com";
 
@@ -41,6 +42,9 @@ async fn goals_are_checked_and_bounded() {
         (json!({ "name": "a", "kind": "visit_continued" }), "kind"),
         (json!({ "name": "a", "kind": "http_request" }), "kind"),
         (json!({ "name": "a", "url": "" }), "url"),
+        (json!({ "name": "a", "kind": "a", "steps": [{ "kind": "b" }, {}] }), "steps[1].kind"),
+        (json!({ "name": "a", "kind": "a", "steps": [{ "kind": "a" }] }), "steps[0]"),
+        (json!({ "name": "a", "kind": "a", "steps": steps(6) }), "steps"),
     ] {
         let (status, reply) = cluster.http.post(PATH, goal.to_string()).await;
         assert_eq!((status, &reply["field"]), (400, &json!(field)), "{goal}: {reply}");
@@ -51,4 +55,27 @@ async fn goals_are_checked_and_bounded() {
     }
     let (status, reply) = cluster.http.post(PATH, json!({ "name": "a", "url": "/" }).to_string()).await;
     assert_eq!((status, &reply["message"]), (400, &json!("the site has 20 goals: delete some")));
+}
+
+fn steps(count: usize) -> Value {
+    (0..count).map(|step| json!({ "url": format!("/{step}/*") })).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn steps_change_while_their_goal_keeps_its_id_and_name() {
+    let mut cluster = cluster_with_sites(2).await;
+    let (_, mut expected) =
+        cluster.http.post(PATH, json!({ "name": "Orders", "kind": "purchase" }).to_string()).await;
+    let without_steps = expected.clone();
+    expected["goals"][0]["steps"] = steps(5);
+    for goal in [
+        json!({ "name": "a", "kind": "purchase", "steps": steps(5) }),
+        json!({ "name": "b", "kind": "purchase" }),
+    ] {
+        assert_eq!(cluster.http.post(PATH, goal.to_string()).await, (200, expected.clone()));
+    }
+    cluster.stop_node(0).await;
+    until("the other node has the steps", async || listed(&cluster, PATH).await == expected).await;
+    let goal = json!({ "name": "c", "kind": "purchase", "steps": [] });
+    assert_eq!(cluster.http.post(PATH, goal.to_string()).await.1, without_steps);
 }

@@ -5,6 +5,7 @@ mod goals;
 mod large_values;
 pub(crate) mod newsroom;
 pub(crate) mod notes;
+mod reasons;
 mod site_names;
 mod stored_events;
 mod typed_answers;

@@ -143,6 +143,24 @@ async fn a_new_cluster_stores_the_largest_schema_at_once_and_keeps_the_values_of
 }
 
 #[tokio::test]
+async fn a_day_from_before_the_channel_of_visits_says_that_it_lacks_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let earlier = DEFAULT_DIMENSIONS[..30].join(",");
+    let node = Single::start(&program(), folder.path(), 2, &["--dimensions", &earlier]).await;
+    node.post(&["a"]).await;
+    node.cold_answer("d1").await;
+    node.process.terminate().await;
+
+    let node = Single::start(&program(), folder.path(), 2, &[]).await;
+    node.cold_answer("d1").await;
+    let answer = node.answer("visit_channel").await;
+    assert_eq!((&answer["rows"], &answer["facts"]["complete"]), (&json!([["", 1]]), &json!(false)));
+    assert!(answer["facts"].to_string().contains("did not record visit_channel"), "{answer}");
+    assert!(node.answer("source").await["facts"]["hints"].to_string().contains("/v1/collect"));
+    node.process.terminate().await;
+}
+
+#[tokio::test]
 async fn a_restored_backup_has_all_dimensions() {
     let folder = tempfile::tempdir().unwrap();
     let node = Single::start(&program(), &folder.path().join("data"), FREE, &[]).await;

@@ -5,16 +5,23 @@ use super::runner::{Case, Form};
 use super::support::{clock, days_before, relax_timeouts};
 use crate::access::tenants::until;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::Subscription;
 use tidemark_coordinator::answer_to_json;
 use tidemark_history::format::cold::OldEvents;
 use tidemark_history::jobs::{self, JobContext};
+use tidemark_history::settings;
+use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::owner::Content;
+use tidemark_model::query::MAX_PARTS;
+use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
+use tidemark_proto::v1::edges_client::EdgesClient;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::run;
 use tidemark_tests::traffic::history_support::{DAY, MINUTE, catalog, job_settings, verify};
 use tidemark_tests::traffic::owner_records::{hide, moved};
 
@@ -173,4 +180,71 @@ async fn days_with_only_totals_follow_moves_and_ignore_the_corrections_of_anothe
     assert_eq!(ask(&cluster, &format!("{page}/boat")).await["rows"], json!([[3, 3]]));
     let (_, both_addresses) = cluster.http.get(&format!("/v1/query?from=-99d&{page}/new")).await;
     assert!(both_addresses.contains("visitors by moved page can be too high"), "{both_addresses}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_site_takes_none_of_the_filters_of_a_query_or_search() {
+    let cluster = Cluster::start(1, SHARDS, clock(), relax_timeouts).await;
+    for site in [SHOP, "other.example"] {
+        post(&cluster, site, days_before(clock().now(), 0)).await;
+    }
+    cluster.set_records(SHOP, vec![Content::Removal(v1::RemovedSite::default())]).await;
+    let filters = String::from_iter((1..MAX_PARTS).map(|number| format!("&filter=source!=s{number}")));
+    let question = format!("site=*&filter=url=/old{filters}");
+    assert_eq!(ask(&cluster, &format!("{question}&measures=views")).await["rows"], json!([[2]]));
+    let (_, events) = cluster.http.get(&format!("/v1/events?from=-1d&{question}")).await;
+    assert!(events.contains("other.example") && !events.contains(SHOP), "{events}");
+    assert_eq!(cluster.http.get(&format!("/v1/query?{question}&filter=site!=a.example")).await.0, 400);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_finds_the_newest_settings_after_an_outage_in_which_the_next_version_was_pruned() {
+    let cluster = Cluster::start(1, SHARDS, clock(), relax_timeouts).await;
+    cluster.set_records(SHOP, Vec::new()).await;
+    let edge = EdgesClient::connect(cluster.url(0)).await.unwrap();
+    let sites =
+        async || Some(edge.clone().list_sites(v1::EdgeSitesRequest {}).await.ok()?.into_inner().sites);
+    let [store, away] = ["history", "away"].map(|name| cluster.folder.path().join(name));
+    std::fs::rename(&store, &away).unwrap();
+    let elsewhere = Store::attach(&StoreLocation::Folder(away.clone())).unwrap();
+    for number in 2..=40 {
+        settings::change(&elsewhere, number, |version| {
+            version.records[0].sites = vec![format!("v{number}.example")]
+        })
+        .await
+        .unwrap();
+    }
+    assert!(settings::seems_newest(&elsewhere, 1).await, "version 2 is pruned");
+    until("the node doubts its version", async || sites().await.is_none()).await;
+
+    std::fs::rename(&away, &store).unwrap();
+    until("the node has the store again", async || sites().await.is_some()).await;
+    assert_eq!(sites().await.unwrap(), ["v40.example"]);
+    until("the coordinator follows", async || {
+        cluster.http.get("/v1/settings").await.1.contains("v40.example")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_refuses_an_import_that_a_correction_would_hide() {
+    // The command has the system's clock.
+    let cluster = Cluster::start(1, SHARDS, Arc::new(SystemClock), relax_timeouts).await;
+    let day = days_before(SystemClock.now(), 9);
+    let file = cluster.folder.path().join("export.csv");
+    std::fs::write(&file, format!("date,page,views\n{},/a,7\n", &day.to_string()[..10])).unwrap();
+    let at = format!("http://{}", cluster.http_address);
+    for (values, views) in
+        [(&[][..], 0), (&[("url", "/a")], 0), (&[("source", "")], 0), (&[("source", "spam")], 7)]
+    {
+        cluster.set_records(SHOP, vec![hide(SHOP, day.minus(DAY)..day.plus(DAY), values, None)]).await;
+        let output = run(&["compare", "--import", "--site", SHOP, "--at", &at, file.to_str().unwrap()]).await;
+        assert_eq!(
+            String::from_utf8_lossy(&output.stderr).contains("undo it first"),
+            views == 0,
+            "{output:?}"
+        );
+        let stored = ask(&cluster, "site=shop.example&measures=imported_views&uncorrected=true").await;
+        assert_eq!(stored["rows"][0][0].as_u64().unwrap_or(0), views, "{values:?}");
+    }
 }

@@ -2,6 +2,7 @@
 
 mod ad_hoc;
 mod corrections;
+mod funnels;
 mod history;
 mod lists_and_minutes;
 pub(crate) mod months;

@@ -129,7 +129,13 @@ impl MaintenanceOptions {
         if !is_given("measures") {
             schema_settings.measures = vec![MeasureList(rules.schema.measures().to_vec())];
         }
-        rules.schema = schema_settings.schema()?;
+        let mut schema = schema_settings.schema()?;
+        if recorded.is_some() && schema == rules.schema {
+            // The lists alone do not tell who has chosen a name.
+            schema =
+                Arc::new(Arc::unwrap_or_clone(schema).with_latest_defaults(&rules.schema.latest_defaults()));
+        }
+        rules.schema = schema;
         let displaced = schema_settings.lists().displaced(&rules.schema).join(", ");
         if !displaced.is_empty() {
             output::note(&format!("warning: the schema is full, and these defaults gave way: {displaced}"));

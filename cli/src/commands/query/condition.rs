@@ -26,6 +26,7 @@ pub(crate) fn format(filter: &v1::Filter) -> String {
         ("!$=", &filter.not_suffix),
         ("*=", &filter.contains),
         ("!*=", &filter.not_contains),
+        ("~=", &filter.contains_any_case),
     ];
     let text = texts.into_iter().find_map(|(operator, text)| Some(format!("{operator}{}", text.as_ref()?)));
     let list =

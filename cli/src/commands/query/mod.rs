@@ -111,7 +111,8 @@ pub(crate) struct QueryOptions {
     /// Compare with usual, or an earlier range: 7d and the like, week, month (28d), year (364d)
     ///
     /// The named lengths keep the weekday. Of a period that has not ended yet, only the elapsed part is compared. usual gives each number
-    /// its usual range and a verdict. usual:age compares stories by their age. For further forms, see docs/usual.md.
+    /// its usual range and a verdict. usual:why adds the reason for an unusual total, and usual:age compares stories by their age.
+    /// For further forms, see docs/usual.md.
     #[arg(long, value_name = "LENGTH", value_parser = versus)]
     versus: Option<String>,
 

@@ -12,20 +12,24 @@ mod sources;
 
 pub use lists::SchemaLists;
 pub use narrow::NARROW_DIMENSIONS;
+pub use own::LATEST_DIMENSIONS;
 pub(crate) use sources::join_more_names;
 pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_NAMES, MORE_PREFIX, is_ad_hoc};
 
 use crate::data::events::event::OTHER_REQUEST;
 use crate::data::frames::dictionary::id_index::IdIndex;
 use crate::data::frames::dictionary::mix;
-use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY, is_mark};
+use crate::data::frames::measure::moments::VisitorPart;
+use crate::data::web::visits::{
+    RECENT_STORY, VISIT_CHANNEL, VISIT_CONTENT, VISIT_ENTRY, VISIT_MEDIUM, VISIT_STORY, VISIT_TERM, is_mark,
+};
 use crate::data::wire::is_same_text;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
 /// Dimensions of the default schema. New ones go to the end: see [`SchemaLists`].
-pub const DEFAULT_DIMENSIONS: [&str; 30] = [
+pub const DEFAULT_DIMENSIONS: [&str; 35] = [
     "referrer",
     "channel",
     "campaign",
@@ -56,7 +60,15 @@ pub const DEFAULT_DIMENSIONS: [&str; 30] = [
     "loyalty",
     LINK_URL,
     RECENT_STORY,
+    VISIT_CHANNEL,
+    VISIT_MEDIUM,
+    VISIT_CONTENT,
+    VISIT_TERM,
+    DEPTH_MARKS,
 ];
+
+/// Dimension with the first and last of the marks 0, 25, 50, 75 and 100 percent that a view has passed since its previous event, like `0-50`.
+pub const DEPTH_MARKS: &str = "depth_marks";
 
 /// Dimension with the page of the same site whose link a reader followed.
 pub const PREVIOUS_URL: &str = "previous_url";
@@ -129,6 +141,8 @@ pub struct Schema {
     own_defaults: Vec<String>,
     /// Those of `own_defaults` that only a whole list names. Its author may have meant the defaults.
     presumed_own: Vec<String>,
+    /// Those of [`IMPORT_MEASURES`] that the settings name.
+    own_imports: Vec<String>,
 }
 
 /// Schemas are equal if their columns are. Files do not record who has chosen a name.
@@ -178,6 +192,7 @@ impl Schema {
             values,
             own_defaults: Vec::new(),
             presumed_own: Vec::new(),
+            own_imports: Vec::new(),
         }
     }
 
@@ -301,7 +316,10 @@ impl Measure {
                 kinds.split('|').any(|pattern| pattern == kind || (pattern == "*" && !is_mark(kind)))
             }
             (None, Aggregate::Count | Aggregate::Sum(_)) => !is_mark(kind),
-            (None, Aggregate::Unique | Aggregate::Distribution(_) | Aggregate::Active) => is_of_person(kind),
+            (
+                None,
+                Aggregate::Unique | Aggregate::Distribution(_) | Aggregate::Active | Aggregate::Moments(_),
+            ) => is_of_person(kind),
         }
     }
 }
@@ -324,14 +342,21 @@ pub enum Aggregate {
     Distribution(String),
     /// Distinct visitors of the last five minutes. Only queries have this aggregate: no schema has it, and so no frame and no segment.
     Active,
+    /// The visitor and the time of each event. Only the queries of a funnel have this aggregate.
+    Moments(VisitorPart),
 }
 
 impl Aggregate {
+    /// Returns true if the aggregate reads the visitors of stored events.
+    pub fn reads_visitors(&self) -> bool {
+        matches!(self, Self::Unique | Self::Moments(_))
+    }
+
     /// Returns the name of the value that the aggregate reads, if any.
     pub fn value(&self) -> Option<&str> {
         match self {
             Self::Sum(value) | Self::Distribution(value) => Some(value),
-            Self::Count | Self::Unique | Self::Active => None,
+            Self::Count | Self::Unique | Self::Active | Self::Moments(_) => None,
         }
     }
 }
@@ -346,7 +371,7 @@ impl fmt::Display for Measure {
             Aggregate::Sum(value) => write!(f, "{name}=sum({value}{tail})"),
             Aggregate::Unique => write!(f, "{name}=unique(visitor{tail})"),
             Aggregate::Distribution(value) => write!(f, "{name}=distribution({value}{tail})"),
-            Aggregate::Active => f.write_str(name),
+            Aggregate::Active | Aggregate::Moments(_) => f.write_str(name),
         }
     }
 }

@@ -40,6 +40,12 @@ pub fn replace_marks(text: &str, replacement: impl Fn(char) -> String) -> String
     replaced
 }
 
+/// Returns true if a text has a part in upper or lower case.
+pub(crate) fn contains_any_case(text: &str, part: &str) -> bool {
+    // In lower case, a Greek sigma would depend on where the part ends.
+    text.to_uppercase().contains(&part.to_uppercase())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -173,7 +173,7 @@ fn errors(partial: &Partial, rows: &[u32], query: &Query) -> HashMap<String, f64
     let mut errors = HashMap::new();
     for (at, column) in partial.measures.iter().enumerate() {
         let (error, estimated) = match column {
-            MeasureColumn::Integers(_) => continue,
+            MeasureColumn::Integers(_) | MeasureColumn::Moments(..) => continue,
             MeasureColumn::Uniques(sets) => {
                 (STANDARD_ERROR, rows.iter().any(|&row| sets[row as usize].is_estimated()))
             }

@@ -121,7 +121,7 @@ pub(super) fn read_list(text: &str) -> Vec<String> {
 pub fn parse_filter(text: &str) -> Result<v1::Filter, ConditionError> {
     let malformed = || ConditionError::Malformed(text.to_owned());
     let (left, value) = text.split_once('=').ok_or_else(malformed)?;
-    let dimension = left.trim_end_matches(['!', '^', '$', '*']);
+    let dimension = left.trim_end_matches(['!', '^', '$', '*', '~']);
     if dimension.is_empty() {
         return Err(malformed());
     }
@@ -137,6 +137,7 @@ pub fn parse_filter(text: &str) -> Result<v1::Filter, ConditionError> {
         "$" => v1::Filter { suffix: text(), ..filter },
         "!$" => v1::Filter { not_suffix: text(), ..filter },
         "*" => v1::Filter { contains: text(), ..filter },
+        "~" => v1::Filter { contains_any_case: text(), ..filter },
         "!*" => v1::Filter { not_contains: text(), ..filter },
         _ => return Err(malformed()),
     })
@@ -160,6 +161,7 @@ mod tests {
             ("url$=.html", v1::Filter { suffix: some(".html"), ..filter() }),
             ("url!$=.html", v1::Filter { not_suffix: some(".html"), ..filter() }),
             ("url*=sport", v1::Filter { contains: some("sport"), ..filter() }),
+            ("url~=Sport", v1::Filter { contains_any_case: some("Sport"), ..filter() }),
             ("url!*=sport", v1::Filter { not_contains: some("sport"), ..filter() }),
         ] {
             assert_eq!(parse_filter(text), Ok(expected), "{text}");

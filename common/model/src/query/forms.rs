@@ -145,6 +145,7 @@ impl Predicate {
             | Self::Suffix(text)
             | Self::NotSuffix(text)
             | Self::Contains(text)
+            | Self::ContainsAnyCase(text)
             | Self::NotContains(text) => field.has_forms(text),
             Self::Part(_) | Self::Url(_) | Self::List(..) => false,
         };

@@ -74,6 +74,7 @@ fn check_filters(filters: &[v1::Filter]) -> Result<(), QueryError> {
             not_contains,
             part,
             rows_of,
+            contains_any_case,
         } = filter;
         if rows_of.is_some() {
             let message = "needs the other query beside it: send both as a screen";
@@ -81,7 +82,7 @@ fn check_filters(filters: &[v1::Filter]) -> Result<(), QueryError> {
         }
         check_name(&format!("filters[{at}].dimension"), dimension)?;
         let field = format!("filters[{at}]");
-        let texts = [prefix, suffix, contains, not_prefix, not_suffix, not_contains, part];
+        let texts = [prefix, suffix, contains, not_prefix, not_suffix, not_contains, part, contains_any_case];
         for value in r#in.iter().chain(not_in).chain(texts.into_iter().flatten()) {
             check_length(&field, value, MAX_VALUE_BYTES)?;
         }

@@ -7,6 +7,7 @@ use super::derived::DerivedMeasure;
 use super::similar::did_you_mean;
 use super::{QueryColumn, QueryError, QueryMeasure, Statistic, UnknownName};
 use crate::data::excerpt::quoted;
+use crate::data::frames::measure::moments::VisitorPart;
 use crate::data::schema::{Aggregate, Measure, Schema};
 
 const FUNCTIONS: &str =
@@ -87,6 +88,9 @@ impl ParsedMeasures {
 fn resolve(name: &str, schema: &Schema, field: &str) -> Result<Measure, QueryError> {
     if schema.active_measures().contains(&name) {
         return Ok(Measure { name: name.to_owned(), aggregate: Aggregate::Active, event_kind: None });
+    }
+    if let Some(part) = VisitorPart::parse(name) {
+        return Ok(Measure { name: name.to_owned(), aggregate: Aggregate::Moments(part), event_kind: None });
     }
     if name.contains('(') {
         return define(name, schema).map_err(|message| QueryError::new(field, message));

@@ -11,6 +11,7 @@ pub(crate) fn read(column: &MeasureColumn, row: usize, statistic: Statistic) -> 
     match column {
         MeasureColumn::Integers(values) => Some(Kind::Integer(values[row])),
         MeasureColumn::Uniques(sets) => Some(Kind::Integer(sets[row].count())),
+        MeasureColumn::Moments(_, moments) => Some(Kind::Integer(moments[row].count())),
         MeasureColumn::Distributions(distributions) => {
             let distribution = &distributions[row];
             match statistic {

@@ -14,6 +14,7 @@ pub mod conversions;
 pub mod corrections;
 pub mod counts;
 pub mod fields;
+pub mod funnel;
 pub mod goal;
 pub mod hints;
 pub mod labels;

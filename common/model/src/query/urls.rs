@@ -191,6 +191,7 @@ impl Predicate {
             Self::Contains(text) | Self::NotContains(text) => {
                 matching.add_text(Anchor::Anywhere, text, field, site);
             }
+            Self::ContainsAnyCase(text) => matching.add_text(Anchor::AnywhereInAnyCase, text, field, site),
             Self::Part(_) | Self::Url(_) | Self::List(..) => return false,
         }
         *self = matching.into_predicate();

@@ -132,7 +132,7 @@ impl Nature {
         let (column, statistic) = split_statistic(name);
         let measure = schema.measure(column).cloned().or_else(|| Measure::from_definition(column))?;
         Some(match (&measure.aggregate, statistic) {
-            (Aggregate::Active, _) | (_, Some("max")) => return None,
+            (Aggregate::Active | Aggregate::Moments(_), _) | (_, Some("max")) => return None,
             (Aggregate::Count, _) if matches!(measure.event_kind.as_deref(), None | Some("view")) => {
                 Self { lumps: Lumps::visits(schema), ..Self::new(Scale::Count, name) }
             }

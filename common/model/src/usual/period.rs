@@ -36,7 +36,7 @@ const MAX_NAMED_PAGES: usize = 2_000;
 pub struct Period<'a> {
     wire: &'a v1::Query,
     pub(super) query: &'a Query,
-    schema: &'a Schema,
+    pub(super) schema: &'a Schema,
     pub(super) measures: JudgedMeasures,
     is_sum: bool,
     /// For running sums: the [lumps](Self::lumps) of their [total](Self::total_query), by measure.

@@ -126,6 +126,7 @@ fn without_negation(filter: &v1::Filter) -> v1::Filter {
         prefix: filter.prefix.or(filter.not_prefix),
         suffix: filter.suffix.or(filter.not_suffix),
         contains: filter.contains.or(filter.not_contains),
+        contains_any_case: filter.contains_any_case,
         ..v1::Filter::default()
     }
 }

@@ -37,7 +37,7 @@ pub(crate) struct LiveQuery {
     /// True while subscribers have no answer, or one with a gap that may close.
     is_loading: bool,
     /// True if the last answer was that of the nodes.
-    was_bare: bool,
+    needed_only_nodes: bool,
     /// True if the last answer left out rows, and had no gap that may close.
     was_truncated: bool,
     needs_polling: bool,
@@ -51,7 +51,7 @@ impl LiveQuery {
             checked: rows.unwrap_or(checked),
             labels: labels.map(LiveLabels::new),
             is_loading: true,
-            was_bare: false,
+            needed_only_nodes: false,
             was_truncated: false,
             needs_polling: false,
             cache: RefreshCache::default(),
@@ -150,7 +150,7 @@ impl LiveQuery {
 
     /// Returns the query if increments alone give its next answer, so that it needs no [`refresh`](Self::refresh).
     fn followed(&mut self) -> Option<&mut FollowedQuery> {
-        if self.was_bare && !self.needs_polling { self.cache.followed() } else { None }
+        if self.needed_only_nodes && !self.needs_polling { self.cache.followed() } else { None }
     }
 
     /// Does the same for a later time.
@@ -166,11 +166,12 @@ impl LiveQuery {
 
     /// Notes the newest answer. Returns true if such an answer needs nothing but the rows of the nodes.
     fn note_answer(&mut self, answer: &EncodedAnswer) -> bool {
-        let CheckedQuery { is_bare, compared, .. } = &self.checked;
+        let CheckedQuery { needs_only_nodes, compared, .. } = &self.checked;
         self.is_loading = !answer.facts.complete && !is_lasting(&answer.facts);
         self.was_truncated = answer.facts.truncated && is_lasting(&answer.facts);
-        self.was_bare = *is_bare && compared.as_ref().is_none_or(|count| !count.is_doubtful(answer));
-        self.was_bare
+        self.needed_only_nodes =
+            *needs_only_nodes && compared.as_ref().is_none_or(|count| !count.is_doubtful(answer));
+        self.needed_only_nodes
     }
 
     /// Drops all partials, so that the next refresh returns an answer.

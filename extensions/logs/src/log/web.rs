@@ -6,6 +6,7 @@ use super::{LogEvent, ParseOptions};
 use regex::bytes::Regex;
 use std::borrow::Cow;
 use tidemark_model::data::enrich::{LinkTags, UserAgent};
+use tidemark_model::data::visits::VISIT_TAGS;
 
 pub(super) fn constant_pattern(pattern: &str) -> Regex {
     match Regex::new(pattern) {
@@ -57,6 +58,7 @@ pub(super) struct Origin {
 
 impl Origin {
     pub(super) fn new(referrer: &[u8], tags: LinkTags, options: &ParseOptions) -> Self {
+        let visit_tags = tags.visit_tags().map(|tag| (!tag.is_empty()).then(|| tag.as_bytes().to_vec()));
         let origin = options.sources.origin(referrer, tags, &options.site);
         let is_spam = origin.is_spam();
         let dimensions = [
@@ -66,11 +68,12 @@ impl Origin {
             ("channel", Some(origin.channel.into_owned().into_bytes())),
             ("campaign", origin.campaign.map(String::into_bytes)),
         ];
-        let dimensions = dimensions.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+        let dimensions = dimensions.into_iter().chain(VISIT_TAGS.into_iter().zip(visit_tags));
+        let dimensions = dimensions.filter_map(|(name, value)| Some((name, value?))).collect();
         Self { dimensions, is_spam }
     }
 
-    /// Adds `referrer`, `referrer_url`, `source`, `channel` and `campaign`.
+    /// Adds `referrer`, `referrer_url`, `source`, `channel`, `campaign`, and the tags for a visit that the request may start.
     pub(super) fn set(self, event: &mut LogEvent<'_>) {
         for (name, value) in self.dimensions {
             event.set(name, value);

@@ -4,13 +4,13 @@ use super::page::Page;
 use super::profile::{CURRENCY, OUTWARD_LINKS, YEARLY_CENTS};
 use super::readers::{INTERNAL_LINK, Person, agent_dimensions};
 use super::{Action, Hit, Newspaper, VisitStep};
-use crate::traffic::audience::{Attribute, Reader};
+use crate::traffic::audience::Reader;
 use crate::traffic::{dimension, value};
 use tidemark_model::data::event::OTHER_REQUEST;
-use tidemark_model::data::schema::{LINK_URL, PREVIOUS_URL};
+use tidemark_model::data::schema::{DEPTH_MARKS, LINK_URL, PREVIOUS_URL};
 use tidemark_model::data::visits::{
-    RECENT_STORY, VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS, VISIT_SOURCE,
-    VISIT_START, VISIT_STORY, VISIT_VIEW,
+    RECENT_STORY, VIEW_CONTINUED, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS, VISIT_START, VISIT_STORY,
+    VISIT_VIEW,
 };
 use tidemark_proto::v1::{self, event::DimensionsEntry};
 
@@ -19,13 +19,17 @@ pub const SUBSCRIBE: &str = "subscribe";
 /// Kind of the event for a new reader of the newsletter.
 pub const NEWSLETTER_SIGNUP: &str = "newsletter_signup";
 /// Room for the dimensions of any event.
-const DIMENSIONS: usize = 29;
+const DIMENSIONS: usize = 32;
+/// By quarters of the text that a view has read.
+const PASSED_MARKS: [&str; 5] = ["0-0", "0-25", "0-50", "0-75", "0-100"];
 
 impl Newspaper {
     pub(super) fn event(&self, hit: &Hit) -> v1::Event {
         match &hit.action {
             Action::View { step, load_ms, engaged_ms, visit_ms, bytes } => {
                 let mut event = self.page_event("view", hit, step);
+                let depth = hit.page.depth(*engaged_ms);
+                event.dimensions.push(dimension(DEPTH_MARKS, PASSED_MARKS[depth as usize / 25]));
                 event.values = vec![
                     value(VISIT_VIEW, 1),
                     value("engaged_ms", *engaged_ms),
@@ -33,7 +37,7 @@ impl Newspaper {
                     value("bytes", *bytes),
                     value(VISIT_MS, *visit_ms),
                     value("depth_start", 1),
-                    value("depth_gain", hit.page.depth(*engaged_ms)),
+                    value("depth_gain", depth),
                 ];
                 event.values.extend(step.previous_page.is_none().then(|| value(VISIT_START, 1)));
                 event
@@ -134,13 +138,7 @@ impl Newspaper {
         dimensions.extend(step.story_url.clone().map(|url| dimension(VISIT_STORY, url)));
         // Made-up readers have no memory of earlier visits.
         dimensions.extend(step.story_url.clone().map(|url| dimension(RECENT_STORY, url)));
-        for entry in self.audience.dimensions_of(Attribute::Link(first_link)) {
-            match &entry.key[..] {
-                b"source" => dimensions.push(dimension(VISIT_SOURCE, entry.value.clone())),
-                b"campaign" => dimensions.push(dimension(VISIT_CAMPAIGN, entry.value.clone())),
-                _ => {}
-            }
-        }
+        dimensions.extend_from_slice(&self.visit_origins[usize::from(first_link)]);
         dimensions
     }
 }

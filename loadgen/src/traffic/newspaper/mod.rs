@@ -13,8 +13,8 @@ mod events;
 mod front_page;
 mod page;
 pub(super) mod profile;
-mod readers;
-mod rhythm;
+pub(super) mod readers;
+pub(super) mod rhythm;
 mod stories;
 mod visit;
 
@@ -25,9 +25,9 @@ use super::audience::Audience;
 use super::random::{Random, by_weight, hash, stream};
 use bytes::Bytes;
 use page::Page;
-use profile::{BOTS, BOTS_PER_VIEW, PAGES_PER_VISIT};
+use profile::{BOTS, BOTS_PER_VIEW, LINKS, PAGES_PER_VISIT};
 use rand::RngExt as _;
-use readers::{Person, audience_profile};
+use readers::{Person, audience_profile, visit_origin};
 use rhythm::Rhythm;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,6 +45,7 @@ pub struct Newspaper {
     rhythm: Rhythm,
     stories: Stories,
     audience: Audience,
+    visit_origins: [Vec<v1::event::DimensionsEntry>; LINKS.len()],
     bots: [UserAgent; BOTS.len()],
     bots_per_second: f64,
     decisions: Decisions,
@@ -122,6 +123,7 @@ impl Newspaper {
             decisions: Decisions::default(),
             stories: Stories::new(seed, now_ms),
             audience: Audience::new(seed, audience_profile(site, visits_per_second * 86_400.0)),
+            visit_origins: LINKS.map(|(_, referrer, query, _)| visit_origin(referrer, query, site)),
             bots: BOTS.map(|(_, header)| enrich::agent(header.as_bytes())),
             next_arrival_ms: from.as_unix_ms() as f64,
             pending: BTreeMap::new(),

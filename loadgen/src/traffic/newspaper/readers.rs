@@ -10,6 +10,7 @@ use crate::traffic::dimension;
 use crate::traffic::random::{Random, by_weight, fraction, hash};
 use rand::RngExt as _;
 use tidemark_model::data::enrich::{self, LinkTags, UserAgent};
+use tidemark_model::data::visits::{LinkDetails, VISIT_CAMPAIGN, VISIT_SOURCE};
 use tidemark_proto::v1::event::DimensionsEntry;
 
 /// Position of the site's own pages among the links of the audience.
@@ -144,7 +145,18 @@ pub(super) fn audience_profile(site: &str, visits_per_day: f64) -> AudienceProfi
     }
 }
 
-fn link_dimensions(referrer: &str, query: &str, site: &str) -> Vec<DimensionsEntry> {
+/// Returns the dimensions that a visit has from its first link.
+pub(super) fn visit_origin(referrer: &str, query: &str, site: &str) -> Vec<DimensionsEntry> {
+    let tags = LinkTags::in_query(query.as_bytes());
+    let origin = enrich::origin(referrer.as_bytes(), tags.clone(), site);
+    let details = LinkDetails::new(&origin.channel, tags.visit_tags());
+    let mut dimensions = Vec::from_iter(details.dimensions().map(|(name, value)| dimension(name, value)));
+    dimensions.extend(origin.source.map(|source| dimension(VISIT_SOURCE, source.into_owned())));
+    dimensions.extend(origin.campaign.map(|campaign| dimension(VISIT_CAMPAIGN, campaign)));
+    dimensions
+}
+
+pub(in crate::traffic) fn link_dimensions(referrer: &str, query: &str, site: &str) -> Vec<DimensionsEntry> {
     let origin = enrich::origin(referrer.as_bytes(), LinkTags::in_query(query.as_bytes()), site);
     let mut dimensions = vec![dimension("channel", origin.channel.into_owned())];
     dimensions.extend(origin.source.map(|source| dimension("source", source.into_owned())));
@@ -154,6 +166,6 @@ fn link_dimensions(referrer: &str, query: &str, site: &str) -> Vec<DimensionsEnt
     dimensions
 }
 
-pub(super) fn agent_dimensions(agent: &UserAgent) -> Vec<DimensionsEntry> {
+pub(in crate::traffic) fn agent_dimensions(agent: &UserAgent) -> Vec<DimensionsEntry> {
     vec![dimension("device", agent.device), dimension("browser", agent.browser), dimension("os", agent.os)]
 }

@@ -50,7 +50,7 @@ pub(super) fn weekday(time_ms: i64) -> usize {
 }
 
 /// Returns the visits at this local time, as a multiple of the average.
-fn hour_factor(local_ms: i64) -> f64 {
+pub(in crate::traffic) fn hour_factor(local_ms: i64) -> f64 {
     let hours = local_ms.rem_euclid(DAY_MS) as f64 / HOUR_MS as f64;
     let hour = hours as usize;
     let part = hours.fract();

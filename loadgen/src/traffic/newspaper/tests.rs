@@ -79,6 +79,8 @@ fn events_have_what_a_dashboard_shows() {
         ("link_place", 20),
         ("link_url", 5),
         ("plan", 2),
+        ("visit_medium", 4),
+        ("depth_marks", 4),
     ] {
         assert!(values(name).len() >= least, "{name}: {:?}", values(name));
     }
@@ -112,7 +114,7 @@ fn each_view_of_a_visit_but_the_last_has_a_mark() {
 
 #[test]
 fn visits_have_the_dimensions_that_an_edge_gives_them() {
-    let names = [VISIT_ENTRY, VISIT_STORY, VISIT_SOURCE];
+    let names = [VISIT_ENTRY, VISIT_STORY, VISIT_SOURCE, visits::VISIT_CHANNEL];
     let mut tracker = VisitTracker::new(1 << 26);
     let mut expected_mark = None;
     // Visits of a returning reader may overlap, and an edge would join them.

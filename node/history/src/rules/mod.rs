@@ -119,6 +119,9 @@ struct RulesMessage {
     old_node_until_ms: Option<i64>,
     #[prost(int64, optional, tag = "14")]
     rollback_end_ms: Option<i64>,
+    /// See [`Schema::latest_defaults`].
+    #[prost(string, repeated, tag = "15")]
+    latest_defaults: Vec<String>,
 }
 
 struct RulesRecord {
@@ -265,6 +268,7 @@ impl StoreRules {
             keep_days_ms: milliseconds(self.retention.days),
             recorded_at_ms: Some(now.as_unix_ms()),
             own_defaults: self.schema.own_defaults().to_vec(),
+            latest_defaults: self.schema.latest_defaults(),
             ..RulesMessage::default()
         }
     }
@@ -275,7 +279,10 @@ impl StoreRules {
             if message.all_dimensions.is_empty() { message.dimensions } else { message.all_dimensions };
         Some(Self {
             schema: Arc::new(
-                Schema::new(dimensions, measures).ok()?.with_own_defaults(&message.own_defaults),
+                Schema::new(dimensions, measures)
+                    .ok()?
+                    .with_own_defaults(&message.own_defaults)
+                    .with_latest_defaults(&message.latest_defaults),
             ),
             dimension_values: message.dimension_values.max(1),
             calendars: SiteCalendars::new(parse_by_site(message.timezones)?, []),

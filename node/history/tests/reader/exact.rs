@@ -29,6 +29,7 @@ fn picked(rows: &SegmentRows, at: &[usize]) -> SegmentRows {
             .map(|column| match column {
                 MeasureColumn::Integers(values) => MeasureColumn::Integers(pick(values, at)),
                 MeasureColumn::Uniques(values) => MeasureColumn::Uniques(pick(values, at)),
+                MeasureColumn::Moments(..) => unreachable!("no file stores moments"),
                 MeasureColumn::Distributions(values) => MeasureColumn::Distributions(pick(values, at)),
             })
             .collect(),
@@ -108,6 +109,7 @@ fn cell(column: &MeasureColumn, row: usize) -> String {
     match column {
         MeasureColumn::Integers(values) => return values[row].to_string(),
         MeasureColumn::Uniques(values) => values[row].encode(&mut bytes),
+        MeasureColumn::Moments(..) => unreachable!("no file stores moments"),
         MeasureColumn::Distributions(values) => values[row].encode(&mut bytes),
     }
     format!("{bytes:?}")

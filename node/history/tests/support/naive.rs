@@ -44,6 +44,7 @@ fn cell(column: &MeasureColumn, row: usize) -> String {
     match column {
         MeasureColumn::Integers(values) => return values.get(row).copied().unwrap_or_default().to_string(),
         MeasureColumn::Uniques(values) => values.get(row).unwrap_or(&Unique::Empty).encode(&mut bytes),
+        MeasureColumn::Moments(..) => unreachable!("no file stores moments"),
         MeasureColumn::Distributions(values) => {
             values.get(row).unwrap_or(&Distribution::Empty).encode(&mut bytes);
         }
@@ -90,6 +91,7 @@ pub fn naive(events: &[TestEvent], schema: &Schema, of_days: bool) -> Vec<String
                                 values[0].insert(visitor_hash(format!("v{visitor}").as_bytes()));
                             }
                         }
+                        (MeasureColumn::Moments(..), _) => unreachable!("no file stores moments"),
                         (MeasureColumn::Distributions(values), _) => {
                             for value in events.filter_map(|event| value(event)) {
                                 values[0].record(value);

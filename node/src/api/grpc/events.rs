@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::query::StoredUrls;
-use tidemark_model::query::event_search::EventSearch;
+use tidemark_model::query::corrections::take_removed_sites;
+use tidemark_model::query::event_search::{EventField, EventSearch};
+use tidemark_model::query::{Field, StoredUrls};
 use tidemark_proto::v1::{self, Cause};
 use tidemark_server::work;
 use tonic::Status;
@@ -22,12 +23,14 @@ impl Inner {
         wire: Option<v1::EventsRequest>,
         stored_urls: Vec<v1::Filter>,
     ) -> Result<EventSearch, Status> {
-        let wire = wire.ok_or_else(|| Status::invalid_argument("search: is missing"))?;
+        let mut wire = wire.ok_or_else(|| Status::invalid_argument("search: is missing"))?;
+        let removed = take_removed_sites(&mut wire.filters);
         // Times are absolute.
         let schema = &self.rules.schema;
         let now = self.clock.now();
         let mut search = EventSearch::parse(&wire, schema, &Calendar::default(), now)
             .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
+        search.filters.extend(removed.map(|predicate| (EventField::Query(Field::Site), predicate)));
         let keep_params = self.keep_params.clone();
         let matching = work::run_sized(wire.encoded_len(), move || {
             search.match_urls(&keep_params, &StoredUrls::from_wire(stored_urls));

@@ -6,11 +6,11 @@
 use super::reads::reserved;
 use super::{Inner, schema_mismatch};
 use crate::ingest::imported_days;
-use crate::query::call::{NodeAnswer, NodeQuery};
 use crate::query::cursor::watermark::SnapshotName;
 use crate::query::job::{Job, JobGuard, JobOwner};
 use crate::query::live::cache::Repetition;
 use crate::query::part_readers::PartReaders;
+use crate::query::{NodeAnswer, NodeQuery};
 use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardHandle, ShardReader};
 use prost::Message as _;
@@ -185,7 +185,7 @@ impl Inner {
         let wire = request.query.ok_or_else(|| Status::invalid_argument("query: is missing"))?;
         // All nodes answer for the caller's time. The clock that closes buckets decides which of them are open.
         let as_of = if request.as_of_ms > 0 { EventTime::from_unix_ms(request.as_of_ms) } else { now };
-        let mut query = Query::parse(&wire, &self.rules.schema, as_of)
+        let mut query = Query::parse_on_node(&wire, &self.rules.schema, as_of)
             .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
         query.has_spread_urls = request.has_spread_urls;
         query.packs_pages = request.packs_pages && query.can_pack_pages();

@@ -17,7 +17,7 @@ pub(crate) mod watermark;
 
 use super::QueryExecutor;
 use super::job::Job;
-use super::live::spans::{
+use super::spans::{
     ALL_TIME, Span, buckets, needed_spans, overlap, replaced_spans, span_of_bucket, span_of_day,
 };
 use crate::committed::commit_snapshot::CommitSnapshot;

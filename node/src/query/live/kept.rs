@@ -5,11 +5,11 @@
 //!
 //! Invariant: the total and its unread spans, and each piece, are the result of the query at the cursor. So an update can be cancelled anywhere.
 
-use super::spans::{
-    ALL_TIME, Span, active_span, moved_spans, overlap, reads, span_of_bucket, span_of_day, with_days_beside,
-};
 use crate::query::cursor::{Changes, Cursor, Tick};
 use crate::query::segment_selection::whole_days;
+use crate::query::spans::{
+    ALL_TIME, Span, active_span, moved_spans, overlap, reads, span_of_bucket, span_of_day, with_days_beside,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::{DayForm, History};

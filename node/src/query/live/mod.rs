@@ -16,14 +16,12 @@ pub(crate) mod cache;
 pub(crate) mod follow;
 mod kept;
 mod refill;
-pub(crate) mod spans;
 
-use super::call::{NodeAnswer, NodeQuery};
 use super::cursor::Tick;
 use super::cursor::watermark::Watermark;
 use super::job::Job;
 use super::query_context::QueryContext;
-use super::{QueryExecutor, QueryRefused};
+use super::{NodeAnswer, NodeQuery, QueryExecutor, QueryRefused};
 use crate::shard::ShardReader;
 use cache::LockedEntry;
 use kept::KeptQuery;

@@ -4,18 +4,23 @@
 //! Does not own: a read (`read`), the spans (`kept`, `spans`).
 
 use super::kept::{KeptQuery, Piece, Total};
-use super::spans::{ALL_TIME, Span, active_span, overlap, pieces};
 use super::{Update, cache};
-use crate::query::call::NodeAnswer;
 use crate::query::pass::ReadPass;
 use crate::query::plan::ranks_each_update;
 use crate::query::query_context::QueryContext;
 use crate::query::read::{ReadResult, ReadScope};
-use crate::query::{NodePartial, QueryExecutor, QueryRefused};
+use crate::query::spans::{ALL_TIME, Span, active_span, overlap};
+use crate::query::{NodeAnswer, NodePartial, QueryExecutor, QueryRefused};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use tidemark_history::catalog::{DayForm, History};
+use tidemark_history::day::DayStart;
 use tidemark_model::data::allowance::Allowance;
+use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, Granularity};
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{ScanResult, ranks_urls_by_sums};
+use tidemark_model::query::scan::{ScanResult, ranges_of, ranks_urls_by_sums};
+
+const BUCKETS_PER_HOUR: u32 = 3_600 / BUCKET_SECONDS;
 
 pub(super) enum Refill {
     /// The total is complete. The text is the label of the metric.
@@ -140,4 +145,45 @@ fn merge_kept(kept: &mut KeptQuery, mut spans: Vec<Span>, ctx: &QueryContext) ->
     }
     all.partial.merge_all(kept.pieces.iter().map(|piece| &piece.result.partial));
     (all, spans)
+}
+
+/// Divides all time. Ranges and events change at the ends, so the first and the last day of a range have hours, and its first and last hour buckets.
+/// `seed` shifts the hours, so that not all queries read one at the same time.
+fn pieces(ctx: &QueryContext, history: &History, seed: u32) -> Vec<Span> {
+    let moves_by_buckets = matches!(ctx.query.granularity, Granularity::All | Granularity::FiveMinutes);
+    let shift = if moves_by_buckets { seed % BUCKETS_PER_HOUR } else { 0 };
+    let number = |start: BucketStart| start.as_unix_seconds() / BUCKET_SECONDS + shift;
+    let is_cold =
+        |day: &&DayStart| history.day(**day).is_some_and(|day| matches!(day.form(), DayForm::Cold { .. }));
+    // Cold days share files, whose totals depend on the days that are read together.
+    let cold = ctx.days.iter().find(is_cold).zip(ctx.days.iter().rfind(is_cold));
+    let can_cut = |start: &BucketStart| {
+        let day = DayStart::of(*start);
+        let is_replaced = history.day(day).and_then(|day| Some((day.form(), day.record()?))).is_some_and(
+            |(form, record)| {
+                !matches!(form, DayForm::Compacted { .. }) || Some(*start) <= record.buckets().next_back()
+            },
+        );
+        // Minutes come from raw events, and their range moves too often to read a whole hour again.
+        let has_tables =
+            ctx.tables_of(*start).is_some() || ctx.query.has_minute_steps() && !ctx.days.contains(&day);
+        cold.is_none_or(|(first, last)| start.time() <= first.time() || start.time() >= last.end())
+            && (start.time() == day.time() || !is_replaced || has_tables)
+    };
+    let mut cuts = BTreeSet::from([ALL_TIME.start, ALL_TIME.end]);
+    for (from, to) in ranges_of(&ctx.query) {
+        let to = to.min(ctx.query.as_of);
+        let days = [from, to].map(DayStart::containing);
+        let end_hours = [from, to].map(|time| number(BucketStart::containing(time)) / BUCKETS_PER_HOUR);
+        let begins_piece = |start: &BucketStart| {
+            start.time() == DayStart::of(*start).time()
+                || number(*start).is_multiple_of(BUCKETS_PER_HOUR)
+                || moves_by_buckets && end_hours.contains(&(number(*start) / BUCKETS_PER_HOUR))
+        };
+        let starts =
+            days.into_iter().flat_map(DayStart::buckets).chain([BucketStart::containing(days[0].end())]);
+        let within = starts.filter(|start| (from..=to).contains(&start.time()));
+        cuts.extend(within.filter(begins_piece).filter(can_cut).map(BucketStart::time));
+    }
+    cuts.iter().zip(cuts.iter().skip(1)).map(|(&start, &end)| start..end).collect()
 }

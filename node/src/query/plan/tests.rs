@@ -95,7 +95,6 @@ fn name(strategy: Strategy) -> String {
         Strategy::Halves => "halves",
         Strategy::Ranked { by: Ranking::FirstPages(pages), .. } => &format!("first-{pages}"),
         Strategy::Ranked { by: Ranking::UrlSums, .. } => "sums",
-        Strategy::Ranked { by: Ranking::Rows, .. } => "rows",
     };
     if matches!(strategy, Strategy::Ranked { is_large: true, .. }) {
         name.to_uppercase()
@@ -112,17 +111,14 @@ fn the_query_and_its_sources_decide_the_strategies() {
         ("by=country", "all"),
         ("by=url site=*", "all"),
         // Groups that are in all shards.
-        ("by=country measure=views,visitors", "rows all"),
-        ("by=country measure=views,visitors shards=7", "all"),
-        ("by=country measure=views,visitors cold=1", "all"),
-        ("by=country measure=views,visitors segments=17", "all"),
+        ("by=country measure=views,visitors", "all"),
         // URLs in memory.
         ("by=url", "sums all SUMS"),
         ("by=site,url site=* shards=4", "sums all SUMS"),
-        ("by=url measure=views,visitors", "sums rows all SUMS"),
+        ("by=url measure=views,visitors", "sums all SUMS"),
         ("by=url measure=visitors", "sums all halves"),
         ("by=url measure=visitors shards=1", "sums all"),
-        ("by=url measure=load_ms.p95,views", "rows all halves"),
+        ("by=url measure=load_ms.p95,views", "all halves"),
         ("by=url,country", "all halves"),
         ("by=url spellings=2 shards=4", "all"),
         // Many small files are read once.
@@ -134,11 +130,11 @@ fn the_query_and_its_sources_decide_the_strategies() {
         // A year.
         ("by=url cold=12", "first-4096 sums all SUMS"),
         ("by=url cold=12 top=257", "first-4112 sums all SUMS"),
-        ("by=url cold=12 rows=250000 measure=visitors,views", "FIRST-4096 SUMS ROWS all halves"),
+        ("by=url cold=12 rows=250000 measure=visitors,views", "FIRST-4096 SUMS all halves"),
         ("by=url cold=12 where=country=DE", "first-4096 sums all SUMS"),
         ("by=url cold=12 urls=256", "all SUMS"),
         ("by=url cold=12 urls=257", "first-4096 sums all SUMS"),
-        ("by=url cold=12 versus=week", "sums rows all SUMS"),
+        ("by=url cold=12 versus=week", "sums all SUMS"),
         ("by=url cold=12 spellings=2", "sums all SUMS"),
     ] {
         let names: Vec<String> =
@@ -191,7 +187,7 @@ async fn a_failed_attempt_falls_back_unless_no_other_needs_less_memory() {
         ("by=url segments=17", "limit", Some("SUMS")),
         ("by=url segments=17", "limit shard", None),
         ("by=url measure=visitors", "limit limit", Some("halves")),
-        ("by=country measure=views,visitors", "shard", Some("all")),
+        ("by=url spellings=2", "shard", Some("all")),
         ("by=country", "limit", None),
     ] {
         assert_eq!(run_case(case, failures).await.ok().as_deref(), expected, "{case}: {failures}");

@@ -1,10 +1,9 @@
 //! A shard that leaves the node during a call. The reply has all of its events, or tells that it lacks them.
 
 use super::test_cluster::{FixedClock, NOW_MS, PATIENCE, TestCluster, batch, event, pages};
-use crate::query::QueryExecutor;
-use crate::query::call::{NodeAnswer, NodeQuery};
 use crate::query::cursor::watermark::SnapshotName;
 use crate::query::part_readers::PartReaders;
+use crate::query::{NodeAnswer, NodeQuery, QueryExecutor};
 use crate::shard::{ShardError, ShardHandle};
 use crate::upkeep::TaskContext;
 use std::future::poll_fn;

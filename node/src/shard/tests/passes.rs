@@ -187,12 +187,12 @@ async fn both_with_referrers() -> [TestCluster; 2] {
 }
 
 #[tokio::test]
-async fn groups_in_many_shards_are_truncated_only_if_the_node_answers_for_all_shards() {
+async fn groups_in_many_shards_are_not_truncated() {
     for cluster in both_with_referrers().await {
         for measures in [&["views", "visitors"][..], &["views", "visitors", "load_ms.p95"]] {
             let query = referrers(measures);
             let (whole, _) = part(&cluster, &query, 0..8).await;
-            assert_eq!(whole.len(), 5, "only the first rows are sent");
+            assert_eq!(whole.len(), 25);
             let (mut halves, _) = part(&cluster, &query, 0..4).await;
             let (others, _) = part(&cluster, &query, 4..8).await;
             assert!(
@@ -211,9 +211,6 @@ async fn groups_in_many_shards_are_truncated_only_if_the_node_answers_for_all_sh
             assert_eq!(first.collect::<Vec<_>>(), shared.collect::<Vec<_>>());
             assert_eq!(of_whole, of_halves);
         }
-        // A measure that costs as much as the rest is not read first.
-        let (by_visitors, _) = part(&cluster, &referrers(&["visitors", "views"]), 0..8).await;
-        assert_eq!(by_visitors.len(), 25);
     }
 }
 

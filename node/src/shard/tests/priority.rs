@@ -52,7 +52,7 @@ fn context(version: u64) -> QueryContext {
         query: Query::parse(&wire, &Schema::default(), now()).unwrap(),
         part_readers: PartReaders::Owners,
         scan_context: ScanContext::default(),
-        span: crate::query::live::spans::ALL_TIME,
+        span: crate::query::spans::ALL_TIME,
         now: now(),
         committed: Arc::new((0..version).fold(CommitSnapshot::default(), |committed, _| committed.loaded())),
         days: BTreeSet::new(),

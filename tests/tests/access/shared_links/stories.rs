@@ -37,3 +37,22 @@ async fn facts_and_the_usual_come_from_the_scope() {
         assert_eq!(columns(&answer, names), expected, "{parameters}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reason_names_only_what_is_in_the_scope() {
+    let cluster = newsroom::start().await;
+    post(&cluster, &events("view", "/whale", 900, 1, &json!({ "author": "Ben", "visit_source": "Reddit" })))
+        .await;
+    post(&cluster, &events("view", "/storm", 200, 1, &json!({ "author": "Ann", "visit_source": "Bing" })))
+        .await;
+    post(&cluster, &events("engage", "/draft", 2_000, 1, &json!({ "author": "Ann" }))).await;
+    let (whole_site, _) = share(&cluster, json!({})).await;
+    let (ann, _) = share(&cluster, json!({ "author": "Ann" })).await;
+    for (link, source) in [(whole_site, "Reddit"), (ann, "Bing")] {
+        let answer =
+            listed(&cluster, &format!("{link}v1/query?{YESTERDAY}&versus=usual:why&measures=views,visitors"))
+                .await;
+        assert_eq!(answer["facts"]["why"][0]["culprits"][0]["value"], source, "{answer}");
+        assert!(!answer.to_string().contains("draft"), "{answer}");
+    }
+}

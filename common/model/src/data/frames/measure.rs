@@ -6,12 +6,14 @@
 //! Each kind of measure has a file of its own. Counts and sums are integers that saturate: `min(a + b, MAX)` is still commutative and associative.
 
 pub mod distribution;
+pub mod moments;
 pub mod unique;
 
 use crate::data::schema::Aggregate;
 use crate::data::wire::{UintColumn, uint_column};
 use bytes::Bytes;
 use distribution::Distribution;
+use moments::{Moments, VisitorPart};
 use std::ops::Range;
 use tidemark_proto::v1;
 use unique::{PendingHashes, Unique};
@@ -28,6 +30,8 @@ pub enum MeasureColumn {
     Uniques(Vec<Unique>),
     /// Distributions.
     Distributions(Vec<Distribution>),
+    /// Visitors and times, for a part of the visitors.
+    Moments(VisitorPart, Vec<Moments>),
 }
 
 /// Adds the amounts of some events to the sums of their keys. `keys` has an entry for each event.
@@ -54,6 +58,7 @@ impl MeasureColumn {
             Aggregate::Count | Aggregate::Sum(_) => Self::Integers(Vec::new()),
             Aggregate::Unique | Aggregate::Active => Self::Uniques(Vec::new()),
             Aggregate::Distribution(_) => Self::Distributions(Vec::new()),
+            Aggregate::Moments(part) => Self::Moments(*part, Vec::new()),
         }
     }
 
@@ -63,6 +68,7 @@ impl MeasureColumn {
             Self::Integers(values) => grow(values, len),
             Self::Uniques(values) => grow(values, len),
             Self::Distributions(values) => grow(values, len),
+            Self::Moments(_, values) => grow(values, len),
         }
     }
 
@@ -72,7 +78,7 @@ impl MeasureColumn {
         match self {
             Self::Integers(integers) => integers.get(row).copied().unwrap_or(0),
             Self::Uniques(sets) => sets.get(row).map_or(0, Unique::count),
-            Self::Distributions(_) => 0,
+            Self::Distributions(_) | Self::Moments(..) => 0,
         }
     }
 
@@ -115,6 +121,13 @@ impl MeasureColumn {
                 (_, TargetRows::All(NO_ROW)) => {}
                 (b, TargetRows::All(row)) => pending.merge_into_one(a, row, b),
             },
+            (Self::Moments(_, a), Self::Moments(_, b)) => {
+                for (at, other) in clip(b, range).iter().enumerate() {
+                    if let Some(all) = a.get_mut(to.row(at) as usize) {
+                        pending.memory().track(all, Moments::heap_bytes, |all| all.merge(other));
+                    }
+                }
+            }
             (Self::Distributions(a), Self::Distributions(b)) => match (clip(b, range), to) {
                 (b, TargetRows::Each(rows)) => merge_each(a, b, rows, |a, b| {
                     pending.memory().track(a, Distribution::heap_bytes, |all| all.merge(b));
@@ -128,7 +141,7 @@ impl MeasureColumn {
                     }
                 }
             },
-            (Self::Integers(_) | Self::Uniques(_) | Self::Distributions(_), _) => {
+            (Self::Integers(_) | Self::Uniques(_) | Self::Distributions(_) | Self::Moments(..), _) => {
                 unreachable!("columns of one measure have one kind")
             }
         }
@@ -143,10 +156,7 @@ impl MeasureColumn {
         pending: &mut PendingHashes,
     ) {
         for (at, position) in positions.enumerate() {
-            let row = match to {
-                TargetRows::Each(rows) => rows[at],
-                TargetRows::All(row) => row,
-            };
+            let row = to.row(at);
             self.merge_range(
                 other,
                 position as usize..position as usize + 1,
@@ -170,10 +180,11 @@ impl MeasureColumn {
                 merge_pairs(a, b, from, to, |a, &b| *a = a.saturating_add(b))
             }
             (Self::Uniques(a), Self::Uniques(b)) => merge_pairs(a, b, from, to, Unique::merge),
+            (Self::Moments(_, a), Self::Moments(_, b)) => merge_pairs(a, b, from, to, Moments::merge),
             (Self::Distributions(a), Self::Distributions(b)) => {
                 merge_pairs(a, b, from, to, Distribution::merge)
             }
-            (Self::Integers(_) | Self::Uniques(_) | Self::Distributions(_), _) => {
+            (Self::Integers(_) | Self::Uniques(_) | Self::Distributions(_) | Self::Moments(..), _) => {
                 unreachable!("columns of one measure have one kind")
             }
         }
@@ -181,14 +192,14 @@ impl MeasureColumn {
 
     /// Keeps only these rows, in this order.
     pub fn select(&mut self, rows: &[u32]) {
+        fn take<T: Default>(values: &mut Vec<T>, rows: &[u32]) {
+            *values = rows.iter().map(|&row| std::mem::take(&mut values[row as usize])).collect();
+        }
         match self {
             Self::Integers(values) => *values = rows.iter().map(|&row| values[row as usize]).collect(),
-            Self::Uniques(values) => {
-                *values = rows.iter().map(|&row| std::mem::take(&mut values[row as usize])).collect();
-            }
-            Self::Distributions(values) => {
-                *values = rows.iter().map(|&row| std::mem::take(&mut values[row as usize])).collect();
-            }
+            Self::Uniques(values) => take(values, rows),
+            Self::Distributions(values) => take(values, rows),
+            Self::Moments(_, values) => take(values, rows),
         }
     }
 
@@ -202,6 +213,7 @@ impl MeasureColumn {
             Self::Integers(values) => Self::Integers(pick(values, rows)),
             Self::Uniques(values) => Self::Uniques(pick(values, rows)),
             Self::Distributions(values) => Self::Distributions(pick(values, rows)),
+            Self::Moments(part, values) => Self::Moments(*part, pick(values, rows)),
         }
     }
 
@@ -211,6 +223,7 @@ impl MeasureColumn {
             Self::Integers(_) => size_of::<u64>(),
             Self::Uniques(_) => size_of::<Unique>(),
             Self::Distributions(_) => size_of::<Distribution>(),
+            Self::Moments(..) => size_of::<Moments>(),
         }
     }
 
@@ -220,6 +233,7 @@ impl MeasureColumn {
             Self::Integers(values) => values.capacity() * size_of::<u64>(),
             Self::Uniques(values) => values.capacity() * size_of::<Unique>(),
             Self::Distributions(values) => values.capacity() * size_of::<Distribution>(),
+            Self::Moments(_, values) => values.capacity() * size_of::<Moments>(),
         }
     }
 
@@ -229,6 +243,7 @@ impl MeasureColumn {
             Self::Integers(_) => 0,
             Self::Uniques(values) => values.iter().map(Unique::heap_bytes).sum(),
             Self::Distributions(values) => values.iter().map(Distribution::heap_bytes).sum(),
+            Self::Moments(_, values) => values.iter().map(Moments::heap_bytes).sum(),
         }
     }
 
@@ -240,6 +255,7 @@ impl MeasureColumn {
             }
             Self::Uniques(values) => sketches_to_wire(values, Unique::encode),
             Self::Distributions(values) => sketches_to_wire(values, Distribution::encode),
+            Self::Moments(_, values) => sketches_to_wire(values, Moments::encode),
         }
     }
 
@@ -251,6 +267,9 @@ impl MeasureColumn {
                 Some(Self::Integers(values))
             }
             Self::Uniques(_) => sketches_from_wire(&wire, len, Unique::decode).map(Self::Uniques),
+            Self::Moments(part, _) => {
+                Some(Self::Moments(part, sketches_from_wire(&wire, len, Moments::decode)?))
+            }
             Self::Distributions(_) => {
                 sketches_from_wire(&wire, len, Distribution::decode).map(Self::Distributions)
             }
@@ -268,6 +287,15 @@ pub(crate) enum TargetRows<'a> {
     Each(&'a [u32]),
     /// The same for all rows.
     All(u32),
+}
+
+impl TargetRows<'_> {
+    pub(crate) fn row(self, at: usize) -> u32 {
+        match self {
+            Self::Each(rows) => rows[at],
+            Self::All(row) => row,
+        }
+    }
 }
 
 /// Returns the part of a range that a column has.

@@ -5,8 +5,10 @@
 //!
 //! Invariant: settings that are valid stay valid if a later version has more defaults, and the user's names keep their meanings.
 
-use super::own::knows_later_defaults;
-use super::{DEFAULT_DIMENSIONS, MAX_DIMENSIONS, MAX_MEASURES, Measure, REVENUE, Schema, SchemaError};
+use super::own::{LATEST_DIMENSIONS, knows_later_defaults};
+use super::{
+    DEFAULT_DIMENSIONS, IMPORT_MEASURES, MAX_DIMENSIONS, MAX_MEASURES, Measure, REVENUE, Schema, SchemaError,
+};
 
 /// Prefix of a listed dimension that means the default of its name, like `default.tag`.
 const DEFAULT_PREFIX: &str = "default.";
@@ -20,6 +22,8 @@ pub struct SchemaLists {
     pub dimensions: Vec<String>,
     /// Default measures, or a list that replaces them.
     pub measures: Vec<Measure>,
+    /// True if the user has written `measures`. A list for 0.5.0 can equal today's defaults.
+    pub has_written_measures: bool,
     /// Further dimensions.
     pub added_dimensions: Vec<String>,
     /// Further measures. One with a listed name takes the place of that measure.
@@ -31,15 +35,18 @@ impl SchemaLists {
     ///
     /// # Errors
     /// If the user's own names do not make a valid schema: see [`Schema::new`].
-    pub fn into_schema(self) -> Result<Schema, SchemaError> {
-        let Self { dimensions: listed, mut measures, added_dimensions, added_measures } = self;
+    pub fn into_schema(mut self) -> Result<Schema, SchemaError> {
+        let latest_defaults = self.settle_latest_defaults();
+        let Self { dimensions: listed, mut measures, added_dimensions, added_measures, .. } = self;
         let mut own_names = added_dimensions.clone();
         if !knows_later_defaults(&listed) {
             own_names.extend_from_slice(&listed);
         }
         let mut dimensions: Vec<String> = listed.iter().map(|entry| listed_name(entry).to_owned()).collect();
         let defaults = Schema::default();
-        let own_dimensions = own_entries(&dimensions, &added_dimensions, defaults.dimensions());
+        let mut own_dimensions = own_entries(&dimensions, &added_dimensions, defaults.dimensions());
+        let latest = dimensions.iter().filter(|name| LATEST_DIMENSIONS.contains(&name.as_str()));
+        own_dimensions.extend(latest.filter(|name| !latest_defaults.contains(name)).cloned());
         let own_measures = own_entries(&measures, &added_measures, defaults.measures());
         dimensions
             .retain(|name| own_dimensions.contains(name) || own_measures.iter().all(|own| own.name != *name));
@@ -66,7 +73,40 @@ impl SchemaLists {
         let mut schema = Schema::new(dimensions, measures)?.with_own_defaults(&own_names);
         schema.presumed_own =
             schema.own_defaults.iter().filter(|name| !added_dimensions.contains(name)).cloned().collect();
-        Ok(schema)
+        schema.presumed_own.retain(|name| !LATEST_DIMENSIONS.contains(&name.as_str()));
+        Ok(schema.with_latest_defaults(&latest_defaults))
+    }
+
+    /// Returns the listed names that mean defaults which 0.5.0 lacked. Those that the user has, too, leave the lists, so that the user's names
+    /// keep their order.
+    fn settle_latest_defaults(&mut self) -> Vec<String> {
+        let mut defaults = Vec::new();
+        let lists_all =
+            LATEST_DIMENSIONS.iter().all(|name| self.dimensions.iter().any(|entry| entry == name));
+        for &name in LATEST_DIMENSIONS {
+            if !lists_all && !self.dimensions.contains(&format!("{DEFAULT_PREFIX}{name}")) {
+                continue;
+            }
+            // In tables, a dimension would take the name of a value's column.
+            let mut measures = self.measures.iter().chain(&self.added_measures);
+            if self.added_dimensions.iter().any(|added| added == name)
+                || measures.any(|measure| measure.aggregate.value() == Some(name))
+            {
+                self.dimensions.retain(|entry| listed_name(entry) != name);
+            } else {
+                defaults.push(name.to_owned());
+            }
+        }
+        if !self.has_written_measures && self.measures == Schema::default().measures {
+            for name in IMPORT_MEASURES {
+                if self.added_measures.iter().any(|added| added.name == name) {
+                    self.measures.retain(|measure| measure.name != name);
+                } else {
+                    defaults.push(name.to_owned());
+                }
+            }
+        }
+        defaults
     }
 
     /// Returns the listed defaults that have given their room to added names, in the schema of these lists.
@@ -105,7 +145,7 @@ impl Schema {
             // Goals define their own sums, so any measure that keeps the value suffices.
             .filter(|default| default.name != REVENUE || !self.reads_value(REVENUE))
             // Only an import needs these, and it names them if they are missing.
-            .filter(|default| !super::IMPORT_MEASURES.contains(&default.name.as_str()));
+            .filter(|default| !IMPORT_MEASURES.contains(&default.name.as_str()));
         dimensions.map(str::to_owned).chain(measures.map(|measure| measure.name)).collect()
     }
 }
@@ -170,6 +210,8 @@ mod tests {
             ("subdivision city tag reader", "", ""),
             ("tag visit_entry visit_story", "", ""),
             ("default.tag city", "", "city"),
+            (all.as_str(), "visit_term", "visit_term"),
+            ("tag visit_entry visit_story visit_channel default.visit_term", "", "visit_channel"),
         ] {
             let [dimensions, added_dimensions] =
                 [listed, added].map(|names| names.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
@@ -194,6 +236,47 @@ mod tests {
         let schema = lists.into_schema().unwrap().following(&earlier.with_own_defaults(&names("reader")));
         assert_eq!(schema.own_defaults(), ["city", "reader", "loyalty"]);
         assert!(!schema.has_presumed_names());
+    }
+
+    /// Returns the columns of exported rows and events.
+    fn columns(schema: &Schema) -> [Vec<String>; 2] {
+        let mut rows = schema.dimensions.clone();
+        rows.extend(schema.measures.iter().map(|measure| measure.name.clone()));
+        rows.sort_by_key(|name| schema.column_rank(name));
+        let mut events = [schema.dimensions(), schema.values(), &["more".to_owned()]].concat();
+        events.sort_by_key(|name| schema.event_column_rank(name));
+        [rows, events]
+    }
+
+    #[test]
+    fn settings_of_0_5_0_keep_all_their_columns_in_place() {
+        let full = Vec::from_iter((0..34).map(|at| format!("d{at}"))).join(" ");
+        let imports = "imported_views=sum(imported_views) imported_visitors=sum(imported_visitors)";
+        for (dimensions, measures) in [
+            ("", ""),
+            ("", imports),
+            ("plan visit_term visit_channel", "a=sum(a) imported_visitors=sum(imported_visitors) z=sum(z)"),
+            ("imported_views", "visit_term=count(x) old=sum(imported_visitors) m=sum(visit_medium)"),
+            (full.as_str(), ""),
+        ] {
+            let added_dimensions = Vec::from_iter(dimensions.split_whitespace().map(str::to_owned));
+            let added_measures: Vec<Measure> =
+                measures.split_whitespace().map(|line| line.parse().unwrap()).collect();
+            let dimensions = [&defaults().dimensions[..30], &added_dimensions[..]].concat();
+            let measures = [&defaults().measures[..16], &added_measures[..]].concat();
+            let released =
+                Schema::new(dimensions.clone(), measures.clone()).unwrap().with_latest_defaults(&[]);
+            for lists in [
+                SchemaLists { added_dimensions, added_measures, ..defaults() },
+                SchemaLists { dimensions, measures, has_written_measures: true, ..defaults() },
+            ] {
+                let schema = lists.into_schema().unwrap();
+                assert_eq!(schema.own_defaults(), released.own_defaults());
+                for (now, before) in columns(&schema).into_iter().zip(columns(&released)) {
+                    assert_eq!(now[..before.len()], before);
+                }
+            }
+        }
     }
 
     #[test]

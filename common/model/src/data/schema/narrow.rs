@@ -23,6 +23,11 @@ impl Schema {
         Self::unchecked(self.dimensions_within(NARROW_DIMENSIONS, &[]), self.measures.clone())
     }
 
+    /// Returns true if narrow files lack more than defaults that no edge of their time has filled.
+    pub fn needs_widening(&self) -> bool {
+        self.dimensions.iter().filter(|name| !self.is_latest_default(name)).count() > NARROW_DIMENSIONS
+    }
+
     /// Returns the dimensions that another schema lacks.
     pub fn dimensions_beyond(&self, other: &Self) -> Vec<&str> {
         self.dimensions
@@ -52,6 +57,7 @@ impl Schema {
             measures: self.measures.iter().map(ToString::to_string).collect(),
             all_dimensions: self.dimensions.clone(),
             own_defaults: self.own_defaults.clone(),
+            latest_defaults: self.latest_defaults(),
             ..placement
         }
     }
@@ -62,21 +68,27 @@ impl Schema {
             placement.measures.iter().map(|measure| measure.parse().ok()).collect::<Option<_>>()?;
         if !placement.all_dimensions.is_empty() {
             let schema = Self::new(placement.all_dimensions.clone(), measures).ok()?;
-            return Some(schema.with_own_defaults(&placement.own_defaults));
+            return Some(
+                schema
+                    .with_own_defaults(&placement.own_defaults)
+                    .with_latest_defaults(&placement.latest_defaults),
+            );
         }
         let listed = &placement.dimensions;
         let schema = Self::new(listed.clone(), measures).ok()?;
         // In a full schema of 0.4.0, only the first of the later defaults may be left.
         let is_cut = listed.len() == NARROW_DIMENSIONS
             && listed[..=EARLY_DEFAULTS] == DEFAULT_DIMENSIONS[..=EARLY_DEFAULTS];
-        Some(if is_cut || knows_later_defaults(listed) { schema } else { schema.with_own_defaults(listed) })
+        let schema =
+            if is_cut || knows_later_defaults(listed) { schema } else { schema.with_own_defaults(listed) };
+        Some(schema.with_latest_defaults(&[]))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::schema::MAX_DIMENSIONS;
+    use crate::data::schema::{LATEST_DIMENSIONS, MAX_DIMENSIONS};
 
     fn with_own(count: usize) -> Schema {
         let Schema { mut dimensions, measures, .. } = Schema::default();
@@ -86,14 +98,14 @@ mod tests {
 
     #[test]
     fn a_narrow_schema_lacks_the_last_defaults_and_then_the_last_names_of_the_user() {
-        let free = NARROW_DIMENSIONS - DEFAULT_DIMENSIONS.len();
-        let [.., before_last, last] = DEFAULT_DIMENSIONS;
-        assert!(!with_own(free).is_wide() && with_own(free + 1).is_wide());
-        assert_eq!(with_own(free).narrow(), with_own(free));
-        let wide = with_own(free + 1);
-        assert_eq!(wide.dimensions_beyond(&wide.narrow()), [last]);
-        let wide = wide.with_own_defaults(&[last.to_owned()]);
-        assert_eq!(wide.dimensions_beyond(&wide.narrow()), [before_last]);
+        let full = with_own(2);
+        assert!(full.is_wide() && !full.narrow().is_wide() && !full.needs_widening());
+        assert_eq!(full.dimensions_beyond(&full.narrow()), LATEST_DIMENSIONS);
+        let wide = with_own(3);
+        assert!(wide.needs_widening());
+        assert_eq!(wide.dimensions_beyond(&wide.narrow())[..2], ["recent_story", "visit_channel"]);
+        let wide = wide.with_own_defaults(&["recent_story".to_owned()]);
+        assert_eq!(wide.dimensions_beyond(&wide.narrow())[..2], ["link_url", "visit_channel"]);
         assert_eq!(
             with_own(33).narrow().dimensions(),
             &with_own(32).dimensions()[DEFAULT_DIMENSIONS.len()..]
@@ -110,6 +122,8 @@ mod tests {
         let received = Schema::from_placement(&placement).unwrap();
         assert_eq!(received, schema);
         assert_eq!(received.own_defaults(), ["tag"]);
+        let of_0_5_0 = v1::PlacementReply { latest_defaults: Vec::new(), ..placement };
+        assert!(Schema::from_placement(&of_0_5_0).unwrap().is_own_default("visit_channel"));
     }
 
     #[test]

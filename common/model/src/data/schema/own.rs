@@ -1,9 +1,9 @@
 //! Default names that a user had chosen before they became defaults.
 //!
-//! Owns: telling them from the defaults.
+//! Owns: telling them from the defaults, and the order of exported columns, which depends on that.
 //! Does not own: leaving their values to the user (edges).
 
-use super::{DEFAULT_DIMENSIONS, LINK_URL, Schema};
+use super::{DEFAULT_DIMENSIONS, IMPORT_MEASURES, LINK_URL, Schema};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
 
 /// Number of the default dimensions of 0.3.0. Their values have been filled since then, however settings name them.
@@ -12,17 +12,11 @@ pub(super) const EARLY_DEFAULTS: usize = 20;
 const COPIED_FROM: usize = 6;
 /// Smaller sets that it does not have by chance either.
 const COPIED_SETS: [&[&str]; 2] = [&[VISIT_ENTRY, VISIT_STORY], &["tag", "subdivision", "city", "reader"]];
-/// Default dimensions, values and measures that came after 0.4.0.
-const APPENDED_COLUMNS: [&str; 8] = [
-    LINK_URL,
-    RECENT_STORY,
-    "depth_gain",
-    "depth_start",
-    "depth_gains",
-    "depth_views",
-    "imported_views",
-    "imported_visitors",
-];
+/// Default dimensions, values and measures that came with 0.5.0.
+const APPENDED_COLUMNS: [&str; 6] =
+    [LINK_URL, RECENT_STORY, "depth_gain", "depth_start", "depth_gains", "depth_views"];
+/// Default dimensions that came after 0.5.0.
+pub const LATEST_DIMENSIONS: &[&str] = DEFAULT_DIMENSIONS.split_at(30).1;
 
 fn is_later_default(name: &str) -> bool {
     DEFAULT_DIMENSIONS[EARLY_DEFAULTS..].contains(&name)
@@ -30,7 +24,9 @@ fn is_later_default(name: &str) -> bool {
 
 /// Returns true if the author of a whole list of dimensions knew the defaults of 0.4.0, and so means them by their names.
 pub(super) fn knows_later_defaults(list: &[String]) -> bool {
-    let later: Vec<&str> = list.iter().map(String::as_str).filter(|name| is_later_default(name)).collect();
+    let names = list.iter().map(String::as_str);
+    let later: Vec<&str> =
+        names.filter(|name| is_later_default(name) && !LATEST_DIMENSIONS.contains(name)).collect();
     later.len() >= COPIED_FROM || COPIED_SETS.iter().any(|set| set.iter().all(|name| later.contains(name)))
 }
 
@@ -64,9 +60,48 @@ impl Schema {
         &self.own_defaults
     }
 
-    /// Returns true for a column that comes last in exported tables, so that those of 0.4.0 keep their positions.
-    pub fn is_appended_column(&self, name: &str) -> bool {
-        APPENDED_COLUMNS.contains(&name) && !self.is_own_default(name)
+    /// Returns true for a dimension or measure that this schema has as a default, and that 0.5.0 did not bring.
+    pub fn is_latest_default(&self, name: &str) -> bool {
+        if IMPORT_MEASURES.contains(&name) {
+            return self.measure(name).is_some() && !self.own_imports.iter().any(|own| own == name);
+        }
+        LATEST_DIMENSIONS.contains(&name)
+            && self.dimension_index(name).is_some()
+            && !self.is_own_default(name)
+    }
+
+    /// Lists the [latest defaults](Self::is_latest_default) for a message. Those of 0.5.0 lack the list, so all their names are the user's.
+    pub fn latest_defaults(&self) -> Vec<String> {
+        let names = LATEST_DIMENSIONS.iter().copied().chain(IMPORT_MEASURES);
+        names.filter(|name| self.is_latest_default(name)).map(str::to_owned).collect()
+    }
+
+    /// Returns this schema with exactly these [`latest_defaults`](Self::latest_defaults).
+    #[must_use]
+    pub fn with_latest_defaults(mut self, defaults: &[String]) -> Self {
+        self.own_defaults.retain(|name| !LATEST_DIMENSIONS.contains(&name.as_str()));
+        let latest = self.dimensions.iter().filter(|name| LATEST_DIMENSIONS.contains(&name.as_str()));
+        self.own_defaults.extend(latest.filter(|name| !defaults.contains(name)).cloned());
+        self.own_imports = IMPORT_MEASURES.map(str::to_owned).into();
+        self.own_imports.retain(|name| !defaults.contains(name));
+        self
+    }
+
+    /// Returns the sort key of a column of exported rows. The defaults of each release follow all earlier columns, which so keep their positions.
+    pub fn column_rank(&self, name: &str) -> u8 {
+        if self.is_latest_default(name) {
+            return 2;
+        }
+        u8::from(APPENDED_COLUMNS.contains(&name) && !self.is_own_default(name))
+    }
+
+    /// Does the same for exported events, which have values instead of measures. A user's measure of any name may have brought a value.
+    pub fn event_column_rank(&self, name: &str) -> u8 {
+        let mut readers = self.measures.iter().filter(|measure| measure.aggregate.value() == Some(name));
+        if IMPORT_MEASURES.contains(&name) && readers.any(|measure| !self.is_latest_default(&measure.name)) {
+            return 0;
+        }
+        self.column_rank(name)
     }
 
     /// Returns true if the name is among the [`own_defaults`](Self::own_defaults).

@@ -2,8 +2,7 @@
 //!
 //! Events are the truth: a measure is computed from their kinds and values, whether or not their schema had it. Only totals need the schema.
 
-use super::IMPORT_MEASURES;
-use super::{Measure, Schema};
+use super::{IMPORT_MEASURES, LATEST_DIMENSIONS, Measure, Schema};
 use crate::data::web::visits::{VISIT_START, is_mark};
 
 /// Name of the kind of events among dimensions. Names in a schema have no dots.
@@ -116,8 +115,10 @@ impl Schema {
         dimensions: impl IntoIterator<Item = &'a str>,
         measures: impl IntoIterator<Item = &'a Measure>,
     ) -> Vec<&'a str> {
+        // No edge has filled the latest defaults before they had columns.
         let dimensions = dimensions.into_iter().filter(|name| {
-            matches!(self.dimension_source(name), DimensionSource::Minute | DimensionSource::More(_))
+            !LATEST_DIMENSIONS.contains(name)
+                && matches!(self.dimension_source(name), DimensionSource::Minute | DimensionSource::More(_))
         });
         // An import is refused without its measures, so events of a schema that lacks them have none.
         let measures = measures

@@ -1,12 +1,24 @@
 //! Visits: which events of a visitor belong together.
 //!
-//! Owns: the recent visits by visitor, and the names of what events get from their visits.
-//! Does not own: identifying visitors (`visitor`), the definition (`visit`), visits that devices carry (`carried`), sending the events, measures (`schema`).
-//!
 //! A visit is a series of events of one visitor without a pause of more than [`PAUSE`], and without a new campaign. It starts with a view.
-//! Its events stay in the shards of their URLs, so numbers about visits have to be sums over events.
-//! Each event therefore gets values for its place in the visit. A view that continues a
-//! visit also makes a [mark](is_mark): an event without a visitor at the URL of the previous view. So exits are the views of visits minus these marks.
+//! Its events are stored in the shards of their URLs, and never change. So no node sees a whole visit, and every number about visits has to
+//! be a sum over single events. The edge, or the import of a log, prepares these sums before it sends an event:
+//!
+//! 1. It finds the visit so far: in its memory of the visitor's latest pages (`reader`), or in the state that the device sends (`carried`).
+//! 2. If the event opens a page, that page continues the visit or starts a new one (`visit`).
+//! 3. The event gets values for its place in the visit, and the visit's source, first page and last story as dimensions.
+//! 4. A view that continues a visit also makes a [mark](is_mark): an event without a visitor, at the URL of the previous view.
+//!
+//! For example, a reader opens `/a`, then `/b`, and leaves:
+//!
+//! ```text
+//! view             /a   visit_start=1  visit_view=1
+//! view             /b                  visit_view=1
+//! visit_continued  /a   the mark, sent with the view of /b
+//! ```
+//!
+//! Exits are views minus marks: none on `/a`, and one on `/b`. Bounces are starts minus the marks of first views: none. So no number waits
+//! for the end of a visit.
 //!
 //! Invariants:
 //! * Memory is limited by bytes. The visits whose last events are oldest are forgotten first, and then start again.
@@ -14,6 +26,7 @@
 //!   previous view, its dimensions are those that all views of the visitor share.
 
 mod carried;
+mod details;
 mod device;
 mod late_pages;
 mod mark;
@@ -28,6 +41,7 @@ use crate::data::events::event::{MAX_AHEAD, MAX_DIMENSION_BYTES, OTHER_REQUEST, 
 use crate::data::frames::dictionary::mix;
 use bytes::Bytes;
 pub use carried::{CarriedVisit, LONGEST_STAY_MS, Session};
+pub use details::LinkDetails;
 pub use device::{DevicePlace, DeviceTrail};
 pub use late_pages::Credit;
 pub use pack::{Packer, Unpacker};
@@ -58,6 +72,16 @@ pub const VISIT_MS: &str = "visit_ms";
 pub const VISIT_SOURCE: &str = "visit_source";
 /// Dimension with the campaign of a visit's first view.
 pub const VISIT_CAMPAIGN: &str = "visit_campaign";
+/// Dimension with the channel of a visit's first view. Without it, neither the channel nor the [`VISIT_TAGS`] were recorded.
+pub const VISIT_CHANNEL: &str = "visit_channel";
+/// Dimension with the `utm_medium` of a visit's first view.
+pub const VISIT_MEDIUM: &str = "visit_medium";
+/// Dimension with the `utm_content` of a visit's first view.
+pub const VISIT_CONTENT: &str = "visit_content";
+/// Dimension with the `utm_term` of a visit's first view.
+pub const VISIT_TERM: &str = "visit_term";
+/// Dimensions with the tags of a link that only its visit keeps.
+pub const VISIT_TAGS: [&str; 3] = [VISIT_MEDIUM, VISIT_CONTENT, VISIT_TERM];
 /// Dimension with the URL of a visit's first view. An event without it has no visit, or one whose story is not known.
 pub const VISIT_ENTRY: &str = "visit_entry";
 /// Dimension with the URL of the last story that was viewed in the visit before the event.
@@ -69,8 +93,8 @@ pub const VISIT_CONTINUED: &str = "visit_continued";
 /// Kind of the mark at any later view that was not the last one.
 pub const VIEW_CONTINUED: &str = "view_continued";
 
-/// Largest number of dimensions that an event gets from its visit.
-pub const DIMENSIONS: usize = 5;
+/// Number of dimensions that an event gets from its visit, apart from the rare [`VISIT_TAGS`].
+pub const DIMENSIONS: usize = 6;
 /// Largest number of values that an event gets from its visit.
 pub const VALUES: usize = 2;
 
@@ -177,8 +201,12 @@ impl VisitTracker {
     /// Adds the place in its visit to an event that arrives at `now_ms`. The event needs a time.
     ///
     /// Requests of bots, events without a visitor and events of the future have no visit. An event that names its place already keeps it.
+    /// Its [`VISIT_TAGS`] are taken for those of its own link, and give way to those of the visit.
     pub fn place(&mut self, event: &mut v1::Event, now_ms: i64) -> PlacedEvent {
-        let page = Page::opened_by(event, || Link::new(event, LinkPlace::Outside, false));
+        let page = Page::opened_by(event, || {
+            Link::with_tags(event, LinkPlace::Outside, false, details::tags(event))
+        });
+        event.dimensions.retain(|entry| VISIT_TAGS.iter().all(|name| entry.key != name.as_bytes()));
         // Most errors in a log are missing files and calls of scripts.
         let page = page.filter(|page| page.is_view || !page.link.is_empty());
         self.place_with_clues(event, now_ms, &Clues { page: page.map(Arc::new), ..Clues::default() })

@@ -225,6 +225,7 @@ mod tests {
                         MeasureColumn::Integers(views) => views[row] += 1,
                         MeasureColumn::Uniques(sets) => sets[row].insert(mix(visitor + 1)),
                         MeasureColumn::Distributions(values) => values[row].record(visitor),
+                        MeasureColumn::Moments(..) => unreachable!("no query of this test has them"),
                     }
                 }
             }

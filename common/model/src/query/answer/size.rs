@@ -38,10 +38,11 @@ pub fn decoded_bytes(wire: &v1::Partial, query: &Query) -> usize {
         bytes += value.len() + BLOCK_BYTES;
     }
     for (encoded, column) in wire.measures.iter().zip(query.empty_columns()) {
-        let sketch_bytes = match column {
+        let sketch_bytes: fn(&[u8]) -> usize = match column {
             MeasureColumn::Integers(_) => continue,
             MeasureColumn::Uniques(_) => unique_bytes,
             MeasureColumn::Distributions(_) => distribution_bytes,
+            MeasureColumn::Moments(..) => <[u8]>::len,
         };
         // Malformed columns are refused when they are decoded.
         let Some(encoded_lengths) = UintColumn::of(encoded.sketch_lengths.clone(), rows) else { continue };

@@ -38,6 +38,7 @@ impl Predicate {
             | Self::Suffix(text)
             | Self::NotSuffix(text)
             | Self::Contains(text)
+            | Self::ContainsAnyCase(text)
             | Self::NotContains(text) => *text = lower_with_single_spaces(text),
             Self::Part(_) | Self::Url(_) | Self::List(..) => return self,
         }

@@ -16,6 +16,7 @@ use super::{Growth, Partial, PartialFacts, Sighting};
 use crate::data::allowance::MemoryMeter;
 use crate::data::frames::dictionary::hash_text;
 use crate::data::frames::measure::distribution::Distribution;
+use crate::data::frames::measure::moments::Moments;
 use crate::data::frames::measure::unique::Unique;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW};
 use crate::data::time::EventTime;
@@ -131,6 +132,7 @@ impl<'a> IncrementWriter<'a> {
             MeasureColumn::Integers(sums) => return put_varint(sums[row], &mut self.out),
             MeasureColumn::Uniques(sets) => sets[row].encode(&mut self.sketch),
             MeasureColumn::Distributions(values) => values[row].encode(&mut self.sketch),
+            MeasureColumn::Moments(_, values) => values[row].encode(&mut self.sketch),
         }
         put_bytes(&self.sketch, &mut self.out);
     }
@@ -264,6 +266,9 @@ impl MeasureColumn {
             (Self::Distributions(values), Self::Distributions(new)) => {
                 memory.track(&mut values[row], Distribution::heap_bytes, |all| all.merge(&new[at]));
             }
+            (Self::Moments(_, values), Self::Moments(_, new)) => {
+                memory.track(&mut values[row], Moments::heap_bytes, |all| all.merge(&new[at]));
+            }
             _ => unreachable!("columns of one measure have one kind"),
         }
     }
@@ -276,6 +281,8 @@ impl MeasureColumn {
                 let new = Unique::decode(take_bytes(input)?)?;
                 memory.track(&mut sets[row], Unique::heap_bytes, |set| set.merge(&new));
             }
+            // A funnel does not follow increments.
+            Self::Moments(..) => return None,
             Self::Distributions(values) => {
                 let new = Distribution::decode(take_bytes(input)?)?;
                 memory.track(&mut values[row], Distribution::heap_bytes, |all| all.merge(&new));

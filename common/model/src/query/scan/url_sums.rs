@@ -422,7 +422,7 @@ pub fn ranks_urls_by_sums(query: &Query) -> bool {
         },
         // A page of an export has all of its rows.
         Aggregate::Unique => has_pages && !query.is_part() && query.derived_order.is_none(),
-        Aggregate::Distribution(_) | Aggregate::Active => false,
+        Aggregate::Distribution(_) | Aggregate::Active | Aggregate::Moments(_) => false,
     }
 }
 

@@ -5,6 +5,7 @@
 //!
 //! Short names give way to those of the schema. Names that begin with `goal.` are always free.
 
+use super::funnel::{self, is_funnel};
 use super::{one_of, order_position, rename_measure};
 use crate::data::excerpt::quoted;
 use crate::data::schema::Schema;
@@ -149,7 +150,9 @@ impl GoalQuery {
             return Err(QueryError::new("site", "a goal belongs to one site: give its name"));
         }
         let mut wire = query.clone();
-        if wire.measures.is_empty() {
+        if wire.measures.is_empty() && is_funnel(query) {
+            wire.measures.extend(funnel::MEASURES.map(str::to_owned));
+        } else if wire.measures.is_empty() {
             wire.measures.push(GoalMeasure::Conversions.name_in(schema));
         }
         let order = order_position(&wire)?;
@@ -160,6 +163,10 @@ impl GoalQuery {
     pub fn stand_in(&self, schema: &Schema) -> v1::Query {
         let mut plain = self.wire.clone();
         plain.filters[self.filter] = one_of(kind_filter_name(schema), [GOAL]);
+        if is_funnel(&plain) {
+            let measures = vec![GoalMeasure::Converting.stand_in(GOAL)];
+            return v1::Query { measures, group_by: Vec::new(), order_by: String::new(), ..plain };
+        }
         for name in &mut plain.measures {
             if let Some(renamed) =
                 rename_measure(name, |side| Some(GoalMeasure::parse(side, schema)?.stand_in(side)))

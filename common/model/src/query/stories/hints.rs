@@ -1,4 +1,4 @@
-//! Hints for answers about conversions that are right, but probably not what the caller meant.
+//! Hints for answers about conversions and visits that are right, but probably not what the caller meant.
 //!
 //! A conversion happens on a page like `/thanks`, which has no author, and which the reader reaches from the checkout.
 //!
@@ -8,7 +8,7 @@ use super::fields::FactField;
 use super::goal::{GoalMeasure, goal_measures, has_goal};
 use super::{URL, field_names, first_group, include, is_nonzero, position, rank, text};
 use crate::data::schema::{MORE_PREFIX, Measure, Schema, is_of_person};
-use crate::data::web::visits::VISIT_STORY;
+use crate::data::web::visits::{VISIT_CHANNEL, VISIT_SOURCE, VISIT_STORY};
 use crate::pages::Fact;
 use crate::query::{kind_filter_name, split_ratio};
 use tidemark_proto::v1;
@@ -16,6 +16,40 @@ use v1::value::Kind;
 
 /// Kinds that happen on the story itself, and the pattern that includes them.
 const READING_KINDS: [&str; 7] = ["view", "engage", "share", "link_click", "outbound_link", "download", "*"];
+
+const NEEDS_EDGE: &str = "Only edges and log imports derive sources and visits. If these events came by gRPC or /v1/events, \
+    post them with their referrer to /v1/collect of an edge instead.";
+const NOT_RECORDED: &str = "An empty visit_channel was not recorded: the event had no known visit, or passed an edge of 0.5.0 or earlier.";
+
+/// Returns a hint if events lack what an edge derives. It is for single answers: live ones would lose their increments to it.
+pub fn sender_hint(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Option<&'static str> {
+    let facts = answer.facts.as_ref()?;
+    let keys = first_group(query) + query.group_by.len();
+    let rows: Vec<&v1::Row> =
+        answer.rows.iter().filter(|row| row.values.iter().skip(keys).any(is_nonzero)).collect();
+    let empty_rows = |name: &str| {
+        let column = position(&answer.columns, name);
+        column.map_or(0, |column| rows.iter().filter(|row| text(row, column).is_empty()).count())
+    };
+    if schema.is_latest_default(VISIT_CHANNEL) && empty_rows(VISIT_CHANNEL) > 0 {
+        return Some(NOT_RECORDED);
+    }
+    // A part of the events may well have no source, or start no visit.
+    if !query.filters.is_empty() || facts.truncated || !facts.complete {
+        return None;
+    }
+    let lacks = match position(&answer.columns, "visits") {
+        Some(column) => {
+            let has_events = !rows.is_empty() || facts.from_memory > 0 || facts.from_history > 0;
+            has_events && !rows.iter().any(|row| row.values.get(column).is_some_and(is_nonzero))
+        }
+        None => {
+            !rows.is_empty()
+                && ["source", "channel", VISIT_SOURCE].into_iter().any(|name| empty_rows(name) == rows.len())
+        }
+    };
+    lacks.then_some(NEEDS_EDGE)
+}
 
 /// Returns the hints for an answer, as sentences.
 pub fn hints(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Vec<String> {
@@ -59,7 +93,7 @@ pub fn hints(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Vec<Str
     hints
 }
 
-/// Returns false if no answer with these measures has hints.
+/// Returns false if no answer with these measures has [`hints`].
 pub fn may_have_hints(query: &v1::Query, schema: &Schema) -> bool {
     let first = schema.measures().first().filter(|_| query.measures.is_empty()).map(|measure| &measure.name);
     selects_conversions(query, schema)
@@ -111,7 +145,8 @@ fn field_of_visit(name: &str, schema: &Schema) -> Option<String> {
     let name =
         FactField::parse(name).filter(|field| field.page == URL).map_or(name, |field| field.fact.name());
     let dimension = match name {
-        "source" | "referrer" | "channel" => "visit_source",
+        "channel" if schema.is_latest_default(VISIT_CHANNEL) => VISIT_CHANNEL,
+        "source" | "referrer" | "channel" => VISIT_SOURCE,
         "campaign" => "visit_campaign",
         _ if Fact::from_name(name).is_some() && !schema.is_own_default(name) => VISIT_STORY,
         _ => return None,
@@ -142,6 +177,30 @@ mod tests {
                 [Kind::Text("a".to_owned()), Kind::Number(rate)].map(|kind| v1::Value { kind: Some(kind) });
             let answer = v1::Answer { columns, rows: vec![v1::Row { values: values.into() }], facts: None };
             assert_eq!(hints(&query, &schema, &answer).len(), count, "{field} {rate}");
+        }
+    }
+
+    #[test]
+    fn events_without_sources_or_visits_get_a_hint() {
+        for (field, value, measure, number, hint) in [
+            ("source", "", "views", 3, Some(NEEDS_EDGE)),
+            ("source", "Google", "views", 3, None),
+            ("source", "", "visits", 3, None),
+            ("url", "/", "visits", 0, Some(NEEDS_EDGE)),
+            (VISIT_CHANNEL, "", "views", 3, Some(NOT_RECORDED)),
+            (VISIT_CHANNEL, "", "views", 0, None),
+        ] {
+            let mut query = v1::Query { group_by: vec![field.to_owned()], ..v1::Query::default() };
+            let values = [Kind::Text(value.to_owned()), Kind::Integer(number)]
+                .map(|kind| v1::Value { kind: Some(kind) });
+            let answer = v1::Answer {
+                columns: vec![field.to_owned(), measure.to_owned()],
+                rows: vec![v1::Row { values: values.into() }],
+                facts: Some(v1::Facts { complete: true, from_memory: 3, ..v1::Facts::default() }),
+            };
+            assert_eq!(sender_hint(&query, &Schema::default(), &answer), hint, "{answer:?}");
+            query.filters.push(super::super::one_of("url", ["/"]));
+            assert_ne!(sender_hint(&query, &Schema::default(), &answer), Some(NEEDS_EDGE));
         }
     }
 

@@ -189,11 +189,9 @@ fn listing(name: &str, values: BTreeSet<&str>, most: usize) -> v1::Filter {
 
 /// Returns the field that selects the visitors who correspond to a field of conversions; `None` if all of them do.
 fn field_for_visitors(name: &str, query: &v1::Query, schema: &Schema) -> Option<String> {
-    let is_of_conversion =
-        name == kind_filter_name(schema) || name == LINK_URL || CURRENCY_FIELDS.contains(&name);
     // The readers of a story are on its page, and not on that of the conversion.
     let is_of_checkout = (page_field(name) == URL || Fact::from_name(name).is_some()) && names_story(query);
-    if is_of_conversion || is_of_checkout || as_label(name, query).is_some() {
+    if is_of_conversion(name, schema) || is_of_checkout || as_label(name, query).is_some() {
         return None;
     }
     Some(match FactField::parse(name) {
@@ -203,12 +201,17 @@ fn field_for_visitors(name: &str, query: &v1::Query, schema: &Schema) -> Option<
     })
 }
 
+/// Returns true for a field that tells conversions apart, and not their visitors.
+pub(super) fn is_of_conversion(name: &str, schema: &Schema) -> bool {
+    name == kind_filter_name(schema) || name == LINK_URL || CURRENCY_FIELDS.contains(&name)
+}
+
 fn names_story(query: &v1::Query) -> bool {
     field_names(query).any(|name| page_field(name) == VISIT_STORY)
 }
 
 /// Returns the field of a fact's page, and any other name as it is.
-fn page_field(name: &str) -> &str {
+pub(super) fn page_field(name: &str) -> &str {
     FactField::parse(name).map_or(name, |field| field.page)
 }
 

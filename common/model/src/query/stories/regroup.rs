@@ -450,5 +450,6 @@ fn sketch_bytes(column: &MeasureColumn, row: u32) -> usize {
         MeasureColumn::Integers(_) => 0,
         MeasureColumn::Uniques(sets) => sets[row as usize].heap_bytes(),
         MeasureColumn::Distributions(distributions) => distributions[row as usize].heap_bytes(),
+        MeasureColumn::Moments(_, moments) => moments[row as usize].heap_bytes(),
     }
 }

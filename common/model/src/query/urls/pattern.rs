@@ -3,6 +3,7 @@
 //! Owns: comparing a text with URLs, whichever characters either of them escapes.
 //! Does not own: hosts and parameters (`urls`).
 
+use crate::data::text::contains_any_case;
 use crate::data::web::canonical::spelling::{normal_escapes, without_html, without_layer};
 use std::fmt::Write as _;
 
@@ -12,6 +13,7 @@ pub(super) enum Anchor {
     Start,
     End,
     Anywhere,
+    AnywhereInAnyCase,
     Whole,
 }
 
@@ -53,6 +55,7 @@ impl Pattern {
             Anchor::Start => url.starts_with(text),
             Anchor::End => url.ends_with(text),
             Anchor::Anywhere => url.contains(text),
+            Anchor::AnywhereInAnyCase => contains_any_case(url, text),
             Anchor::Whole => url == text,
         }
     }

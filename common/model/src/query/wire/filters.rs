@@ -73,6 +73,7 @@ fn parse_predicate(filter: &v1::Filter) -> Result<Predicate, String> {
         filter.not_suffix.clone().map(Predicate::NotSuffix),
         filter.contains.clone().map(Predicate::Contains),
         filter.not_contains.clone().map(Predicate::NotContains),
+        filter.contains_any_case.clone().map(Predicate::ContainsAnyCase),
         part.map(Predicate::Part),
     ];
     let mut given = given.into_iter().flatten();
@@ -105,6 +106,7 @@ pub(super) fn filter_to_wire(filter: &Filter, kind_name: &str) -> v1::Filter {
         Predicate::NotSuffix(suffix) => wire.not_suffix = Some(suffix.clone()),
         Predicate::Contains(text) => wire.contains = Some(text.clone()),
         Predicate::NotContains(text) => wire.not_contains = Some(text.clone()),
+        Predicate::ContainsAnyCase(text) => wire.contains_any_case = Some(text.clone()),
         Predicate::Part(part) => wire.part = Some(format!("{}/{}", part.index, part.count)),
         Predicate::List(..) => unreachable!("an item is no list"),
         Predicate::Url(_) => unreachable!("a query is encoded before its URLs are matched"),

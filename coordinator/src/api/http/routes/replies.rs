@@ -50,6 +50,33 @@ const FACTS: Shape = Object(
         Field::optional("corrections", List(&Shape::ANY_OBJECT))
             .about("Corrections of owners, each with `ids`, `summary` and `reason`."),
         Field::optional("goal", Text).about("Name of the goal, if the query selects one."),
+        Field::optional("why", List(&WHY))
+            .about("With `versus=usual:why`: the reason for each unusual count."),
+        Field::optional("fiveMinuteTimes", Boolean)
+            .about("True if the order of some steps of a goal is only known to five minutes."),
+    ],
+);
+
+const DIFFERENCE: Field = Field::required("difference", Number).about("The count minus its usual.");
+
+const WHY: Shape = Object(
+    "Why",
+    &[
+        Field::required("measure", Text),
+        Field::required("kind", Text).about("`culprit`, `broad` or `stopped`."),
+        Field::required("text", Text).about("For people. The text can change."),
+        DIFFERENCE,
+        Field::required("culprits", List(&CULPRIT)),
+    ],
+);
+
+const CULPRIT: Shape = Object(
+    "Culprit",
+    &[
+        Field::required("dimension", Text),
+        Field::required("value", Text),
+        Field::required("label", Text).about("Name of the value in the text."),
+        DIFFERENCE,
     ],
 );
 

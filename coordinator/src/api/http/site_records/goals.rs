@@ -8,6 +8,7 @@ use tidemark_model::data::canonical::{self, KeepParams};
 use tidemark_model::data::event::{MAX_KIND_BYTES, OTHER_REQUEST};
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::visits::is_mark;
+use tidemark_model::query::stories::funnel::{MAX_EARLIER_STEPS, step_name};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
@@ -18,7 +19,9 @@ const NAME: Field = Field::required("name", Text).about("One line.").example("Su
 const KIND: Field = Field::optional("kind", Text).about("Kind of events.").example("subscribe");
 const URL: Field =
     Field::optional("url", Text).about("Page, or a pattern like `/orders/*`, in place of `kind`.");
-const GOAL: Shape = Object("Goal", &[Field::required("id", Text), NAME, KIND, URL]);
+const STEPS: Field = Field::optional("steps", List(&Object("GoalStep", &[KIND, URL])))
+    .about("Up to five earlier steps. They replace those of a goal with the same `kind` or `url`.");
+const GOAL: Shape = Object("Goal", &[Field::required("id", Text), NAME, KIND, URL, STEPS]);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -26,6 +29,33 @@ pub(super) struct NewGoal {
     name: String,
     kind: Option<String>,
     url: Option<String>,
+    steps: Option<Vec<NewStep>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewStep {
+    kind: Option<String>,
+    url: Option<String>,
+}
+
+impl NewStep {
+    /// `path` stands before the names of its fields in errors.
+    fn check(self, site: &str, path: &str) -> Result<v1::GoalStep, ApiError> {
+        let kind_field = format!("{path}kind");
+        let mut step = v1::GoalStep::default();
+        match (self.kind, self.url) {
+            (Some(kind), None) => step.kind = check_kind(&kind_field, kind.trim_ascii())?,
+            (None, Some(url)) => step.url = canonical_url(&format!("{path}url"), site, url.trim())?,
+            _ => {
+                return Err(ApiError::invalid_field(
+                    &kind_field,
+                    "or url is needed: give exactly one of them",
+                ));
+            }
+        }
+        Ok(step)
+    }
 }
 
 impl NewRecord for NewGoal {
@@ -33,17 +63,15 @@ impl NewRecord for NewGoal {
 
     const NOUN: &str = "goal";
     const EXAMPLE: &str = r#"{"name": "Subscriptions", "kind": "subscribe"}"#;
-    const REQUEST: Shape = Object("NewGoal", &[NAME, KIND, URL]);
+    const REQUEST: Shape = Object("NewGoal", &[NAME, KIND, URL, STEPS]);
     const REPLY: Shape = Object("Goals", &[Field::required("goals", List(&GOAL))]);
 
     fn check(self, app: &AppState, site: &str) -> Result<v1::Goal, ApiError> {
         let name = short_line("name", "name", &self.name)?;
-        let goal = v1::Goal { name, created_ms: app.queries.now().as_unix_ms(), ..v1::Goal::default() };
-        match (self.kind, self.url) {
-            (Some(kind), None) => Ok(v1::Goal { kind: check_kind(kind.trim_ascii())?, ..goal }),
-            (None, Some(url)) => Ok(v1::Goal { url: canonical_url(site, url.trim())?, ..goal }),
-            _ => Err(ApiError::invalid_field("kind", "or url is needed: give exactly one of them")),
-        }
+        let last = NewStep { kind: self.kind, url: self.url }.check(site, "")?;
+        let steps = self.steps.map(|steps| check_steps(steps, &last, site)).transpose()?;
+        let created_ms = app.queries.now().as_unix_ms();
+        Ok(v1::Goal { name, created_ms, kind: last.kind, url: last.url, steps, ..v1::Goal::default() })
     }
 
     async fn exchange(
@@ -53,19 +81,47 @@ impl NewRecord for NewGoal {
         add: Option<Self::Checked>,
         delete: Option<String>,
     ) -> Result<Value, ApiError> {
+        let has_steps = add.iter().flat_map(|goal| &goal.steps).any(|steps| !steps.list.is_empty());
         let goals = exchange_goals(&app.peers, v1::GoalsRequest { site, add, delete }).await?;
+        if has_steps && goals.iter().all(|goal| goal.steps.is_none()) {
+            return Err(ApiError::invalid_field(
+                "steps",
+                "were not stored: upgrade all nodes, and add them again",
+            ));
+        }
         Ok(json!({ "goals": goals.iter().map(to_json).collect::<Value>() }))
     }
 }
 
-fn check_kind(kind: &str) -> Result<String, ApiError> {
+fn check_steps(steps: Vec<NewStep>, last: &v1::GoalStep, site: &str) -> Result<v1::GoalSteps, ApiError> {
+    if steps.len() > MAX_EARLIER_STEPS {
+        return Err(ApiError::invalid_field(
+            "steps",
+            format!("has {} entries: give at most {MAX_EARLIER_STEPS}", steps.len()),
+        ));
+    }
+    let mut list = Vec::new();
+    for (at, step) in steps.into_iter().enumerate() {
+        let step = step.check(site, &format!("steps[{at}]."))?;
+        if list.iter().chain([last]).any(|other| step_name(other) == step_name(&step)) {
+            return Err(ApiError::invalid_field(
+                format!("steps[{at}]"),
+                "repeats a step or the goal: give each once",
+            ));
+        }
+        list.push(step);
+    }
+    Ok(v1::GoalSteps { list })
+}
+
+fn check_kind(field: &str, kind: &str) -> Result<String, ApiError> {
     if !(1..=MAX_KIND_BYTES).contains(&kind.len()) || kind.contains(char::is_control) {
         let message = format!("is not a kind: give one line of 1 to {MAX_KIND_BYTES} bytes");
-        return Err(ApiError::invalid_field("kind", message));
+        return Err(ApiError::invalid_field(field, message));
     }
     if is_mark(kind) || kind == OTHER_REQUEST {
         return Err(ApiError::invalid_field(
-            "kind",
+            field,
             "is not an action of a reader: give a kind like subscribe",
         ));
     }
@@ -73,11 +129,11 @@ fn check_kind(kind: &str) -> Result<String, ApiError> {
 }
 
 /// Keeps the parameters, because a filter on the URL drops those that the site's events lose.
-fn canonical_url(site: &str, url: &str) -> Result<String, ApiError> {
+fn canonical_url(field: &str, site: &str, url: &str) -> Result<String, ApiError> {
     let url = if url.contains('*') { plain_pattern(site, url) } else { url.to_owned() };
     match canonical::url(site, &url, &KeepParams::all()) {
         Ok(canonical) => Ok(canonical.url.into_owned()),
-        Err(_) => Err(ApiError::invalid_field("url", "is not a page, or is too long: give one like /thanks")),
+        Err(_) => Err(ApiError::invalid_field(field, "is not a page, or is too long: give one like /thanks")),
     }
 }
 
@@ -91,6 +147,15 @@ fn plain_pattern(site: &str, pattern: &str) -> String {
 }
 
 fn to_json(goal: &v1::Goal) -> Value {
-    let (field, target) = if goal.url.is_empty() { ("kind", &goal.kind) } else { ("url", &goal.url) };
-    json!({ "id": goal.id, "name": one_line(&goal.name, " "), field: target })
+    let (field, target) = named_target(&goal.kind, &goal.url);
+    let mut json = json!({ "id": goal.id, "name": one_line(&goal.name, " "), field: target });
+    if let Some(steps) = goal.steps.as_ref().filter(|steps| !steps.list.is_empty()) {
+        json["steps"] =
+            steps.list.iter().map(|step| Value::from_iter([named_target(&step.kind, &step.url)])).collect();
+    }
+    json
+}
+
+fn named_target<'a>(kind: &'a str, url: &'a str) -> (&'static str, &'a str) {
+    if url.is_empty() { ("kind", kind) } else { ("url", url) }
 }

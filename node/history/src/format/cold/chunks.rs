@@ -157,7 +157,7 @@ impl ColdPlan {
                     if self.totals_beside_events(slice, section_plan, measure).is_some() {
                         continue;
                     }
-                    if measure.definition.aggregate == Aggregate::Unique {
+                    if measure.definition.aggregate.reads_visitors() {
                         columns.extend([EventColumn::List, EventColumn::Visitor]);
                     } else {
                         columns.extend(

@@ -458,7 +458,7 @@ impl ColdPlan {
             Aggregate::Unique => {
                 numbers_add_up || slice.has_sketches(named.field) || self.request.purpose == Purpose::Rank
             }
-            Aggregate::Distribution(_) | Aggregate::Active => false,
+            Aggregate::Distribution(_) | Aggregate::Active | Aggregate::Moments(_) => false,
         }
     }
 

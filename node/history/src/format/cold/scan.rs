@@ -352,7 +352,7 @@ impl SiteScan<'_, '_> {
         // Rows that several nodes add to are right only if all nodes see the slice in the same form.
         let has_url_rows = self.plan.fields.iter().any(|named| named.field == URL && named.is_grouped);
         let is_anonymous = !matches!(slice.head.visitors, Visitors::Hashes(_));
-        let counts_anonymous = is_anonymous && self.plan.has(|aggregate| *aggregate == Aggregate::Unique);
+        let counts_anonymous = is_anonymous && self.plan.has(Aggregate::reads_visitors);
         if (source.lacks_shards() || counts_anonymous) && (!has_url_rows || self.has_hot_url(slice)?) {
             let form = (slice.head.events as u64) << 2
                 | u64::from(counts_anonymous) << 1

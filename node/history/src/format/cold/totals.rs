@@ -98,6 +98,7 @@ impl Adder<'_> {
         let amounts = (0..len).filter(is_counted).filter_map(|event| Some((event, amount(event)?)));
         match measure.aggregate {
             Aggregate::Count | Aggregate::Sum(_) => self.sums(amounts.filter(|&(_, amount)| amount > 0)),
+            Aggregate::Moments(_) => unreachable!("no file stores moments"),
             Aggregate::Unique | Aggregate::Active => {
                 let events = self.by_visitor[..len].iter().map(|&event| event as usize).filter(is_counted);
                 self.visitors(&events.filter(|&event| self.events.visitor[event] != 0).collect::<Vec<_>>())

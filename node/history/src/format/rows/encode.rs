@@ -95,7 +95,7 @@ impl<'a> RowGroupEncoder<'a> {
                     MeasureColumn::Uniques(values) => {
                         self.integers(|_| None, |row| Some(values.get(row).map_or(0, Unique::count)))
                     }
-                    MeasureColumn::Distributions(_) => return Err(OTHER_TYPE),
+                    MeasureColumn::Distributions(_) | MeasureColumn::Moments(..) => return Err(OTHER_TYPE),
                 }
             }
             ColumnKind::Derived(at, derived) => {
@@ -207,6 +207,7 @@ fn measure_len(column: &MeasureColumn) -> usize {
         MeasureColumn::Integers(values) => values.len(),
         MeasureColumn::Uniques(values) => values.len(),
         MeasureColumn::Distributions(values) => values.len(),
+        MeasureColumn::Moments(_, values) => values.len(),
     }
 }
 
@@ -254,6 +255,6 @@ fn encode(column: &MeasureColumn, row: usize, out: &mut Vec<u8>) {
             None | Some(Distribution::Empty) => {}
             Some(value) => value.encode(out),
         },
-        MeasureColumn::Integers(_) => {}
+        MeasureColumn::Integers(_) | MeasureColumn::Moments(..) => {}
     }
 }

@@ -132,6 +132,7 @@ impl Layout {
             match measure.aggregate {
                 Aggregate::Count | Aggregate::Sum(_) => columns.named(name, ColumnKind::Integers(at)),
                 // No schema contains `Active`, the measure of the last five minutes.
+                Aggregate::Moments(_) => unreachable!("no file stores moments"),
                 Aggregate::Unique | Aggregate::Active => {
                     columns.named(name, ColumnKind::Sketches(at));
                     columns

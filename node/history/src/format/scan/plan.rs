@@ -316,7 +316,9 @@ impl ReadPlan {
 pub(crate) fn measure_kind(schema: &Schema, at: usize) -> ColumnKind {
     match schema.measures()[at].aggregate {
         Aggregate::Count | Aggregate::Sum(_) => ColumnKind::Integers(at),
-        Aggregate::Unique | Aggregate::Active | Aggregate::Distribution(_) => ColumnKind::Sketches(at),
+        Aggregate::Unique | Aggregate::Active | Aggregate::Distribution(_) | Aggregate::Moments(_) => {
+            ColumnKind::Sketches(at)
+        }
     }
 }
 

@@ -387,7 +387,13 @@ fn append_measure(all: &mut MeasureColumn, more: MeasureColumn) {
         (MeasureColumn::Integers(all), MeasureColumn::Integers(mut more)) => all.append(&mut more),
         (MeasureColumn::Uniques(all), MeasureColumn::Uniques(mut more)) => all.append(&mut more),
         (MeasureColumn::Distributions(all), MeasureColumn::Distributions(mut more)) => all.append(&mut more),
-        (MeasureColumn::Integers(_) | MeasureColumn::Uniques(_) | MeasureColumn::Distributions(_), _) => {
+        (
+            MeasureColumn::Integers(_)
+            | MeasureColumn::Uniques(_)
+            | MeasureColumn::Distributions(_)
+            | MeasureColumn::Moments(..),
+            _,
+        ) => {
             unreachable!("columns of one measure have one kind")
         }
     }

@@ -104,6 +104,7 @@ fn read_measure(chunk: &Chunk, wanted: &[Range<u32>], column: &mut MeasureColumn
             values.push(decode(bytes, Unique::decode)?);
             Ok(())
         }),
+        MeasureColumn::Moments(..) => unreachable!("no file stores moments"),
         MeasureColumn::Distributions(values) => read_binaries(chunk, wanted, |bytes| {
             values.push(decode(bytes, Distribution::decode)?);
             Ok(())
@@ -116,6 +117,7 @@ fn measure_len(column: &MeasureColumn) -> usize {
         MeasureColumn::Integers(values) => values.len(),
         MeasureColumn::Uniques(values) => values.len(),
         MeasureColumn::Distributions(values) => values.len(),
+        MeasureColumn::Moments(_, values) => values.len(),
     }
 }
 

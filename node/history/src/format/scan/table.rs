@@ -51,6 +51,7 @@ pub(crate) fn planned_columns(plan: &ReadPlan, index: &TableIndex) -> Vec<TableC
     }));
     columns.push(TableColumn::Kind);
     columns.extend(reads_visitors(plan).then_some(TableColumn::Visitor));
+    columns.extend(reads_times(plan).then_some(TableColumn::Time));
     columns.extend(
         projected
             .values()
@@ -65,7 +66,11 @@ fn reads_urls(plan: &ReadPlan) -> bool {
 }
 
 fn reads_visitors(plan: &ReadPlan) -> bool {
-    plan.projection.schema.measures().iter().any(|measure| measure.aggregate == Aggregate::Unique)
+    plan.projection.schema.measures().iter().any(|measure| measure.aggregate.reads_visitors())
+}
+
+fn reads_times(plan: &ReadPlan) -> bool {
+    plan.projection.schema.measures().iter().any(|measure| matches!(measure.aggregate, Aggregate::Moments(_)))
 }
 
 /// Reader of the planned parts of a table.
@@ -234,6 +239,9 @@ impl TableReader<'_> {
                 Ok((kinds, self.checked(ids, spans)?))
             })?;
         let mut events = MeasuredEvents::new(Arc::clone(&plan.projection.schema), kinds, &ids);
+        if reads_times(plan) {
+            events.set_times(&self.integers(group, TableColumn::Time, spans)?);
+        }
         if reads_visitors(plan) {
             events.set_visitors(self.integers(group, TableColumn::Visitor, spans)?);
         }

@@ -9,7 +9,7 @@ use crate::catalog::{DayForm, DayHistory};
 use crate::jobs::files::row_files::first_bucket;
 use crate::jobs::{JobContext, JobError};
 use std::sync::Arc;
-use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, NARROW_DIMENSIONS, Schema};
+use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, LATEST_DIMENSIONS, NARROW_DIMENSIONS, Schema};
 use tidemark_model::data::time::BucketStart;
 
 /// Rebuilds a compacted day if it has such files. Returns `None` if it has none, or with a warning if it is damaged or would lose names.
@@ -51,5 +51,8 @@ fn is_part_of(stored: &Schema, schema: &Schema) -> bool {
 fn lacked_room(stored: &Schema, schema: &Schema) -> bool {
     stored.dimensions().len() == NARROW_DIMENSIONS
         && (*stored == schema.narrow()
-            || schema.dimensions_beyond(stored).iter().any(|name| DEFAULT_DIMENSIONS.contains(name)))
+            || schema
+                .dimensions_beyond(stored)
+                .iter()
+                .any(|name| DEFAULT_DIMENSIONS.contains(name) && !LATEST_DIMENSIONS.contains(name)))
 }

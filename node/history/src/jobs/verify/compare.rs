@@ -156,6 +156,7 @@ impl Cell {
                 value.encode(&mut bytes);
                 format!("{} distinct (sketch {:016x})", value.count(), xxhash_rust::xxh3::xxh3_64(&bytes))
             }
+            MeasureColumn::Moments(..) => unreachable!("no file stores moments"),
             MeasureColumn::Distributions(values) => {
                 let value = values.get(row).unwrap_or(&Distribution::Empty);
                 value.encode(&mut bytes);

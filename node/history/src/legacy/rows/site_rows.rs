@@ -60,6 +60,7 @@ fn slice_column(column: &MeasureColumn, range: Range<usize>) -> MeasureColumn {
     match column {
         MeasureColumn::Integers(values) => MeasureColumn::Integers(slice(values, range)),
         MeasureColumn::Uniques(values) => MeasureColumn::Uniques(slice(values, range)),
+        MeasureColumn::Moments(..) => unreachable!("no file stores moments"),
         MeasureColumn::Distributions(values) => MeasureColumn::Distributions(slice(values, range)),
     }
 }

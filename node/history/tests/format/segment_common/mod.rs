@@ -121,6 +121,7 @@ fn push(column: &mut MeasureColumn, at: usize, numbers: &Numbers) {
             }
             values.push(unique);
         }
+        MeasureColumn::Moments(..) => unreachable!("no file stores moments"),
         MeasureColumn::Distributions(values) => {
             let mut distribution = Distribution::default();
             for number in 0..numbers.values {
@@ -184,6 +185,7 @@ fn number(column: &MeasureColumn, row: usize) -> String {
     match column {
         MeasureColumn::Integers(values) => return values[row].to_string(),
         MeasureColumn::Uniques(values) => values[row].encode(&mut bytes),
+        MeasureColumn::Moments(..) => unreachable!("no file stores moments"),
         MeasureColumn::Distributions(values) => values[row].encode(&mut bytes),
     }
     match bytes.len() {

@@ -213,7 +213,7 @@ impl Frame {
         }));
         columns.millis.extend(events.iter().map(|&event| {
             let time_ms = block.time_ms[event as usize];
-            let has_reader = block.visitor[event as usize] != 0 && timeliness(event).is_active(time_ms);
+            let has_reader = block.visitor[event as usize] != 0;
             if has_reader { time_ms.rem_euclid(INTERVAL_MS) as u64 } else { 0 }
         }));
         let mut used_values = 0;

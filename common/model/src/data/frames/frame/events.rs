@@ -11,6 +11,7 @@ use crate::data::frames::active::{ACTIVE_INTERVAL, INTERVAL_MS};
 use crate::data::frames::column::{Column, RowSet, positions_where};
 use crate::data::frames::dictionary::Dictionary;
 use crate::data::frames::measure::distribution::Distribution;
+use crate::data::frames::measure::moments::Moments;
 use crate::data::frames::measure::unique::{PendingHashes, Unique};
 use crate::data::frames::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::schema::{Measure, Schema};
@@ -27,7 +28,7 @@ pub(crate) struct EventColumns {
     pub(crate) kind: Column,
     /// Interval of ten seconds within the bucket, with or without [`ACTIVE_FLAG`].
     pub(crate) interval: Column,
-    /// Milliseconds within the interval, which order the events of a reader. 0 without a visitor, or if the event was too late to make one active.
+    /// Milliseconds within the interval, which order the events of a reader. 0 without a visitor.
     pub(crate) millis: Column,
     /// Hash of the visitor, or 0.
     pub(crate) visitor: Column,
@@ -63,6 +64,15 @@ impl EventColumns {
         let masks: Vec<u64> =
             names.kinds.iter().map(|kind| if measure.counts(kind) { u64::MAX } else { 0 }).collect();
         if !masks.contains(&u64::MAX) {
+            return;
+        }
+        if let MeasureColumn::Moments(part, rows) = out {
+            let kinds = self.kind.ids(from);
+            for (at, (visitor, offset_ms)) in self.timed_visitors(from).into_iter().enumerate() {
+                let Some(row) = rows.get_mut(to.row(at) as usize) else { continue };
+                let visitor = visitor & masks[kinds[at] as usize];
+                pending.memory().track(row, Moments::heap_bytes, |row| row.record(*part, visitor, offset_ms));
+            }
             return;
         }
         let has_other_kinds = masks.contains(&0);
@@ -174,6 +184,7 @@ fn add_to_rows(inputs: &[u64], rows: &[u32], out: &mut MeasureColumn, pending: &
                 pending.insert(sets, row, visitor);
             }
         }
+        MeasureColumn::Moments(..) => unreachable!("moments have two inputs"),
         MeasureColumn::Distributions(distributions) => {
             for (input, row) in given() {
                 let target = &mut distributions[row as usize];
@@ -192,6 +203,7 @@ fn add_to_row(inputs: &[u64], row: u32, out: &mut MeasureColumn, pending: &mut P
             *sum = inputs.iter().fold(*sum, |sum, input| sum.saturating_add(input.saturating_sub(1)));
         }
         MeasureColumn::Uniques(sets) => pending.insert_all(sets, row, given().collect()),
+        MeasureColumn::Moments(..) => unreachable!("moments have two inputs"),
         MeasureColumn::Distributions(distributions) => {
             let values = given().map(|input| input - 1).collect();
             let target = &mut distributions[row as usize];

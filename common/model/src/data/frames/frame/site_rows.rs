@@ -271,7 +271,9 @@ impl<'a> SiteRows<'a> {
             Aggregate::Count | Aggregate::Unique => {
                 self.has_events() && self.frame.kinds.iter().all(|kind| measure.counts(kind))
             }
-            Aggregate::Sum(_) | Aggregate::Distribution(_) | Aggregate::Active => false,
+            Aggregate::Sum(_) | Aggregate::Distribution(_) | Aggregate::Active | Aggregate::Moments(_) => {
+                false
+            }
         }
     }
 

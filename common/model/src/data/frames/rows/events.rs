@@ -3,12 +3,14 @@
 //! Owns: the columns that measures read, outside of a bucket.
 //! Does not own: adding events to a measure (`frame::events`), their URLs and dimensions (`builder`).
 
+use crate::data::frames::active::INTERVAL_MS;
 use crate::data::frames::column::{Column, RowSet};
 use crate::data::frames::dictionary::Dictionary;
 use crate::data::frames::frame::{EventColumns, EventNames};
 use crate::data::frames::measure::unique::PendingHashes;
 use crate::data::frames::measure::{MeasureColumn, TargetRows};
 use crate::data::schema::{Measure, Schema};
+use crate::data::time::BUCKET_SECONDS;
 use std::sync::Arc;
 
 /// Kind, visitor and values of events.
@@ -44,6 +46,15 @@ impl MeasuredEvents {
     pub fn set_visitors(&mut self, hashes: Vec<u64>) {
         assert_eq!(hashes.len(), self.columns.kind.len(), "each event has an entry");
         self.columns.visitor = Column::U64(hashes);
+    }
+
+    /// Sets the time of each event, in milliseconds since the Unix epoch.
+    pub fn set_times(&mut self, times_ms: &[u64]) {
+        assert_eq!(times_ms.len(), self.columns.kind.len(), "each event has an entry");
+        let offsets = times_ms.iter().map(|time_ms| (time_ms % (u64::from(BUCKET_SECONDS) * 1_000)) as u32);
+        self.columns.interval =
+            Column::U32(offsets.clone().map(|offset| offset / INTERVAL_MS as u32).collect());
+        self.columns.millis = Column::U32(offsets.map(|offset| offset % INTERVAL_MS as u32).collect());
     }
 
     /// Sets a value of the schema by its position: for each event the number plus one, or 0.

@@ -10,6 +10,8 @@ enum Meaning {
     Source,
     Medium,
     Campaign,
+    Content,
+    Term,
     /// Click id of an advertisement on this source.
     Advertisement(&'static str),
     /// Tag of email software.
@@ -19,7 +21,7 @@ enum Meaning {
 }
 
 /// Parameters by name, in lower case.
-const PARAMETERS: [(&str, Meaning); 54] = [
+const PARAMETERS: [(&str, Meaning); 63] = [
     ("utm_source", Meaning::Source),
     ("mtm_source", Meaning::Source),
     ("pk_source", Meaning::Source),
@@ -32,6 +34,15 @@ const PARAMETERS: [(&str, Meaning); 54] = [
     ("piwik_campaign", Meaning::Campaign),
     ("mtm_cpn", Meaning::Campaign),
     ("pk_cpn", Meaning::Campaign),
+    ("utm_content", Meaning::Content),
+    ("mtm_content", Meaning::Content),
+    ("pk_content", Meaning::Content),
+    ("utm_term", Meaning::Term),
+    ("mtm_keyword", Meaning::Term),
+    ("mtm_kwd", Meaning::Term),
+    ("pk_keyword", Meaning::Term),
+    ("pk_kwd", Meaning::Term),
+    ("piwik_kwd", Meaning::Term),
     ("gclid", Meaning::Advertisement("Google")),
     ("gbraid", Meaning::Advertisement("Google")),
     ("wbraid", Meaning::Advertisement("Google")),
@@ -89,6 +100,10 @@ pub struct LinkTags {
     pub medium: Option<String>,
     /// `utm_campaign`.
     pub campaign: Option<String>,
+    /// `utm_content`.
+    pub content: Option<String>,
+    /// `utm_term`.
+    pub term: Option<String>,
     /// Source of a clicked advertisement.
     pub(super) advertisement: Option<&'static str>,
     pub(super) is_mail: bool,
@@ -108,6 +123,11 @@ impl LinkTags {
         tags
     }
 
+    /// Returns medium, content and term: the tags that only visits keep.
+    pub fn visit_tags(&self) -> [&str; 3] {
+        [&self.medium, &self.content, &self.term].map(|tag| tag.as_deref().unwrap_or_default())
+    }
+
     /// Reads a parameter as it is written. Returns true for analytics parameters, which are not part of a page's URL.
     pub fn take(&mut self, name: &str, value: &str) -> bool {
         let name: Cow<'_, str> = if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
@@ -123,6 +143,8 @@ impl LinkTags {
             Meaning::Source => self.source = text(),
             Meaning::Medium => self.medium = text(),
             Meaning::Campaign => self.campaign = text(),
+            Meaning::Content => self.content = text(),
+            Meaning::Term => self.term = text(),
             Meaning::Advertisement(source) => self.advertisement = Some(source),
             Meaning::Mail => self.is_mail = true,
             Meaning::Nothing => {}
@@ -133,13 +155,24 @@ impl LinkTags {
 
 /// Returns true if edges fill a dimension from the tags of a link.
 pub(crate) fn is_link_dimension(dimension: &str) -> bool {
-    matches!(dimension, "campaign" | "visit_campaign" | "source" | "visit_source")
+    matches!(
+        dimension,
+        "campaign"
+            | "visit_campaign"
+            | "visit_medium"
+            | "visit_content"
+            | "visit_term"
+            | "source"
+            | "visit_source"
+    )
 }
 
 /// Returns the value that edges store in a dimension if a link has `written`; `None` if links do not change that dimension's spelling.
 pub(crate) fn link_spelling(dimension: &str, written: &str) -> Option<String> {
     match dimension {
-        "campaign" | "visit_campaign" => Some(one_spelling(written)),
+        "campaign" | "visit_campaign" | "visit_medium" | "visit_content" | "visit_term" => {
+            Some(one_spelling(written))
+        }
         "source" | "visit_source" => {
             let spelling = one_spelling(written);
             let tags = LinkTags { source: Some(spelling.clone()), ..LinkTags::default() };

@@ -8,6 +8,7 @@
 //!
 //! Invariant: the state has nothing from memory but one flag. Other people may share the device's address.
 
+use super::details::LinkDetails;
 use super::mark::{CarriedView, KeptView, mark_at};
 use super::pack::{Packer, Unpacker};
 use super::packed_reader::PackedReader;
@@ -104,6 +105,9 @@ impl CarriedVisit {
         out.number(self.visitor);
         out.signed(self.visitor_ms);
         out.bytes(&self.last_view.0);
+        if let Some(visit) = &self.visit {
+            visit.origin.details.pack(&mut out);
+        }
         out.finish()
     }
 
@@ -111,7 +115,7 @@ impl CarriedVisit {
     pub fn unpack(packed: &[u8]) -> Option<Self> {
         let buffer = Bytes::copy_from_slice(packed);
         let mut input = Unpacker::within(&buffer, &buffer);
-        Some(Self {
+        let mut state = Self {
             session: input.number()?,
             visit: if input.flag()? { Some(Arc::new(Visit::unpack(&mut input)?)) } else { None },
             is_by_address: input.flag()?,
@@ -120,7 +124,11 @@ impl CarriedVisit {
             visitor: input.number()?,
             visitor_ms: input.signed()?,
             last_view: CarriedView(buffer.slice_ref(input.bytes()?)),
-        })
+        };
+        if let Some(visit) = &mut state.visit {
+            Arc::make_mut(visit).origin.details = LinkDetails::unpack(&mut input);
+        }
+        Some(state)
     }
 
     fn keeps_visitor(&self, time_ms: i64) -> bool {

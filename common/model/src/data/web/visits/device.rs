@@ -3,6 +3,7 @@
 //! Owns: placing an event by the numbers that its device sends, whichever process gets it, and in whatever order.
 //! Does not own: visits of the current tracker (`carried`).
 
+use super::details::LinkDetails;
 use super::mark::{KeptView, mark_at};
 use super::page::{HOMEPAGE, Link, LinkPlace, Origin, Page};
 use super::reader::Reader;
@@ -89,7 +90,7 @@ impl DeviceTrail {
             (_, LastStory::Url(url)) if url == HOMEPAGE => LastStory::Unknown,
             (_, story) => story.clone(),
         };
-        let origin = match current {
+        let mut origin = match current {
             Some(visit) if views > 0 => visit.origin.clone(),
             _ if is_view(event) && (views == 0 || self.entry.is_none()) => {
                 Link::new(event, LinkPlace::Outside, false).origin
@@ -97,6 +98,10 @@ impl DeviceTrail {
             // A direct visit stays direct if this view returns from a payment provider.
             _ => Origin::from_dimensions(event, [VISIT_SOURCE, VISIT_CAMPAIGN]),
         };
+        let told = LinkDetails::from_labels(event);
+        if told != LinkDetails::default() {
+            origin.details = told;
+        }
         let entry =
             current.map(|visit| &visit.entry).filter(|entry| !entry.is_empty()).or(self.entry.as_ref());
         Visit { views, origin, entry: entry.cloned().unwrap_or_default(), page: Bytes::new(), story }

@@ -4,14 +4,17 @@
 //! Does not own: the choice of the view (`reader`, `carried`, `device`).
 
 use super::pack::{Packer, Unpacker};
-use super::{VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_ENTRY, VISIT_SOURCE, add_dimension};
+use super::{
+    VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CHANNEL, VISIT_CONTENT, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MEDIUM,
+    VISIT_SOURCE, VISIT_TERM, add_dimension,
+};
 use crate::data::wire::put_varint;
 use bytes::Bytes;
 use tidemark_proto::v1;
 use v1::event::DimensionsEntry;
 
 /// Dimensions that all views of a visit share. `reader` changes only if the reader signs in or out.
-const OF_VISIT: [&str; 14] = [
+const OF_VISIT: [&str; 18] = [
     "device",
     "browser",
     "os",
@@ -26,6 +29,10 @@ const OF_VISIT: [&str; 14] = [
     VISIT_ENTRY,
     VISIT_SOURCE,
     VISIT_CAMPAIGN,
+    VISIT_CHANNEL,
+    VISIT_MEDIUM,
+    VISIT_CONTENT,
+    VISIT_TERM,
 ];
 
 /// Dimensions of a single view by which exits and bounces are listed. Devices store the positions, so only append.

@@ -6,6 +6,7 @@
 //! The latest stop comes first. An event that is not late unpacks only that one, and copies the others.
 
 use super::PAUSE_MS;
+use super::details::LinkDetails;
 use super::mark::KeptView;
 use super::pack::{Packer, Unpacker, split_record};
 use super::page::Page;
@@ -52,9 +53,14 @@ impl PackedReader {
     pub(super) fn latest(&self) -> Option<Stop> {
         let mut input = Unpacker::within(&self.stops, split_record(&self.stops)?.0);
         let StopHead { time_ms, last_ms, has_page } = self.read_head(&mut input)?;
-        let page = if has_page { Some(Arc::new(Page::unpack(&mut input)?)) } else { None };
-        let visit = Arc::new(Visit::unpack(&mut input)?);
-        Some(Stop { time_ms, last_ms, page, visit, recent_story: input.text()? })
+        let mut page = if has_page { Some(Page::unpack(&mut input)?) } else { None };
+        let mut visit = Visit::unpack(&mut input)?;
+        let recent_story = input.text()?;
+        visit.origin.details = LinkDetails::unpack(&mut input);
+        if let Some(page) = &mut page {
+            page.link.origin.details = LinkDetails::unpack(&mut input);
+        }
+        Some(Stop { time_ms, last_ms, page: page.map(Arc::new), visit: Arc::new(visit), recent_story })
     }
 
     pub(super) fn lasts_until(&self, time_ms: i64) -> bool {
@@ -154,5 +160,9 @@ impl Stop {
         }
         self.visit.pack(out);
         out.text(&self.recent_story);
+        self.visit.origin.details.pack(out);
+        if let Some(page) = &self.page {
+            page.link.origin.details.pack(out);
+        }
     }
 }

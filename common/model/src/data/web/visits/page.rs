@@ -3,6 +3,7 @@
 //! Owns: the definitions of a story, and of a link that is a source or a campaign.
 //! Does not own: the effect of a page on its visit (`visit`), names of sources (`enrich`).
 
+use super::details::{self, DIRECT, LinkDetails};
 use super::pack::{Packer, Unpacker};
 use super::{dimension, is_view};
 use crate::data::events::event::{MAX_DIMENSION_BYTES, OTHER_REQUEST};
@@ -25,6 +26,8 @@ static ALL_PARAMETERS: LazyLock<KeepParams> = LazyLock::new(KeepParams::all);
 pub(super) struct Origin {
     pub(super) source: Bytes,
     pub(super) campaign: Bytes,
+    /// Not part of [`pack`](Self::pack): each form has them at its end.
+    pub(super) details: LinkDetails,
 }
 
 impl Origin {
@@ -36,7 +39,7 @@ impl Origin {
                 .filter(|value| value.len() <= MAX_DIMENSION_BYTES && str::from_utf8(value).is_ok());
             value.map_or_else(Bytes::new, |value| Bytes::copy_from_slice(value))
         });
-        Self { source, campaign }
+        Self { source, campaign, details: LinkDetails::default() }
     }
 
     pub(super) fn text_bytes(&self) -> usize {
@@ -49,7 +52,7 @@ impl Origin {
     }
 
     pub(super) fn unpack(input: &mut Unpacker<'_>) -> Option<Self> {
-        Some(Self { source: input.text()?, campaign: input.text()? })
+        Some(Self { source: input.text()?, campaign: input.text()?, details: LinkDetails::default() })
     }
 }
 
@@ -81,19 +84,25 @@ pub struct Link {
 impl Link {
     /// Reads the link from the dimensions of a page's event. With `names_source`, its source is from a tag and not from the referrer.
     pub fn new(event: &v1::Event, place: LinkPlace, names_source: bool) -> Self {
+        Self::with_tags(event, place, names_source, [""; 3])
+    }
+
+    /// Does the same for a link with these values for [`VISIT_TAGS`](super::VISIT_TAGS).
+    pub fn with_tags(event: &v1::Event, place: LinkPlace, names_source: bool, tags: [&str; 3]) -> Self {
         let mut origin = Origin::from_dimensions(event, ["source", "campaign"]);
         let needs_referrer = place == LinkPlace::Outside || !origin.source.is_empty();
         let referrer = if needs_referrer { dimension(event, "referrer") } else { None };
         let previous = dimension(event, PREVIOUS_URL);
-        let channel = dimension(event, "channel");
+        let mut channel = details::text(event, "channel");
         // Users list further providers as internal sources.
         let is_return = place != LinkPlace::Outside
-            || referrer
-                .is_some_and(|host| is_provider(host) || channel.is_some_and(|name| name == "internal"));
-        let is_tagged = names_source || channel.is_some_and(|name| name.starts_with(b"paid"));
+            || referrer.is_some_and(|host| is_provider(host) || channel == "internal");
+        let is_tagged = names_source || channel.starts_with("paid");
         if is_return && referrer.is_some() && !is_tagged {
             origin.source = Bytes::new();
+            channel = DIRECT;
         }
+        origin.details = LinkDetails::new(channel, tags);
         // After a reload or Back, the tracker sends an empty previous URL.
         let is_followed = !is_return && previous.is_none();
         Self {

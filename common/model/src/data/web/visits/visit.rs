@@ -62,7 +62,7 @@ impl Visit {
         if link.is_empty() || link.place != LinkPlace::Outside {
             return false;
         }
-        let Origin { source, campaign } = &link.origin;
+        let Origin { source, campaign, .. } = &link.origin;
         let is_other = *campaign != self.origin.campaign || (link.is_tagged && *source != self.origin.source);
         self.views == 0 || (link.is_campaign && is_other)
     }
@@ -97,6 +97,7 @@ impl Visit {
             }
             LastStory::Url(_) | LastStory::Unknown => {}
         }
+        self.origin.details.label(event);
     }
 
     pub(super) fn pack(&self, out: &mut Packer) {

@@ -8,6 +8,7 @@
 use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::measure::NO_ROW;
 use tidemark_model::data::measure::distribution::Distribution;
+use tidemark_model::data::measure::moments::{Moments, VisitorPart};
 use tidemark_model::data::measure::unique::{PendingHashes, Unique};
 
 /// Events per row from which visitors are gathered by row first. A set that takes them one by one sorts them several times.
@@ -46,13 +47,37 @@ impl EventRows {
         distributions: &mut [Distribution],
         memory: &mut MemoryMeter,
     ) {
-        let (rows, counts): (Vec<u32>, Vec<u32>) = match self {
-            Self::Runs { rows, counts } => (rows.clone(), counts.clone()),
-            Self::Single(rows) => rows.chunk_by(|a, b| a == b).map(|run| (run[0], run.len() as u32)).unzip(),
-        };
+        let (rows, counts) = self.runs();
         for (row, run) in rows.into_iter().zip(split(values, &counts)) {
             let Some(distribution) = distributions.get_mut(row as usize) else { continue };
             memory.track(distribution, Distribution::heap_bytes, |distribution| record(run, distribution));
+        }
+    }
+
+    /// A cold table knows only the bucket of an event, so all offsets are 0.
+    pub(crate) fn record_moments(
+        &self,
+        visitors: &[u64],
+        part: VisitorPart,
+        moments: &mut [Moments],
+        memory: &mut MemoryMeter,
+    ) {
+        let (rows, counts) = self.runs();
+        for (row, run) in rows.into_iter().zip(split(visitors, &counts)) {
+            let Some(row) = moments.get_mut(row as usize) else { continue };
+            memory.track(row, Moments::heap_bytes, |row| {
+                for &visitor in run {
+                    row.record(part, visitor, 0);
+                }
+            });
+        }
+    }
+
+    /// Returns the row and the length of each run.
+    fn runs(&self) -> (Vec<u32>, Vec<u32>) {
+        match self {
+            Self::Runs { rows, counts } => (rows.clone(), counts.clone()),
+            Self::Single(rows) => rows.chunk_by(|a, b| a == b).map(|run| (run[0], run.len() as u32)).unzip(),
         }
     }
 

@@ -10,7 +10,8 @@ use crate::format::cold::footer::IndexedSlice;
 use crate::format::cold::numbers::gather;
 use crate::format::cold::request::Span;
 use crate::format::cold::slice::{KIND, URL};
-use std::collections::{BTreeMap, BTreeSet};
+use foldhash::fast::RandomState;
+use std::collections::{BTreeMap, HashSet};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::TextList as _;
 use tidemark_model::data::schema::Aggregate;
@@ -98,7 +99,7 @@ impl SiteScan<'_, '_> {
         };
         let texts = self.section.texts(named.field)?;
         let keys = gather(&self.section.keys(slice, named.field)?, &passing);
-        let mut rows = BTreeSet::new();
+        let mut rows = HashSet::with_capacity_and_hasher(keys.len(), RandomState::default());
         Ok(keys.into_iter().flat_map(|key| list.groups(texts.text(key))).all(|row| rows.insert(row)))
     }
 
@@ -164,6 +165,9 @@ impl SiteScan<'_, '_> {
                 (MeasureColumn::Integers(sums), Some(values)) => rows.add_values(values, sums),
                 (MeasureColumn::Distributions(distributions), values) => {
                     rows.record_values(values.unwrap_or_default(), distributions, pending.memory());
+                }
+                (MeasureColumn::Moments(part, moments), _) => {
+                    rows.record_moments(events.visitors(self.section)?, *part, moments, pending.memory());
                 }
                 (MeasureColumn::Uniques(sets), _) => {
                     rows.add_visitors(events.visitors(self.section)?, sets, pending)

@@ -135,7 +135,7 @@ impl SiteScan<'_, '_> {
                         sets[row].add_anonymous(visitors);
                     }
                 }
-                (MeasureColumn::Distributions(_), _) => {}
+                (MeasureColumn::Distributions(_) | MeasureColumn::Moments(..), _) => {}
             }
         }
         Ok(())

@@ -77,6 +77,7 @@ pub(super) fn add_up(
         match (&mut column, values.map(|values| &values[batch.clone()])) {
             (MeasureColumn::Integers(sums), None) => rows.count(sums),
             (MeasureColumn::Integers(sums), Some(values)) => rows.add_values(values, sums),
+            (MeasureColumn::Moments(..), _) => unreachable!("no file stores moments"),
             (MeasureColumn::Distributions(all), values) => {
                 rows.record_values(values.unwrap_or_default(), all, pending.memory())
             }

@@ -1,14 +1,9 @@
-//! Spans of time in which a live query is read. Pure.
-//!
-//! Owns: the spans that a move of the range or a replacement affects, and dividing all time into pieces that can be read alone.
-//! Does not own: the results of these reads (`kept`).
+//! Spans of whole buckets: the times that a query reads, and the times that change when its range moves or a day is replaced. Pure.
 
-use crate::query::query_context::QueryContext;
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 use tidemark_history::catalog::part::{SiteHash, time_range};
-use tidemark_history::catalog::{DayForm, DayHistory, History};
+use tidemark_history::catalog::{DayForm, DayHistory};
 use tidemark_history::day::DayStart;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
 use tidemark_model::query::Query;
@@ -21,13 +16,12 @@ pub(crate) const ALL_TIME: Span = EventTime::EPOCH..EventTime::MAX;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);
-const BUCKETS_PER_HOUR: u32 = 3_600 / BUCKET_SECONDS;
 
-pub(in crate::query) fn span_of_bucket(start: BucketStart) -> Span {
+pub(super) fn span_of_bucket(start: BucketStart) -> Span {
     start.time()..start.end()
 }
 
-pub(in crate::query) fn span_of_day(start: DayStart) -> Span {
+pub(super) fn span_of_day(start: DayStart) -> Span {
     start.time()..start.end()
 }
 
@@ -36,7 +30,7 @@ pub(super) fn with_days_beside(span: &Span) -> Span {
     span.start.minus(DAY)..span.end.plus(DAY)
 }
 
-pub(in crate::query) fn overlap(one: &Span, other: &Span) -> bool {
+pub(super) fn overlap(one: &Span, other: &Span) -> bool {
     one.start.max(other.start) < one.end.min(other.end)
 }
 
@@ -46,7 +40,7 @@ pub(super) fn active_span(query: &Query) -> Option<Span> {
 }
 
 /// Returns all times that a query reads.
-pub(in crate::query) fn needed_spans(query: &Query) -> impl Iterator<Item = Span> {
+pub(super) fn needed_spans(query: &Query) -> impl Iterator<Item = Span> {
     ranges_of(query).map(|(from, to)| from..to).chain(active_span(query))
 }
 
@@ -95,11 +89,7 @@ fn keeps_other_rows(old: &Query, new: &Query) -> bool {
 }
 
 /// Returns the times that replacements may have changed for a site. The merge of an hour leaves the rest of its day alone.
-pub(in crate::query) fn replaced_spans(
-    then: Option<&DayHistory>,
-    now: &DayHistory,
-    site: Option<&str>,
-) -> Vec<Span> {
+pub(super) fn replaced_spans(then: Option<&DayHistory>, now: &DayHistory, site: Option<&str>) -> Vec<Span> {
     let number = |day: &DayHistory| day.replacement().map(|replacement| replacement.number);
     if then.and_then(number) == number(now) {
         return Vec::new();
@@ -129,50 +119,9 @@ pub(in crate::query) fn replaced_spans(
     spans
 }
 
-pub(in crate::query) fn buckets(span: Span) -> impl Iterator<Item = BucketStart> {
+pub(super) fn buckets(span: Span) -> impl Iterator<Item = BucketStart> {
     let times = (span.start.as_unix_ms()..span.end.as_unix_ms()).step_by(BUCKET_SECONDS as usize * 1000);
     times.map(|ms| BucketStart::containing(EventTime::from_unix_ms(ms)))
-}
-
-/// Divides all time. Ranges and events change at the ends, so the first and the last day of a range have hours, and its first and last hour buckets.
-/// `seed` shifts the hours, so that not all queries read one at the same time.
-pub(super) fn pieces(ctx: &QueryContext, history: &History, seed: u32) -> Vec<Span> {
-    let moves_by_buckets = matches!(ctx.query.granularity, Granularity::All | Granularity::FiveMinutes);
-    let shift = if moves_by_buckets { seed % BUCKETS_PER_HOUR } else { 0 };
-    let number = |start: BucketStart| start.as_unix_seconds() / BUCKET_SECONDS + shift;
-    let is_cold =
-        |day: &&DayStart| history.day(**day).is_some_and(|day| matches!(day.form(), DayForm::Cold { .. }));
-    // Cold days share files, whose totals depend on the days that are read together.
-    let cold = ctx.days.iter().find(is_cold).zip(ctx.days.iter().rfind(is_cold));
-    let can_cut = |start: &BucketStart| {
-        let day = DayStart::of(*start);
-        let is_replaced = history.day(day).and_then(|day| Some((day.form(), day.record()?))).is_some_and(
-            |(form, record)| {
-                !matches!(form, DayForm::Compacted { .. }) || Some(*start) <= record.buckets().next_back()
-            },
-        );
-        // Minutes come from raw events, and their range moves too often to read a whole hour again.
-        let has_tables =
-            ctx.tables_of(*start).is_some() || ctx.query.has_minute_steps() && !ctx.days.contains(&day);
-        cold.is_none_or(|(first, last)| start.time() <= first.time() || start.time() >= last.end())
-            && (start.time() == day.time() || !is_replaced || has_tables)
-    };
-    let mut cuts = BTreeSet::from([ALL_TIME.start, ALL_TIME.end]);
-    for (from, to) in ranges_of(&ctx.query) {
-        let to = to.min(ctx.query.as_of);
-        let days = [from, to].map(DayStart::containing);
-        let end_hours = [from, to].map(|time| number(BucketStart::containing(time)) / BUCKETS_PER_HOUR);
-        let begins_piece = |start: &BucketStart| {
-            start.time() == DayStart::of(*start).time()
-                || number(*start).is_multiple_of(BUCKETS_PER_HOUR)
-                || moves_by_buckets && end_hours.contains(&(number(*start) / BUCKETS_PER_HOUR))
-        };
-        let starts =
-            days.into_iter().flat_map(DayStart::buckets).chain([BucketStart::containing(days[0].end())]);
-        let within = starts.filter(|start| (from..=to).contains(&start.time()));
-        cuts.extend(within.filter(begins_piece).filter(can_cut).map(BucketStart::time));
-    }
-    cuts.iter().zip(cuts.iter().skip(1)).map(|(&start, &end)| start..end).collect()
 }
 
 #[cfg(test)]

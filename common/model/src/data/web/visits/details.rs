@@ -1,0 +1,88 @@
+//! Channel and further tags of the link that starts a visit.
+//!
+//! Owns: the channel of a visit, and the limit on these texts.
+//! Does not own: the channel of a single view (`enrich`), the start of a visit (`visit`), on which they have no effect.
+//!
+//! Invariant: binary forms have them after all fields of 0.5.0. That release skips them, and its forms read as not recorded.
+
+use super::pack::{Packer, Unpacker};
+use super::{VISIT_CHANNEL, VISIT_TAGS, add_dimension, dimension};
+use bytes::Bytes;
+use tidemark_proto::v1;
+
+/// Each event of the visit repeats the texts, and they must fit into a cookie.
+const MAX_TEXT_BYTES: usize = 128;
+/// Channel of a visit without a source.
+pub(super) const DIRECT: &str = "direct";
+
+/// Channel, medium, content and term, each on a line. Empty if they were not recorded.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LinkDetails(Bytes);
+
+impl LinkDetails {
+    /// Takes the channel of a first view, and the values for [`VISIT_TAGS`].
+    pub fn new(channel: &str, tags: [&str; 3]) -> Self {
+        // The reader has come back to an open page, or from a payment.
+        let channel = if channel == "internal" && tags[0].is_empty() { DIRECT } else { channel };
+        // Nearly every page after the first one has this link.
+        if channel == DIRECT && tags == [""; 3] {
+            return Self(Bytes::from_static(DIRECT.as_bytes()));
+        }
+        let mut lines = String::new();
+        for text in [channel].into_iter().chain(tags) {
+            lines.extend(text[..text.floor_char_boundary(MAX_TEXT_BYTES)].split('\n'));
+            lines.push('\n');
+        }
+        lines.truncate(lines.trim_end_matches('\n').len());
+        Self(lines.into())
+    }
+
+    /// Reads the details with which an event is labelled.
+    pub(super) fn from_labels(event: &v1::Event) -> Self {
+        Self::new(text(event, VISIT_CHANNEL), tags(event))
+    }
+
+    /// Returns the names and values of the dimensions that are not empty.
+    pub fn dimensions(&self) -> impl Iterator<Item = (&'static str, Bytes)> {
+        let lines = [VISIT_CHANNEL].into_iter().chain(VISIT_TAGS).zip(self.0.split(|&byte| byte == b'\n'));
+        lines.filter(|(_, line)| !line.is_empty()).map(|(name, line)| (name, self.0.slice_ref(line)))
+    }
+
+    pub(super) fn label(&self, event: &mut v1::Event) {
+        for (name, value) in self.dimensions() {
+            add_dimension(event, name, &value);
+        }
+    }
+
+    pub(super) fn pack(&self, out: &mut Packer) {
+        out.text(&self.0);
+    }
+
+    /// A form of 0.5.0 ends here, or goes on with zeros.
+    pub(super) fn unpack(input: &mut Unpacker<'_>) -> Self {
+        Self(input.text().unwrap_or_default())
+    }
+}
+
+pub(super) fn tags(event: &v1::Event) -> [&str; 3] {
+    VISIT_TAGS.map(|name| text(event, name))
+}
+
+pub(super) fn text<'a>(event: &'a v1::Event, name: &str) -> &'a str {
+    dimension(event, name).and_then(|value| str::from_utf8(value).ok()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_is_cut_between_letters_and_stays_in_its_dimension() {
+        let longest = "é".repeat(MAX_TEXT_BYTES / 2);
+        let too_long = format!("a{longest}");
+        let mut event = v1::Event::default();
+        LinkDetails::new("own\nname", ["", &longest, &too_long]).label(&mut event);
+        assert_eq!(text(&event, VISIT_CHANNEL), "ownname");
+        assert_eq!(tags(&event), ["", &longest, &too_long[..MAX_TEXT_BYTES - 1]]);
+    }
+}
