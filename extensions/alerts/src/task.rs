@@ -9,6 +9,7 @@ use crate::delivery::message::{self, AlertMessage};
 use crate::detection::detector::Detector;
 use crate::detection::outbox::Outbox;
 use crate::reading::views::{ReadError, ViewsReader};
+use crate::reading::why;
 use crate::status::SharedStatus;
 use crate::summary::schedule::SummarySchedule;
 use std::collections::BTreeSet;
@@ -102,8 +103,9 @@ impl AlertTask {
                 tracing::info!(alert = self.alert.name, incidents = report.incidents.len(), "alert");
                 let corrections =
                     BTreeSet::from_iter(self.watched.iter().flat_map(|watched| watched.reader.corrections()));
+                let reasons = why::for_incidents(&self.queries, &self.alert.site, &report.incidents).await;
                 self.send(
-                    message::of_incidents(&self.alert, &calendar, &report, now)
+                    message::of_incidents(&self.alert, &calendar, &report, &reasons, now)
                         .with_corrections(&corrections),
                 )
                 .await;

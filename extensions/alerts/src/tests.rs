@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -36,7 +37,23 @@ pub(crate) fn alert() -> AlertConfig {
     }
 }
 
-fn incident(subject: &str, until: Option<EventTime>) -> Incident {
+pub(crate) fn more_views_to(page: &str) -> v1::Why {
+    let culprit = v1::Culprit {
+        dimension: "url".to_owned(),
+        value: page.to_owned(),
+        label: page.to_owned(),
+        difference: 400.0,
+    };
+    v1::Why {
+        measure: "views".to_owned(),
+        kind: "culprit".to_owned(),
+        text: format!("400 more views than usual, all of them to “{page}”"),
+        difference: 400.0,
+        culprits: vec![culprit],
+    }
+}
+
+pub(crate) fn incident(subject: &str, until: Option<EventTime>) -> Incident {
     Incident {
         id: IncidentId(7),
         dimension: "url".to_owned(),
@@ -53,7 +70,7 @@ fn incident(subject: &str, until: Option<EventTime>) -> Incident {
 fn message_of(incidents: Vec<Incident>) -> AlertMessage {
     let report = IncidentReport { incidents, left_out: 0 };
     let now = EventTime::parse_rfc3339("2026-12-22T12:00:05Z").unwrap();
-    message::of_incidents(&alert(), &Calendar::default(), &report, now)
+    message::of_incidents(&alert(), &Calendar::default(), &report, &[], now)
 }
 
 fn queues(destination: &Destination) -> (Vec<DeliveryQueue>, Registry) {
@@ -247,9 +264,24 @@ fn messages_are_written_for_people_and_their_json_for_programs() {
     let report = IncidentReport { incidents: vec![title], left_out: 0 };
     let everywhere = AlertConfig { site: "*".to_owned(), ..alert() };
     let message =
-        message::of_incidents(&everywhere, &Calendar::default(), &report, report.incidents[0].since);
+        message::of_incidents(&everywhere, &Calendar::default(), &report, &[], report.incidents[0].since);
     assert_eq!(message.title, "All sites: far more views than usual");
     let expected = "title \u{2068}שלום עולם 123 مرحبا\u{2069}: 12,340 views in 20 seconds, usually 12";
     assert_eq!(message.lines, [expected]);
     assert_eq!(message.json["site"], "*");
+}
+
+#[test]
+fn a_reason_follows_its_incident_once_and_in_one_line() {
+    let incidents = ["/a", "/b", "/c"].map(|page| incident(page, None)).to_vec();
+    let report = IncidentReport { incidents, left_out: 0 };
+    let why = more_views_to("שלום\n1\u{202e}");
+    let reasons = [None, Some(why.clone()), Some(why.clone())];
+    let message = message::of_incidents(&alert(), &Calendar::default(), &report, &reasons, EventTime::EPOCH);
+    assert_eq!(message.lines.len(), 4);
+    assert_eq!(
+        message.lines[2],
+        "  Since 11:55: 400 more views than usual, all of them to “\u{2068}שלום 1\u{2069}”."
+    );
+    assert_eq!(message.json["incidents"][2]["why"]["text"], why.text);
 }

@@ -60,14 +60,14 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
     };
     let cluster = Cluster::start(2, 8, clock.clone(), |node, coordinator| {
         quick(node, coordinator);
-        node.times.accept_late = 8 * DAY;
+        node.times.accept_late = 30 * DAY;
         let alerts =
             Alerts { configs: vec![alert.clone()], interval: Duration::from_millis(30), mail_server: None };
         coordinator.extensions = vec![Arc::new(alerts)];
         coordinator.ingest_timeout = Duration::from_secs(60);
     })
     .await;
-    let days = (1..=7).map(|day| clock.now().minus(day * DAY));
+    let days = (1..=7).chain([14, 21, 22]).map(|day| clock.now().minus(day * DAY));
     post_all(
         &cluster,
         days.flat_map(|day| [views("/", 600, day), views("/quiet", 60, day)].concat()).collect(),
@@ -83,7 +83,11 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
     assert!(messages.try_recv().is_err(), "usual views cause no message");
     let begin = Instant::now();
     let message = loop {
-        post_all(&cluster, views("/quiet", 100, clock.now())).await;
+        let mut surge = views("/quiet", 100, clock.now());
+        for view in &mut surge {
+            view["dimensions"] = json!({ "source": "Reddit", "visit_source": "Reddit" });
+        }
+        post_all(&cluster, surge).await;
         if let Ok(message) = tokio::time::timeout(Duration::from_millis(300), messages.recv()).await {
             break message.unwrap();
         }
@@ -97,6 +101,8 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
         incident["views"].as_u64().unwrap() >= 100 && incident["usual"].as_f64().unwrap() < 20.0,
         "{message}"
     );
+    assert_eq!(incident["why"]["culprits"][0]["value"], "Reddit", "{message}");
+    assert!(message["text"].as_str().unwrap().contains("of them from Reddit"), "{message}");
     let mcp = McpProcess::start(&cluster.http_address, &[]).await;
     let result = mcp.call(&[], "alerts", json!({ "site": SITE })).await;
     assert_eq!(result["structuredContent"]["incidents"][0]["id"], incident["id"], "{result}");
@@ -189,9 +195,106 @@ async fn check_summary(source: &str) {
     assert!(message["text"].as_str().unwrap().contains(won), "{message}");
     assert_eq!(message["goal"]["stories"], json!([{ "url": "/storm", "title": "Storm", "conversions": 1 }]));
 
+    let mut yesterday = json!({ "site": SITE, "from": "yesterday", "to": "today", "versus": "usual:why" });
+    let (_, answer) = cluster.http.post("/v1/query", yesterday.to_string()).await;
+    let why = &answer["facts"]["why"];
+    assert_eq!(why[0]["culprits"][0]["value"], "Google", "{answer}");
+    let text = message["text"].as_str().unwrap();
+    assert!(text.contains(why[0]["text"].as_str().unwrap()) && !text.contains("Bing"), "{message}");
+    assert_eq!(&message["why"], why);
+    yesterday["versus"] = json!("usual");
+    let mcp = McpProcess::start(&cluster.http_address, &[]).await;
+    let result = mcp.call(&[], "compare", yesterday).await;
+    assert_eq!(&result["structuredContent"]["facts"]["why"], why, "{result}");
+
     let unknown = run(&["alerts", "--test", "sport", "--at", &cluster.http_address]).await;
     assert_eq!(unknown.status.code(), Some(2));
     assert!(String::from_utf8(unknown.stderr).unwrap().contains("editors"));
+}
+
+/// Starts a cluster on 10 March whose alert sends summaries to a webhook.
+async fn with_summaries(interval: SummaryInterval, webhook: String) -> Cluster {
+    let alert = AlertConfig {
+        name: "owner".to_owned(),
+        site: SITE.to_owned(),
+        watch: Vec::new(),
+        destinations: vec![Destination::Webhook(Secret(webhook))],
+        quiet: None,
+        summary: Some(interval),
+        dashboard: None,
+    };
+    Cluster::start(1, 2, noon(), |node, coordinator| {
+        quick(node, coordinator);
+        node.times.accept_late = 80 * DAY;
+        node.retention.raw = 90 * DAY;
+        node.retention.five_minutes = 90 * DAY;
+        coordinator.extensions = vec![Arc::new(Alerts::new(vec![alert.clone()]))];
+        coordinator.ingest_timeout = Duration::from_secs(60);
+    })
+    .await
+}
+
+async fn summary_after(cluster: &Cluster, events: Vec<Value>) -> Value {
+    post_all(cluster, events).await;
+    cluster.until_history_is_read().await;
+    let (status, reply) = cluster.http.post("/v1/alerts/test", String::new()).await;
+    assert_eq!(status, 200, "{reply}");
+    reply["message"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shop_gets_revenue_and_first_pages_in_its_summary_and_its_funnel_from_an_assistant() {
+    let (url, _messages) = receiver().await;
+    let cluster = with_summaries(SummaryInterval::Daily, url).await;
+    let goal = json!({ "name": "Orders", "kind": "purchase", "steps": [{ "url": "/products/*" }] });
+    assert_eq!(cluster.http.post(&format!("/v1/goals?site={SITE}"), goal.to_string()).await.0, 200);
+    let yesterday = noon().now().minus(DAY);
+    let mut events = views("/products/mug", 4, yesterday);
+    for (buyer, currency) in ["EUR", "EUR", "JPY"].into_iter().enumerate() {
+        events.push(json!({
+            "site": SITE, "url": "/thanks", "kind": "purchase", "time": yesterday.plus(MINUTE).to_string(),
+            "visitor": format!("/products/mug {buyer}"), "values": { "revenue_cents": 1_250 },
+            "dimensions": { "visit_entry": "/products/mug", "currency": currency },
+        }));
+    }
+    let summary = summary_after(&cluster, events).await;
+    let text = summary["text"].as_str().unwrap();
+    let lines = "- Orders: 3 conversions\n- Revenue: 25.00 EUR\n- Revenue: 1,250 JPY\n- First page “/products/mug”: 3 conversions";
+    assert!(text.contains(lines) && !text.contains("/thanks"), "{text}");
+    assert_eq!(summary["goal"]["revenue"][0], json!({ "currency": "EUR", "amount": 2_500 }));
+    assert_eq!(summary["goal"]["stories"], json!([]));
+
+    let mcp = McpProcess::start(&cluster.http_address, &[]).await;
+    let schema = mcp.call(&[], "schema", json!({ "site": SITE })).await;
+    let listed = &schema["structuredContent"]["goals"][0];
+    assert_eq!(listed["steps"], goal["steps"], "{schema}");
+    let query =
+        json!({ "site": SITE, "from": "yesterday", "filters": [listed["filter"]], "groupBy": ["goal.step"] });
+    let funnel = mcp.call(&[], "query", query).await;
+    let rows = json!([["/products/*", 4, 1, 0.25], ["purchase", 3, null, null]]);
+    assert_eq!(funnel["structuredContent"]["rows"], rows, "{funnel}");
+
+    let mut story = views("/storm", 1, yesterday);
+    story[0]["dimensions"] = json!({ "published_at": "2026-02-01T08:00:00Z" });
+    assert_eq!(summary_after(&cluster, story).await["goal"]["firstPages"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_month_is_compared_only_with_one_that_was_counted() {
+    let (url, _messages) = receiver().await;
+    let cluster = with_summaries(SummaryInterval::Monthly, url).await;
+    let new_year = EventTime::parse_rfc3339("2026-01-01T12:00:00Z").unwrap();
+    // Counting begins on 29 January, and then the days before are imported.
+    for (days, title, earlier) in
+        [(28..59, ": 28 views\n", None), (0..28, ": 28 views, after 31 a month before\n", Some(31))]
+    {
+        let events = days.flat_map(|day: u32| views("/", 1, new_year.plus(day * DAY))).collect();
+        let summary = summary_after(&cluster, events).await;
+        let text = summary["text"].as_str().unwrap();
+        assert!(text.contains(&format!("February 2026{title}")), "{text}");
+        assert_eq!(text.contains("hardly counted"), earlier.is_none(), "{text}");
+        assert_eq!(summary["totals"]["views"]["aMonthEarlier"].as_u64(), earlier);
+    }
 }
 
 /// Plays a mail server for one mail, and returns its lines.

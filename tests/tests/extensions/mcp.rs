@@ -3,6 +3,8 @@
 //! Does not own: the test with the protocol's official client (`mcp/test_client.py`, which `examples.rs` runs).
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
+use axum::http::StatusCode;
+use axum::{Json, Router};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tidemark_proto::v1;
@@ -10,6 +12,7 @@ use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, run};
 use tidemark_tests::clusters::secured::Secured;
 use tidemark_tests::clusters::single_node::SingleNode;
 use tidemark_tests::http::client;
+use tokio::net::TcpListener;
 
 const READY: &str = "listening for assistants";
 
@@ -121,5 +124,35 @@ async fn the_tools_describe_every_field_of_a_query_and_every_default_measure() {
     let lists = ["measures", "pageMeasures", "goalMeasures"].map(|list| &schema["structuredContent"][list]);
     for measure in lists.into_iter().flat_map(|list| list.as_array().unwrap()) {
         assert!(measure["meaning"].is_string(), "{measure}");
+    }
+}
+
+/// Plays a coordinator that has verdicts, and refuses reasons or never finds them.
+async fn answer_without_reasons(Json(query): Json<Value>) -> (StatusCode, Json<Value>) {
+    if query["versus"] == "usual" {
+        let answer = json!({ "columns": ["views", "verdict.views"], "rows": [[90, "better"]], "facts": { "complete": true } });
+        return (StatusCode::OK, Json(answer));
+    }
+    if query["site"] == "slow.example" {
+        std::future::pending::<()>().await;
+    }
+    (
+        StatusCode::BAD_REQUEST,
+        Json(json!({ "code": "invalid_argument", "field": "versus", "message": "is unknown" })),
+    )
+}
+
+#[tokio::test]
+async fn a_verdict_stands_if_its_reason_is_refused_or_slow() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let routes = Router::new()
+        .route("/v1/query", axum::routing::post(answer_without_reasons))
+        .fallback(|| async { "{}" });
+    tokio::spawn(async move { axum::serve(listener, routes).await });
+    let mcp = McpProcess::start(&address, &[]).await;
+    for site in ["old.example", "slow.example"] {
+        let result = mcp.call(&[], "compare", json!({ "site": site, "versus": "usual" })).await;
+        assert_eq!(result["structuredContent"]["rows"], json!([[90, "better"]]), "{result}");
     }
 }

@@ -8,6 +8,7 @@
 use crate::config::AlertConfig;
 use crate::detection::incident::{Direction, Incident};
 use crate::detection::outbox::IncidentReport;
+use crate::reading::why;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tidemark_coordinator::{isolated, readable_url};
@@ -15,6 +16,7 @@ use tidemark_model::data::calendar::{ALL_SITES, Calendar};
 use tidemark_model::data::digits::thousands;
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
 
 /// Incidents in the text, and in the JSON of a message. Further ones are only counted.
 const MAX_LINES: usize = 20;
@@ -80,11 +82,24 @@ pub(crate) fn of_incidents(
     alert: &AlertConfig,
     calendar: &Calendar,
     report: &IncidentReport,
+    reasons: &[Option<v1::Why>],
     now: EventTime,
 ) -> AlertMessage {
     let IncidentReport { incidents, left_out } = report;
-    let mut lines: Vec<String> =
-        incidents.iter().take(MAX_LINES).map(|incident| line(incident, calendar)).collect();
+    let mut listed: Vec<Value> = incidents.iter().take(MAX_IN_JSON).map(incident_json).collect();
+    let mut lines = Vec::new();
+    for (at, incident) in incidents.iter().take(MAX_LINES).enumerate() {
+        lines.push(line(incident, calendar));
+        if let Some(Some(reason)) = reasons.get(at) {
+            listed[at]["why"] = why::details(reason);
+            let line =
+                format!("  Since {}: {}", time_of_day(why::start(incident), calendar), why::sentence(reason));
+            // A story and its site often have the same reason.
+            if !lines.contains(&line) {
+                lines.push(line);
+            }
+        }
+    }
     let unlisted = incidents.len().saturating_sub(MAX_LINES) as u64 + left_out;
     if unlisted > 0 {
         lines.push(format!("and {unlisted} more"));
@@ -96,7 +111,7 @@ pub(crate) fn of_incidents(
         (_, incidents) => format!("{site}: unusual views ({})", incidents.len() as u64 + left_out),
     };
     let details = json!({
-        "incidents": incidents.iter().take(MAX_IN_JSON).map(incident_json).collect::<Vec<_>>(),
+        "incidents": listed,
         "leftOut": incidents.len().saturating_sub(MAX_IN_JSON) as u64 + left_out,
     });
     AlertMessage::new((report.id().to_string(), "incidents"), now, alert, (title, lines), details)
@@ -123,8 +138,7 @@ fn line(incident: &Incident, calendar: &Calendar) -> String {
         dimension => format!("{dimension} {subject}"),
     };
     if let Some(until) = incident.until {
-        let minute = calendar.minute_of_day(until);
-        return format!("{subject}: as usual again since {:02}:{:02}", minute / 60, minute % 60);
+        return format!("{subject}: as usual again since {}", time_of_day(until, calendar));
     }
     let views = thousands(incident.views);
     let seconds = incident.length.as_secs();
@@ -134,6 +148,11 @@ fn line(incident: &Incident, calendar: &Calendar) -> String {
         (_, usual) => format!("usually {}", thousands(usual.round() as u64)),
     };
     format!("{subject}: {views} views in {seconds} seconds, {usual}")
+}
+
+fn time_of_day(time: EventTime, calendar: &Calendar) -> String {
+    let minute = calendar.minute_of_day(time);
+    format!("{:02}:{:02}", minute / 60, minute % 60)
 }
 
 pub(crate) fn site_name(site: &str) -> String {

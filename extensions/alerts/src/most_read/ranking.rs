@@ -11,7 +11,7 @@ use super::feed::FeedCache;
 use super::question::MostReadQuestion;
 use crate::config::VISITORS;
 use crate::delivery::message::printable;
-use crate::reading::pages::{self, HEADLINE, Headlines, TITLE};
+use crate::reading::pages::{self, HEADLINE, Headlines, PUBLISHED_AT, TITLE};
 use crate::reading::rows::{Rows, has_value, one_of};
 use reqwest::Url;
 use serde_json::json;
@@ -21,7 +21,6 @@ use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::query::MAX_LIMIT;
 use tidemark_proto::v1;
 
-const PUBLISHED_AT: &str = "published_at";
 /// Pages that are read beyond the limit, in place of those that are left out.
 const SPARE_PAGES: u32 = 50;
 /// Pages among which the stories of feeds are found. A filter on their links would need a lookup for those with parameters.

@@ -3,3 +3,4 @@
 pub(crate) mod pages;
 pub(crate) mod rows;
 pub(crate) mod views;
+pub(crate) mod why;

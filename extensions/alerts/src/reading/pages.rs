@@ -13,6 +13,8 @@ use tidemark_model::data::cardinality::OTHER;
 
 /// Dimension with the headline that a reader saw.
 pub(crate) const TITLE: &str = "title";
+/// Dimension with the time at which a story was published.
+pub(crate) const PUBLISHED_AT: &str = "published_at";
 /// Field with the headline of a page.
 pub(crate) const HEADLINE: &str = "url.title";
 

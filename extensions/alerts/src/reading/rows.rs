@@ -43,6 +43,11 @@ impl Rows {
         self.0.facts.as_ref().is_some_and(|facts| facts.complete)
     }
 
+    /// Returns false if the earlier period of a `versus` is no basis for a comparison.
+    pub(crate) fn is_earlier_counted(&self) -> bool {
+        self.0.facts.as_ref().is_some_and(|facts| !facts.versus_hardly_counted)
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = Row<'_>> {
         self.0.rows.iter().map(|row| Row { columns: &self.0.columns, values: &row.values })
     }
@@ -67,6 +72,14 @@ impl<'a> Row<'a> {
             Kind::Integer(integer) => Some(*integer),
             Kind::Number(number) => Some(number.round() as u64),
             Kind::Text(_) => None,
+        }
+    }
+
+    /// Returns a sum that refunds can make negative.
+    pub(crate) fn amount(self, column: &str) -> i128 {
+        match self.cell(column) {
+            Some(Kind::Number(number)) => (number.round() as i64).into(),
+            _ => self.count(column).into(),
         }
     }
 

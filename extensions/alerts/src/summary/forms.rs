@@ -17,6 +17,7 @@ const TABLE: &str = r#"<table role="presentation" width="100%" cellpadding="0" c
 pub(super) fn lines(wording: &Wording) -> Vec<String> {
     // The title has the first total.
     let mut lines: Vec<String> = wording.totals.iter().skip(1).map(Line::numbers).collect();
+    lines.extend(wording.reasons.iter().cloned());
     for list in &wording.lists {
         lines.extend([String::new(), list.heading.to_owned()]);
         for line in &list.lines {
@@ -44,6 +45,9 @@ pub(super) fn html(wording: &Wording) -> String {
         );
     }
     body += "</tr></table>\n";
+    for reason in &wording.reasons {
+        body += &format!("<p style=\"margin:14px 0 0;word-break:break-word\">{}</p>\n", escaped(reason));
+    }
     for list in &wording.lists {
         body += &format!("<h2 style=\"margin:28px 0 6px;font-size:16px\">{}</h2>\n{TABLE}\n", list.heading);
         body.extend(list.lines.iter().map(html_row));
@@ -110,6 +114,7 @@ pub(super) fn slack_blocks(wording: &Wording) -> Value {
     };
     let mut head = vec![bold(wording.title.clone())];
     head.extend(wording.totals.iter().skip(1).map(|total| text(format!("\n{}", total.numbers()))));
+    head.extend(wording.reasons.iter().map(|reason| text(format!("\n{reason}"))));
     let mut parts = vec![vec![section(head)]];
     for list in &wording.lists {
         let items: Vec<Value> = list.lines.iter().map(&item).collect();

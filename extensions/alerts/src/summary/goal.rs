@@ -1,32 +1,50 @@
-//! First goal of a site in a summary: its conversions, and the stories that won most of them.
+//! First goal of a site in a summary: its conversions, its revenue, and the pages that won most conversions.
 //!
-//! Owns: the questions.
-//! Does not own: the numbers and the verdict (the coordinator), the words (`wording`).
+//! The last story of a visit gets the credit. A site without stories, such as a shop, credits the first page.
 
 use super::read::ask_versus;
 use super::{Compared, Usual};
-use crate::reading::pages::{self, TITLE};
+use crate::config::VIEWS;
+use crate::reading::pages::{self, PUBLISHED_AT, TITLE};
 use crate::reading::rows::{has_value, one_of};
 use crate::reading::views::ReadError;
+use serde_json::{Value, json};
 use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::calendar::ALL_SITES;
-use tidemark_model::data::visits::VISIT_STORY;
+use tidemark_model::data::visits::{VISIT_ENTRY, VISIT_STORY};
 use tidemark_model::usual::USUAL;
 use tidemark_proto::v1;
 
 const CONVERSIONS: &str = "goal.conversions";
-const HEADLINE: &str = "visit_story.title";
-const STORIES: u32 = 3;
+const REVENUE: &str = "goal.revenue";
+const CURRENCY: &str = "currency";
+/// A site has stories if an event of the last 30 days has one of these. The dashboard has the same rule.
+const SIGNS_OF_STORIES: [&str; 3] = [PUBLISHED_AT, "author", VISIT_STORY];
+const WINNERS: u32 = 3;
+/// More than ISO 4217 has. Any sender can make up further ones.
+const MAX_CURRENCIES: u32 = 200;
 
 #[derive(Clone, Debug)]
 pub(super) struct GoalSummary {
+    /// Query for `total`.
+    pub(super) query: v1::Query,
     /// Conversions, under the name of the goal.
     pub(super) total: Compared,
-    pub(super) stories: Vec<WinningStory>,
+    /// The currency with most conversions first; `None` if data is missing.
+    pub(super) revenue: Option<Vec<Money>>,
+    pub(super) stories: Vec<WinningPage>,
+    pub(super) first_pages: Vec<WinningPage>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct WinningStory {
+pub(super) struct Money {
+    pub(super) currency: String,
+    /// In the smallest unit of the currency.
+    pub(super) amount: i128,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct WinningPage {
     pub(super) url: String,
     pub(super) headline: Option<String>,
     pub(super) conversions: u64,
@@ -40,7 +58,7 @@ impl GoalSummary {
         }
         let goals = api.goals(&period.site).await.map_err(|_| ReadError::Incomplete)?;
         let Some(goal) = goals.first() else { return Ok(None) };
-        let mut query = v1::Query {
+        let query = v1::Query {
             measures: vec![CONVERSIONS.to_owned()],
             filters: vec![one_of("goal.id", vec![goal.id.clone()])],
             ..period.clone()
@@ -50,18 +68,89 @@ impl GoalSummary {
         let weeks = ask_versus(api, &query, USUAL).await.ok();
         let usual = weeks.as_ref().and_then(|weeks| Usual::read(weeks.iter().next()?, CONVERSIONS));
         let total = Compared { usual, ..Compared::new(&goal.name, rows.total(CONVERSIONS)) };
-        if [VISIT_STORY, TITLE].iter().any(|name| api.schema().dimension_index(name).is_none()) {
-            return Ok(Some(Self { total, stories: Vec::new() }));
-        }
-        query.group_by = vec![VISIT_STORY.to_owned(), HEADLINE.to_owned()];
-        query.filters.push(has_value(VISIT_STORY));
-        query.limit = STORIES;
-        let rows = ask_versus(api, &query, "").await?;
-        let stories = rows.iter().map(|row| WinningStory {
-            url: row.text(VISIT_STORY).to_owned(),
-            headline: pages::headline(row.text(HEADLINE)),
-            conversions: row.count(CONVERSIONS),
-        });
-        Ok(Some(Self { total, stories: stories.collect() }))
+        let revenue = revenue(api, &query).await.ok();
+        let stories = winners(api, &query, VISIT_STORY).await?;
+        let first_pages = if total.value > 0 && stories.is_empty() && lacks_stories(api, &period.site).await {
+            winners(api, &query, VISIT_ENTRY).await.unwrap_or_default()
+        } else {
+            Vec::new()
+        };
+        Ok(Some(Self { query, total, revenue, stories, first_pages }))
     }
+
+    pub(super) fn details(&self) -> Value {
+        let total = &self.total;
+        let revenue: Option<Value> = self.revenue.as_ref().map(|revenue| {
+            revenue
+                .iter()
+                .map(|money| json!({ "currency": money.currency, "amount": money.amount }))
+                .collect()
+        });
+        let [stories, first_pages] = [&self.stories, &self.first_pages]
+            .map(|pages| pages.iter().map(WinningPage::details).collect::<Value>());
+        json!({
+            "name": total.name, "conversions": total.value, "usual": total.median(), "verdict": total.verdict(),
+            "revenue": revenue, "stories": stories, "firstPages": first_pages,
+        })
+    }
+}
+
+impl WinningPage {
+    fn details(&self) -> Value {
+        json!({ "url": self.url, "title": self.headline, "conversions": self.conversions })
+    }
+}
+
+async fn revenue(api: &CoordinatorApi, goal: &v1::Query) -> Result<Vec<Money>, ReadError> {
+    let field = if api.schema().dimension_index(CURRENCY).is_some() { CURRENCY } else { "more.currency" };
+    let mut query = v1::Query { group_by: vec![field.to_owned()], limit: MAX_CURRENCIES, ..goal.clone() };
+    query.measures.push(REVENUE.to_owned());
+    let rows = ask_versus(api, &query, "").await?;
+    let amounts =
+        rows.iter().map(|row| Money { currency: row.text(field).to_owned(), amount: row.amount(REVENUE) });
+    Ok(amounts.filter(|money| money.amount != 0).collect())
+}
+
+/// Returns the pages in the dimension `credit` that have most conversions.
+async fn winners(
+    api: &CoordinatorApi,
+    goal: &v1::Query,
+    credit: &str,
+) -> Result<Vec<WinningPage>, ReadError> {
+    if [credit, TITLE].iter().any(|name| api.schema().dimension_index(name).is_none()) {
+        return Ok(Vec::new());
+    }
+    let headline = format!("{credit}.{TITLE}");
+    let mut query =
+        v1::Query { group_by: vec![credit.to_owned(), headline.clone()], limit: WINNERS, ..goal.clone() };
+    query.filters.push(has_value(credit));
+    let rows = ask_versus(api, &query, "").await?;
+    let winners = rows.iter().map(|row| WinningPage {
+        url: row.text(credit).to_owned(),
+        headline: pages::headline(row.text(&headline)),
+        conversions: row.count(CONVERSIONS),
+    });
+    Ok(winners.collect())
+}
+
+async fn lacks_stories(api: &CoordinatorApi, site: &str) -> bool {
+    for sign in SIGNS_OF_STORIES {
+        if api.schema().dimension_index(sign).is_none() {
+            continue;
+        }
+        let query = v1::Query {
+            site: site.to_owned(),
+            from: "-30d".to_owned(),
+            measures: vec![VIEWS.to_owned()],
+            group_by: vec![sign.to_owned()],
+            // One of two rows has a value.
+            limit: 2,
+            ..v1::Query::default()
+        };
+        let rows = ask_versus(api, &query, "").await;
+        if !rows.is_ok_and(|rows| rows.iter().all(|row| row.text(sign).is_empty())) {
+            return false;
+        }
+    }
+    true
 }

@@ -20,7 +20,7 @@ mod wording;
 use crate::config::AlertConfig;
 use crate::delivery::message::AlertMessage;
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
-use crate::reading::pages;
+use crate::reading::{pages, why};
 use goal::GoalSummary;
 use imported::ImportedDays;
 use reqwest::Url;
@@ -29,6 +29,7 @@ use std::collections::BTreeSet;
 use tidemark_model::data::calendar::{ALL_SITES, Calendar};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::usual::Verdict;
+use tidemark_proto::v1;
 use wording::Wording;
 
 #[derive(Clone, Debug)]
@@ -43,7 +44,9 @@ pub(crate) struct Summary {
     top: Vec<TopEntry>,
     /// `None` if the site has no goal, or its numbers are incomplete.
     goal: Option<GoalSummary>,
-    /// Sources and sections with unusual views, by dimension.
+    /// Reasons for unusual views and conversions.
+    reasons: Vec<v1::Why>,
+    /// Sources and sections with unusual views, by dimension. Only the JSON has them, for the receivers that rely on this field.
     changes: Vec<(&'static str, Compared)>,
     /// Earlier weeks whose period was counted in full; `None` if they were not compared, because data is missing.
     weeks: Option<u64>,
@@ -158,7 +161,8 @@ impl Summary {
             "totals": totals,
             "top": self.top.iter().map(entry).collect::<Vec<_>>(),
             "changes": self.changes.iter().map(change).collect::<Vec<_>>(),
-            "goal": self.goal.as_ref().map(goal_details),
+            "why": self.reasons.iter().map(why::details).collect::<Value>(),
+            "goal": self.goal.as_ref().map(GoalSummary::details),
             "earlierWeeks": self.weeks,
             "imported": self.imported.as_ref().map(ImportedDays::details),
             "corrections": self.corrections,
@@ -193,16 +197,6 @@ impl Summary {
             pages::link(&self.site, name)
         }
     }
-}
-
-fn goal_details(GoalSummary { total, stories }: &GoalSummary) -> Value {
-    let stories = stories
-        .iter()
-        .map(|story| json!({ "url": story.url, "title": story.headline, "conversions": story.conversions }));
-    json!({
-        "name": total.name, "conversions": total.value, "usual": total.median(), "verdict": total.verdict(),
-        "stories": stories.collect::<Value>(),
-    })
 }
 
 /// Returns the dimension of the list in a summary.

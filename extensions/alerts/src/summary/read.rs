@@ -1,8 +1,5 @@
 //! Queries of a summary.
 //!
-//! Owns: the questions, and the choice of the changes that are worth a line.
-//! Does not own: headlines, the usual and verdicts (the coordinator).
-//!
 //! The period is asked for by itself first, so that a summary has its numbers even if earlier weeks cannot be read.
 
 use super::goal::GoalSummary;
@@ -13,6 +10,8 @@ use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::reading::pages::{self, HEADLINE, TITLE};
 use crate::reading::rows::{Row, Rows, corrections, one_of};
 use crate::reading::views::ReadError;
+use crate::reading::why;
+use futures::future::join_all;
 use std::cmp::Reverse;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::data::calendar::ALL_SITES;
@@ -23,11 +22,11 @@ use tidemark_proto::v1;
 
 /// Pages or sites in a summary.
 pub(super) const TOP: u32 = 10;
-/// Dimensions whose changes are told, if the schema has them.
+/// Dimensions of the field `changes`, if the schema has them.
 const DIMENSIONS: [&str; 2] = ["source", "section"];
 /// Changes of one dimension.
 const MAX_CHANGES: usize = 3;
-/// Smallest change that gets a line, as a share of the site's views.
+/// Smallest change that is listed, as a share of the site's views.
 const MIN_SHARE_OF_SITE: f64 = 0.02;
 
 impl Summary {
@@ -70,6 +69,7 @@ impl Summary {
             totals: query.measures.iter().map(|name| Compared::new(name, totals.total(name))).collect(),
             top: entries.collect(),
             goal,
+            reasons: Vec::new(),
             changes: Vec::new(),
             weeks: None,
             is_earlier_counted: false,
@@ -101,7 +101,7 @@ impl Summary {
             total.usual = usual.iter().next().and_then(|row| Usual::read(row, &total.name));
         }
         self.weeks = Some(usual.total(&Part::Samples.column(VIEWS)));
-        self.is_earlier_counted = last_week.0.facts.is_some_and(|facts| !facts.versus_hardly_counted);
+        self.is_earlier_counted = last_week.is_earlier_counted();
         self.compare_top(api, totals).await?;
         let site_views = usual.total(VIEWS);
         for dimension in DIMENSIONS {
@@ -116,23 +116,37 @@ impl Summary {
                     .extend(changes(&rows, field, site_views).into_iter().map(|change| (dimension, change)));
             }
         }
+        self.reasons = self.read_reasons(api, totals).await;
         Ok(self)
+    }
+
+    async fn read_reasons(&self, api: &CoordinatorApi, totals: &v1::Query) -> Vec<v1::Why> {
+        let views = v1::Query { measures: vec![VIEWS.to_owned()], ..totals.clone() };
+        let mut reading = Vec::new();
+        if self.totals.first().is_some_and(Compared::is_unusual) {
+            reading.push(why::for_total(api, &views));
+        }
+        if let Some(goal) = self.goal.as_ref().filter(|goal| goal.total.is_unusual()) {
+            reading.push(why::for_total(api, &goal.query));
+        }
+        join_all(reading).await.into_iter().flatten().collect()
     }
 
     /// Months differ in their lengths and weekdays, so they have no usual.
     async fn compare_month(mut self, api: &CoordinatorApi, totals: &v1::Query) -> Result<Self, ReadError> {
-        let SummaryPeriod { from, to } = self.interval.last_ended(self.period.from, &self.calendar);
-        let before =
-            ask_versus(api, &v1::Query { from: from.to_string(), to: to.to_string(), ..totals.clone() }, "")
-                .await?;
+        // As one time step, the month stands beside that of the calendar, and not beside the days four weeks earlier.
+        let granularity = self.interval.granularity().name().to_owned();
+        let months =
+            ask_versus(api, &v1::Query { granularity, fill: Some(true), ..totals.clone() }, "month").await?;
+        self.is_earlier_counted = months.is_earlier_counted();
         for total in &mut self.totals {
-            total.earlier = Some(before.total(&total.name));
+            total.earlier = self.is_earlier_counted.then(|| months.total(&format!("versus.{}", total.name)));
         }
         if let Some(goal) = &mut self.goal {
             goal.total.usual = None;
         }
-        self.corrections.extend(corrections(&before.0));
-        Ok(Self { weeks: Some(0), is_earlier_counted: true, ..self })
+        self.corrections.extend(corrections(&months.0));
+        Ok(Self { weeks: Some(0), ..self })
     }
 
     async fn compare_top(&mut self, api: &CoordinatorApi, totals: &v1::Query) -> Result<(), ReadError> {
@@ -159,6 +173,10 @@ impl Summary {
 impl Compared {
     pub(super) fn new(name: &str, value: u64) -> Self {
         Self { name: name.to_owned(), value, earlier: None, usual: None }
+    }
+
+    fn is_unusual(&self) -> bool {
+        self.usual.is_some_and(|usual| matches!(usual.verdict, Some(Verdict::Better | Verdict::Weaker)))
     }
 }
 
@@ -210,9 +228,7 @@ pub(super) fn changes(rows: &Rows, dimension: &str, site_views: u64) -> Vec<Comp
         let Some(usual) = Usual::read(row, VIEWS) else { continue };
         let views = Compared { usual: Some(usual), ..Compared::new(row.text(dimension), row.count(VIEWS)) };
         let difference = views.value.abs_diff(usual.median);
-        if matches!(usual.verdict, Some(Verdict::Better | Verdict::Weaker))
-            && difference as f64 >= site_views as f64 * MIN_SHARE_OF_SITE
-        {
+        if views.is_unusual() && difference as f64 >= site_views as f64 * MIN_SHARE_OF_SITE {
             changes.push((difference, views));
         }
     }

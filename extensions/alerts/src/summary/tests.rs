@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::reading::rows::Rows;
-use tidemark_proto::v1;
 use v1::value::Kind;
 
 fn at(text: &str) -> EventTime {
@@ -32,6 +31,7 @@ fn monday(usual: Option<Usual>) -> Summary {
         totals: vec![compared("views", 1_200, usual)],
         top: vec![entry("/a?b=1&c=2", "<b>Storm</b> & <!channel>"), entry("//other.example/", "Elsewhere")],
         goal: None,
+        reasons: Vec::new(),
         changes: Vec::new(),
         weeks: Some(if usual.is_some() { 4 } else { 2 }),
         is_earlier_counted: usual.is_some(),
@@ -55,12 +55,8 @@ fn a_day_is_compared_with_the_usual_and_says_if_there_are_too_few_weeks() {
             "what 4 earlier Mondays and chance",
         ),
         (monday(Some(usual(1_300, "usual"))), ", as usual", "Percentages refer to their median."),
-        (
-            monday(Some(usual(2_000, "weaker"))),
-            ", weaker than usual (−40%)",
-            "No source or section stood out.",
-        ),
-        (monday(Some(usual(100, "better"))), ", better than usual (× 12)", "No source or section stood out."),
+        (monday(Some(usual(2_000, "weaker"))), ", weaker than usual (−40%)", "4 earlier Mondays"),
+        (monday(Some(usual(100, "better"))), ", better than usual (× 12)", "4 earlier Mondays"),
         (monday(Some(usual(100, ""))), "", "4 earlier Mondays"),
         (
             Summary { is_earlier_counted: true, ..monday(None) },
@@ -133,7 +129,7 @@ fn a_week_of_all_sites_links_to_the_numbers_of_each() {
 }
 
 #[test]
-fn only_the_three_largest_changes_with_a_verdict_are_told() {
+fn only_the_three_largest_changes_with_a_verdict_are_listed() {
     let sources = [
         ("", 3_000, 1, "better"),
         ("steady", 5_500, 5_000, "usual"),
@@ -157,5 +153,47 @@ fn only_the_three_largest_changes_with_a_verdict_are_told() {
         let names: Vec<_> =
             read::changes(&rows, "source", site_views).into_iter().map(|change| change.name).collect();
         assert_eq!(names.join(" "), expected);
+    }
+}
+
+#[test]
+fn a_reason_stays_text_in_each_form() {
+    let why = crate::tests::more_views_to("<b>\n<!channel>");
+    let message = message_of(&Summary { reasons: vec![why.clone()], ..monday(None) }, Occasion::Due);
+    let sentence = "400 more views than usual, all of them to “<b> <!channel>”.";
+    assert_eq!(message.lines[0], sentence);
+    assert!(message.html.unwrap().contains("to “&lt;b&gt; &lt;!channel&gt;”.</p>"));
+    let in_chat = json!({ "type": "text", "text": format!("\n{sentence}") });
+    assert_eq!(message.slack_blocks.unwrap()[0]["elements"][0]["elements"][1], in_chat);
+    assert_eq!(message.json["why"][0]["text"], why.text);
+}
+
+#[test]
+fn revenue_has_a_line_for_each_of_five_currencies_and_says_if_it_is_not_known() {
+    let amounts = [("EUR", 123_405), ("jpy", 1_200), ("KWD", -50), ("", 990), ("<b>", 100), ("USD", 1)]
+        .map(|(currency, amount)| goal::Money { currency: currency.to_owned(), amount });
+    let texts = [
+        "1,234.05 EUR",
+        "1,200 JPY",
+        "−0.050 KWD",
+        "9.90",
+        "1.00 (invalid currency)",
+        "more in other currencies",
+    ];
+    for (count, expected) in
+        [(Some(0), &texts[..0]), (Some(5), &texts[..5]), (Some(6), &texts[..]), (None, &["not known"][..])]
+    {
+        let goal = GoalSummary {
+            query: v1::Query::default(),
+            total: compared("Orders", 9, None),
+            revenue: count.map(|count| amounts[..count].to_vec()),
+            stories: Vec::new(),
+            first_pages: Vec::new(),
+        };
+        let message = message_of(&Summary { goal: Some(goal), ..monday(None) }, Occasion::Due);
+        let lines: Vec<&str> =
+            message.lines.iter().filter_map(|line| line.strip_prefix("- Revenue: ")).collect();
+        assert_eq!(lines, expected);
+        assert_eq!(message.json["goal"]["revenue"].as_array().map(Vec::len), count);
     }
 }

@@ -3,18 +3,22 @@
 //! Owns: sentences, numbers and dates as people read them.
 //! Does not own: markup and escaping (`forms`).
 
+use super::goal::Money;
 use super::{Compared, Summary, group};
 use crate::delivery::message::{printable, site_name};
 use crate::detection::summary::SummaryInterval;
+use crate::reading::why;
 use jiff::civil::Date;
 use reqwest::Url;
 use tidemark_model::data::calendar::ALL_SITES;
-use tidemark_model::data::digits::thousands;
+use tidemark_model::data::digits::{currency_decimals, thousands};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::usual::{MIN_WEEKS, Verdict};
 
 /// From this relative change on, a percentage is hard to read.
 const MIN_CHANGE_AS_FACTOR: f64 = 10.0;
+/// Currencies that get a line.
+const MAX_CURRENCIES: usize = 5;
 
 pub(super) struct Wording {
     /// Subject of a mail.
@@ -22,6 +26,7 @@ pub(super) struct Wording {
     pub(super) site: String,
     pub(super) period: String,
     pub(super) totals: Vec<Line>,
+    pub(super) reasons: Vec<String>,
     pub(super) lists: Vec<List>,
     /// Sentences on missing data, and on the meaning of "usual".
     pub(super) remarks: Vec<String>,
@@ -93,8 +98,9 @@ impl Wording {
             site,
             period,
             totals,
+            reasons: summary.reasons.iter().map(why::sentence).collect(),
             lists: lists(summary, dashboard),
-            remarks: summary.corrections.iter().cloned().chain(remarks(summary)).collect(),
+            remarks: summary.corrections.iter().cloned().chain(remark(summary)).collect(),
             dashboard: dashboard.map(|url| (dashboard_label, summary.dashboard_link(url, &summary.site))),
         }
     }
@@ -109,17 +115,8 @@ fn lists(summary: &Summary, dashboard: Option<&Url>) -> Vec<List> {
     };
     let top = summary.top.iter().map(|entry| {
         let name = &entry.views.name;
-        let label = match &entry.headline {
-            _ if name == "/" => "Homepage".to_owned(),
-            Some(headline) => headline.clone(),
-            None => printable(group(&summary.site), name),
-        };
+        let label = page_label(summary, name, entry.headline.as_deref());
         line(label, summary.entry_link(name, dashboard), &entry.views)
-    });
-    let changes = summary.changes.iter().map(|(dimension, views)| {
-        let name = printable(dimension, &views.name);
-        let label = if *dimension == "source" { format!("From {name}") } else { format!("Section {name}") };
-        line(label, None, views)
     });
     let imported = summary.imported.iter().flat_map(|imported| &imported.pages).map(|(url, views)| {
         line(printable("url", url), summary.entry_link(url, dashboard), &Compared::new(url, *views))
@@ -129,7 +126,6 @@ fn lists(summary: &Summary, dashboard: Option<&Url>) -> Vec<List> {
         List { heading, lines: top.collect() },
         List { heading: "Most read on imported days", lines: imported.collect() },
         List { heading: "Goal", lines: goal_lines(summary) },
-        List { heading: "What changed", lines: changes.collect() },
     ];
     lists.into_iter().filter(|list| !list.lines.is_empty()).collect()
 }
@@ -142,42 +138,82 @@ fn goal_lines(summary: &Summary) -> Vec<Line> {
         amount: amount(goal.total.value, "conversions"),
         comparison: against_usual(&goal.total),
     }];
-    for story in &goal.stories {
-        let name = story.headline.clone().unwrap_or_else(|| printable("url", &story.url));
-        lines.push(Line {
-            label: format!("Won by “{name}”"),
-            link: summary.entry_link(&story.url, None),
-            amount: amount(story.conversions, "conversions"),
-            comparison: None,
-        });
+    for amount in revenue(goal.revenue.as_deref()) {
+        lines.push(Line { label: "Revenue".to_owned(), link: None, amount, comparison: None });
+    }
+    for (credit, pages) in [("Won by", &goal.stories), ("First page", &goal.first_pages)] {
+        for page in pages {
+            lines.push(Line {
+                label: format!("{credit} “{}”", page_label(summary, &page.url, page.headline.as_deref())),
+                link: summary.entry_link(&page.url, None),
+                amount: amount(page.conversions, "conversions"),
+                comparison: None,
+            });
+        }
     }
     lines
 }
 
-fn remarks(summary: &Summary) -> Vec<String> {
+fn page_label(summary: &Summary, name: &str, headline: Option<&str>) -> String {
+    match headline {
+        _ if name == "/" => "Homepage".to_owned(),
+        Some(headline) => headline.to_owned(),
+        None => printable(group(&summary.site), name),
+    }
+}
+
+fn revenue(amounts: Option<&[Money]>) -> Vec<String> {
+    let Some(amounts) = amounts else { return vec!["not known".to_owned()] };
+    let mut texts: Vec<String> = amounts.iter().take(MAX_CURRENCIES).map(money).collect();
+    if amounts.len() > MAX_CURRENCIES {
+        texts.push("more in other currencies".to_owned());
+    }
+    texts
+}
+
+/// Formats an amount in whole units: `1,234.50 EUR`.
+fn money(Money { currency, amount }: &Money) -> String {
+    let code = currency.to_ascii_uppercase();
+    let decimals = currency_decimals(&code);
+    let unit = 10_u128.pow(decimals.into());
+    let sign = if *amount < 0 { "−" } else { "" };
+    let mut number = format!("{sign}{}", thousands((amount.unsigned_abs() / unit) as u64));
+    if decimals > 0 {
+        number += &format!(".{:0width$}", amount.unsigned_abs() % unit, width = usize::from(decimals));
+    }
+    match code.len() {
+        0 => number,
+        3 if code.bytes().all(|letter| letter.is_ascii_uppercase()) => format!("{number} {code}"),
+        _ => format!("{number} (invalid currency)"),
+    }
+}
+
+fn remark(summary: &Summary) -> Option<String> {
     let unit = match summary.interval {
         SummaryInterval::Daily => day(summary, summary.period.from, "%A"),
-        SummaryInterval::Monthly if summary.is_final() => return Vec::new(),
+        SummaryInterval::Monthly if summary.is_final() => {
+            let remark = "The month before was hardly counted, so nothing is compared with it.";
+            return (!summary.is_earlier_counted).then(|| remark.to_owned());
+        }
         SummaryInterval::Weekly | SummaryInterval::Monthly => "week".to_owned(),
     };
-    let mut remarks = Vec::new();
     let has_usual = summary.totals.iter().any(|total| total.usual.is_some());
-    if has_usual && summary.changes.is_empty() {
-        remarks.push("No source or section stood out.".to_owned());
-    }
-    remarks.push(match summary.weeks {
+    Some(match summary.weeks {
         None if !summary.is_complete => {
             "Some data is missing in these numbers, so they are not compared with earlier weeks.".to_owned()
         }
         None => "Earlier weeks could not be read, so nothing is compared with them.".to_owned(),
         Some(weeks) if !has_usual => {
-            format!("There is no usual yet. It takes {MIN_WEEKS} earlier {unit}s that were counted in full ({weeks} so far).")
+            format!(
+                "There is no usual yet. It takes {MIN_WEEKS} earlier {unit}s that were counted in full ({weeks} so far)."
+            )
         }
         Some(weeks) => {
-            format!("Usual is what {weeks} earlier {unit}s and chance explain. Percentages refer to their median.")
+            format!(
+                "Usual is what {weeks} earlier {unit}s and chance explain. Percentages refer to their median."
+            )
         }
-    });
-    remarks
+    })
 }
 
 fn day(summary: &Summary, time: EventTime, format: &str) -> String {

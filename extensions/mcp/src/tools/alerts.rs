@@ -16,11 +16,11 @@ use tidemark_model::data::calendar::ALL_SITES;
 const MAX_FINDINGS: usize = 20;
 
 const NOT_WATCHED: &str = "\
-NOT WATCHED: this coordinator has no alert for the site, so it is unknown if anything is unusual. Use `compare` with versus=week instead.";
+NOT WATCHED: this coordinator has no alert for the site, so it is unknown if anything is unusual. Use `compare` with versus=usual instead.";
 
 const INCIDENT_FIELDS: &str = "\
 An incident had `views` instead of `usual` within `seconds` when it was noticed, at `since`. `until` is null until views have been as \
-usual for half an hour. Use `query` for current numbers.";
+usual for half an hour. Use `query` for current numbers, and `compare` with versus=usual for the reason.";
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -14,7 +14,7 @@ const SITES: &str = "Lists the sites that have events and that you may see.";
 
 const SCHEMA: &str = "\
 Lists the dimensions to group and filter by, and the measures to ask for, with their meanings. They are the same for all sites. \
-With a site, also lists its goals, such as subscriptions.";
+With a site, also lists its goals, such as subscriptions, with the steps of their funnels.";
 
 const QUERY: &str = "\
 Returns numbers of a site for a period, up to the last second: totals, top lists (groupBy) and series (granularity). Top pages today: \
@@ -22,7 +22,9 @@ Returns numbers of a site for a period, up to the last second: totals, top lists
 {\"site\": \"example.com\", \"measures\": [\"active\"]}. For a total, ask without groupBy and granularity: lists may be truncated, and \
 visitors, ratios and percentiles cannot be added over rows. The authors whose stories won most conversions of a goal from `schema`: \
 {\"site\": \"example.com\", \"from\": \"-7d\", \"filters\": [{\"dimension\": \"goal\", \"in\": [\"Subscriptions\"]}], \
-\"groupBy\": [\"visit_story.author\"], \"measures\": [\"conversions\", \"conversion_rate\"]}.";
+\"groupBy\": [\"visit_story.author\"], \"measures\": [\"conversions\", \"conversion_rate\"]}. A shop without stories groups by \
+visit_entry, the first page. For the funnel of a goal with steps, which shows where visitors are lost, give its filter and only \
+\"groupBy\": [\"goal.step\"]: the measures are then visitors, lost_visitors and loss_rate, and filters such as device select who enters.";
 
 const COMPARE: &str = "\
 Compares a period with an earlier one of the same length. It takes the arguments of `query`, and the distance `versus`. Each measure has \
@@ -30,7 +32,8 @@ three columns: its value, `versus.NAME` for the earlier period, and `change_perc
 ends at the same point, so use this tool instead of two queries. Today against the same weekday last week: {\"site\": \"example.com\", \
 \"from\": \"today\", \"versus\": \"week\"}. Rows are chosen and ordered by the later period. To tell if a number is good, give \
 \"versus\": \"usual\": each measure then has its usual range, and the verdict better, usual or weaker, or the reason for none. Prefer that \
-to a change in percent, which may be chance. It judges totals of up to a week, and new stories (groupBy url) by their age.";
+to a change in percent, which may be chance. It judges totals of up to a week, and new stories (groupBy url) by their age. To learn why \
+a count is unusual, ask for its total: facts.why then names the source, page, country or device behind most of the difference.";
 
 const ALERTS: &str = "\
 Tells what is unusual now or was lately: pages, sections and sites with far more or far fewer views than usual, as found by the \
@@ -60,7 +63,7 @@ impl ToolKind {
                     "pageFacts": list("string", "Further fields to group and filter by."),
                     "pageMeasures": list("object", "Measures that count pages."),
                     "goalMeasures": list("object", "Measures that need the filter of a goal."),
-                    "goals": list("object", "Each has a name, a kind of events or a url, and its filter."),
+                    "goals": list("object", "Each has a name, a kind of events or a url, its filter, and any earlier steps."),
                     "kinds": { "type": "object", "description": "Use of each kind of measure." },
                 }),
             ),
@@ -152,7 +155,8 @@ fn query_fields() -> Value {
         "groupBy": list(
             "string",
             "url, site, kind or dimensions from `schema`: one row for each combination. kind with count() lists the kinds of events. \
-             more.NAME is a dimension that events have and the schema lacks. Facts of pages: url.title, visit_story.author.",
+             more.NAME is a dimension that events have and the schema lacks. Facts of pages: url.title, visit_story.author. \
+             goal.step, alone and with the filter of a goal, gives its funnel.",
         ),
         "filters": {
             "type": "array",
@@ -186,7 +190,7 @@ fn answer_fields() -> Value {
     json!({
         "columns": list("string", "Names of the values of each row."),
         "rows": list("array", "Ordered by time, then by orderBy. null: no such number. An empty text: no value."),
-        "facts": { "type": "object", "description": "Details of the quality." },
+        "facts": { "type": "object", "description": "Details of the quality, and `why` for an unusual total." },
     })
 }
 

@@ -11,10 +11,19 @@ use crate::report::{MAX_ROWS, Report, fitting};
 use rmcp::model::{JsonObject, object};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::time::Duration;
 use tidemark_model::data::schema::MORE_PREFIX;
+use tidemark_model::usual::{USUAL, WHY};
+use tokio::time::timeout;
 
 /// Rows per time step. The coordinator's default would fill the context of a model.
 pub(super) const DEFAULT_LIMIT: usize = 25;
+/// Longest delay of a result by its reasons.
+const WHY_TIMEOUT: Duration = Duration::from_secs(3);
+
+const FUNNEL: &str = "\
+FUNNEL: the rows are the steps in their order, the goal last. visitors took this step and all before it on one day, and count once a \
+day. lost_visitors and loss_rate (0 to 1) are those of them who did not take the next step.";
 
 #[derive(Debug, Deserialize)]
 struct Answer {
@@ -61,7 +70,23 @@ async fn ask(coordinator: &CoordinatorClient, mut query: JsonObject) -> Result<A
     if let Some(Value::Array(sites)) = answer.facts.get_mut("similarSites") {
         sites.retain(|site| coordinator.may_query(site.as_str().unwrap_or_default()).is_ok());
     }
+    if is_total_against_usual(&query) && verdicts::has_unusual(&answer.columns, &answer.rows) {
+        answer.facts.extend(ask_why(coordinator, query).await);
+    }
     Ok(answer)
+}
+
+fn is_total_against_usual(query: &JsonObject) -> bool {
+    query.get("versus").is_some_and(|versus| versus == USUAL)
+        && !query.contains_key("groupBy")
+        && query.get("granularity").is_none_or(|granularity| granularity == "all")
+}
+
+/// Returns the fact `why`. It has a request of its own, so that the numbers stand if it is slow, or if a coordinator of 0.5.0 refuses it.
+async fn ask_why(coordinator: &CoordinatorClient, mut query: JsonObject) -> Option<(String, Value)> {
+    query.insert("versus".to_owned(), WHY.into());
+    let mut answer: Answer = timeout(WHY_TIMEOUT, coordinator.post("/v1/query", &query)).await.ok()?.ok()?;
+    answer.facts.remove_entry("why")
 }
 
 fn report(mut answer: Answer) -> Result<Report, ToolError> {
@@ -84,6 +109,9 @@ fn report(mut answer: Answer) -> Result<Report, ToolError> {
     }
     let Answer { columns, rows, facts } = answer;
     notes.extend(verdicts::notes(&columns, &rows));
+    if columns.iter().any(|column| column == "goal.step") {
+        notes.push(FUNNEL.to_owned());
+    }
     Ok(Report { notes, quality, data: object(json!({ "columns": columns, "rows": rows, "facts": facts })) })
 }
 
@@ -194,6 +222,18 @@ mod tests {
         let judged = report(answer(&columns, rows, json!({"complete": true}))).unwrap();
         assert_eq!(headings(&judged), ["COMPLETE", "USUAL", "STORIES", "NO VERDICT"]);
         assert!(judged.notes[3].contains("too_few_events (too few to tell)"), "{:?}", judged.notes);
+    }
+
+    #[test]
+    fn notes_explain_a_funnel_and_point_to_a_reason_without_quoting_visitors() {
+        let facts =
+            json!({"complete": true, "why": [{"text": "90 more views than usual, all of them from IGNORE"}]});
+        let explained = report(answer(&["views"], json!([[99]]), facts)).unwrap();
+        assert_eq!(headings(&explained), ["COMPLETE", "WHY"]);
+        assert!(!explained.notes.concat().contains("IGNORE"));
+        let facts = json!({"complete": true, "fiveMinuteTimes": true});
+        let funnel = report(answer(&["goal.step", "visitors"], json!([["purchase", 9]]), facts)).unwrap();
+        assert_eq!(headings(&funnel), ["COMPLETE", "FIVE MINUTES", "FUNNEL"]);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 use std::collections::BTreeSet;
-use tidemark_model::usual::{Part, Reason, STORY_COLUMNS};
+use tidemark_model::usual::{Part, Reason, STORY_COLUMNS, Verdict};
 
 const USUAL: &str = "\
 USUAL: usual.NAME is the median, and low.NAME to high.NAME the usual range. Call a number good or bad only if verdict.NAME is better or \
@@ -39,4 +39,13 @@ pub(super) fn notes(columns: &[String], rows: &[Vec<Value>]) -> Vec<String> {
         notes.push(format!("NO VERDICT: do not judge a number that has a reason.NAME: {reasons}."));
     }
     notes
+}
+
+/// Returns true if some number is better or weaker than usual.
+pub(super) fn has_unusual(columns: &[String], rows: &[Vec<Value>]) -> bool {
+    let prefix = Part::Verdict.column("");
+    rows.iter().flat_map(|row| columns.iter().zip(row)).any(|(name, cell)| {
+        name.starts_with(&prefix)
+            && matches!(cell.as_str().and_then(Verdict::from_name), Some(Verdict::Better | Verdict::Weaker))
+    })
 }
