@@ -28,6 +28,8 @@ fn the_demo_shows_traffic_and_its_commands_work() {
     for (path, expected) in [
         ("v1/goals?site=demo.example", "Subscriptions"),
         ("v1/query?site=demo.example&groupBy=plan", "\"rows\""),
+        ("v1/query?site=shop.example&from=-2d&filter=goal=Orders&groupBy=goal.step", "add_to_cart"),
+        ("v1/query?site=shop.example&from=-2d&groupBy=visit_channel", "paid search"),
         ("demo/", "Most read"),
     ] {
         let output = Command::new("curl").args(["-s", &format!("{dashboard}{path}")]).output().unwrap();
@@ -35,6 +37,8 @@ fn the_demo_shows_traffic_and_its_commands_work() {
     }
     let winners = [
         "query",
+        "--site",
+        "demo.example",
         "--where",
         "goal=Subscriptions",
         "--by",
@@ -43,7 +47,7 @@ fn the_demo_shows_traffic_and_its_commands_work() {
         dashboard.trim_end_matches('/'),
     ];
     let output = support::run(&winners);
-    assert!(output.status.success(), "the only site needs no name: {output:?}");
+    assert!(output.status.success(), "{output:?}");
     demo.signal("INT");
     assert_eq!(demo.exit_code(), 0);
 }

@@ -1,8 +1,9 @@
 //! History of the demo: past days in the object store, compacted like those of any cluster.
 //!
 //! Owns: dividing the events of the past into blocks and days, and storing these before the nodes start.
-//! Does not own: the events (`tidemark_loadgen::traffic::newspaper`), tables and records (`tidemark_history`).
+//! Does not own: the events (`tidemark_loadgen::traffic`), tables and records (`tidemark_history`).
 
+use super::traffic::DemoSites;
 use crate::process::random;
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -13,7 +14,6 @@ use tidemark_history::day::DayStart;
 use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::join::join;
 use tidemark_history::store::{Store, StoreLocation};
-use tidemark_loadgen::traffic::newspaper::Newspaper;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
 use tidemark_model::data::canonical::KeepParams;
@@ -33,9 +33,9 @@ const PARALLEL: usize = 3;
 pub(super) async fn write(
     location: &StoreLocation,
     schema: &Arc<Schema>,
-    newspaper: Newspaper,
+    sites: DemoSites,
     (from, until): (BucketStart, BucketStart),
-) -> anyhow::Result<Newspaper> {
+) -> anyhow::Result<DemoSites> {
     let store = Store::open(location)?;
     join(&store, ShardCount::DEFAULT, None, random::seed()?).await?;
     let catalog = Catalog::load(store.clone(), CatalogSettings::new(random::seed()?)).await?;
@@ -43,7 +43,7 @@ pub(super) async fn write(
     let context = JobContext::new(store, Arc::new(catalog), settings, Arc::new(SystemClock));
 
     let (sender, days) = mpsc::channel(1);
-    let producer = PastProducer { newspaper, schema: Arc::clone(schema), id: random::producer_id()?, seq: 0 };
+    let producer = PastProducer { sites, schema: Arc::clone(schema), id: random::producer_id()?, seq: 0 };
     let producing = tokio::task::spawn_blocking(move || producer.send_days(from, until, &sender));
     let days = stream::unfold(days, async |mut days| Some((days.recv().await?, days)));
     let imports = days.map(|day| jobs::import(&context, day.start, Arc::clone(schema), day.blocks));
@@ -58,7 +58,7 @@ struct PastDay {
 
 /// Seals the events of the past, as if a producer had sent them at the end of each bucket.
 struct PastProducer {
-    newspaper: Newspaper,
+    sites: DemoSites,
     schema: Arc<Schema>,
     id: ProducerId,
     seq: u64,
@@ -70,7 +70,7 @@ impl PastProducer {
         from: BucketStart,
         until: BucketStart,
         days: &mpsc::Sender<PastDay>,
-    ) -> anyhow::Result<Newspaper> {
+    ) -> anyhow::Result<DemoSites> {
         let starts = std::iter::successors(Some(DayStart::of(from)), |day| day.next());
         for start in starts.take_while(|day| day.time() < until.time()) {
             let mut blocks = BTreeMap::new();
@@ -81,7 +81,7 @@ impl PastProducer {
                 break;
             }
         }
-        Ok(self.newspaper)
+        Ok(self.sites)
     }
 
     /// Returns the blocks of the next bucket.
@@ -95,7 +95,7 @@ impl PastProducer {
         let end = bucket.end();
         let mut blocks = Vec::new();
         loop {
-            let events: Vec<v1::Event> = self.newspaper.events_before(end).take(MAX_BLOCK_EVENTS).collect();
+            let events: Vec<v1::Event> = self.sites.events_before(end).take(MAX_BLOCK_EVENTS).collect();
             if events.is_empty() {
                 return Ok(blocks);
             }
@@ -114,7 +114,6 @@ impl PastProducer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::demo::traffic::SITE;
     use tidemark_history::catalog::DayForm;
     use tidemark_history::jobs::verify::Verifier;
 
@@ -125,8 +124,8 @@ mod tests {
         let day = DayStart::parse("2024-03-12").unwrap();
         let from = day.buckets().nth(264).unwrap();
         let until = day.next().unwrap().buckets().nth(24).unwrap();
-        let newspaper = || Newspaper::new(1, SITE, from.time(), until.time(), 0.1);
-        write(&location, &Arc::default(), newspaper(), (from, until)).await.unwrap();
+        let sites = || DemoSites::new(1, from.time(), until.time(), 0.1);
+        write(&location, &Arc::default(), sites(), (from, until)).await.unwrap();
 
         let store = Store::open(&location).unwrap();
         let catalog = Arc::new(Catalog::load(store.clone(), CatalogSettings::new(1)).await.unwrap());
@@ -135,7 +134,7 @@ mod tests {
         }
         let settings = JobSettings::new(ShardCount::DEFAULT, NodeId::new("test").unwrap(), 1);
         let report = Verifier::new(store, catalog, &settings).verify(from, until).await.unwrap();
-        let events = newspaper().events_before(until.time()).count() as u64;
+        let events = sites().events_before(until.time()).count() as u64;
         assert_eq!(report.differences, []);
         assert_eq!((report.days, report.events, report.cold_events), (2, events, events));
     }

@@ -16,7 +16,7 @@ pub(super) fn text(addresses: &ClusterAddresses, folder: &Path, past: Duration, 
     let at = if coordinator == DEFAULT_HTTP { String::new() } else { format!(" --at http://{coordinator}") };
     format!(
         "\
-Tidemark demo: {past}a newspaper's readers, on three nodes
+Tidemark demo: {past}a newspaper and a shop, on three nodes
 
   Dashboard   http://{coordinator}/
   Nodes       {nodes}

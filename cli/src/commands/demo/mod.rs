@@ -23,12 +23,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::day::DayStart;
-use tidemark_loadgen::traffic::newspaper::Newspaper;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tokio_util::sync::CancellationToken;
-use traffic::{SITE, TrafficGenerator};
+use traffic::{DemoSites, TrafficGenerator};
 
 const DAY: Duration = Duration::from_secs(86_400);
 const RATES: RangeInclusive<f64> = 0.01..=100_000.0;
@@ -132,15 +131,15 @@ pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) ->
     let dimensions = [defaults.dimensions(), &["plan".to_owned()]].concat();
     let schema = Arc::new(Schema::new(dimensions, defaults.measures().to_vec())?);
     let range = DemoRange::new(now, settings.days, settings.rate);
-    let mut newspaper = Newspaper::new(settings.seed, SITE, range.from.time(), now, settings.rate);
+    let mut sites = DemoSites::new(settings.seed, range.from.time(), now, settings.rate);
     if range.has_history() {
         let is_terminal = output::terminal_width().is_some();
         if is_terminal {
             output::print("Writing the history ...")?;
         }
         let store = history_in(folder.path());
-        let written = history::write(&store, &schema, newspaper, (range.from, range.until));
-        newspaper = match shutdown.run_until_cancelled(written).await {
+        let written = history::write(&store, &schema, sites, (range.from, range.until));
+        sites = match shutdown.run_until_cancelled(written).await {
             Some(written) => written.context("cannot write the history of the demo")?,
             None => return Ok(()),
         };
@@ -159,7 +158,7 @@ pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) ->
         .is_none_or(|result| result.is_ok());
     output::print(&intro::text(&addresses, folder.path(), now.since(range.from.time()), &intro::program()))?;
 
-    let traffic = TrafficGenerator::connect(&addresses, newspaper, range.until.time()).await?;
+    let traffic = TrafficGenerator::connect(&addresses, sites, range.until.time()).await?;
     let progress = traffic.progress();
     if !has_goal {
         tokio::spawn(goal::register_after_first_event(addresses.coordinator, traffic.progress()));

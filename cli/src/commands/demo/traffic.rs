@@ -1,7 +1,7 @@
 //! Generated traffic of the demo.
 //!
 //! Owns: the last half hour and the present: sending events when they are due.
-//! Does not own: the events (`tidemark_loadgen::traffic::newspaper`), and those of earlier days (`history`).
+//! Does not own: the events (`tidemark_loadgen::traffic`), and those of earlier days (`history`).
 //!
 //! Events of the past are sent as fast as the cluster accepts them, with their own times.
 
@@ -11,19 +11,42 @@ use anyhow::Context as _;
 use std::time::Duration;
 use tidemark_client::{Producer, ProducerConfig};
 use tidemark_loadgen::traffic::newspaper::Newspaper;
+use tidemark_loadgen::traffic::shop::Shop;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Site of the generated traffic. Nobody can register a name that ends in `.example`.
+/// Site of the newspaper. Nobody can register a name that ends in `.example`.
 pub(super) const SITE: &str = "demo.example";
+pub(super) const SHOP: &str = "shop.example";
+/// The dashboard opens the busier site, and each event delays the start.
+const SHOP_VISITS_PER_VIEW: f64 = 0.025;
 /// Length of the past that is sent together.
 const BACKFILL_STEP: Duration = Duration::from_secs(60);
 /// Interval between batches of current events.
 const TICK: Duration = Duration::from_millis(100);
 const MAX_BATCH: usize = 8_192;
+
+pub(super) struct DemoSites {
+    newspaper: Newspaper,
+    shop: Shop,
+}
+
+impl DemoSites {
+    /// `rate` is the newspaper's number of views per second.
+    pub(super) fn new(seed: u64, from: EventTime, now: EventTime, rate: f64) -> Self {
+        Self {
+            newspaper: Newspaper::new(seed, SITE, from, now, rate),
+            shop: Shop::new(seed, SHOP, from, rate * SHOP_VISITS_PER_VIEW),
+        }
+    }
+
+    pub(super) fn events_before(&mut self, until: EventTime) -> impl Iterator<Item = v1::Event> {
+        self.newspaper.events_before(until).chain(self.shop.events_before(until))
+    }
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct TrafficProgress {
@@ -35,23 +58,23 @@ pub(super) struct TrafficProgress {
 
 pub(super) struct TrafficGenerator {
     producer: Producer,
-    newspaper: Newspaper,
+    sites: DemoSites,
     schedule: SendSchedule,
     progress: watch::Sender<TrafficProgress>,
 }
 
 impl TrafficGenerator {
-    /// Connects to the first node, to send the events of `newspaper` from `from` on.
+    /// Connects to the first node, to send the events of `sites` from `from` on.
     pub(super) async fn connect(
         addresses: &ClusterAddresses,
-        newspaper: Newspaper,
+        sites: DemoSites,
         from: EventTime,
     ) -> anyhow::Result<Self> {
         let node = addresses.nodes.first().context("there is no node")?;
         let config = ProducerConfig::new(format!("http://{node}"));
         let producer = Producer::connect(config, random::producer_id()?).await?;
         let schedule = SendSchedule { first: from, present: SystemClock.now(), until: from };
-        Ok(Self { producer, newspaper, schedule, progress: watch::Sender::default() })
+        Ok(Self { producer, sites, schedule, progress: watch::Sender::default() })
     }
 
     pub(super) fn progress(&self) -> watch::Receiver<TrafficProgress> {
@@ -66,10 +89,10 @@ impl TrafficGenerator {
         loop {
             let now = SystemClock.now();
             let until = self.schedule.next(now);
-            let events: Vec<v1::Event> = self.newspaper.events_before(until).take(MAX_BATCH).collect();
+            let events: Vec<v1::Event> = self.sites.events_before(until).take(MAX_BATCH).collect();
             let is_full = events.len() == MAX_BATCH;
-            if let Some(last) = events.last() {
-                let sealed_at = EventTime::from_unix_ms(last.time_ms);
+            if let Some(last_ms) = events.iter().map(|event| event.time_ms).max() {
+                let sealed_at = EventTime::from_unix_ms(last_ms);
                 self.producer.send(events, sealed_at).await?;
                 self.producer.flush().await?;
             }
