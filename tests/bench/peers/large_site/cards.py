@@ -5,6 +5,7 @@ They do less than the dashboard: their ranges end at a full hour, they judge no 
 
 import pathlib
 import time
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -120,17 +121,16 @@ def create_rollup(name: str) -> str:
     )
 
 
-def measure(folder: pathlib.Path, now: int, per_day: int) -> dict[str, dict[str, float]]:
-    """Stores the events up to a full hour, and returns the CPU-seconds of each screen, without and with the views."""
+def store(folder: pathlib.Path, hours: Sequence[int], per_day: int, rollups: Sequence[str] = ()) -> session.Session:
     database = session.Session(str(folder / "clickhouse"))
     database.query("CREATE DATABASE paper")
     database.query("USE paper")
-    columns = ", ".join(f"{field.name} {column_type(field)}" for field in newspaper.events(now, now + 60, per_day).schema)
+    columns = ", ".join(f"{field.name} {column_type(field)}" for field in newspaper.events(hours[0], hours[0] + 60, per_day).schema)
     layout = f"PARTITION BY intDiv(time, {DAY * 1000}) ORDER BY (site, kind, intDiv(time, {HOUR * 1000}), url)"
     database.query(f"CREATE TABLE events ({columns}) ENGINE = MergeTree {layout}")
-    for name in ["site", "url", *DIMENSIONS]:
+    for name in rollups:
         database.query(create_rollup(name))
-    for start in [*newspaper.earlier_hours(now), *range(now - 25 * HOUR, now, HOUR)]:
+    for start in hours:
         table = newspaper.events(start, start + HOUR, per_day)
         with pa.ipc.new_file(folder / "hour.arrow", table.schema) as file:
             file.write_table(table)
@@ -138,6 +138,13 @@ def measure(folder: pathlib.Path, now: int, per_day: int) -> dict[str, dict[str,
     while int(database.query("SELECT count() FROM system.merges", "TabSeparated").bytes()):
         time.sleep(1)
     database.query("SYSTEM STOP MERGES")
+    return database
+
+
+def measure(folder: pathlib.Path, now: int, per_day: int) -> dict[str, dict[str, float]]:
+    """Stores the events up to a full hour, and returns the CPU-seconds of each screen, without and with the views."""
+    hours = [*newspaper.earlier_hours(now), *range(now - 25 * HOUR, now, HOUR)]
+    database = store(folder, hours, per_day, ["site", "url", *DIMENSIONS])
     seconds: dict[str, dict[str, float]] = {}
     for system, has_rollups in ("ClickHouse, a table", False), ("ClickHouse, with views", True):
         for screen, queries in Cards(now, has_rollups).screens().items():
