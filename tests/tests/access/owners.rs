@@ -96,6 +96,10 @@ pub(super) struct OneServer {
 
 impl OneServer {
     pub(super) async fn start() -> Self {
+        Self::start_with(&[]).await
+    }
+
+    async fn start_with(flags: &[&str]) -> Self {
         let data = tempfile::tempdir().unwrap();
         let address = address();
         let arguments = [
@@ -109,7 +113,7 @@ impl OneServer {
             "--data",
             data.path().to_str().unwrap(),
         ];
-        let process = Process::start(&arguments, "to become an owner").await.unwrap();
+        let process = Process::start(&[&arguments, flags].concat(), "to become an owner").await.unwrap();
         until_ready(std::slice::from_ref(&address)).await;
         let owner = Browser::first_owner(
             plain_client().build().unwrap(),
@@ -159,6 +163,18 @@ async fn nobody_grants_more_than_they_have() {
     until("both sales count", async || owner.total("revenue_cents").await == 200).await;
 }
 
+#[tokio::test]
+async fn flags_win_over_records_and_are_listed_as_fixed() {
+    let server = OneServer::start_with(&["--site-timezone", "fixed.example=Europe/Berlin"]).await;
+    let owner = &server.owner;
+    owner.post("/v1/settings/sites", json!({"site": "fixed.example", "timezone": "Asia/Tokyo"})).await;
+    for (site, zone) in [("fixed.example", "Europe/Berlin"), (SHOP, "Asia/Tokyo")] {
+        assert_eq!(owner.get(&format!("/v1/query?site={site}")).await["facts"]["timezone"], zone);
+    }
+    let fixed = json!([{"kind": "timezone", "sites": ["fixed.example"], "text": "Europe/Berlin"}]);
+    assert_eq!(owner.get("/v1/settings").await["fixed"], fixed);
+}
+
 /// Shop whose events have one time, so that no test depends on the end of a bucket.
 struct Shop {
     server: OneServer,
@@ -191,11 +207,12 @@ impl Shop {
 
     /// Returns the request that hides a purchase on a page.
     async fn hiding(&self, url: &str) -> Value {
-        let listing = self
-            .server
-            .owner
-            .get(&format!("/v1/events?site={SHOP}&filter=kind=purchase&filter=url={url}"))
-            .await;
+        self.hiding_kind("purchase", url).await
+    }
+
+    async fn hiding_kind(&self, kind: &str, url: &str) -> Value {
+        let search = format!("/v1/events?site={SHOP}&filter=kind={kind}&filter=url={url}");
+        let listing = self.server.owner.get(&search).await;
         let order = &listing["events"][0];
         json!({"site": SHOP, "reason": "Test", "order": {"id": order["id"], "time": order["time"]}})
     }
@@ -226,6 +243,11 @@ async fn an_order_is_hidden_with_the_amount_that_replaced_its_own() {
     shop.post("purchase", "real", "/checkout", 4_400).await;
     assert_eq!(owner.total("revenue_cents").await, 104_300);
 
+    for kind in ["amount:purchase", "amount:refund:purchase"] {
+        let request = shop.hiding_kind(kind, "/checkout").await;
+        let refusal = owner.send(Method::POST, CORRECTIONS, request).await.text().await.unwrap();
+        assert!(refusal.contains("leave out the order itself"), "{kind}: {refusal}");
+    }
     let hidden = owner.post(CORRECTIONS, shop.hiding("/test").await).await;
     assert_eq!([&hidden["events"], &hidden["equalOrders"], &hidden["laterRefunds"]], [3, 0, 0]);
     assert_eq!(hidden["revenue"], json!([{"currency": "EUR", "cents": 99_900}]));

@@ -25,6 +25,11 @@ pub fn is_refund(kind: &str) -> bool {
     KINDS.contains(kind) || PREFIXES.into_iter().any(|prefix| kind.starts_with(prefix))
 }
 
+/// Returns true for the kind of an event that only adds an amount to an earlier one, or takes it back.
+pub fn is_amount(kind: &str) -> bool {
+    kind.starts_with("amount:")
+}
+
 /// Returns the kind of the event that adds the amount to an order or a refund which has counted without one: `amount:purchase`.
 pub(crate) fn amount_kind(kind: &str) -> String {
     let mut amount = match PREFIXES.into_iter().find_map(|prefix| kind.strip_prefix(prefix)) {

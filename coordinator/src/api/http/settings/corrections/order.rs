@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 use tidemark_model::data::order::stored::{AmountKeys, amount_kinds, refund_kinds};
-use tidemark_model::data::refund::is_refund;
+use tidemark_model::data::refund::{is_amount, is_refund};
 use tidemark_model::data::schema::REVENUE;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::owner::correction::hide_event;
@@ -60,6 +60,10 @@ pub(super) async fn hide(
         ));
     };
     let kind = String::from_utf8_lossy(&event.kind).into_owned();
+    if is_amount(&kind) {
+        let message = "is only an amount that came later: leave out the order itself, which is an earlier event of the list";
+        return Err(ApiError::invalid_field("order", message));
+    }
     let bucket = BucketStart::containing(time);
     let mut hidden = vec![hide_event(site, &event, &app.schema)];
     let is_equal = |other: &v1::StoredEvent| events.select(other).as_ref() == hidden.first();
