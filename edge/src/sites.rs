@@ -20,7 +20,7 @@ pub struct Sites {
     /// Sites that accept [`SANDBOX_ORIGIN`] too. It names no host, so it does not replace their own pages.
     sandboxed: BTreeSet<String>,
     /// The site that was the only one before owners added others. Posts that name no site go on counting for it.
-    first: Option<String>,
+    default_site: Option<String>,
 }
 
 /// Origins whose pages may send events of a site.
@@ -79,17 +79,19 @@ impl Sites {
                 }
             }
         }
-        Ok(Self { origins: sites, sandboxed, first: None })
+        let default_site = sites.keys().next().filter(|_| sites.len() == 1).cloned();
+        Ok(Self { origins: sites, sandboxed, default_site })
     }
 
     /// Returns these sites with the lines of those that owners have added, the oldest first. A site that is here already keeps its origins.
     pub(crate) fn with_added(&self, lines: &str) -> Self {
         // A line that a later release has written must not cost the other sites their events.
         let valid = lines.lines().filter(|&line| Self::parse([line]).is_ok());
-        let oldest = Self::parse(valid.clone().take(1)).unwrap_or_default();
         let added = Self::parse(valid).unwrap_or_default();
-        let first = if self.is_empty() { oldest.default_site() } else { self.default_site() };
-        let mut all = Self { first: first.map(str::to_owned), ..self.clone() };
+        let mut all = self.clone();
+        if self.is_empty() {
+            all.default_site = Self::parse(lines.lines().take(1)).unwrap_or_default().default_site;
+        }
         all.sandboxed.extend(added.sandboxed.into_iter().filter(|site| self.known(site).is_none()));
         all.origins.extend(added.origins.into_iter().filter(|(site, _)| self.known(site).is_none()));
         all
@@ -107,7 +109,7 @@ impl Sites {
 
     /// Returns the site of events that name none, unless the edge has begun with several.
     pub(crate) fn default_site(&self) -> Option<&str> {
-        self.first.as_deref().or(self.names().next().filter(|_| self.origins.len() == 1))
+        self.default_site.as_deref()
     }
 
     /// Returns the configured name of a site. `www.` and the spelling of letters beyond ASCII do not matter.
@@ -216,6 +218,14 @@ mod tests {
             for added in ["z.example", "z.example\nz.example=https://shop.example\na.example"] {
                 assert_eq!(fixed.with_added(added).default_site(), expected, "{added}");
             }
+        }
+    }
+
+    #[test]
+    fn events_without_a_page_do_not_pass_from_a_removed_site_to_another() {
+        for added in ["\nb.example", "\nb.example\nc.example"] {
+            let sites = Sites::default().with_added(added);
+            assert_eq!((sites.default_site(), sites.known("b.example")), (None, Some("b.example")));
         }
     }
 

@@ -225,8 +225,17 @@ impl Settings {
     }
 
     /// Returns the added sites in the form of an edge's setting `sites`. The hosts of moves may send events, too.
+    ///
+    /// The first line is the oldest site, which gets the events that name none. It is empty while that site is removed, because its
+    /// sales would then count for another one.
     pub fn edge_sites(&self, is_permitted: impl Fn(&str) -> bool) -> Vec<String> {
+        let added =
+            self.version.records.iter().filter(|record| matches!(record.content, Some(Content::Site(_))));
+        let oldest = added.map(only_site).find(|name| is_permitted(name));
         let mut lines = Vec::new();
+        if oldest.is_some_and(|name| self.is_removed(name)) {
+            lines.push(String::new());
+        }
         for (name, site) in self.sites().filter(|(name, _)| is_permitted(name)) {
             let moves = self.correction_records(name).flat_map(|(_, correction)| &correction.moves);
             let hosts = moves.filter(|moved| moved.is_host).flat_map(|moved| [&moved.from, &moved.to]);

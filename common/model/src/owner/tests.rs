@@ -115,3 +115,14 @@ fn a_removed_site_can_be_restored_until_its_erasure_begins() {
     change::end_erasure(&mut version, "a", due);
     assert_eq!(Vec::from_iter(version.records.iter().map(|record| &record.id)), ["ann", "bob", "removal"]);
 }
+
+#[test]
+fn edges_get_an_empty_line_in_place_of_the_oldest_site_while_it_is_removed() {
+    for (removed, expected) in [("a", &["", "b", "c"][..]), ("b", &["a", "c"])] {
+        let sites = ["a", "b", "c"].map(|site| record(site, site, Content::Site(v1::AddedSite::default())));
+        let records = sites.into_iter().chain([removal(removed)]).collect();
+        let settings = Settings::new(v1::OwnerSettings { records, ..v1::OwnerSettings::default() }).unwrap();
+        assert_eq!(settings.edge_sites(|_| true), expected);
+        assert_eq!(settings.edge_sites(|site| site == "c"), ["c"]);
+    }
+}
