@@ -222,7 +222,7 @@ impl QueryExecutor {
     async fn select_files(&self, ctx: &QueryContext, filter: &ShardFilter) -> SelectedSegments {
         let Some(history) = ctx.committed.history() else { return SelectedSegments::default() };
         let query = &ctx.query;
-        let files = select_segments(query, &ctx.span, history, &ctx.days, filter);
+        let mut files = select_segments(query, &ctx.span, history, &ctx.days, filter);
         let dimensions = query.all_dimensions();
         if dimensions.is_empty() && query.definitions().all(Measure::needs_no_column) {
             return files;
@@ -251,11 +251,11 @@ impl QueryExecutor {
                 }
             }
         }
-        unrecorded.add_gap(if cold_days == ctx.days {
-            files
-        } else {
-            select_segments(query, &ctx.span, history, &cold_days, filter)
-        })
+        if cold_days != ctx.days {
+            files = select_segments(query, &ctx.span, history, &cold_days, filter);
+        }
+        unrecorded.add_gap(&mut files, &self.history.reader).await;
+        files
     }
 
     /// Returns an upper bound on the rows of the queried sites in large files.

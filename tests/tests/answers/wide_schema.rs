@@ -156,6 +156,11 @@ async fn a_day_from_before_the_channel_of_visits_says_that_it_lacks_it() {
     let answer = node.answer("visit_channel").await;
     assert_eq!((&answer["rows"], &answer["facts"]["complete"]), (&json!([["", 1]]), &json!(false)));
     assert!(answer["facts"].to_string().contains("did not record visit_channel"), "{answer}");
+    // The tables of a small site answer for its hours.
+    let filters = json!([{ "dimension": "visit_channel", "in": ["search"] }]);
+    let by_hour = json!({ "site": SITE, "from": "-5d", "granularity": "1h", "filters": filters });
+    let answer = node.http.query(by_hour).await;
+    assert!(answer["facts"].to_string().contains("did not record visit_channel"), "{answer}");
     assert!(node.answer("source").await["facts"]["hints"].to_string().contains("/v1/collect"));
     node.process.terminate().await;
 }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::rows::builder::RowFilter;
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime};
 use tidemark_proto::v1;
@@ -111,6 +112,10 @@ impl OpenSegment {
 
     pub(super) fn sites(&self) -> Vec<String> {
         self.footer.sites().map(str::to_owned).collect()
+    }
+
+    pub(super) fn schema(&self) -> Arc<Schema> {
+        Arc::clone(self.footer.schema())
     }
 
     pub(super) fn heap_bytes(&self) -> usize {

@@ -58,6 +58,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::frame::Frame;
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
@@ -200,6 +201,15 @@ impl Reader {
     pub async fn sites(&self, segment: &v1::Segment) -> Result<Vec<String>, ReadError> {
         let (opened, _) = self.0.opened(segment).await?;
         Ok(opened.sites())
+    }
+
+    /// Returns the schema with which a table was written. Reads only the footer.
+    ///
+    /// # Errors
+    /// See [`ReadError`]; each names the segment.
+    pub async fn schema(&self, segment: &v1::Segment) -> Result<Arc<Schema>, ReadError> {
+        let (opened, _) = self.0.opened(segment).await?;
+        Ok(opened.schema())
     }
 
     /// Returns the counters and sizes.

@@ -1,9 +1,10 @@
 //! Days from before a visit had a channel. Without a gap, a filter on it would show them as days without readers.
 
 use super::SelectedSegments;
+use futures::future::join_all;
 use std::collections::BTreeSet;
 use tidemark_history::day::DayStart;
-use tidemark_history::format::table::is_table;
+use tidemark_history::reader::Reader;
 use tidemark_model::data::schema::{DEPTH_MARKS, LATEST_DIMENSIONS, Schema};
 use tidemark_proto::v1::Cause;
 
@@ -23,7 +24,7 @@ impl<'a> UnrecordedDays<'a> {
         Self { defaults, own, days: BTreeSet::new() }
     }
 
-    /// Notes a cold table with events of the site. Returns false if it lacks a name of the user, which raw events may have.
+    /// Notes a file with events of the site. Returns false if it lacks a name of the user, which raw events may have.
     pub(crate) fn check(&mut self, stored: &Schema, days: &[DayStart]) -> bool {
         if self.defaults.iter().any(|name| stored.dimension_index(name).is_none()) {
             self.days.extend(days);
@@ -31,11 +32,20 @@ impl<'a> UnrecordedDays<'a> {
         self.own.iter().all(|name| stored.dimension_index(name).is_some())
     }
 
-    pub(crate) fn add_gap(mut self, mut files: SelectedSegments) -> SelectedSegments {
+    /// Notes the days of the other files, and names all days in a gap.
+    pub(crate) async fn add_gap(mut self, files: &mut SelectedSegments, reader: &Reader) {
         if self.defaults.is_empty() {
-            return files;
+            return;
         }
-        self.days.extend(files.segments.iter().filter(|file| !is_table(&file.segment)).map(|file| file.day));
+        // The first file of a day is its oldest, so it tells if the upgrade came before that day's events.
+        let oldest = Vec::from_iter(files.segments.chunk_by(|a, b| a.day == b.day).map(|day| &day[0]));
+        let schemas = join_all(oldest.iter().map(|file| reader.schema(&file.segment))).await;
+        for (file, schema) in oldest.into_iter().zip(schemas) {
+            // The scan reports a file that cannot be read.
+            if let Ok(stored) = schema {
+                self.check(&stored, &[file.day]);
+            }
+        }
         if let Some((first, last)) = self.days.first().zip(self.days.last()) {
             let names = self.defaults.join(" or ");
             let text = format!(
@@ -43,6 +53,5 @@ impl<'a> UnrecordedDays<'a> {
             );
             files.gaps.note(Cause::NotKept, text);
         }
-        files
     }
 }
