@@ -90,7 +90,7 @@ pub(super) async fn answer(
         running_from: query.running_from().map(|time| query.calendar.format(time)).unwrap_or_default(),
         ..counted.quality.facts.clone().unwrap_or_default()
     };
-    let mut answer = counted.counts.answer(asked, &steps, facts);
+    let mut answer = counted.counts.answer(asked, &steps, asker.schema(), facts);
     for lookup in &lookups {
         revenue::add_temporary_gaps(&mut answer, lookup);
     }

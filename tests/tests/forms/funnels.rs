@@ -172,13 +172,24 @@ async fn a_funnel_is_live_names_events_without_visitors_and_refuses_what_has_no_
         tokio::time::timeout(2 * WAIT_TIMEOUT, live.next()).await.unwrap().unwrap();
     }
 
+    post(&cluster, &[0, 1, 2, 3].map(|action| Event { visitor: 3, action, ..ann })).await;
+    let in_yen = ask(&cluster, "from=today&filter=currency=JPY").await;
+    assert_eq!(
+        in_yen["rows"][2],
+        json!(["/checkout/*", 1, null, null]),
+        "a buyer who pays in euros is not lost"
+    );
+    assert!(in_yen["facts"]["hints"][0].as_str().unwrap().contains("only to the last step"), "{in_yen}");
+
+    let rows = ask(&cluster, "from=today").await["rows"].take();
+    assert_eq!(rows[2], json!(["/checkout/*", 1, 0, 0.0]));
     cluster
         .http
         .post("/v1/events", json!([{"site": SHOP, "url": "/thanks", "kind": "purchase"}]).to_string())
         .await;
     let longest = ask(&cluster, "from=-799d").await;
     assert_eq!(longest["rows"], rows, "{longest}");
-    assert!(longest["facts"]["hints"][0].as_str().unwrap().contains("1 of 1 at \"purchase\""), "{longest}");
+    assert!(longest["facts"]["hints"][0].as_str().unwrap().contains("1 of 2 at \"purchase\""), "{longest}");
     for wrong in ["from=-800d", "versus=usual", "granularity=1d", "measures=views", "groupBy=url"] {
         assert_eq!(ask(&cluster, wrong).await["field"], wrong.split('=').next().unwrap());
     }

@@ -8,7 +8,7 @@
 //!    and so on. An earlier event never leaves fewer chances than a later one, so this finds every visitor who took the steps.
 //! 3. Days add up, and so do parts of the visitors. That bounds the memory, and a day that has ended is counted once.
 //!
-//! The day is that of the calendar, because edges give a reader a new hash at midnight.
+//! The day is that of the site's calendar, so that the days of a range add up, and each can be kept.
 
 use super::fields::FactField;
 use super::goal::{GoalQuery, is_goal_filter};
@@ -110,6 +110,12 @@ pub fn days(query: &Query) -> Result<Vec<Range<EventTime>>, QueryError> {
     Err(QueryError::new("from", format!("{STEP} reads at most {MAX_DAYS} days: give a shorter range")))
 }
 
+/// Returns true for a filter that only a conversion can pass.
+fn is_for_last_step(filter: &v1::Filter, schema: &Schema) -> bool {
+    let name = page_field(&filter.dimension);
+    is_of_conversion(name, schema) || [VISIT_STORY, RECENT_STORY].contains(&name)
+}
+
 /// The events of one step.
 #[derive(Debug)]
 pub struct StepEvents(v1::Query);
@@ -136,9 +142,8 @@ impl StepEvents {
             }));
         }
         for filter in filters.iter().filter(|filter| !is_goal_filter(filter, schema)) {
-            let name = page_field(&filter.dimension);
-            let is_for_last = is_of_conversion(name, schema) || [VISIT_STORY, RECENT_STORY].contains(&name);
-            if let Some(Self(query)) = if is_for_last { all.last_mut() } else { all.first_mut() } {
+            let step = if is_for_last_step(filter, schema) { all.last_mut() } else { all.first_mut() };
+            if let Some(Self(query)) = step {
                 query.filters.push(filter.clone());
             }
         }
@@ -244,14 +249,28 @@ impl Counts {
     }
 
     /// Returns the answer, with a row for each step.
-    pub fn answer(&self, asked: &GoalQuery, steps: &[v1::GoalStep], mut facts: v1::Facts) -> v1::Answer {
-        let measures = &asked.wire.measures;
+    pub fn answer(
+        &self,
+        asked: &GoalQuery,
+        steps: &[v1::GoalStep],
+        schema: &Schema,
+        mut facts: v1::Facts,
+    ) -> v1::Answer {
+        let v1::Query { measures, filters, .. } = &asked.wire;
         let counts = &self.steps[..steps.len()];
+        // A subscriber whom another author has won does not pass such a filter, and yet is not lost.
+        let mut comparable = counts;
+        if steps.len() > 1 && filters.iter().any(|filter| is_for_last_step(filter, schema)) {
+            comparable = &counts[..steps.len() - 1];
+            facts.hints.push(
+                "A filter applies only to the last step, so the loss before it is not known.".to_owned(),
+            );
+        }
         let limit = row_limit(&asked.wire);
         let mut rows = Vec::new();
         for (at, step) in steps.iter().enumerate().take(limit) {
             let StepCounts { visitors, events, events_with_visitor } = counts[at];
-            let lost = counts.get(at + 1).map(|next| visitors - next.visitors);
+            let lost = comparable.get(at + 1).map(|next| visitors - next.visitors);
             let mut cells = vec![Some(Kind::Text(step_name(step).to_owned()))];
             cells.extend(measures.iter().map(|name| match name.as_str() {
                 VISITORS => Some(Kind::Integer(visitors)),

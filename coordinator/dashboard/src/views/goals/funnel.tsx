@@ -71,7 +71,7 @@ export function Funnel({ goal, answer, scope }: { goal: Goal; answer: Answer | u
             </p>
           </>
         )}
-        {ifComplete(answer) && !worst && (
+        {ifComplete(answer) && !worst && steps.at(-1)?.visitors === entered && (
           <p class="muted">
             {entered > 0 ? "Every visitor took all steps." : `No visitor took the first step ${during(scope.range)}.`}
           </p>
