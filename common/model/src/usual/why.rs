@@ -41,10 +41,12 @@ const MOST: f64 = 0.5;
 const CONTRAST: f64 = 3.0;
 /// Standard deviations by which its share must have moved.
 const DEVIATIONS: f64 = 3.0;
+/// Standard deviation of the odds of a value, such as phones against all other devices, between an ordinary day and its usual.
+const SHARE_DRIFT: f64 = 0.15;
 /// Least move of its share. Estimates of visitors and a part of a bucket can be off by less.
 const MIN_MOVE: f64 = 0.02;
 /// A newspaper has a new top story each day. A culprit must gain this many times what such a story would.
-const NEWS_FACTOR: f64 = 1.5;
+const NEWS_FACTOR: f64 = 1.75;
 /// Surprise by which a country or device must lead a source, which people can act on.
 const SOURCE_BONUS: f64 = 0.15;
 /// Usual lumps of a silence that is a stop. Chance gives such a silence less than once in a hundred times.
@@ -213,7 +215,10 @@ impl<'a> Unusual<'a> {
 
         // Half an event on each side keeps a share of 0 from looking certain. A median of three weeks varies half as much as one week.
         let likely_share = (usual_share * all_usual + 0.5) / (all_usual + 1.0);
-        let variance = self.lump * likely_share * (1.0 - likely_share) * (1.0 / all_now + 0.5 / all_usual);
+        let spread = likely_share * (1.0 - likely_share);
+        // Chance fades on a large site, but its shares still drift from week to week.
+        let variance =
+            self.lump * spread * (1.0 / all_now + 0.5 / all_usual) + (SHARE_DRIFT * spread).powi(2);
         let moved = (lists.own.count(value) / all_now - usual_share).abs();
         let is_beyond_chance = self.count > 0.0
             && (moved > MIN_MOVE.max(DEVIATIONS * variance.sqrt()) || lists.usual(value) == 0.0);
