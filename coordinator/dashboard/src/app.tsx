@@ -71,8 +71,11 @@ export function App() {
     described,
     busiest && !address.site ? calendars : [],
   );
-  const lacksStories = zone?.lacksStories ?? false;
-  const schema = useMemo(() => described && { ...described, lacksStories }, [described, lacksStories]);
+  const kind = zone?.kind ?? "stories";
+  const schema = useMemo(
+    () => described && { ...described, lacksStories: kind !== "stories", lacksAuthors: kind === "plain" },
+    [described, kind],
+  );
   const hasAll = useAllSites();
   const refusal = asksQueries(address, site) ? (zone?.refusal ?? refusalOfSites) : undefined;
   // The site has no events, so no query is opened. The list lacks sites that the token is not valid for as well.

@@ -246,10 +246,10 @@ async fn summary_after(cluster: &Cluster, events: Vec<Value>) -> Value {
 async fn a_shop_gets_revenue_and_first_pages_in_its_summary_and_its_funnel_from_an_assistant() {
     let (url, _messages) = receiver().await;
     let cluster = with_summaries(SummaryInterval::Daily, url).await;
-    let goal = json!({ "name": "Orders", "kind": "purchase", "steps": [{ "url": "/products/*" }] });
-    assert_eq!(cluster.http.post(&format!("/v1/goals?site={SITE}"), goal.to_string()).await.0, 200);
     let yesterday = noon().now().minus(DAY);
     let mut events = views("/products/mug", 4, yesterday);
+    // Many themes name the shop as the author of each page.
+    events[0]["dimensions"] = json!({ "author": "Acme" });
     for (buyer, currency) in ["EUR", "EUR", "JPY"].into_iter().enumerate() {
         events.push(json!({
             "site": SITE, "url": "/thanks", "kind": "purchase", "time": yesterday.plus(MINUTE).to_string(),
@@ -257,6 +257,9 @@ async fn a_shop_gets_revenue_and_first_pages_in_its_summary_and_its_funnel_from_
             "dimensions": { "visit_entry": "/products/mug", "currency": currency },
         }));
     }
+    post_all(&cluster, events.split_off(1)).await;
+    let goal = json!({ "name": "Orders", "kind": "purchase", "steps": [{ "url": "/products/*" }] });
+    assert_eq!(cluster.http.post(&format!("/v1/goals?site={SITE}"), goal.to_string()).await.0, 200);
     let summary = summary_after(&cluster, events).await;
     let text = summary["text"].as_str().unwrap();
     let lines = "- Orders: 3 conversions\n- Revenue: 25.00 EUR\n- Revenue: 1,250 JPY\n- First page “/products/mug”: 3 conversions";

@@ -64,7 +64,7 @@ function shoppers(visit_source: string, visit_channel: string, product: string, 
   const url = `/products/${product}`;
   const visit = { visit_source, visit_channel, visit_entry: url, channel: "internal" };
   const steps: Event[] = [
-    { url, dimensions: { ...visit, channel: visit_channel } },
+    { url, dimensions: { ...visit, channel: visit_channel, author: "The shop" } },
     { url, kind: "add_to_cart" },
     { url: "/checkout" },
     { url: "/thanks", kind: "purchase", dimensions: { ...visit, currency: "EUR" }, values: { revenue_cents: 2_200 } },
@@ -82,7 +82,7 @@ function shoppers(visit_source: string, visit_channel: string, product: string, 
 
 let cluster: TestCluster;
 test.beforeAll(async () => {
-  cluster = await TestCluster.single("--accept-late", "70d", ...AT_NOON);
+  cluster = await TestCluster.single("--accept-late", "70d", "--add-dimensions", "plan", ...AT_NOON);
   await cluster.send([
     ...newspaper(),
     ...shoppers("Google", "paid search", "lamp", [41, 35, 5, 3]),
@@ -143,7 +143,7 @@ test("one click shows where the readers of a story come from, and where they sto
   await expect(page.getByTestId("origin")).toHaveText(["Homepage2550.0%", "Google2040.0%", `${WHALE.title}510.0%`]);
   await expect(page.getByTestId("depth")).toContainText("60% stop in the second quarterOf 50 measured views");
   await expect(page.getByTestId("depth").getByRole("listitem")).toHaveText([/r10%/, /r60%/, /r10%/, /r0%/, /end20%/]);
-  await expect(page.locator("[data-panel=content]"), "all its views have the same tag").toHaveCount(0);
+  await expect(page.locator("[data-panel=content], [data-panel=own]"), "it has one tag, and no plan").toHaveCount(0);
   await expectAccessible(page);
 });
 
@@ -186,6 +186,9 @@ test("one click shows the step at which buyers leave, and it follows the filters
   await expectAccessible(page);
   await rows(page, "visit_source").last().getByRole("button").click();
   await expect(words).toContainText("20 of 20 visitors");
+  await open(page, SHOP, "view=goals&where.currency=EUR");
+  await expect(page.getByTestId("funnel-step").nth(2), "a buyer in dollars would not be lost").not.toContainText("leave");
+  await expect(page.getByTestId("funnel")).toContainText("only to the last step");
   await open(page, SHOP, "view=goals&range=yesterday");
   await expect(words).toHaveText("No visitor took the first step yesterday.");
 });
@@ -238,6 +241,18 @@ test("a site without stories credits first pages, shows revenue and its own even
   await expect(page.getByLabel("Figures")).toContainText("Orders3Revenue€66.00");
   await choose(page.getByTestId("site"), SITE);
   await expect(link(page, "Authors")).toBeVisible();
+});
+
+test("a site without stories keeps Authors if it has several, and a page shows its own dimensions", async ({ page }) => {
+  const site = "manual.example";
+  await cluster.send(
+    ["Ann", "Ben"].map((author) => ({ site, url: "/install", dimensions: { author, title: "Install", plan: author } })),
+  );
+  await open(page, site, "view=url&url=/install");
+  await expect(page.locator("[data-panel=own]").getByTestId("entry")).toHaveText([/^Ann1/, /^Ben1/]);
+  await expect(link(page, "Authors")).toBeVisible();
+  await link(page, "Goals").click();
+  await expect(page.getByTestId("goal-picker")).toContainText("What brings your sales");
 });
 
 test("a channel counts whole visits and their conversions, as a source does", async ({ page }) => {

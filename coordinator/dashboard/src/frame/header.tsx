@@ -45,7 +45,7 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
   const { view } = address;
   const link = useSharedLink();
   const hasSites = view === "sites" || (hasAll && listedSites(sites ?? []).length > 1);
-  const useful = FOR_EDITORS.filter((name) => name !== "authors" || name === view || !schema?.lacksStories);
+  const useful = FOR_EDITORS.filter((name) => name !== "authors" || name === view || !schema?.lacksAuthors);
   const offered = useful.filter((name) => (link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites));
   const room = useMedia(NARROW) ? PHONE_TABS : WIDE_TABS;
   const tabs = offered.filter((name) => FOR_EDITORS.indexOf(name) < room);

@@ -66,7 +66,7 @@ export function panelsOf(
   // All views of a page have the same section, authors and tags. Only its headline may have changed.
   const content = has(
     isPage
-      ? ["title", ...configured]
+      ? ["title"]
       : [...BYLINE, ...configured, "title", ...(PER_VISIT.includes(measure) ? [] : OF_GOALS)],
   );
   const groups: [name: string, dimensions: string[]][] =
@@ -81,6 +81,7 @@ export function panelsOf(
           ["sources", has(SOURCES.map((name) => (known.includes(name) ? name : (STAND_INS.get(name) ?? name))))],
           ["sites", site === "*" ? ["site"] : []],
           ["content", content],
+          ["own", isPage ? has(configured) : []],
           ["places", has(PLACES)],
           ["devices", has([...DEVICES, ...REQUESTS])],
           ["others", has(READERS)],

@@ -12,7 +12,7 @@ import { useSession } from "./session";
 import { setSiteZone } from "./zone";
 import { useChangeCount } from "./settings";
 import { answerOf } from "../live/change";
-import { findStories, recentStoriesQuery } from "./stories";
+import { type SiteKind, findSiteKind, recentStoriesQuery } from "./stories";
 
 /** Part of an address, or a function that returns it from the current address. */
 type AddressChange = Partial<Address> | ((address: Address) => Partial<Address>);
@@ -167,7 +167,8 @@ export function forgetZones(): void {
 }
 
 /** Clocks and kind of a site, or the reason why the server does not answer for it. */
-interface SiteFacts extends Pick<SiteCalendar, "timezone" | "weekStart">, Pick<Schema, "lacksStories"> {
+interface SiteFacts extends Pick<SiteCalendar, "timezone" | "weekStart"> {
+  kind?: SiteKind | undefined;
   refusal?: string;
 }
 
@@ -188,15 +189,15 @@ export function useSiteFacts(site: string, schema: Schema | undefined, listed: S
     const remember = (facts: SiteFacts) => setSites((sites) => ({ ...sites, [site]: facts }));
     const calendar = listed.find((calendar) => [site, "*"].includes(calendar.site));
     if (calendar) remember(calendar);
-    let hasStories = own(sites, site)?.lacksStories ? false : undefined;
+    let kind = own(sites, site)?.kind;
     async function renew(signal: AbortSignal, schema: Schema) {
       try {
         const recent = answerOf(await client.query(recentStoriesQuery(site, schema), { signal }));
         const { timezone = "", weekStart = "" } = recent.facts ?? {};
-        hasStories = (await findStories(site, schema, recent)) ?? hasStories;
-        if (!signal.aborted) remember({ timezone, weekStart, lacksStories: hasStories === false });
+        kind = await findSiteKind(site, schema, recent, kind);
+        if (!signal.aborted) remember({ timezone, weekStart, kind });
         // The first story of a new site may be yet to come.
-        return hasStories ? DONE : SITES_POLL_MS;
+        return kind === "stories" ? DONE : SITES_POLL_MS;
       } catch (error) {
         const refusal = refusalOf(error);
         if (refusal === undefined) return ZONE_RETRY_MS;

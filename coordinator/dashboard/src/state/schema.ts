@@ -11,6 +11,8 @@ export interface Schema {
   measures: ReadonlyMap<string, MeasureKind>;
   /** True if the chosen site is known to have no stories, like a shop. */
   lacksStories?: boolean;
+  /** True if it has no more than one author either. */
+  lacksAuthors?: boolean;
 }
 
 /** Names of the cluster's ratios, such as bounce_rate. */
@@ -35,6 +37,11 @@ export const AUTOMATIC_KINDS = ["view", "engage", "link_click", "http_request", 
 /** Returns true for the kind of an import's events. Each import has its own. */
 export function isImportKind(kind: string): boolean {
   return /^imported(-\d+)?$/.test(kind);
+}
+
+/** Returns true for kinds that no sender has chosen: those of imports, and of amounts that came after their orders. */
+export function isDerivedKind(kind: string): boolean {
+  return isImportKind(kind) || kind.startsWith("amount:");
 }
 
 /** Measures that other numbers are computed from, and that say little by themselves. */

@@ -1,39 +1,53 @@
 // Tells a site with stories from one without, so that a shop does not get the screens of a newspaper.
 //
-// A site has no stories if none of its events of the last 30 days names a time of publication, an author or a last
-// story. The last half hour settles this for a busy newspaper, which so never pays for the 30 days.
+// A site has no stories if none of its events of the last 30 days names a time of publication or a last story. An author
+// is no such sign: many themes name the shop itself on each page. The last half hour settles this for a busy newspaper,
+// which so never pays for the 30 days.
 
 import { type Answer, askOnce } from "../live";
 import { type Schema, mainMeasure } from "./schema";
 
-const SIGNS = ["published_at", "author", "visit_story"];
-/** The first view waits for this answer. */
+/** A site with `bylines` has no stories, but pages by several authors. */
+export type SiteKind = "stories" | "bylines" | "plain";
+
+const SIGNS = ["published_at", "visit_story"];
+/** The first view waits for these answers. */
 const TIMEOUT_MS = 2_000;
 
-function knownSigns({ dimensions }: Schema): string[] {
-  return SIGNS.filter((sign) => dimensions.includes(sign));
-}
-
-/** One of two rows has a value. */
-function signQuery(site: string, schema: Schema, from: string, groupBy: string[]) {
-  return { site, from, groupBy, measures: [mainMeasure(schema)], limit: 2 };
+/** At most one of three rows is without a value. */
+function valuesQuery(site: string, schema: Schema, from: string, groupBy: string[]) {
+  return { site, from, groupBy, measures: [mainMeasure(schema)], limit: 3 };
 }
 
 export function recentStoriesQuery(site: string, schema: Schema) {
-  return signQuery(site, schema, "-30m", site === "*" ? [] : knownSigns(schema).slice(0, 1));
+  const signs = SIGNS.filter((sign) => site !== "*" && schema.dimensions.includes(sign));
+  return valuesQuery(site, schema, "-30m", signs.slice(0, 1));
 }
 
-function hasSign(answer: Answer | undefined): boolean {
-  return answer?.rows.some(([value]) => typeof value === "string" && value !== "") ?? false;
+function countValues(answer: Answer | undefined): number {
+  return answer?.rows.filter(([value]) => typeof value === "string" && value !== "").length ?? 0;
 }
 
-/** Returns true if a site has stories, and undefined if that is not known. */
-export async function findStories(site: string, schema: Schema, recent: Answer): Promise<boolean | undefined> {
-  const signs = knownSigns(schema);
-  if (site === "*" || hasSign(recent)) return true;
-  if (signs.length === 0 || !recent.facts?.complete) return undefined;
-  const queries = Object.fromEntries(signs.map((sign) => [sign, signQuery(site, schema, "-30d", [sign])]));
-  const answers = await askOnce(queries, TIMEOUT_MS).catch(() => undefined);
-  if (signs.some((sign) => hasSign(answers?.[sign]))) return true;
-  return signs.every((sign) => answers?.[sign]?.facts?.complete && answers[sign].rows.length > 0) ? false : undefined;
+async function askMonth(site: string, schema: Schema, dimension: string): Promise<Answer | undefined> {
+  const month = valuesQuery(site, schema, "-30d", [dimension]);
+  return (await askOnce({ month }, TIMEOUT_MS).catch(() => undefined))?.["month"];
+}
+
+/** Returns undefined if the kind is not known. A `known` one changes only with the site's first story. */
+export async function findSiteKind(
+  site: string,
+  schema: Schema,
+  recent: Answer,
+  known: SiteKind | undefined,
+): Promise<SiteKind | undefined> {
+  if (site === "*" || countValues(recent) > 0) return "stories";
+  const signs = SIGNS.filter((sign) => schema.dimensions.includes(sign));
+  if (known || signs.length === 0 || !recent.facts?.complete) return known;
+  for (const sign of signs) {
+    const month = await askMonth(site, schema, sign);
+    if (countValues(month) > 0) return "stories";
+    if (!month?.facts?.complete || month.rows.length === 0) return undefined;
+  }
+  const hasAuthors = schema.dimensions.includes("author") && countValues(await askMonth(site, schema, "author")) > 1;
+  return hasAuthors ? "bylines" : "plain";
 }

@@ -19,7 +19,7 @@ const CONVERSIONS: &str = "goal.conversions";
 const REVENUE: &str = "goal.revenue";
 const CURRENCY: &str = "currency";
 /// A site has stories if an event of the last 30 days has one of these. The dashboard has the same rule.
-const SIGNS_OF_STORIES: [&str; 3] = [PUBLISHED_AT, "author", VISIT_STORY];
+const SIGNS_OF_STORIES: [&str; 2] = [PUBLISHED_AT, VISIT_STORY];
 const WINNERS: u32 = 3;
 /// More than ISO 4217 has. Any sender can make up further ones.
 const MAX_CURRENCIES: u32 = 200;

@@ -5,7 +5,7 @@ import { entries, groupRows, number, sum, text } from "../../answers/answer";
 import { completenessOf } from "../../answers/completeness";
 import { own } from "../../data/own";
 import { type Answer, type Answers, type Queries, useLive } from "../../live";
-import { AUTOMATIC_KINDS, type Schema, hasKinds, isImportKind, mainMeasure } from "../../state/schema";
+import { AUTOMATIC_KINDS, type Schema, hasKinds, isDerivedKind, mainMeasure } from "../../state/schema";
 import { counted } from "../../text/format";
 import { inWords } from "../../text/measures";
 import { linkOf, readableUrl, typedUrl } from "../../text/names";
@@ -149,7 +149,7 @@ export function kindQueries(site: string, schema: Schema): Queries {
 
 export function kindOffers(answer: Answer | undefined): Offer[] {
   return entries(answer)
-    .filter((row) => number(row["count()"]) && !isImportKind(text(row, "kind")))
+    .filter((row) => number(row["count()"]) && !isDerivedKind(text(row, "kind")))
     .map((row) => ({
       target: { kind: text(row, "kind") },
       label: text(row, "kind"),

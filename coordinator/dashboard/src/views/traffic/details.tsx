@@ -6,7 +6,7 @@ import { Breakdown } from "../../parts/lists/breakdown";
 import type { ViewProps } from "../../parts/problems";
 import { EVENTS, type Scope, TOP_VALUES, countQuery, loadOf, valuesQuery } from "../../queries";
 import { withPanel } from "../../state/address";
-import { AUTOMATIC_KINDS, hasKinds, isImportKind } from "../../state/schema";
+import { AUTOMATIC_KINDS, hasKinds, isDerivedKind } from "../../state/schema";
 import type { usePanels } from "./cards";
 import { Load } from "./load";
 import { ORDER, PANEL, VisitPages, visitPagesQueries, visitTables } from "./visit-pages";
@@ -85,7 +85,7 @@ export function Details({ settings: { scope, opened, setOpened }, answers, addre
           empty="No events beyond views in this time range. Your pages can send their own, such as add_to_cart."
           scope={events}
           dimension={KINDS.dimension}
-          answer={kinds && { ...kinds, rows: kinds.rows.filter(([kind]) => !isImportKind(String(kind))) }}
+          answer={kinds && { ...kinds, rows: kinds.rows.filter(([kind]) => !isDerivedKind(String(kind))) }}
           total={null}
           {...list}
         />
