@@ -282,6 +282,9 @@ mod tests {
             Group { sites: Sites::Named(["a.example".to_owned()].into()), events: false, role: Role::Editor }
         );
         assert_eq!(groups["*"], Group { sites: Sites::All, events: true, role: Role::Editor });
+        for (name, role) in [("viewer", Role::Viewer), ("owner", Role::Owner)] {
+            assert_eq!(group(&format!("a={{sites=[\"*\"], role=\"{name}\"}}")).unwrap().1.role, role);
+        }
         for (text, expected) in [
             ("a", "write name="),
             ("a={site=[\"a.example\"]}", "unknown field `site`"),

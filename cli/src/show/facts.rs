@@ -130,6 +130,13 @@ mod tests {
     }
 
     #[test]
+    fn a_reason_is_one_line_before_the_hints() {
+        let why = v1::Why { text: "80 more views, all to “a\nb”".to_owned(), ..v1::Why::default() };
+        let facts = v1::Facts { why: vec![why], hints: vec!["c".to_owned()], ..v1::Facts::default() };
+        assert_eq!(hints(&facts), ["why: 80 more views, all to “a b”", "hint: c"]);
+    }
+
+    #[test]
     fn missing_rows_and_similar_sites_come_first() {
         let facts = v1::Facts { complete: true, truncated: true, limit: 1_000, ..v1::Facts::default() };
         assert!(

@@ -116,6 +116,7 @@ mod tests {
         let report = ForgetReport { days: 2, segments: 3, events: 17 };
         let text = to_text(report, false, EventTime::from_unix_ms(1_797_820_200_900));
         assert!(text.starts_with("events deleted: 17 (files: 3, days: 2)"), "{text}");
+        assert!(text.contains("They still count in views, goals and revenue"), "{text}");
         assert!(text.ends_with("after 2026-12-21T02:36:00Z\n"), "{text}");
         assert!(to_text(report, true, EventTime::EPOCH).starts_with("events to delete: 17"));
     }

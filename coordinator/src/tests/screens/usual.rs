@@ -399,7 +399,7 @@ async fn a_range_may_begin_with_1970() {
 async fn a_form_that_does_not_fit_is_refused_with_the_remedy() {
     let site = Past::default().serve().await;
     for (query, remedy) in [
-        (json!({"versus": "usually"}), "give usual, usual:sum"),
+        (json!({"versus": "usually"}), "give usual, usual:why, usual:sum"),
         (json!({"versus": "usual:share:8d", "groupBy": ["url"]}), "to usual:share:7d"),
         (json!({"versus": "usual:share:59m", "groupBy": ["url"]}), "usual:share:1h to"),
         (json!({"versus": "usual:share:1h"}), "needs groups"),

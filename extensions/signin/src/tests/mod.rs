@@ -417,6 +417,20 @@ async fn only_the_proxy_names_people() {
 }
 
 #[tokio::test]
+async fn each_group_gives_its_role_only_on_its_own_sites() {
+    let mut config = config();
+    for (name, role) in [("editors", Role::Owner), ("support", Role::Viewer)] {
+        config.groups.get_mut(name).unwrap().role = role;
+    }
+    let coordinator = Cluster::new().start(config);
+    let headers = [("x-user", "ann"), ("x-groups", "editors,support")];
+    let ann = coordinator.caller("GET /v1/other", &headers).await.unwrap();
+    for (site, expected) in [("a.example", [true; 3]), ("b.example", [true, false, false])] {
+        assert_eq!(Role::ALL.map(|role| ann.may_act(role, site).is_ok()), expected, "{site}");
+    }
+}
+
+#[tokio::test]
 async fn two_groups_do_not_add_up_to_events_that_neither_sees() {
     let coordinator = Cluster::new().start(config());
     let ann = [("x-user", "ann"), ("x-groups", "editors,support")];

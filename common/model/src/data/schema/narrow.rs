@@ -106,10 +106,10 @@ mod tests {
         assert_eq!(wide.dimensions_beyond(&wide.narrow())[..2], ["recent_story", "visit_channel"]);
         let wide = wide.with_own_defaults(&["recent_story".to_owned()]);
         assert_eq!(wide.dimensions_beyond(&wide.narrow())[..2], ["link_url", "visit_channel"]);
-        assert_eq!(
-            with_own(33).narrow().dimensions(),
-            &with_own(32).dimensions()[DEFAULT_DIMENSIONS.len()..]
-        );
+        let own = Vec::from_iter((0..=NARROW_DIMENSIONS).map(|at| format!("d{at}")));
+        let names = DEFAULT_DIMENSIONS[..30].iter().map(|&name| name.to_owned()).chain(own.clone()).collect();
+        let wide = Schema::new(names, full.measures().to_vec()).unwrap();
+        assert_eq!(wide.narrow().dimensions(), &own[..NARROW_DIMENSIONS]);
     }
 
     #[test]
