@@ -1,7 +1,6 @@
 //! Traffic of a fictional small shop: products, a cart, a checkout and orders.
 //!
-//! Owns: its pages, the links that bring buyers, and the steps at which they leave.
-//! Does not own: visits, which the tracker of edges makes of these events (`tidemark_model::data::visits`).
+//! It gives the demo a site without stories: ads that sell, a large source that does not, and a checkout at which buyers on phones leave.
 //!
 //! Invariant: events ascend by time, and follow from the seed, the start and the rate.
 

@@ -1,7 +1,7 @@
 //! Channel and further tags of the link that starts a visit.
 //!
-//! Owns: the channel of a visit, and the limit on these texts.
-//! Does not own: the channel of a single view (`enrich`), the start of a visit (`visit`), on which they have no effect.
+//! A sale happens on `/thanks`, which the buyer reaches from the checkout. Only the visit's first link tells if an ad or a search has brought
+//! the buyer, so each event of the visit repeats these texts. They have no effect on when a visit starts.
 //!
 //! Invariant: binary forms have them after all fields of 0.5.0. That release skips them, and its forms read as not recorded.
 
