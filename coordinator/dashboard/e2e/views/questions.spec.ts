@@ -187,7 +187,9 @@ test("one click shows the step at which buyers leave, and it follows the filters
   await rows(page, "visit_source").last().getByRole("button").click();
   await expect(words).toContainText("20 of 20 visitors");
   await open(page, SHOP, "view=goals&where.currency=EUR");
-  await expect(page.getByTestId("funnel-step").nth(2), "a buyer in dollars would not be lost").not.toContainText("leave");
+  await expect(page.getByTestId("funnel-step").nth(2), "a buyer in dollars would not be lost").not.toContainText(
+    "leave",
+  );
   await expect(page.getByTestId("funnel")).toContainText("only to the last step");
   await open(page, SHOP, "view=goals&range=yesterday");
   await expect(words).toHaveText("No visitor took the first step yesterday.");
@@ -243,7 +245,9 @@ test("a site without stories credits first pages, shows revenue and its own even
   await expect(link(page, "Authors")).toBeVisible();
 });
 
-test("a site without stories keeps Authors if it has several, and a page shows its own dimensions", async ({ page }) => {
+test("a site without stories keeps Authors if it has several, and a page shows its own dimensions", async ({
+  page,
+}) => {
   const site = "manual.example";
   await cluster.send(
     ["Ann", "Ben"].map((author) => ({ site, url: "/install", dimensions: { author, title: "Install", plan: author } })),

@@ -65,9 +65,7 @@ export function panelsOf(
   const configured = configuredDimensions(schema);
   // All views of a page have the same section, authors and tags. Only its headline may have changed.
   const content = has(
-    isPage
-      ? ["title"]
-      : [...BYLINE, ...configured, "title", ...(PER_VISIT.includes(measure) ? [] : OF_GOALS)],
+    isPage ? ["title"] : [...BYLINE, ...configured, "title", ...(PER_VISIT.includes(measure) ? [] : OF_GOALS)],
   );
   const groups: [name: string, dimensions: string[]][] =
     audience === "bots"
