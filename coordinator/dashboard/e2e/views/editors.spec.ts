@@ -67,9 +67,10 @@ test("sources, sections and time spent are there, and the site's own pages are a
   await expect(dashboard.entry("politics")).toContainText("5");
   await expect(page.getByTestId("total-engaged_ms")).toHaveText("13 s");
   await expect(page.getByTestId("table-country")).toHaveCount(0);
-  await tab(page, "channel").click();
+  await tab(page, "visit_channel").click();
   await expect(dashboard.entry("search")).toContainText("Search");
-  await expect(page).toHaveURL(/panel\.sources=channel/);
+  await expect(page.locator("[data-panel=sources]")).toContainText("no recorded channel");
+  await expect(page).toHaveURL(/panel\.sources=visit_channel/);
 });
 
 test("Sources are those of visits in every view, and of single views if events have no visits", async ({ page }) => {

@@ -237,7 +237,7 @@ test("a site without stories credits first pages, shows revenue and its own even
   await button(page, "Own events").click();
   await expect(page.getByTestId("table-kind").locator(".entry")).toHaveText(["add_to_cart80", "purchase4"]);
   await link(page, "Goals").click();
-  await expect(rows(page, "visit_entry")).toHaveText([/^.products.lamp3/, /^.products.chair1/]);
+  await expect(rows(page, "visit_entry")).toHaveText([/^.products.lampThe shop3/, /^.products.chairThe shop1/]);
   await expect(page.getByRole("main")).not.toContainText(/stor(y|ies)/i);
   await link(page, "/products/lamp").click();
   await expect(page.getByLabel("Figures")).toContainText("Orders3Revenue€66.00");

@@ -43,12 +43,14 @@ async function open(page: Page, view: keyof typeof VIEWS): Promise<void> {
   await expect(page.getByTestId("pending"), view).toHaveCount(0);
 }
 
-/** Returns the rows that `tidemark query` prints. */
-function query(flags: string): [Entry, ...Entry[]] {
+/** Returns the answer that `tidemark query` prints. */
+function printedAnswer(flags: string) {
   const command = ["query", "--json", "--at", cluster.url(""), "--site", SITE, ...flags.split(" ")];
-  const { columns, rows } = JSON.parse(
-    execFileSync(process.env["TIDEMARK_PROGRAM"] ?? "", command, { encoding: "utf8" }),
-  );
+  return JSON.parse(execFileSync(process.env["TIDEMARK_PROGRAM"] ?? "", command, { encoding: "utf8" }));
+}
+
+function query(flags: string): [Entry, ...Entry[]] {
+  const { columns, rows } = printedAnswer(flags);
   expect(rows, flags).not.toEqual([]);
   return rows.map((row: unknown[]) => Object.fromEntries(row.map((cell, at) => [columns[at], cell])));
 }
@@ -171,9 +173,11 @@ test("one command gives each number of Now", async ({ page }) => {
 
   const [{ conversions }] = query("--since today --where goal=Subscriptions");
   const [best] = query("--since today --where goal=Subscriptions --by visit_story,visit_story.title");
-  await expect(page.getByTestId("goal-today").locator("b, small")).toHaveText([
+  // A reason takes the place of the winning story.
+  const { why } = printedAnswer("--since today --where goal=Subscriptions --versus usual:why").facts;
+  await expect(page.getByTestId("goal-today").locator("b, small, .reason")).toHaveText([
     `${conversions}`,
-    `${best["conversions"]} won by “${best["visit_story.title"]}”`,
+    why ? `${why[0].text}.` : `${best["conversions"]} won by “${best["visit_story.title"]}”`,
   ]);
 
   const stories = query(
