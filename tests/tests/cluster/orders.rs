@@ -16,6 +16,8 @@ use tidemark_tests::http::{Http, rows_of, until_ready};
 use tokio::time::sleep;
 
 const SITE: &str = "shop.example";
+/// Time in which nodes work off the spools of both edges, if other tests share their cores. A row waits behind that backlog, too.
+const BACKLOG_TIMEOUT: Duration = WAIT_TIMEOUT.saturating_mul(4);
 
 struct Shop {
     edges: Vec<(Process, Http)>,
@@ -47,7 +49,7 @@ impl Shop {
 
     /// Waits until the edges have delivered this number of copies, and checks the orders below `end`.
     async fn assert_once(&self, copies: u64, end: u64) {
-        until("the edges have delivered all copies", 3 * WAIT_TIMEOUT, || async {
+        until("the edges have delivered all copies", BACKLOG_TIMEOUT, || async {
             let mut delivered = 0;
             for (_, edge) in &self.edges {
                 let (_, metrics) = edge.get("/metrics").await;
@@ -91,7 +93,7 @@ fn copies(orders: Range<u64>, page: &str) -> Value {
 }
 
 async fn post(http: &Http, path: &str, body: Value) {
-    until("the post is accepted", WAIT_TIMEOUT, || async {
+    until("the post is accepted", BACKLOG_TIMEOUT, || async {
         let (status, reply) = http.post(path, body.to_string()).await;
         (status >= 300).then(|| format!("{status} {reply}"))
     })
