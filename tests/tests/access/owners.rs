@@ -81,8 +81,9 @@ impl Browser {
         owner
     }
 
+    /// Returns null until the first event counts.
     async fn total(&self, measure: &str) -> Value {
-        self.get(&format!("/v1/query?site={SHOP}&from=-30d&measures={measure}")).await["rows"][0][0].take()
+        self.get(&format!("/v1/query?site={SHOP}&from=-30d&measures={measure}")).await["rows"][0][0].clone()
     }
 }
 
