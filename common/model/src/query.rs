@@ -416,7 +416,7 @@ impl Query {
         self.columns.len() == 1 && self.versus.is_none()
     }
 
-    /// Returns whether two passes are cheaper than one: sums order the groups, and other measures are sketches.
+    /// Returns whether sums order the groups, and other measures are sketches. Nodes of 0.5.0 then take two passes, and return only the first rows.
     pub fn benefits_from_two_passes(&self) -> bool {
         let is_sum = |column: &QueryColumn| matches!(column.aggregate, Aggregate::Count | Aggregate::Sum(_));
         let order = &self.columns[self.order_column()];

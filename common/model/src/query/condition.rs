@@ -25,6 +25,12 @@ pub enum ConditionError {
     },
 }
 
+/// Returns the filter for `dimension=value,value`.
+pub fn one_of(dimension: &str, values: impl IntoIterator<Item = impl Into<String>>) -> v1::Filter {
+    let values = values.into_iter().map(Into::into).collect();
+    v1::Filter { dimension: dimension.to_owned(), r#in: values, ..v1::Filter::default() }
+}
+
 /// Parses a condition that a person wrote for a query. Its values are those of [`parse_query_values`].
 ///
 /// # Errors

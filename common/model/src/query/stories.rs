@@ -24,6 +24,7 @@ pub mod regroup;
 pub mod revenue;
 pub mod selection;
 
+use super::condition::one_of;
 use super::derived::Formula;
 use super::{DEFAULT_LIMIT, MAX_PART_LIMIT, QueryError, split_ratio, split_statistic};
 use crate::data::excerpt::quoted;
@@ -34,11 +35,6 @@ use v1::value::Kind;
 
 const SITE: &str = "site";
 const URL: &str = "url";
-
-fn one_of(dimension: &str, values: impl IntoIterator<Item = impl Into<String>>) -> v1::Filter {
-    let values = values.into_iter().map(Into::into).collect();
-    v1::Filter { dimension: dimension.to_owned(), r#in: values, ..v1::Filter::default() }
-}
 
 /// Turns a query into the only page of an export. It then has the larger limit, and nodes do not rank its rows.
 pub(crate) fn with_all_rows(mut query: v1::Query) -> v1::Query {

@@ -22,6 +22,7 @@ use super::{BUCKET, EarlierWeeks, MIN_WEEKS, Part, Verdict, elapsed, with_range}
 use crate::data::cardinality::OTHER;
 use crate::data::time::{EventTime, Granularity};
 use crate::data::web::visits::VISIT_ENTRY;
+use crate::query::condition::one_of;
 use crate::query::stories::goal::has_goal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -245,7 +246,9 @@ impl<'a> Unusual<'a> {
         match self.suspects(changes) {
             (Some(first), Some(page)) if page.difference / first.difference >= MOST => {
                 let mut query = self.total.clone();
-                query.filters.extend([only(first.field, &first.value), only(page.field, &page.value)]);
+                query
+                    .filters
+                    .extend([one_of(first.field, [&first.value]), one_of(page.field, [&page.value])]);
                 self.with_weeks(query)
             }
             _ => Vec::new(),
@@ -326,10 +329,6 @@ impl Change {
 /// Returns false if no counted event of these lists has their field.
 pub fn has_names(lists: &[v1::Answer]) -> bool {
     lists.iter().flat_map(|list| &list.rows).any(|row| !text(row, 0).is_empty() && number(row, 1) > Some(0.0))
-}
-
-fn only(field: &str, value: &str) -> v1::Filter {
-    v1::Filter { dimension: field.to_owned(), r#in: vec![value.to_owned()], ..v1::Filter::default() }
 }
 
 /// Returns the first total, and the median of the others.

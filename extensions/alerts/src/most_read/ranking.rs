@@ -12,13 +12,14 @@ use super::question::MostReadQuestion;
 use crate::config::VISITORS;
 use crate::delivery::message::printable;
 use crate::reading::pages::{self, HEADLINE, Headlines, PUBLISHED_AT, TITLE};
-use crate::reading::rows::{Rows, has_value, one_of};
+use crate::reading::rows::{Rows, has_value};
 use reqwest::Url;
 use serde_json::json;
 use std::collections::HashMap;
 use std::time::Duration;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::query::MAX_LIMIT;
+use tidemark_model::query::condition::one_of;
 use tidemark_proto::v1;
 
 /// Pages that are read beyond the limit, in place of those that are left out.

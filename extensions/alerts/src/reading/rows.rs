@@ -101,10 +101,6 @@ pub(crate) fn corrections(answer: &v1::Answer) -> impl Iterator<Item = String> {
         .map(|applied| format!("{}.", sentence(applied).trim_end_matches('.')))
 }
 
-pub(crate) fn one_of(dimension: &str, values: Vec<String>) -> v1::Filter {
-    v1::Filter { dimension: dimension.to_owned(), r#in: values, ..v1::Filter::default() }
-}
-
 pub(crate) fn has_value(dimension: &str) -> v1::Filter {
     v1::Filter { dimension: dimension.to_owned(), not_in: vec![String::new()], ..v1::Filter::default() }
 }

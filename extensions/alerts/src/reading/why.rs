@@ -2,7 +2,7 @@
 //!
 //! A reason costs several lists, and a message is useful without one. So it has a query of its own, with a time limit.
 
-use super::rows::{Rows, one_of};
+use super::rows::Rows;
 use crate::config::VIEWS;
 use crate::detection::incident::{Direction, Incident};
 use futures::future::{join, join_all};
@@ -11,6 +11,7 @@ use std::time::Duration;
 use tidemark_coordinator::{AnswerError, CoordinatorApi, isolated};
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::query::condition::one_of;
 use tidemark_model::usual::WHY;
 use tidemark_proto::v1;
 use tokio::time::timeout;
@@ -65,7 +66,7 @@ async fn for_incident(api: &CoordinatorApi, site: &str, incident: &Incident) -> 
         whole.site.clone_from(&incident.subject);
         return choose(incident, for_total(api, &whole).await, None);
     }
-    let filters = vec![one_of(&incident.dimension, vec![incident.subject.clone()])];
+    let filters = vec![one_of(&incident.dimension, [&incident.subject])];
     let subject = v1::Query { filters, ..whole.clone() };
     let (own, of_site) = join(for_total(api, &subject), for_total(api, &whole)).await;
     choose(incident, own, of_site)

@@ -6,12 +6,13 @@ use super::read::ask_versus;
 use super::{Compared, Usual};
 use crate::config::VIEWS;
 use crate::reading::pages::{self, PUBLISHED_AT, TITLE};
-use crate::reading::rows::{has_value, one_of};
+use crate::reading::rows::has_value;
 use crate::reading::views::ReadError;
 use serde_json::{Value, json};
 use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::visits::{VISIT_ENTRY, VISIT_STORY};
+use tidemark_model::query::condition::one_of;
 use tidemark_model::usual::USUAL;
 use tidemark_proto::v1;
 
@@ -60,7 +61,7 @@ impl GoalSummary {
         let Some(goal) = goals.first() else { return Ok(None) };
         let query = v1::Query {
             measures: vec![CONVERSIONS.to_owned()],
-            filters: vec![one_of("goal.id", vec![goal.id.clone()])],
+            filters: vec![one_of("goal.id", [&goal.id])],
             ..period.clone()
         };
         let rows = ask_versus(api, &query, "").await?;

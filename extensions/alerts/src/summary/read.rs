@@ -8,7 +8,7 @@ use super::{Compared, Summary, TopEntry, Usual, group};
 use crate::config::{VIEWS, VISITORS};
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::reading::pages::{self, HEADLINE, TITLE};
-use crate::reading::rows::{Row, Rows, corrections, one_of};
+use crate::reading::rows::{Row, Rows, corrections};
 use crate::reading::views::ReadError;
 use crate::reading::why;
 use futures::future::join_all;
@@ -17,6 +17,7 @@ use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::visits::VISIT_SOURCE;
 use tidemark_model::query::MAX_LIMIT;
+use tidemark_model::query::condition::one_of;
 use tidemark_model::usual::{Part, STORY_COLUMNS, USUAL, Verdict};
 use tidemark_proto::v1;
 
@@ -155,7 +156,7 @@ impl Summary {
         }
         let field = group(&self.site);
         let mut list = views_by(totals, field, MAX_LIMIT as u32);
-        list.filters.push(one_of(field, self.top.iter().map(|entry| entry.views.name.clone()).collect()));
+        list.filters.push(one_of(field, self.top.iter().map(|entry| &entry.views.name)));
         let usual = ask_versus(api, &list, USUAL).await?;
         let last_week = ask_versus(api, &list, "week").await?;
         // As one time step, the period stands beside earlier weeks for stories as well.

@@ -13,6 +13,7 @@ use super::{NO_SITE, UrlPredicate, holds_urls, loses_parameters};
 use crate::data::calendar::Calendar;
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::data::web::canonical::{self, KeepParams};
+use crate::query::condition::one_of;
 use crate::query::{Field, MAX_LIMIT, Predicate, SiteSelection};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
@@ -39,7 +40,7 @@ impl StoredUrls {
 
     /// Encodes the URLs, with a filter for each field.
     pub fn to_wire(&self) -> Vec<v1::Filter> {
-        self.0.iter().map(|(field, urls)| in_filter(field, urls.iter())).collect()
+        self.0.iter().map(|(field, urls)| one_of(field, urls)).collect()
     }
 
     pub(super) fn contains(&self, field: &Field, url: &str) -> bool {
@@ -110,7 +111,7 @@ impl UrlLookup {
 
     /// Returns the query for the remaining URLs in a [readable range](Self::readable_range), and the value for its [`stored_urls`](crate::query::Query::stored_urls).
     pub fn query(&self, (from, to): (EventTime, EventTime)) -> (v1::Query, StoredUrls) {
-        let filter = in_filter(self.field.name(), self.pending.keys());
+        let filter = one_of(self.field.name(), self.pending.keys());
         (self.rows_query((from, to), filter.clone()), StoredUrls::from_wire(vec![filter]))
     }
 
@@ -197,8 +198,4 @@ fn page_parameters(url: &str) -> Vec<String> {
 fn parameter_names(url: &str) -> impl Iterator<Item = &str> {
     let parameters = url.split_once('?').into_iter().flat_map(|(_, query)| query.split('&'));
     parameters.map(|parameter| parameter.split_once('=').map_or(parameter, |(name, _)| name))
-}
-
-fn in_filter<'a>(field: &str, urls: impl Iterator<Item = &'a String>) -> v1::Filter {
-    v1::Filter { dimension: field.to_owned(), r#in: urls.cloned().collect(), ..v1::Filter::default() }
 }

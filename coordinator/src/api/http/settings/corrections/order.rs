@@ -18,6 +18,7 @@ use tidemark_model::data::refund::{is_amount, is_refund};
 use tidemark_model::data::schema::REVENUE;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::owner::correction::hide_event;
+use tidemark_model::query::condition::one_of;
 use tidemark_model::query::{KIND, MAX_LIMIT, kind_filter_name};
 use tidemark_proto::v1::{self, Cause, value::Kind};
 use tidemark_server::access::Caller;
@@ -68,7 +69,7 @@ pub(super) async fn hide(
     let mut hidden = vec![hide_event(site, &event, &app.schema)];
     let is_equal = |other: &v1::StoredEvent| events.select(other).as_ref() == hidden.first();
     let orders =
-        events.search(bucket.time()..bucket.end(), vec![one_of(KIND, vec![kind.clone()])], is_equal).await?;
+        events.search(bucket.time()..bucket.end(), vec![one_of(KIND, [kind.as_str()])], is_equal).await?;
 
     let amounts = events.later_amounts(&orders, &kind, time).await?;
     for selection in amounts.iter().filter_map(|amount| events.select(amount)) {
@@ -188,7 +189,7 @@ impl SiteEvents<'_> {
             let query = v1::Query {
                 measures: vec![format!("sum({REVENUE})")],
                 group_by: Vec::from_iter(app.schema.dimension_index(CURRENCY).map(|_| CURRENCY.to_owned())),
-                filters: vec![one_of(kind_filter_name(&app.schema), vec![kind])],
+                filters: vec![one_of(kind_filter_name(&app.schema), [kind])],
                 limit: MAX_LIMIT as u32,
                 ..v1::Query::default()
             };
@@ -211,8 +212,4 @@ impl SiteEvents<'_> {
 
 fn currency(row: &v1::Row) -> &str {
     if let Some(v1::Value { kind: Some(Kind::Text(code)) }) = row.values.first() { code } else { "" }
-}
-
-fn one_of(dimension: &str, values: Vec<String>) -> v1::Filter {
-    v1::Filter { dimension: dimension.to_owned(), r#in: values, ..v1::Filter::default() }
 }
