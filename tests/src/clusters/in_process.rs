@@ -91,7 +91,14 @@ impl Cluster {
         clock: Arc<dyn Clock>,
         change: impl Fn(&mut NodeConfig, &mut CoordinatorConfig),
     ) -> Self {
-        Self::start_on(None, nodes, shards, clock, change).await
+        let cluster = Self::start_on(None, nodes, shards, clock, change).await;
+        // Answers are partial until the coordinator has the settings of owners.
+        let why_not = || async {
+            let (status, reply) = cluster.http.get("/v1/settings").await;
+            (nodes > 0 && status == 503).then_some(reply)
+        };
+        crate::churn::members::until("the settings are known", crate::WAIT_TIMEOUT, why_not).await;
+        cluster
     }
 
     /// Starts a cluster on a given store.
