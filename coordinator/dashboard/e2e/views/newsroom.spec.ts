@@ -98,6 +98,33 @@ test("a card still lists the plans of purchases once the schema has that dimensi
   }
 });
 
+test("a quiet site has Authors if a story was read within 30 days", async ({ page }) => {
+  const node = await TestCluster.single();
+  const view = (site: string, hours: number, dimensions: Record<string, string>) => ({
+    site,
+    url: "/a",
+    time: new Date(Date.now() - hours * 3_600_000).toISOString(),
+    dimensions: { author: "Ann", ...dimensions },
+  });
+  const story = { published_at: "2026-01-05T08:00:00Z" };
+  try {
+    await node.send([view("today.example", 3, story), view("old.example", 40, story), view("shop.example", 3, {})]);
+    await node.send([
+      view("won.example", 3, {}),
+      { ...view("won.example", 3, { visit_story: "/a" }), kind: "subscribe" },
+    ]);
+    await useAssets(page);
+    const expected = { "today.example": 1, "old.example": 1, "won.example": 1, "shop.example": 0 };
+    for (const [site, links] of Object.entries(expected)) {
+      await page.goto(node.url(`/?site=${site}&view=traffic&range=7d`));
+      await expect(page.locator("main")).toContainText("/a");
+      await expect(page.getByRole("link", { name: "Authors" })).toHaveCount(links);
+    }
+  } finally {
+    await node.end();
+  }
+});
+
 test("the filter of readers follows to other views, and says if a site does not name them", async ({ page }) => {
   await open(page, "view=traffic");
   await page.getByTestId("readers").click();

@@ -2,7 +2,7 @@
 //
 // A site has no stories if none of its events of the last 30 days names a time of publication or a last story. An author
 // is no such sign: many themes name the shop itself on each page. The last half hour settles this for a busy newspaper,
-// which so never pays for the 30 days.
+// and the last day for a quiet one, so neither pays for the 30 days.
 
 import { type Answer, askOnce } from "../live";
 import { type Schema, mainMeasure } from "./schema";
@@ -28,9 +28,16 @@ function countValues(answer: Answer | undefined): number {
   return answer?.rows.filter(([value]) => typeof value === "string" && value !== "").length ?? 0;
 }
 
-async function askMonth(site: string, schema: Schema, dimension: string): Promise<Answer | undefined> {
-  const month = valuesQuery(site, schema, "-30d", [dimension]);
-  return (await askOnce({ month }, TIMEOUT_MS).catch(() => undefined))?.["month"];
+/** Returns undefined if it is not known. A count by a filter reads no texts, so it costs far less than a list. */
+async function hasSign(site: string, schema: Schema, from: string, signs: string[]): Promise<boolean | undefined> {
+  const count = (dimension: string) => ({
+    ...valuesQuery(site, schema, from, []),
+    filters: [{ dimension, notIn: [""] }],
+  });
+  const counts = Object.fromEntries(signs.map((sign) => [sign, count(sign)]));
+  const answers = await askOnce(counts, TIMEOUT_MS).catch(() => undefined);
+  if (signs.some((sign) => answers?.[sign]?.rows.length)) return true;
+  return signs.every((sign) => answers?.[sign]?.facts?.complete) ? false : undefined;
 }
 
 /** Returns undefined if the kind is not known. A `known` one changes only with the site's first story. */
@@ -43,11 +50,12 @@ export async function findSiteKind(
   if (site === "*" || countValues(recent) > 0) return "stories";
   const signs = SIGNS.filter((sign) => schema.dimensions.includes(sign));
   if (known || signs.length === 0 || !recent.facts?.complete) return known;
-  for (const sign of signs) {
-    const month = await askMonth(site, schema, sign);
-    if (countValues(month) > 0) return "stories";
-    if (!month?.facts?.complete || month.rows.length === 0) return undefined;
+  for (const from of ["-24h", "-30d"]) {
+    const found = await hasSign(site, schema, from, signs);
+    if (found !== false) return found && "stories";
   }
-  const hasAuthors = schema.dimensions.includes("author") && countValues(await askMonth(site, schema, "author")) > 1;
-  return hasAuthors ? "bylines" : "plain";
+  const month = valuesQuery(site, schema, "-30d", schema.dimensions.includes("author") ? ["author"] : []);
+  const authors = (await askOnce({ month }, TIMEOUT_MS).catch(() => undefined))?.["month"];
+  if (countValues(authors) > 1) return "bylines";
+  return authors?.facts?.complete && authors.rows.length > 0 ? "plain" : undefined;
 }
