@@ -210,7 +210,7 @@ fn finding(group: &[&Refusal], has_readers: bool, total_events: usize, site: &st
         Cause::UnknownSite => Finding::problem(
             "unknown-site",
             format!("An edge does not have the site {site}, and turned away {posts}."),
-            format!("Add {site} to --sites of the edge, and restart it."),
+            format!("Add the site in Settings. Or add {site} to --sites of the edge, and restart it."),
         ),
         Cause::OtherSite(name) => Finding::new(
             Severity::problem_if(is_loss),
@@ -229,8 +229,8 @@ fn finding(group: &[&Refusal], has_readers: bool, total_events: usize, site: &st
                 "origin",
                 format!("An edge turned away {posts} from {pages}, which may not send events of {site}."),
                 format!(
-                    "If these pages are yours, add {site}={} to --sites of the edge. A site with such an entry needs one for each of its \
-                     origins, also for its own.",
+                    "If these pages are yours, add their origin to the site's other hosts in Settings. Or add {site}={} to --sites of the \
+                     edge: a site with such an entry needs one for each of its origins, also for its own.",
                     cut(allowed)
                 ),
             )

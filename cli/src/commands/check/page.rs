@@ -293,13 +293,14 @@ fn edge_findings(page: &Page, edge: &Url, reply: &EdgeReply, checked_site: &str)
         Some(("unknown_site", _)) => findings.push(Finding::problem(
             "edge-site",
             format!("The edge at {edge} does not have the site {site}."),
-            format!("Add {site} to --sites of the edge, and restart it."),
+            format!("Add the site in Settings. Or add {site} to --sites of the edge, and restart it."),
         )),
         Some(("origin", _)) => findings.push(Finding::problem(
             "edge-origin",
             format!("The edge at {edge} turns away events of {site} from {origin}."),
             format!(
-                "Add {site}={origin} to --sites of the edge. A site with such an entry needs one for each of its origins, also for its own."
+                "Add {origin} to the site's other hosts in Settings. Or add {site}={origin} to --sites of the edge: a site with such an \
+                 entry needs one for each of its origins, also for its own."
             ),
         )),
         Some((_, message)) => findings.push(Finding::problem(
