@@ -170,13 +170,15 @@ impl<'a> Cluster<'a> {
         Some((Severity::Warning, problem))
     }
 
+    /// Compares with what the nodes knew a while ago. After a quiet hour, a commit of this very second is an hour ahead of the one before it.
     pub(super) fn commits_behind(&self, limit: Duration) -> Option<Verdict> {
         let newest = self.nodes.iter().map(|node| (node.flow.newest_committed_s, node.id));
         // A node that has not heard of the cluster's first commit yet reports 0.
         let newest = newest.filter(|&(committed_s, _)| committed_s > 0);
         let (ahead_s, ahead) = newest.clone().max()?;
         let (behind_s, behind) = newest.min()?;
-        let apart = Duration::from_secs((ahead_s - behind_s).into());
+        let due_s = ahead_s.min(self.last_minute.committed_before_s);
+        let apart = Duration::from_secs(due_s.saturating_sub(behind_s).into());
         (apart > limit).then(|| {
             (
                 Severity::Warning,

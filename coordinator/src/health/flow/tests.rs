@@ -2,6 +2,7 @@
 
 use crate::health::{self, CONDITIONS, CounterChange, RecentChanges};
 use crate::metrics::OwnCounters;
+use std::time::Duration;
 use tidemark_proto::v1::Condition::{Fine, OnFire, Questionable};
 use tidemark_proto::v1::{self, Severity};
 
@@ -228,12 +229,27 @@ fn flushes_that_failed_recently_are_questionable() {
 fn a_node_that_lacks_commits_of_others_is_questionable() {
     let apart = |seconds| {
         let member = |id, newest| node(id, |_, flow| flow.newest_committed_s = newest);
-        stage(&flow(vec![member("n1", NOW_S), member("n2", NOW_S - seconds)]), "committed")
+        let recent = RecentChanges { committed_before_s: NOW_S, ..RecentChanges::default() };
+        stage_with(&flow(vec![member("n1", NOW_S), member("n2", NOW_S - seconds)]), &recent, "committed")
     };
     assert_eq!(apart(600).condition(), Fine);
     assert_eq!(apart(900).condition(), Questionable);
     assert_eq!(apart(NOW_S).condition(), Fine, "n2 has not heard of the first commit yet");
     assert!(apart(900).explanation.starts_with("n2 lacks commits"), "{}", apart(900).explanation);
+}
+
+#[test]
+fn the_first_commit_after_a_quiet_hour_has_time_to_reach_the_other_nodes() {
+    let members = |newest| {
+        let member = |id, newest| node(id, |_, flow| flow.newest_committed_s = newest);
+        vec![member("n1", newest), member("n2", NOW_S - 3_600)]
+    };
+    let is_behind = |before| {
+        let findings = health::judge_report(&flow(members(NOW_S)), &members(before), Duration::from_secs(2));
+        findings.iter().any(|finding| finding.condition == "commits-behind")
+    };
+    assert!(!is_behind(NOW_S - 3_600));
+    assert!(is_behind(NOW_S));
 }
 
 #[test]
