@@ -156,14 +156,14 @@ fn foreign_hosts(events: &[CountedEvent], site: &str) -> Vec<Finding> {
                 "site-name",
                 format!("The site is named {site}, but its pages are on {host}: {views}."),
                 format!(
-                    "Name the site after its host: data-site=\"{host}\" on the pages, and {host} in --sites of the edge."
+                    "Name the site after its host: data-site=\"{host}\" on the pages, and {host} in Settings or in --sites of the edge."
                 ),
             )
         } else {
             Finding::notice(
                 "foreign-host",
                 format!("Pages on {origin} count for {site}, under their whole address: {views}."),
-                "If they are a test or a copy, give them a site of their own in data-site, or take their origin out of --sites of the edge.",
+                "If they are a test or a copy, give them a site of their own in data-site, or take their origin out of the site's other hosts in Settings, or out of --sites of the edge.",
             )
         };
         findings.push(finding.on(urls));

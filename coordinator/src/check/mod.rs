@@ -153,7 +153,7 @@ impl Sample {
             findings.push(Finding::notice(
                 "similar-site",
                 format!("A site with a similar name has events: {}.", subject.similar_sites.join(", ")),
-                "If that is this site, check it under that name, or correct data-site and --sites of the edge.",
+                "If that is this site, check it under that name, or correct its name in data-site, and in Settings or --sites of the edge.",
             ));
         }
         if !has_readers && !subject.sees_posts {

@@ -77,7 +77,7 @@ pub(crate) fn other_region(region: &RegionName) -> ApiError {
 }
 
 pub(crate) fn origin() -> ApiError {
-    let message = "pages of this origin may not send events of this site: add SITE=ORIGIN to --sites";
+    let message = "pages of this origin may not send events of this site: add it to the site's other hosts in Settings, or SITE=ORIGIN to --sites";
     ApiError { cause: Some(Cause::OriginNotAllowed), ..RefusalReason::ORIGIN.refuse(message) }
 }
 
