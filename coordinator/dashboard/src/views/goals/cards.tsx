@@ -226,7 +226,7 @@ export function VisitsCard(props: Props & { card: CardName }) {
           onChoose={chooser(card, navigate)}
         />
       }
-      largest={answers[`${name}.largest`]}
+      unconverted={answers[`${name}.unconverted`]}
       {...withRates(props, name, (answers) =>
         isOfBuyers
           ? goalRows(answers, name, dimension).map((row) => ({ ...row, rate: null }))

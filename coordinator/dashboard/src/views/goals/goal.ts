@@ -27,10 +27,12 @@ export const STAND_IN = "devices";
 const FIRST_STORIES = 20;
 /** Rows of any other table that have a rate until then. Their visitors cost far more than all conversions. */
 const FIRST_RATES = 10;
-/** Sources with the most visitors, which have a row also without a conversion. */
+/** Sources with the most views, which have a row also without a conversion. */
 const LARGEST = 6;
 const OF_CONVERSION = /^(visit_story|recent_story|visit_entry\.|more\.|(currency|link_url|kind)$)/;
 const FUNNEL_MS = 10_000;
+/** With an interval of its own, this query comes and goes without a new start of the others. */
+const UNCONVERTED_MS = 2_000;
 export const STEP = "goal.step";
 
 export interface Question {
@@ -47,9 +49,12 @@ export interface Question {
   hasAllStories: boolean;
   /** Names of the other tables that are opened or sorted. */
   opened: string[];
+  /** Those of the largest sources that have no conversion. */
+  unconverted: string[];
 }
 
-export function goalQueries({ scope, id, credit, cards, desks, steps, hasAllStories, opened }: Question): Queries {
+export function goalQueries(question: Question): Queries {
+  const { scope, id, credit, cards, desks, steps, hasAllStories, opened } = question;
   const { range, schema } = scope;
   const counts = { ...conversionsQuery(scope, credit, id), measures: [CONVERSIONS, CONVERTING] };
   const totals = schema.measures.has("visitors")
@@ -83,8 +88,7 @@ export function goalQueries({ scope, id, credit, cards, desks, steps, hasAllStor
     queries[name] = { ...query, measures: counts.measures };
     queries[`${name}.rates`] = opened.includes(name) ? query : { ...query, limit: FIRST_RATES };
   }
-  const largest = tables["origin"] && schema.measures.has("visitors") && largestQuery(tables["origin"]);
-  if (largest) queries["origin.largest"] = largest;
+  if (tables["origin"]) Object.assign(queries, largestQueries(tables["origin"], question));
   if (steps.length > 0)
     queries[funnelName(steps)] = {
       ...counts,
@@ -118,11 +122,22 @@ export function isAddedUp(range: Range): boolean {
   return range.granularity !== "1d";
 }
 
-/** Returns the query for the largest values of a card among all visitors, unless a filter describes conversions only. */
-function largestQuery(table: Query): Query | undefined {
+/**
+ * Returns the queries for the largest sources, unless a filter describes conversions only. Totals have their views, but
+ * their visitors take a pass over all events. So only those without a conversion get that.
+ */
+function largestQueries(table: Query, { scope, cards, unconverted }: Question): Queries {
   const filters = (table.filters ?? []).filter(({ dimension }) => !dimension.startsWith("goal."));
-  if (filters.some(({ dimension }) => OF_CONVERSION.test(dimension))) return undefined;
-  return { ...table, filters, measures: ["visitors"], limit: LARGEST, isOptional: true };
+  const hasMeasures = ["views", "visitors"].every((name) => scope.schema.measures.has(name));
+  if (!hasMeasures || filters.some(({ dimension }) => OF_CONVERSION.test(dimension))) return {};
+  const largest = { ...table, filters, measures: ["views"], limit: LARGEST, isOptional: true };
+  const visitors = { ...largest, measures: ["visitors"], everyMs: UNCONVERTED_MS, isLate: true };
+  return {
+    "origin.largest": largest,
+    ...(unconverted.length > 0 && {
+      "origin.unconverted": withFilters(visitors, { dimension: cards["origin"] ?? "", in: unconverted }),
+    }),
+  };
 }
 
 /** Returns the name of a funnel's query. It changes with the steps, so that an edit gets a new answer. */

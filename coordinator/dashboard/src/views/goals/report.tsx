@@ -2,7 +2,7 @@
 //
 // Owns: the open queries, and the layout. Does not own: their content (goal.ts), the cards (cards.tsx).
 
-import { useMemo, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { entries, figure } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
 import { everyStep, seriesOf } from "../../answers/series";
@@ -25,7 +25,7 @@ import { DesksCard, StoriesCard, VisitsCard, chosenDimensions } from "./cards";
 import { CONVERSIONS, CONVERTING, RATE, REVENUE, ignoredFilters } from "../../queries/goals";
 import { type Goal, type Question, funnelName, goalQueries, isAddedUp } from "./goal";
 import { formatAmount, formatMoney, readCurrency } from "../../answers/money";
-import { listedRows, summed } from "./rows";
+import { listedRows, summed, unconvertedValues } from "./rows";
 import { Funnel } from "./funnel";
 import { Reason } from "../../parts/usual/reason";
 
@@ -43,12 +43,16 @@ export function GoalReport({ id, goal, ...props }: Props) {
   const scope = useScope({ ...address, audience: "people", measure: "" }, schema);
   const [hasAllStories, setAllStories] = useState(false);
   const [opened, setOpened] = useState<string[]>([]);
+  const [unconverted, setUnconverted] = useState<string[]>([]);
   const steps = goal?.steps ?? [];
-  const asked = { scope, id, steps, hasAllStories, opened, ...chosenDimensions(scope) };
+  const asked = { scope, id, steps, hasAllStories, opened, unconverted, ...chosenDimensions(scope) };
   const everyMs = scope.range.granularity === "1d" ? DAYS_MS : undefined;
   const screen = useScreen(props, asked, goalQueries(asked), { subject: id, everyMs });
-  if (!goal) return null;
   const { answers, settings: question } = screen;
+  // In a fixed order, so that the request stays when two sources swap places.
+  const found = unconvertedValues(answers, "origin", question.cards["origin"] ?? "").sort();
+  useEffect(() => setUnconverted(found), [JSON.stringify(found)]);
+  if (!goal) return null;
   const unused = ignoredFilters(scope, asked.credit);
   // A pattern may ask for parameters that its pages lose.
   const hints = "url" in goal && goal.url.includes("?") ? answers["totals"]?.facts?.hints : undefined;
@@ -76,7 +80,7 @@ export function GoalReport({ id, goal, ...props }: Props) {
           <p class="panel muted" data-testid="no-conversions">
             No conversions {during(question.scope.range)}.
           </p>
-          {figure(answers["origin.largest"], "visitors") ? <VisitsCard card="origin" {...cards} /> : null}
+          {found.length > 0 && <VisitsCard card="origin" {...cards} />}
         </>
       ) : (
         <div class="goal-cards">

@@ -73,20 +73,22 @@ export function goalRows(answers: Answers, name: string, column: string, beside:
   return [...rows, { ...total, remainder: isPartial ? "Not known" : OTHERS, conversions, revenue }];
 }
 
-/** Returns rows for the largest values that have no conversion. Only a whole table proves that. */
-export function unconvertedRows(answers: Answers, name: string, column: string): GoalRow[] {
+/** Returns those of the largest values that have no conversion. Only a whole table proves that. */
+export function unconvertedValues(answers: Answers, name: string, column: string): string[] {
   if (!ifComplete(answers[name]) || answers[name]?.facts?.truncated) return [];
   const listed = new Set([OTHER, ...listedRows(answers, name, column).map(({ value }) => value)]);
   return entries(ifComplete(answers[`${name}.largest`]))
-    .filter((row) => row["visitors"] && !listed.has(text(row, column)))
-    .map((row) => ({
-      ...summed([]),
-      value: text(row, column),
-      converting: 0,
-      reached: number(row["visitors"]),
-      rate: 0,
-      isUnconverted: true,
-    }));
+    .filter((row) => row["views"] && !listed.has(text(row, column)))
+    .map((row) => text(row, column));
+}
+
+/** Returns rows for these values. Their visitors follow a moment later. */
+export function unconvertedRows(answers: Answers, name: string, column: string): GoalRow[] {
+  const counted = entries(ifComplete(answers[`${name}.unconverted`]));
+  return unconvertedValues(answers, name, column).map((value) => {
+    const reached = number(counted.find((row) => text(row, column) === value)?.["visitors"]);
+    return { ...summed([]), value, converting: 0, reached, rate: reached ? 0 : null, isUnconverted: true };
+  });
 }
 
 /** Returns the rows of the credited pages, and names the conversions without one. */

@@ -44,8 +44,8 @@ interface Props {
   title: string;
   tabs: ComponentChildren;
   answer: Answer | undefined;
-  /** Source of the rows without a conversion. */
-  largest?: Answer | undefined;
+  /** Visitors of the rows without a conversion. */
+  unconverted?: Answer | undefined;
   rows: GoalRow[];
   /** Set if `rows` are only the first ones. */
   all?: { count: number | undefined; load: () => Promise<GoalRow[]> } | undefined;
@@ -65,7 +65,7 @@ export function GoalTable({
   title,
   tabs,
   answer,
-  largest,
+  unconverted,
   rows,
   all,
   onAll,
@@ -159,7 +159,7 @@ export function GoalTable({
               {hasRates && (
                 <td class="roomy">
                   <Estimated
-                    answer={row.isUnconverted ? largest : answer}
+                    answer={row.isUnconverted ? unconverted : answer}
                     measure={row.isUnconverted ? "visitors" : REACHED}
                     value={row.reached}
                   />
