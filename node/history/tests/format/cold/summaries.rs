@@ -62,6 +62,8 @@ async fn assert_answers(cold: &ColdWorld) {
         ("url", "url=/hot,/page/3", "visitors bytes load_ms.p95"),
         ("url site kind", "url=/page/3,/page/4", "views"),
         ("url", "country=country2", "views"),
+        ("country", "url!=/hot,/nowhere", "views visitors"),
+        ("url", "url!=/hot,/page/3 country=country2", "views bytes"),
     ] {
         cold.assert_answer(&question(cold, group, filter, measures)).await;
     }
@@ -184,6 +186,7 @@ async fn filters_and_rows_find_their_texts_in_each_part() {
         ("url", "country=c1022,c1023,c2099,nowhere"),
         ("country", "url=/2099"),
         ("country", "url=/2099 country!=c2099"),
+        ("url", "url!=/0000,/1023,/2099 country=c0000,c0511,c1049"),
         ("url country", ""),
     ] {
         cold.assert_answer(&question(&cold, group, filter, "count() visitors bytes")).await;

@@ -50,9 +50,9 @@ impl SiteScan<'_, '_> {
         }
         let mut passing = Passing::all(place);
         let mut scanned = passing.len;
-        for condition in &conditions {
+        for (at, condition) in conditions.iter().enumerate() {
             passing = self.filter(passing, condition, slice, place)?;
-            if matches!(condition, Condition::Keys(URL, _)) && place.is_packed {
+            if at == 0 && matches!(condition, Condition::Keys(URL, _)) && place.is_packed {
                 scanned = passing.len;
             }
         }

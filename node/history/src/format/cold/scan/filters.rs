@@ -190,6 +190,13 @@ impl SiteScan<'_, '_> {
             }
             conditions.push(Condition::Keys(field, keys));
         }
+        // A condition that leaves most pages saves the others little. If it comes last, requests without it share their results.
+        if let Some(urls @ Condition::Keys(URL, _)) = conditions.first() {
+            let (wanted, count) = urls.share(slice);
+            if 2 * (count - wanted) < wanted {
+                conditions.rotate_left(1);
+            }
+        }
         conditions.extend(plan.hidden_in(slice).cloned().map(Condition::Without));
         Ok(Some(conditions))
     }
@@ -336,9 +343,9 @@ impl SiteScan<'_, '_> {
     fn events_of_urls(&mut self, urls: &[u32], place: &EventsPlace) -> Result<Bitmap, SegmentError> {
         let ends = self.section.url_ends(place)?;
         let mut events = Bitmap::empty(place.events.range.len());
-        for &url in urls {
-            let start = url.checked_sub(1).map_or(0, |before| ends[before as usize]);
-            events.insert(start as usize..ends[url as usize] as usize);
+        for adjacent in urls.chunk_by(|url, next| url + 1 == *next) {
+            let start = adjacent[0].checked_sub(1).map_or(0, |before| ends[before as usize]);
+            events.insert(start as usize..ends[adjacent[adjacent.len() - 1] as usize] as usize);
         }
         Ok(events)
     }

@@ -223,6 +223,9 @@ impl SiteScan<'_, '_> {
         match (filter.pages, filter.predicates) {
             _ if self.uses_summary(filter.field) => None,
             (Some(pages), _) => (pages.len() <= most).then(|| (pages.to_vec(), false)),
+            (_, [Predicate::NotIn(urls)]) if filter.field == URL => {
+                (urls.len() <= most).then(|| (urls.iter().flat_map(|url| pages_of(url)).collect(), true))
+            }
             _ if filter.field == URL => {
                 let urls = self.plan.listed_pages().filter(|urls| urls.len() <= most)?;
                 Some((urls.into_iter().flat_map(pages_of).collect(), false))
