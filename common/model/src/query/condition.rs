@@ -26,7 +26,7 @@ pub enum ConditionError {
 }
 
 /// Returns the filter for `dimension=value,value`.
-pub fn one_of(dimension: &str, values: impl IntoIterator<Item = impl Into<String>>) -> v1::Filter {
+pub fn filter_by(dimension: &str, values: impl IntoIterator<Item = impl Into<String>>) -> v1::Filter {
     let values = values.into_iter().map(Into::into).collect();
     v1::Filter { dimension: dimension.to_owned(), r#in: values, ..v1::Filter::default() }
 }

@@ -24,7 +24,7 @@ pub mod regroup;
 pub mod revenue;
 pub mod selection;
 
-use super::condition::one_of;
+use super::condition::filter_by;
 use super::derived::Formula;
 use super::{DEFAULT_LIMIT, MAX_PART_LIMIT, QueryError, split_ratio, split_statistic};
 use crate::data::excerpt::quoted;

@@ -22,7 +22,7 @@ use super::{BUCKET, EarlierWeeks, MIN_WEEKS, Part, Verdict, elapsed, with_range}
 use crate::data::cardinality::OTHER;
 use crate::data::time::{EventTime, Granularity};
 use crate::data::web::visits::VISIT_ENTRY;
-use crate::query::condition::one_of;
+use crate::query::condition::filter_by;
 use crate::query::stories::goal::has_goal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -248,7 +248,7 @@ impl<'a> Unusual<'a> {
                 let mut query = self.total.clone();
                 query
                     .filters
-                    .extend([one_of(first.field, [&first.value]), one_of(page.field, [&page.value])]);
+                    .extend([filter_by(first.field, [&first.value]), filter_by(page.field, [&page.value])]);
                 self.with_weeks(query)
             }
             _ => Vec::new(),

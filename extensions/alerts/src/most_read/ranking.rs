@@ -19,7 +19,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::query::MAX_LIMIT;
-use tidemark_model::query::condition::one_of;
+use tidemark_model::query::condition::filter_by;
 use tidemark_proto::v1;
 
 /// Pages that are read beyond the limit, in place of those that are left out.
@@ -114,7 +114,7 @@ async fn confirmed_headlines(
     }
     let query = v1::Query {
         group_by: ["url", HEADLINE, TITLE].map(str::to_owned).to_vec(),
-        filters: vec![one_of("url", urls), has_value(TITLE)],
+        filters: vec![filter_by("url", urls), has_value(TITLE)],
         limit: MAX_LIMIT as u32,
         ..range.clone()
     };

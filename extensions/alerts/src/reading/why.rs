@@ -11,7 +11,7 @@ use std::time::Duration;
 use tidemark_coordinator::{AnswerError, CoordinatorApi, isolated};
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::condition::one_of;
+use tidemark_model::query::condition::filter_by;
 use tidemark_model::usual::WHY;
 use tidemark_proto::v1;
 use tokio::time::timeout;
@@ -66,7 +66,7 @@ async fn for_incident(api: &CoordinatorApi, site: &str, incident: &Incident) -> 
         whole.site.clone_from(&incident.subject);
         return choose(incident, for_total(api, &whole).await, None);
     }
-    let filters = vec![one_of(&incident.dimension, [&incident.subject])];
+    let filters = vec![filter_by(&incident.dimension, [&incident.subject])];
     let subject = v1::Query { filters, ..whole.clone() };
     let (own, of_site) = join(for_total(api, &subject), for_total(api, &whole)).await;
     choose(incident, own, of_site)

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::visits::{VISIT_ENTRY, VISIT_STORY};
-use tidemark_model::query::condition::one_of;
+use tidemark_model::query::condition::filter_by;
 use tidemark_model::usual::USUAL;
 use tidemark_proto::v1;
 
@@ -61,7 +61,7 @@ impl GoalSummary {
         let Some(goal) = goals.first() else { return Ok(None) };
         let query = v1::Query {
             measures: vec![CONVERSIONS.to_owned()],
-            filters: vec![one_of("goal.id", [&goal.id])],
+            filters: vec![filter_by("goal.id", [&goal.id])],
             ..period.clone()
         };
         let rows = ask_versus(api, &query, "").await?;

@@ -17,7 +17,7 @@ use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::visits::VISIT_SOURCE;
 use tidemark_model::query::MAX_LIMIT;
-use tidemark_model::query::condition::one_of;
+use tidemark_model::query::condition::filter_by;
 use tidemark_model::usual::{Part, STORY_COLUMNS, USUAL, Verdict};
 use tidemark_proto::v1;
 
@@ -156,7 +156,7 @@ impl Summary {
         }
         let field = group(&self.site);
         let mut list = views_by(totals, field, MAX_LIMIT as u32);
-        list.filters.push(one_of(field, self.top.iter().map(|entry| &entry.views.name)));
+        list.filters.push(filter_by(field, self.top.iter().map(|entry| &entry.views.name)));
         let usual = ask_versus(api, &list, USUAL).await?;
         let last_week = ask_versus(api, &list, "week").await?;
         // As one time step, the period stands beside earlier weeks for stories as well.

@@ -6,7 +6,7 @@
 //! If all views of a page are in [agreement](super::agreement), their dimension can stand for the fact.
 
 use super::fields::FactField;
-use super::{URL, field_names, one_of, position};
+use super::{URL, field_names, filter_by, position};
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::pages::Fact;
 use crate::query::{MAX_FILTER_VALUES, Query};
@@ -61,7 +61,7 @@ impl<'a> Bylines<'a> {
         if values + corrected.len() > MAX_FILTER_VALUES {
             return vec![by_facts];
         }
-        by_facts.filters.push(one_of(URL, &corrected));
+        by_facts.filters.push(filter_by(URL, &corrected));
         let not_in = Vec::from_iter(corrected);
         by_views.filters.push(v1::Filter { dimension: URL.to_owned(), not_in, ..v1::Filter::default() });
         vec![by_facts, by_views]

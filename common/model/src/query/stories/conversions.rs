@@ -7,7 +7,7 @@ use super::goal::{GoalMeasure, GoalQuery};
 use super::reach::Reach;
 use super::revenue::{AMOUNTS, NetRevenue};
 use super::{
-    first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, page_pattern, position,
+    filter_by, first_group, has_zero, include, integer, is_nonzero, order_and_limit, page_pattern, position,
     rename_measure, with_all_rows,
 };
 use crate::data::schema::Schema;
@@ -174,7 +174,7 @@ impl Column {
 /// Returns the filters for a goal's events.
 pub(super) fn goal_filters(goal: &v1::Goal, schema: &Schema) -> Vec<v1::Filter> {
     if goal.url.is_empty() {
-        return vec![one_of(kind_filter_name(schema), [&goal.kind])];
+        return vec![filter_by(kind_filter_name(schema), [&goal.kind])];
     }
     page_pattern::filters(&goal.url)
 }
@@ -211,7 +211,7 @@ mod tests {
     fn a_rate_needs_all_visitors_and_the_same_ones_on_both_sides() {
         let schema = Schema::default();
         let query = v1::Query {
-            filters: vec![one_of("goal", ["Paid"])],
+            filters: vec![filter_by("goal", ["Paid"])],
             measures: vec!["conversion_rate".to_owned()],
             ..v1::Query::default()
         };

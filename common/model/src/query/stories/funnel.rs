@@ -13,7 +13,7 @@
 use super::fields::FactField;
 use super::goal::{GoalQuery, is_goal_filter};
 use super::reach::{is_of_conversion, page_field};
-use super::{first_group, one_of, page_pattern, row_limit, text};
+use super::{filter_by, first_group, page_pattern, row_limit, text};
 use crate::data::digits::thousands;
 use crate::data::excerpt::quoted;
 use crate::data::frames::measure::MeasureColumn;
@@ -130,7 +130,7 @@ impl StepEvents {
         let mut all = Vec::new();
         for step in steps {
             let kind = if step.url.is_empty() { &step.kind } else { "view" };
-            let mut filters = vec![one_of(kind_filter_name(schema), [kind])];
+            let mut filters = vec![filter_by(kind_filter_name(schema), [kind])];
             if !step.url.is_empty() {
                 filters.extend(page_pattern::filters(&step.url));
             }
@@ -161,7 +161,7 @@ impl StepEvents {
         let Some(page) = self.page_with_facts() else { return };
         let filters = &mut self.0.filters;
         filters.retain(|filter| FactField::parse(&filter.dimension).is_none_or(|field| field.page != page));
-        let mut listed = one_of(page, pages.rows.iter().map(|row| text(row, 0)));
+        let mut listed = filter_by(page, pages.rows.iter().map(|row| text(row, 0)));
         listed.r#in.sort_unstable();
         // An empty list is no valid condition, but every text begins with the empty one.
         listed.not_prefix = pages.rows.is_empty().then(String::new);

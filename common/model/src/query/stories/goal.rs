@@ -6,7 +6,7 @@
 //! Short names give way to those of the schema. Names that begin with `goal.` are always free.
 
 use super::funnel::{self, is_funnel};
-use super::{one_of, order_position, rename_measure};
+use super::{filter_by, order_position, rename_measure};
 use crate::data::excerpt::quoted;
 use crate::data::schema::Schema;
 use crate::query::{Predicate, QueryError, kind_filter_name, limits, split_ratio};
@@ -162,7 +162,7 @@ impl GoalQuery {
     /// Returns a query without a goal that is valid if this one is. Its lists have the same positions.
     pub fn stand_in(&self, schema: &Schema) -> v1::Query {
         let mut plain = self.wire.clone();
-        plain.filters[self.filter] = one_of(kind_filter_name(schema), [GOAL]);
+        plain.filters[self.filter] = filter_by(kind_filter_name(schema), [GOAL]);
         if is_funnel(&plain) {
             let measures = vec![GoalMeasure::Converting.stand_in(GOAL)];
             return v1::Query { measures, group_by: Vec::new(), order_by: String::new(), ..plain };
@@ -298,7 +298,7 @@ mod tests {
         assert_eq!(events.measures, ["count()", "conversions"]);
         assert_eq!(
             events.filters,
-            [one_of(kind_filter_name(&schema), ["subscribe"]), one_of("goal", ["Header"])]
+            [filter_by(kind_filter_name(&schema), ["subscribe"]), filter_by("goal", ["Header"])]
         );
     }
 

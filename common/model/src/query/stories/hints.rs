@@ -170,7 +170,7 @@ mod tests {
             let query = v1::Query {
                 group_by: columns[..1].to_vec(),
                 measures: columns[1..].to_vec(),
-                filters: vec![super::super::one_of("goal", ["Sales"])],
+                filters: vec![super::super::filter_by("goal", ["Sales"])],
                 ..v1::Query::default()
             };
             let values =
@@ -199,7 +199,7 @@ mod tests {
                 facts: Some(v1::Facts { complete: true, from_memory: 3, ..v1::Facts::default() }),
             };
             assert_eq!(sender_hint(&query, &Schema::default(), &answer), hint, "{answer:?}");
-            query.filters.push(super::super::one_of("url", ["/"]));
+            query.filters.push(super::super::filter_by("url", ["/"]));
             assert_ne!(sender_hint(&query, &Schema::default(), &answer), Some(NEEDS_EDGE));
         }
     }

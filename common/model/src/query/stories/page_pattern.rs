@@ -5,7 +5,7 @@
 //!
 //! Each sender chooses the parameters that URLs keep. So only the data can tell if a pattern may ask for one.
 
-use super::{URL, one_of};
+use super::{URL, filter_by};
 use crate::data::excerpt::quoted;
 use crate::data::time::EventTime;
 use tidemark_proto::v1;
@@ -15,7 +15,7 @@ const MAX_PARAMETERS: usize = 8;
 
 /// Returns the filters for a pattern. Its stars separate the start of a URL, texts within it, and its end.
 pub(super) fn filters(pattern: &str) -> Vec<v1::Filter> {
-    let Some((start, rest)) = pattern.split_once('*') else { return vec![one_of(URL, [pattern])] };
+    let Some((start, rest)) = pattern.split_once('*') else { return vec![filter_by(URL, [pattern])] };
     let (within, end) = rest.rsplit_once('*').unwrap_or(("", rest));
     let url = v1::Filter { dimension: URL.to_owned(), ..v1::Filter::default() };
     let mut filters = vec![v1::Filter { prefix: Some(start.to_owned()), ..url.clone() }];

@@ -10,7 +10,7 @@ use super::codes::{CodeField, is_code};
 use super::fields::{FactField, PAGE_FIELDS};
 use super::goal::{CURRENCY_FIELDS, GoalMeasure, GoalQuery};
 use super::labels::as_label;
-use super::{URL, field_names, first_group, integer, one_of, position, row_limit, text, with_all_rows};
+use super::{URL, field_names, filter_by, first_group, integer, position, row_limit, text, with_all_rows};
 use crate::data::frames::cardinality::OTHER;
 use crate::data::schema::{Aggregate, LINK_URL, Schema};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
@@ -179,7 +179,7 @@ impl Reach {
 
 /// Returns the filter for some rows, with at most `most` values. Nodes of 0.5.0 find a code only in the listed spellings.
 fn listing(name: &str, values: BTreeSet<&str>, most: usize) -> v1::Filter {
-    let mut filter = one_of(name, values.iter().copied());
+    let mut filter = filter_by(name, values.iter().copied());
     if CodeField::parse(name).is_some() {
         filter.r#in.extend(values.into_iter().filter(|value| is_code(value)).map(str::to_ascii_lowercase));
         filter.r#in.truncate(most);

@@ -7,7 +7,7 @@
 
 use super::conversions::goal_filters;
 use super::{
-    first_group, has_zero, include, integer, is_nonzero, one_of, order_and_limit, row_limit, text,
+    filter_by, first_group, has_zero, include, integer, is_nonzero, order_and_limit, row_limit, text,
     with_all_rows,
 };
 use crate::data::blocks::order::IdRule;
@@ -65,12 +65,15 @@ impl NetRevenue {
         // A goal's page may have refunds, which `revenue_cents` must not add.
         let Some(mut net) = Self::new(events, AMOUNTS) else { return Self::for_query(events, schema) };
         let dimension = kind_filter_name(schema);
-        let unnamed = [filters.clone(), vec![one_of(dimension, KINDS.iter())]].concat();
+        let unnamed = [filters.clone(), vec![filter_by(dimension, KINDS.iter())]].concat();
         net.unnamed_refunds = Some(with_all_rows(net.amounts(unnamed)));
         if goal.url.is_empty() {
-            let late = [filters.clone(), vec![one_of(dimension, [amount_kind(&goal.kind)])]].concat();
+            let late = [filters.clone(), vec![filter_by(dimension, [amount_kind(&goal.kind)])]].concat();
             net.late_amounts = Some(with_all_rows(net.amounts(late)));
-            net.subtract(filters, one_of(dimension, PREFIXES.map(|prefix| format!("{prefix}{}", goal.kind))));
+            net.subtract(
+                filters,
+                filter_by(dimension, PREFIXES.map(|prefix| format!("{prefix}{}", goal.kind))),
+            );
         } else {
             net.subtract_included(schema);
             // The sum of the page has both the first amount of a corrected order and the new one.
@@ -98,7 +101,7 @@ impl NetRevenue {
     /// Subtracts the refunds that the query's own filters select.
     fn subtract_included(&mut self, schema: &Schema) {
         let dimension = kind_filter_name(schema).to_owned();
-        self.subtract(self.asked.filters.clone(), one_of(&dimension, KINDS.iter()));
+        self.subtract(self.asked.filters.clone(), filter_by(&dimension, KINDS.iter()));
         for prefix in PREFIXES {
             let kinds = v1::Filter {
                 dimension: dimension.clone(),
@@ -279,7 +282,7 @@ pub fn sales_queries(query: &Query, goal: &v1::Goal, schema: &Schema) -> [v1::Qu
 
 fn sales_filters(goal: &v1::Goal, schema: &Schema) -> Vec<v1::Filter> {
     if goal.url.is_empty() && !is_refund(&goal.kind) {
-        return vec![one_of(kind_filter_name(schema), [goal.kind.clone(), amount_kind(&goal.kind)])];
+        return vec![filter_by(kind_filter_name(schema), [goal.kind.clone(), amount_kind(&goal.kind)])];
     }
     let mut filters = goal_filters(goal, schema);
     let kinds = v1::Filter { dimension: kind_filter_name(schema).to_owned(), ..v1::Filter::default() };

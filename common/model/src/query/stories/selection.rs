@@ -6,7 +6,7 @@
 //! Without the list, nodes send every page with all its steps, groups and sketches, and the coordinator drops most of them.
 
 use super::fields::{FactCondition, FactField, KnownPages, WantedPages, plain_filters};
-use super::{SITE, one_of, with_all_rows};
+use super::{SITE, filter_by, with_all_rows};
 use crate::data::frames::cardinality::OTHER;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::partial::Partial;
@@ -99,7 +99,7 @@ impl Selection {
             // A list cannot be empty.
             v1::Filter { dimension: SITE.to_owned(), not_in: vec![self.site], ..v1::Filter::default() }
         } else {
-            one_of(self.page, self.candidates)
+            filter_by(self.page, self.candidates)
         });
     }
 }

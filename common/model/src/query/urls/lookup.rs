@@ -13,7 +13,7 @@ use super::{NO_SITE, UrlPredicate, holds_urls, loses_parameters};
 use crate::data::calendar::Calendar;
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::data::web::canonical::{self, KeepParams};
-use crate::query::condition::one_of;
+use crate::query::condition::filter_by;
 use crate::query::{Field, MAX_LIMIT, Predicate, SiteSelection};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
@@ -40,7 +40,7 @@ impl StoredUrls {
 
     /// Encodes the URLs, with a filter for each field.
     pub fn to_wire(&self) -> Vec<v1::Filter> {
-        self.0.iter().map(|(field, urls)| one_of(field, urls)).collect()
+        self.0.iter().map(|(field, urls)| filter_by(field, urls)).collect()
     }
 
     pub(super) fn contains(&self, field: &Field, url: &str) -> bool {
@@ -111,7 +111,7 @@ impl UrlLookup {
 
     /// Returns the query for the remaining URLs in a [readable range](Self::readable_range), and the value for its [`stored_urls`](crate::query::Query::stored_urls).
     pub fn query(&self, (from, to): (EventTime, EventTime)) -> (v1::Query, StoredUrls) {
-        let filter = one_of(self.field.name(), self.pending.keys());
+        let filter = filter_by(self.field.name(), self.pending.keys());
         (self.rows_query((from, to), filter.clone()), StoredUrls::from_wire(vec![filter]))
     }
 

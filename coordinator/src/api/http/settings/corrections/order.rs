@@ -18,7 +18,7 @@ use tidemark_model::data::refund::{is_amount, is_refund};
 use tidemark_model::data::schema::REVENUE;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::owner::correction::hide_event;
-use tidemark_model::query::condition::one_of;
+use tidemark_model::query::condition::filter_by;
 use tidemark_model::query::{KIND, MAX_LIMIT, kind_filter_name};
 use tidemark_proto::v1::{self, Cause, value::Kind};
 use tidemark_server::access::Caller;
@@ -69,7 +69,7 @@ pub(super) async fn hide(
     let mut hidden = vec![hide_event(site, &event, &app.schema)];
     let is_equal = |other: &v1::StoredEvent| events.select(other).as_ref() == hidden.first();
     let orders =
-        events.search(bucket.time()..bucket.end(), vec![one_of(KIND, [kind.as_str()])], is_equal).await?;
+        events.search(bucket.time()..bucket.end(), vec![filter_by(KIND, [kind.as_str()])], is_equal).await?;
 
     let amounts = events.later_amounts(&orders, &kind, time).await?;
     for selection in amounts.iter().filter_map(|amount| events.select(amount)) {
@@ -118,7 +118,7 @@ impl SiteEvents<'_> {
             return Ok(Vec::new());
         }
         let mut amounts = self
-            .search(times, vec![one_of(KIND, kinds)], |stored| {
+            .search(times, vec![filter_by(KIND, kinds)], |stored| {
                 all_keys.iter().any(|keys| keys.includes(stored))
             })
             .await?;
@@ -169,7 +169,7 @@ impl SiteEvents<'_> {
         kinds: Vec<String>,
         hidden: Vec<v1::HiddenEvents>,
     ) -> Result<u64, ApiError> {
-        let filters = vec![one_of(kind_filter_name(&self.app.schema), kinds)];
+        let filters = vec![filter_by(kind_filter_name(&self.app.schema), kinds)];
         let query = in_period(self.site, times, v1::Query { filters, ..counting() });
         let job = self.app.queries.admit_for(&Reader::new(self.site, self.caller))?;
         Ok(answer_hiding(self.app, &job, &query, hidden).await?.rows.first().map_or(0, count))
@@ -189,7 +189,7 @@ impl SiteEvents<'_> {
             let query = v1::Query {
                 measures: vec![format!("sum({REVENUE})")],
                 group_by: Vec::from_iter(app.schema.dimension_index(CURRENCY).map(|_| CURRENCY.to_owned())),
-                filters: vec![one_of(kind_filter_name(&app.schema), [kind])],
+                filters: vec![filter_by(kind_filter_name(&app.schema), [kind])],
                 limit: MAX_LIMIT as u32,
                 ..v1::Query::default()
             };
