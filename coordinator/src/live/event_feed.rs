@@ -99,7 +99,7 @@ impl EventFeed {
     ) -> Self {
         let now = Instant::now();
         Self {
-            sent_memory: changes.seat.job.empty_lease(),
+            sent_memory: changes.resources.job.empty_lease(),
             caught_up_at: queries.now(),
             queries,
             peers,
@@ -143,8 +143,9 @@ impl EventFeed {
             if !is_empty || self.is_first || self.replied.elapsed() >= HEARTBEAT {
                 (self.is_first, self.replied) = (false, Instant::now());
                 reply.events.reverse();
-                retry_while_busy(|| ready(self.changes.seat.buffer.grow_to(reply.encoded_len()))).await?;
-                return Ok(self.changes.seat.job.hold(reply, lease));
+                retry_while_busy(|| ready(self.changes.resources.buffer.grow_to(reply.encoded_len())))
+                    .await?;
+                return Ok(self.changes.resources.job.hold(reply, lease));
             }
         }
     }
@@ -210,7 +211,7 @@ impl EventFeed {
         let searched_at = self.queries.now();
         self.places.clear();
         self.readers = self.current_readers();
-        let job = self.changes.seat.job.sibling();
+        let job = self.changes.resources.job.sibling();
         let mut all_replied =
             self.call(&Arc::new(job.empty_lease())).await.into_iter().all(|(_, reply)| reply.is_ok());
         match self.queries.look_up_urls(&job, &self.checked.search, Deadline::after(LOOKUP_TIMEOUT)).await {
@@ -254,7 +255,7 @@ impl EventFeed {
 
     /// Returns the events that arrived since the last call.
     async fn arrivals(&mut self) -> Held<v1::EventsReply> {
-        let job = self.changes.seat.job.sibling();
+        let job = self.changes.resources.job.sibling();
         let received = Arc::new(job.empty_lease());
         let mut newest = NewestEvents::new(self.checked.search.limit);
         let mut left_out = 0;

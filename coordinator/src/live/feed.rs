@@ -3,12 +3,12 @@
 //! Owns: the answers that the subscriber has, and their difference to the newest ones.
 //! Does not own: the newest answers (`live::upstream`), the form of events (`answer_json`), the streams (`grpc`, `http::watch`).
 
-use super::board::Board;
 use super::card::CardState;
 use super::error::SubscriptionError;
+use super::latest_cards::LatestCards;
 use super::upstream::Upstream;
 use super::version::{AnswerVersion, JSON_FACTOR};
-use super::{Seat, retry_while_busy};
+use super::{SubscriptionResources, retry_while_busy};
 use crate::admission::{Held, Job, Lease, MemoryError};
 use crate::output::answer_json::{answer_event, change_event};
 use crate::query::AnswerError;
@@ -138,12 +138,17 @@ pub(super) struct Slot {
     /// Token of the last answer that the subscriber received over an earlier connection.
     resume_token: String,
     updated_at: Instant,
-    seat: Seat,
+    resources: SubscriptionResources,
 }
 
 impl Slot {
-    pub(super) fn new(position: usize, card: usize, resume_token: String, seat: Seat) -> Self {
-        Self { position, card, current: None, resume_token, updated_at: Instant::now(), seat }
+    pub(super) fn new(
+        position: usize,
+        card: usize,
+        resume_token: String,
+        resources: SubscriptionResources,
+    ) -> Self {
+        Self { position, card, current: None, resume_token, updated_at: Instant::now(), resources }
     }
 
     fn heartbeat_at(&self) -> Option<Instant> {
@@ -184,7 +189,7 @@ impl Slot {
         }
         let encoding = retry_while_busy(move || {
             let update = update.clone();
-            self.seat.job.compute(update.input_bytes(), move |job| update.to_event(job))
+            self.resources.job.compute(update.input_bytes(), move |job| update.to_event(job))
         });
         encoding.await
     }
@@ -197,8 +202,10 @@ impl Slot {
         let subscription = self.position as u32;
         let copying = retry_while_busy(move || {
             let update = update.clone();
-            let buffer = Arc::clone(&self.seat.buffer);
-            self.seat.job.compute(update.input_bytes(), move |job| update.to_wire(subscription, job, &buffer))
+            let buffer = Arc::clone(&self.resources.buffer);
+            self.resources
+                .job
+                .compute(update.input_bytes(), move |job| update.to_wire(subscription, job, &buffer))
         });
         Ok(copying.await?)
     }
@@ -214,7 +221,7 @@ impl Slot {
             failure: Some(error.into()),
             ..EncodedUpdate::default()
         };
-        self.seat.job.hold(update, self.seat.job.empty_lease())
+        self.resources.job.hold(update, self.resources.job.empty_lease())
     }
 }
 
@@ -226,9 +233,9 @@ struct Due {
     has_more: bool,
 }
 
-/// Subscriptions that read one board.
+/// Subscriptions that read the cards of one group.
 struct FeedGroup {
-    board: Arc<Board>,
+    latest: Arc<LatestCards>,
     slots: Range<usize>,
     /// `None` for a query of a screen that is invalid.
     _upstream: Option<Arc<Upstream>>,
@@ -240,7 +247,7 @@ pub(crate) struct Feed {
     slots: Vec<Slot>,
     /// At most one for each slot.
     due: VecDeque<Due>,
-    bell: Arc<Notify>,
+    notify: Arc<Notify>,
     is_screen: bool,
     /// True if the same site pays for all slots.
     has_one_site: bool,
@@ -249,15 +256,15 @@ pub(crate) struct Feed {
 
 impl Feed {
     pub(super) fn new(is_screen: bool, shutdown: &CancellationToken) -> Self {
-        let bell = Arc::new(Notify::new());
+        let notify = Arc::new(Notify::new());
         // An existing answer is new to this subscriber.
-        bell.notify_one();
+        notify.notify_one();
         let shutdown = shutdown.child_token();
         Self {
             groups: Vec::new(),
             slots: Vec::new(),
             due: VecDeque::new(),
-            bell,
+            notify,
             is_screen,
             has_one_site: true,
             shutdown,
@@ -265,30 +272,35 @@ impl Feed {
     }
 
     pub(super) fn add(&mut self, upstream: Arc<Upstream>, slots: Vec<Slot>) {
-        self.add_group(Arc::clone(&upstream.board), slots, Some(upstream));
+        self.add_group(Arc::clone(&upstream.latest), slots, Some(upstream));
     }
 
     /// Adds a subscription that repeats an error as its heartbeat.
-    pub(super) fn add_invalid(&mut self, position: usize, error: AnswerError, seat: Seat) {
-        let board = Board::new(vec![Some(Err(Arc::new(error)))]);
-        self.add_group(board, vec![Slot::new(position, 0, String::new(), seat)], None);
+    pub(super) fn add_invalid(
+        &mut self,
+        position: usize,
+        error: AnswerError,
+        resources: SubscriptionResources,
+    ) {
+        let latest = LatestCards::new(vec![Some(Err(Arc::new(error)))]);
+        self.add_group(latest, vec![Slot::new(position, 0, String::new(), resources)], None);
     }
 
-    fn add_group(&mut self, board: Arc<Board>, slots: Vec<Slot>, upstream: Option<Arc<Upstream>>) {
-        board.ring(&self.bell);
+    fn add_group(&mut self, latest: Arc<LatestCards>, slots: Vec<Slot>, upstream: Option<Arc<Upstream>>) {
+        latest.notify_on_change(&self.notify);
         let start = self.slots.len();
         self.slots.extend(slots);
         self.has_one_site &=
-            self.slots[0].seat.job.reader().site() == self.slots[start].seat.job.reader().site();
-        self.groups.push(FeedGroup { board, slots: start..self.slots.len(), _upstream: upstream });
+            self.slots[0].resources.job.reader().site() == self.slots[start].resources.job.reader().site();
+        self.groups.push(FeedGroup { latest, slots: start..self.slots.len(), _upstream: upstream });
     }
 
     /// Waits for the first answer of a single query. Returns the error if it has got no memory.
     pub(crate) async fn memory_error(&self) -> Option<MemoryError> {
-        let board = &self.groups.first()?.board;
-        let bell = Arc::new(Notify::new());
-        board.ring(&bell);
-        let error = board.wait_for(0, &bell).await?.err()?;
+        let latest = &self.groups.first()?.latest;
+        let notify = Arc::new(Notify::new());
+        latest.notify_on_change(&notify);
+        let error = latest.wait_for(0, &notify).await?.err()?;
         match *error {
             AnswerError::Memory(error) => Some(error),
             _ => None,
@@ -333,11 +345,11 @@ impl Feed {
             messages.push(EncodedUpdate { more: due.has_more, ..message });
         }
         let further = messages.len().checked_sub(1)?;
-        let seat = &self.slots[if self.has_one_site { 0 } else { first.slot }].seat;
-        seat.buffer.grow_to(bytes).ok()?;
-        let lease = seat.job.lease(2 * bytes).ok()?;
+        let resources = &self.slots[if self.has_one_site { 0 } else { first.slot }].resources;
+        resources.buffer.grow_to(bytes).ok()?;
+        let lease = resources.job.lease(2 * bytes).ok()?;
         self.due.drain(..further);
-        Some(seat.job.hold(messages, lease))
+        Some(resources.job.hold(messages, lease))
     }
 
     async fn next(&mut self) -> Result<Due, SubscriptionError> {
@@ -349,20 +361,20 @@ impl Feed {
             tokio::select! {
                 biased;
                 () = self.shutdown.cancelled() => return Err(SubscriptionError::Stopping),
-                () = self.bell.notified() => {}
+                () = self.notify.notified() => {}
                 () = sleep_until(heartbeat_at.unwrap_or_else(Instant::now)), if heartbeat_at.is_some() => {}
             }
-            self.read_boards();
+            self.read_latest();
         }
     }
 
-    fn read_boards(&mut self) {
+    fn read_latest(&mut self) {
         let now = Instant::now();
-        for FeedGroup { board, slots, .. } in &self.groups {
-            let posted = board.read();
+        for FeedGroup { latest, slots, .. } in &self.groups {
+            let published = latest.read();
             for (at, slot) in slots.clone().zip(&mut self.slots[slots.clone()]) {
                 if let Some(update) =
-                    posted.cards[slot.card].as_ref().and_then(|state| slot.advance(state, now))
+                    published.cards[slot.card].as_ref().and_then(|state| slot.advance(state, now))
                 {
                     self.due.push_back(Due { slot: at, update, has_more: true });
                 }
@@ -370,7 +382,7 @@ impl Feed {
             if let Some(last) = self.due.back_mut() {
                 last.has_more = false;
             }
-            if posted.has_ended {
+            if published.has_ended {
                 // The stream ends after the updates that are due.
                 self.shutdown.cancel();
             }

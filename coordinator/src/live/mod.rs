@@ -8,7 +8,7 @@
 //!    views within a tick cause one round.
 //! 3. The upstream repeats each query (`card`). The nodes have kept its rows, and reply with an increment, such as three more views of
 //!    `/budget`. If the range has moved or a node has failed, the upstream asks for whole partials again.
-//! 4. The upstream publishes the answers of the round together (`board`). A slow query skips ticks, and is published when it is done.
+//! 4. The upstream publishes the answers of the round together (`latest_cards`). A slow query skips ticks, and is published when it is done.
 //! 5. Each subscriber's `feed` sends the difference between the answer that the subscriber has and the newest one.
 //!
 //! ```text
@@ -19,7 +19,6 @@
 //!
 //! Nothing is queued. An upstream keeps only its newest answer, and a feed takes it when the subscriber is ready for more.
 
-mod board;
 mod card;
 mod change_notifier;
 mod context;
@@ -28,6 +27,7 @@ pub(crate) mod event_feed;
 mod fallback;
 mod feed;
 mod group;
+mod latest_cards;
 mod pace;
 mod ticker;
 mod upstream;
@@ -76,10 +76,10 @@ const MAX_CONCURRENT_LINK_ANSWERS: usize = 2;
 /// Memory of a stream's connection: its task and its buffers.
 const STREAM_BYTES: usize = 24 << 10;
 /// Memory of a subscription within a stream.
-const SEAT_BYTES: usize = 2 << 10;
+const SUBSCRIPTION_BYTES: usize = 2 << 10;
 
 /// Permits and memory of one subscription.
-struct Seat {
+struct SubscriptionResources {
     job: Job,
     /// A gRPC stream keeps a buffer of the size of its largest message.
     buffer: Arc<Lease>,
@@ -134,24 +134,24 @@ impl Subscriptions {
         connection: Option<&RequestConnection>,
     ) -> Result<SiteChanges, SubscriptionError> {
         let bytes = STREAM_BYTES + request_bytes(&checked.wire, &checked.wire.filters);
-        let seat = self.seat(&checked.reader, bytes, connection);
-        let seat = seat.inspect_err(|_| self.context.metrics.subscriptions_refused.inc())?;
+        let resources = self.reserve(&checked.reader, bytes, connection);
+        let resources = resources.inspect_err(|_| self.context.metrics.subscriptions_refused.inc())?;
         let notifier = lock(&self.tickers).notifier(&self.context.peers);
         Ok(SiteChanges {
             listener: notifier.listen(&checked.search.site),
             shutdown: self.shutdown.clone(),
             seen: 0,
             _notifier: notifier,
-            seat,
+            resources,
         })
     }
 
-    fn seat(
+    fn reserve(
         &self,
         reader: &Reader,
         bytes: usize,
         connection: Option<&RequestConnection>,
-    ) -> Result<Seat, SubscriptionError> {
+    ) -> Result<SubscriptionResources, SubscriptionError> {
         let max = self.max;
         let Ok(permit) = self.permits.reserve(reader.owner(), 1) else {
             let is_full = self.permits.used() == self.permits.total();
@@ -161,19 +161,23 @@ impl Subscriptions {
                 SubscriptionError::OverShare { max }
             });
         };
-        let seat = self.seat_without_permit(reader, bytes)?;
-        Ok(Seat {
+        let resources = self.reserve_without_permit(reader, bytes)?;
+        Ok(SubscriptionResources {
             _permit: Some(Permit::new(permit, &self.context.metrics.subscriptions)),
             _stream: connection.map(|connection| connection.open_stream(reader.owner())).transpose()?,
-            ..seat
+            ..resources
         })
     }
 
-    fn seat_without_permit(&self, reader: &Reader, bytes: usize) -> Result<Seat, MemoryError> {
+    fn reserve_without_permit(
+        &self,
+        reader: &Reader,
+        bytes: usize,
+    ) -> Result<SubscriptionResources, MemoryError> {
         // Updates may use the whole share of the site, so that open subscriptions go on when new ones are refused.
         let job = self.context.queries.job(reader);
-        Ok(Seat {
-            _memory: self.context.queries.job(&reader.subscribing()).lease(SEAT_BYTES + bytes)?,
+        Ok(SubscriptionResources {
+            _memory: self.context.queries.job(&reader.subscribing()).lease(SUBSCRIPTION_BYTES + bytes)?,
             _permit: None,
             _stream: None,
             buffer: Arc::new(job.empty_lease()),
@@ -228,15 +232,15 @@ impl Subscriptions {
                 Ok(query) => Reader::new(query.site().name(), caller),
                 Err(_) => Reader::without_site(caller),
             };
-            let seat = if request.screen && at >= MAX_PERMITS_PER_SCREEN {
-                self.seat_without_permit(&reader, bytes)?
+            let resources = if request.screen && at >= MAX_PERMITS_PER_SCREEN {
+                self.reserve_without_permit(&reader, bytes)?
             } else {
-                self.seat(&reader, bytes, connection)?
+                self.reserve(&reader, bytes, connection)?
             };
             let query = match query {
                 Ok(query) => query,
                 Err(error) => {
-                    feed.add_invalid(at, error, seat);
+                    feed.add_invalid(at, error, resources);
                     continue;
                 }
             };
@@ -255,7 +259,7 @@ impl Subscriptions {
                 groups.len() - 1
             });
             let (group, slots) = &mut groups[number];
-            slots.push(Slot::new(at, group.add(query), subscription.resume.clone(), seat));
+            slots.push(Slot::new(at, group.add(query), subscription.resume.clone(), resources));
         }
         self.follow(groups, caller, &mut feed)?;
         Ok(feed)
@@ -339,7 +343,7 @@ pub(crate) struct SiteChanges {
     seen: u64,
     shutdown: CancellationToken,
     _notifier: Arc<ChangeNotifier>,
-    seat: Seat,
+    resources: SubscriptionResources,
 }
 
 impl SiteChanges {

@@ -7,10 +7,10 @@
 //! begins, or visitors of five minutes ago no longer count as active), and regularly while data is missing or another region answers. The
 //! first round starts at once, and the others with a tick of the site (`live::ticker`). A separate subscription is a group of one.
 
-use super::board::Board;
 use super::card::{Card, CardState, Health, SourceStates};
 use super::context::UpstreamContext;
 use super::group::{Group, GroupKey, Source};
+use super::latest_cards::LatestCards;
 use super::pace::{Delay, Pace};
 use super::ticker::{Tick, Ticker};
 use crate::admission::{Lease, Reader, Turn};
@@ -56,7 +56,7 @@ impl Drop for UpstreamRegistration {
 
 /// Upstream of one group. It ends when its last subscriber drops it, and outside of a screen with its first error.
 pub(super) struct Upstream {
-    pub(super) board: Arc<Board>,
+    pub(super) latest: Arc<LatestCards>,
     is_in_screen: bool,
     _registration: UpstreamRegistration,
     _sources: BTreeMap<usize, Source>,
@@ -67,8 +67,8 @@ pub(super) struct Upstream {
 
 impl Upstream {
     pub(super) fn has_ended(&self) -> bool {
-        let posted = self.board.read();
-        posted.has_ended || (!self.is_in_screen && posted.cards.iter().flatten().any(Result::is_err))
+        let published = self.latest.read();
+        published.has_ended || (!self.is_in_screen && published.cards.iter().flatten().any(Result::is_err))
     }
 
     /// Starts an upstream. Its memory is charged to `caller`, the first subscriber.
@@ -80,16 +80,16 @@ impl Upstream {
         registration: UpstreamRegistration,
         memory: Lease,
     ) -> Arc<Self> {
-        let board = Board::new(vec![None; queries.len()]);
-        let bell = Arc::new(Notify::new());
+        let latest = LatestCards::new(vec![None; queries.len()]);
+        let notify = Arc::new(Notify::new());
         for source in sources.values() {
-            source.upstream.board.ring(&bell);
+            source.upstream.latest.notify_on_change(&notify);
         }
         let (returns, returned) = mpsc::unbounded_channel();
         let followed = sources.iter().map(|(&position, source)| FollowedSource {
             position,
             card: source.card,
-            board: Arc::clone(&source.upstream.board),
+            latest: Arc::clone(&source.upstream.latest),
             version: None,
         });
         let task = UpstreamTask {
@@ -113,12 +113,12 @@ impl Upstream {
             interval,
             is_in_screen,
             context,
-            board: Arc::clone(&board),
-            bell,
+            latest: Arc::clone(&latest),
+            notify,
             ticker: Arc::clone(ticker),
         };
         Arc::new(Self {
-            board,
+            latest,
             is_in_screen,
             _registration: registration,
             _sources: sources,
@@ -162,9 +162,9 @@ struct UpstreamTask {
     interval: Duration,
     is_in_screen: bool,
     context: Arc<UpstreamContext>,
-    board: Arc<Board>,
-    /// Rings for the sources.
-    bell: Arc<Notify>,
+    latest: Arc<LatestCards>,
+    /// Notified when a source changes.
+    notify: Arc<Notify>,
     ticker: Arc<Ticker>,
 }
 
@@ -174,12 +174,12 @@ struct FollowedSource {
     card: usize,
     /// Number of the version that the last round has seen.
     version: Option<u64>,
-    board: Arc<Board>,
+    latest: Arc<LatestCards>,
 }
 
 impl FollowedSource {
     fn has_changed(&self) -> bool {
-        self.board.read().cards[self.card].as_ref().and_then(version_number) != self.version
+        self.latest.read().cards[self.card].as_ref().and_then(version_number) != self.version
     }
 }
 
@@ -225,8 +225,8 @@ impl UpstreamTask {
     /// Waits until each source has a state. Returns `None` if one has ended.
     async fn source_states(&mut self) -> Option<SourceStates> {
         let mut states = SourceStates::new();
-        for FollowedSource { position, card, board, version } in &mut self.sources {
-            let newest = board.wait_for(*card, &self.bell).await?;
+        for FollowedSource { position, card, latest, version } in &mut self.sources {
+            let newest = latest.wait_for(*card, &self.notify).await?;
             let number = version_number(&newest);
             self.changes += u64::from(std::mem::replace(version, number) != number);
             states.insert(*position, newest);
@@ -297,7 +297,7 @@ impl UpstreamTask {
         turn: Option<Turn>,
     ) -> Round {
         let queries = &self.context.queries;
-        let has_answers = self.board.read().cards.iter().flatten().any(Result::is_ok);
+        let has_answers = self.latest.read().cards.iter().flatten().any(Result::is_ok);
         let job =
             if has_answers { queries.job(&self.reader) } else { queries.job(&self.reader.subscribing()) };
         if let Some(tick) = tick {
@@ -334,7 +334,7 @@ impl UpstreamTask {
             };
             updating.boxed()
         });
-        Round { running: running.collect(), board: Arc::clone(&self.board), _turn: turn }
+        Round { running: running.collect(), latest: Arc::clone(&self.latest), _turn: turn }
     }
 
     async fn wait_for_work(&mut self) {
@@ -344,7 +344,7 @@ impl UpstreamTask {
             tokio::select! {
                 biased;
                 () = self.ticker.listener.changed(self.notifications) => return,
-                () = self.bell.notified() => {}
+                () = self.notify.notified() => {}
                 () = sleep_until(wake_at) => return,
                 Some(cards) = self.returned.recv() => {
                     let has_missed_a_change = cards.iter().any(|card| card.changes < self.changes);
@@ -360,7 +360,7 @@ impl UpstreamTask {
 
 impl Drop for UpstreamTask {
     fn drop(&mut self) {
-        self.board.end();
+        self.latest.end();
     }
 }
 
@@ -375,7 +375,7 @@ fn until_next_step(period_seconds: u64, now: EventTime) -> Duration {
 struct Round {
     running: FuturesUnordered<BoxFuture<'static, Updated>>,
     _turn: Option<Turn>,
-    board: Arc<Board>,
+    latest: Arc<LatestCards>,
 }
 
 struct Updated {
@@ -394,7 +394,7 @@ impl Round {
         if done.iter().any(|updated| updated.state.is_some()) {
             // The other rounds of the tick finish meanwhile, so a subscriber gets all updates with one write.
             tokio::task::yield_now().await;
-            self.board.publish(
+            self.latest.publish(
                 done.iter_mut().filter_map(|updated| Some((updated.card.at, updated.state.take()?))),
             );
         }

@@ -26,7 +26,7 @@ use tidemark_server::explain::Step;
 use tokio::time::{Instant, timeout_at};
 
 /// A query with its part of the call's state.
-struct SeatedQuery {
+struct CallQuery {
     /// Each try renews its commits and days.
     ctx: Arc<QueryContext>,
     shards: Arc<[ShardReader]>,
@@ -48,7 +48,7 @@ impl QueryExecutor {
         let entries = self.lock_entries(&queries, until).await;
         let (watermark, tick) = self.visit_shards(call, snapshot, &queries, &entries).await;
         let reads = SharedReads::new(call, queries.len());
-        let mut seated = Vec::new();
+        let mut admitted = Vec::new();
         for NodeQuery { job, shards, query, scan_context, part_readers, steps, .. } in queries {
             let ctx = QueryContext {
                 query,
@@ -62,19 +62,19 @@ impl QueryExecutor {
                 is_outdated: Arc::default(),
                 job,
                 watermark: Arc::clone(&watermark),
-                seat: reads.seat(),
+                participant: reads.join(),
             };
-            seated.push(SeatedQuery { ctx: Arc::new(ctx), shards, steps, until });
+            admitted.push(CallQuery { ctx: Arc::new(ctx), shards, steps, until });
         }
 
         let mut answers = Vec::new();
-        for (query, entry) in seated.iter().zip(entries) {
+        for (query, entry) in admitted.iter().zip(entries) {
             answers.push(self.answer_in_time(query, entry.zip(tick.as_ref())));
         }
         let mut results = join_all(answers).await;
-        for (query, result) in seated.iter().zip(&mut results) {
+        for (query, result) in admitted.iter().zip(&mut results) {
             // The other queries of the call may have held that memory.
-            if seated.len() > 1 && matches!(result, Err(QueryRefused::MemoryInUse)) {
+            if admitted.len() > 1 && matches!(result, Err(QueryRefused::MemoryInUse)) {
                 *result = self.answer_in_time(query, None).await;
             }
         }
@@ -152,7 +152,7 @@ impl QueryExecutor {
 
     async fn answer_in_time(
         &self,
-        query: &SeatedQuery,
+        query: &CallQuery,
         live: Option<(LockedEntry, &Arc<Tick>)>,
     ) -> Result<NodeAnswer, QueryRefused> {
         let answer = query.steps.run(Box::pin(self.answer_one(query, live)));
@@ -160,7 +160,7 @@ impl QueryExecutor {
             Some(until) => timeout_at(until, answer).await.unwrap_or(Err(QueryRefused::Abandoned)),
             None => answer.await,
         };
-        query.ctx.seat.release_others();
+        query.ctx.participant.release_others();
         if result.is_ok() {
             self.metrics.partial_queries.inc();
         }
@@ -169,7 +169,7 @@ impl QueryExecutor {
 
     async fn answer_one(
         &self,
-        SeatedQuery { ctx, shards, .. }: &SeatedQuery,
+        CallQuery { ctx, shards, .. }: &CallQuery,
         live: Option<(LockedEntry, &Arc<Tick>)>,
     ) -> Result<NodeAnswer, QueryRefused> {
         if ctx.query.stage == ListStage::Offer && Box::pin(self.needs_ranking(ctx, shards)).await {

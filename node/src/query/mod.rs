@@ -420,7 +420,7 @@ impl QueryExecutor {
             return turn;
         }
         // The queries that have the turn may be waiting for this one.
-        ctx.seat.release_others();
+        ctx.participant.release_others();
         self.ordering.acquire(&ctx.job, permits).await
     }
 

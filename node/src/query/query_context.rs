@@ -6,7 +6,7 @@
 use super::cursor::watermark::Watermark;
 use super::job::Job;
 use super::part_readers::PartReaders;
-use super::shared_reads::Seat;
+use super::shared_reads::Participant;
 use super::spans::Span;
 use crate::committed::closed_tables::BucketTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
@@ -47,7 +47,7 @@ pub(crate) struct QueryContext {
     /// End of the events that the queries of its call read.
     pub watermark: Arc<Watermark>,
     /// Its part in their reads of files.
-    pub seat: Arc<Seat>,
+    pub participant: Arc<Participant>,
 }
 
 impl QueryContext {

@@ -193,7 +193,7 @@ impl Reading<'_> {
         let files = self.files(&views).await;
         let sources = self.sources(&mut views, &files);
         if self.shares_reads() && files.segments.len() + files.cold.len() > 0 {
-            self.ctx.seat.wait_for_others(&self.pass).await;
+            self.ctx.participant.wait_for_others(&self.pass).await;
         }
         let ScanResult { mut partial } = self.merge(sources).await?;
 
@@ -236,20 +236,26 @@ impl Reading<'_> {
         }
         let in_tables = self.filter.in_memory.keys().copied();
         sources.extend(self.divide(in_tables, |&start| start).into_iter().map(Source::ClosedTables));
-        let seat = self.shares_reads().then_some(&self.ctx.seat);
+        let participant = self.shares_reads().then_some(&self.ctx.participant);
         for file in &files.segments {
-            sources.push(Source::Segment(file, seat.map(|seat| seat.announce_segment(file, &self.filter))));
+            sources.push(Source::Segment(
+                file,
+                participant.map(|participant| participant.announce_segment(file, &self.filter)),
+            ));
         }
         for file in files.cold.iter().filter(|file| self.cold_requests.includes(&file.segment)) {
-            sources.push(Source::Cold(file, seat.map(|seat| seat.announce_cold(file, &self.cold_requests))));
+            sources.push(Source::Cold(
+                file,
+                participant.map(|participant| participant.announce_cold(file, &self.cold_requests)),
+            ));
         }
-        self.ctx.seat.end_announcements(&self.pass);
+        self.ctx.participant.end_announcements(&self.pass);
         sources
     }
 
     /// Returns false if the query is alone or must save memory.
     fn shares_reads(&self) -> bool {
-        self.ctx.seat.has_others() && !self.ctx.job.is_sequential()
+        self.ctx.participant.has_others() && !self.ctx.job.is_sequential()
     }
 
     fn divide<T: Clone>(
@@ -385,7 +391,7 @@ impl Reading<'_> {
         ticket: Option<SegmentTicket>,
     ) -> Result<Vec<ScanResult>, ReadError> {
         let FileRows { rows, reader: _reserved } =
-            match self.ctx.seat.frames(self.executor, &file.segment, ticket).await {
+            match self.ctx.participant.frames(self.executor, &file.segment, ticket).await {
                 Some(shared) => shared,
                 None => {
                     let reader = Arc::new(self.executor.reader(&self.ctx.job));

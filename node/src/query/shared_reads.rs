@@ -83,7 +83,7 @@ impl<Read> ByFile<Read> {
 }
 
 /// A query's part in the shared reads.
-pub(crate) struct Seat {
+pub(crate) struct Participant {
     reads: Arc<SharedReads>,
     /// For the second pass, and then for the first one.
     awaited: Mutex<Vec<watch::Receiver<()>>>,
@@ -101,10 +101,10 @@ impl SharedReads {
         })
     }
 
-    /// Adds a query. All must have their seats before the first one runs.
-    pub(crate) fn seat(self: &Arc<Self>) -> Arc<Seat> {
+    /// Adds a query. All must have joined before the first one runs.
+    pub(crate) fn join(self: &Arc<Self>) -> Arc<Participant> {
         let awaited = Mutex::new(vec![self.second_passes.subscribe(), self.first_passes.subscribe()]);
-        Arc::new(Seat { reads: Arc::clone(self), awaited })
+        Arc::new(Participant { reads: Arc::clone(self), awaited })
     }
 
     async fn read_cold(&self, executor: &QueryExecutor, table: &v1::Segment) {
@@ -152,7 +152,7 @@ impl SharedReads {
     }
 }
 
-impl Seat {
+impl Participant {
     pub(super) fn has_others(&self) -> bool {
         self.reads.queries > 1
     }
@@ -217,8 +217,8 @@ impl Seat {
     }
 }
 
-impl std::fmt::Debug for Seat {
+impl std::fmt::Debug for Participant {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Seat")
+        f.write_str("Participant")
     }
 }

@@ -125,7 +125,7 @@ impl QueryExecutor {
                 Refill::NotKept(answer) => return Ok(answer.map(|answer| *answer)),
             }
         }
-        update.ctx.seat.release_others();
+        update.ctx.participant.release_others();
         let is_unchanged = update.kept().has_version(known_version);
         self.metrics.live_queries.with([if is_unchanged { "nothing" } else { extent }]).inc();
         if is_unchanged {

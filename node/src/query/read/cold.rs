@@ -90,13 +90,12 @@ impl Reading<'_> {
         days: &[DayStart],
     ) -> Result<Vec<ScanResult>, ReadError> {
         let executor = self.executor;
-        let shared = self.ctx.seat.cold_rows(executor, &file.segment, ticket).await;
-        let request = self.cold_requests.for_file(file);
+        let shared = self.ctx.participant.cold_rows(executor, &file.segment, ticket).await;
         let FileRows { rows, reader: _keeps_rows_reserved } = match shared {
             Some(shared) => shared,
             None => {
                 let reader = Arc::new(executor.reader(&self.ctx.job));
-                let rows = reader.cold_rows(&file.segment, request).await;
+                let rows = reader.cold_rows(&file.segment, self.cold_requests.for_file(file)).await;
                 FileRows { rows, reader }
             }
         };

@@ -60,7 +60,7 @@ fn context(version: u64) -> QueryContext {
         is_outdated: Arc::default(),
         job: job.clone(),
         watermark: Arc::default(),
-        seat: SharedReads::new(&job, 1).seat(),
+        participant: SharedReads::new(&job, 1).join(),
     }
 }
 

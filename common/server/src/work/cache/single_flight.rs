@@ -32,13 +32,13 @@ impl<K: Clone + Eq + Hash, V: Clone> SingleFlight<K, V> {
     /// # Errors
     /// That of the own work. The next caller then tries its own.
     pub async fn try_join<E>(&self, key: K, work: impl Future<Output = Result<V, E>>) -> Result<V, E> {
-        let seat = self.board(key);
+        let flight = self.enter(key);
         // Only a guard that is being dropped has no cell.
-        let Some(cell) = &seat.cell else { return work.await };
+        let Some(cell) = &flight.cell else { return work.await };
         cell.get_or_try_init(|| work).await.cloned()
     }
 
-    fn board(&self, key: K) -> FlightGuard<'_, K, V> {
+    fn enter(&self, key: K) -> FlightGuard<'_, K, V> {
         let mut cells = self.cells();
         let existing = cells.get(&key).and_then(Weak::upgrade);
         Step::current().count("shared reads", existing.is_some().into());
