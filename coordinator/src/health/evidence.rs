@@ -177,7 +177,7 @@ impl<'a> Cluster<'a> {
         let newest = newest.filter(|&(committed_s, _)| committed_s > 0);
         let (ahead_s, ahead) = newest.clone().max()?;
         let (behind_s, behind) = newest.min()?;
-        let due_s = ahead_s.min(self.last_minute.committed_before_s);
+        let due_s = self.last_minute.committed_before_s.map_or(ahead_s, |before_s| before_s.min(ahead_s));
         let apart = Duration::from_secs(due_s.saturating_sub(behind_s).into());
         (apart > limit).then(|| {
             (

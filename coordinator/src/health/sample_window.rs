@@ -48,8 +48,8 @@ pub(crate) struct RecentChanges {
     pub(crate) verified: CounterChange,
     pub(crate) delivered: CounterChange,
     pub(crate) exchanged: CounterChange,
-    /// End of the newest bucket that any node knew to be committed when the period began; 0 if none did.
-    pub(crate) committed_before_s: u32,
+    /// End of the newest bucket that any node knew to be committed when the period began. Not set without an earlier sample.
+    pub(crate) committed_before_s: Option<u32>,
     pub(crate) by_node: BTreeMap<String, NodeChanges>,
     pub(crate) own: OwnCounters,
 }
@@ -124,8 +124,7 @@ impl SampleWindow {
         }
         let Some(first) = earlier.clone().next() else { return changes };
         changes.own = last.own.since(first.own);
-        changes.committed_before_s =
-            first.nodes.values().map(|(flow, _)| flow.newest_committed_s).max().unwrap_or(0);
+        changes.committed_before_s = first.nodes.values().map(|(flow, _)| flow.newest_committed_s).max();
         // All nodes know the same commits, so they are not summed up.
         let newest = |sample: &Sample| sample.nodes.values().map(|(flow, _)| flow.committed_buckets).max();
         if let Some((before, after)) = newest(first).zip(newest(last)) {

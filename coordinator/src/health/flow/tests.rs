@@ -229,8 +229,7 @@ fn flushes_that_failed_recently_are_questionable() {
 fn a_node_that_lacks_commits_of_others_is_questionable() {
     let apart = |seconds| {
         let member = |id, newest| node(id, |_, flow| flow.newest_committed_s = newest);
-        let recent = RecentChanges { committed_before_s: NOW_S, ..RecentChanges::default() };
-        stage_with(&flow(vec![member("n1", NOW_S), member("n2", NOW_S - seconds)]), &recent, "committed")
+        stage(&flow(vec![member("n1", NOW_S), member("n2", NOW_S - seconds)]), "committed")
     };
     assert_eq!(apart(600).condition(), Fine);
     assert_eq!(apart(900).condition(), Questionable);
