@@ -25,7 +25,7 @@ const SCRATCH_BYTES_PER_FIELD: usize = 4;
 type KindsByMeasures = BTreeMap<Vec<usize>, Vec<u32>>;
 
 impl SiteScan<'_, '_> {
-    /// Returns the number of events that it has read: of packed columns, only those of the included pages.
+    /// Returns the number of events that it has read. If pages are the first condition on packed columns, those are only theirs.
     pub(super) fn add_events(&mut self, slice: &IndexedSlice) -> Result<usize, SegmentError> {
         let plan = self.plan;
         let (Some(place), Some(conditions)) =
