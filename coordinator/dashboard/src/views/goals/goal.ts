@@ -32,7 +32,7 @@ const LARGEST = 6;
 const OF_CONVERSION = /^(visit_story|recent_story|visit_entry\.|more\.|(currency|link_url|kind)$)/;
 const FUNNEL_MS = 10_000;
 /** With an interval of its own, this query comes and goes without a new start of the others. */
-const UNCONVERTED_MS = 2_000;
+const UNCONVERTED_MS = 6_000;
 export const STEP = "goal.step";
 
 export interface Question {
@@ -49,12 +49,9 @@ export interface Question {
   hasAllStories: boolean;
   /** Names of the other tables that are opened or sorted. */
   opened: string[];
-  /** Those of the largest sources that have no conversion. */
-  unconverted: string[];
 }
 
-export function goalQueries(question: Question): Queries {
-  const { scope, id, credit, cards, desks, steps, hasAllStories, opened } = question;
+export function goalQueries({ scope, id, credit, cards, desks, steps, hasAllStories, opened }: Question): Queries {
   const { range, schema } = scope;
   const counts = { ...conversionsQuery(scope, credit, id), measures: [CONVERSIONS, CONVERTING] };
   const totals = schema.measures.has("visitors")
@@ -88,7 +85,9 @@ export function goalQueries(question: Question): Queries {
     queries[name] = { ...query, measures: counts.measures };
     queries[`${name}.rates`] = opened.includes(name) ? query : { ...query, limit: FIRST_RATES };
   }
-  if (tables["origin"]) Object.assign(queries, largestQueries(tables["origin"], question));
+  const hasMeasures = ["views", "visitors"].every((name) => schema.measures.has(name));
+  const largest = tables["origin"] && hasMeasures && largestQuery(tables["origin"]);
+  if (largest) queries["origin.largest"] = largest;
   if (steps.length > 0)
     queries[funnelName(steps)] = {
       ...counts,
@@ -122,22 +121,20 @@ export function isAddedUp(range: Range): boolean {
   return range.granularity !== "1d";
 }
 
-/**
- * Returns the queries for the largest sources, unless a filter describes conversions only. Totals have their views, but
- * their visitors take a pass over all events. So only those without a conversion get that.
- */
-function largestQueries(table: Query, { scope, cards, unconverted }: Question): Queries {
+/** Returns the query for the values of a card with the most views, unless a filter describes conversions only. */
+function largestQuery(table: Query): Query | undefined {
   const filters = (table.filters ?? []).filter(({ dimension }) => !dimension.startsWith("goal."));
-  const hasMeasures = ["views", "visitors"].every((name) => scope.schema.measures.has(name));
-  if (!hasMeasures || filters.some(({ dimension }) => OF_CONVERSION.test(dimension))) return {};
-  const largest = { ...table, filters, measures: ["views"], limit: LARGEST, isOptional: true };
+  if (filters.some(({ dimension }) => OF_CONVERSION.test(dimension))) return undefined;
+  return { ...table, filters, measures: ["views"], limit: LARGEST, isOptional: true };
+}
+
+/** Adds the visitors of those largest sources that have no conversion. For all of them, they would cost a pass over all events. */
+export function withUnconverted(queries: Queries, values: string[]): Queries {
+  const largest = queries["origin.largest"];
+  const [dimension] = largest?.groupBy ?? [];
+  if (!largest || !dimension || values.length === 0) return queries;
   const visitors = { ...largest, measures: ["visitors"], everyMs: UNCONVERTED_MS, isLate: true };
-  return {
-    "origin.largest": largest,
-    ...(unconverted.length > 0 && {
-      "origin.unconverted": withFilters(visitors, { dimension: cards["origin"] ?? "", in: unconverted }),
-    }),
-  };
+  return { ...queries, "origin.unconverted": withFilters(visitors, { dimension, in: values }) };
 }
 
 /** Returns the name of a funnel's query. It changes with the steps, so that an edit gets a new answer. */

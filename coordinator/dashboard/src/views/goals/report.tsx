@@ -23,7 +23,7 @@ import { useScope } from "../../queries/scope";
 import { UsualMark } from "../../parts/usual/mark";
 import { DesksCard, StoriesCard, VisitsCard, chosenDimensions } from "./cards";
 import { CONVERSIONS, CONVERTING, RATE, REVENUE, ignoredFilters } from "../../queries/goals";
-import { type Goal, type Question, funnelName, goalQueries, isAddedUp } from "./goal";
+import { type Goal, type Question, funnelName, goalQueries, isAddedUp, withUnconverted } from "./goal";
 import { formatAmount, formatMoney, readCurrency } from "../../answers/money";
 import { listedRows, summed, unconvertedValues } from "./rows";
 import { Funnel } from "./funnel";
@@ -43,15 +43,18 @@ export function GoalReport({ id, goal, ...props }: Props) {
   const scope = useScope({ ...address, audience: "people", measure: "" }, schema);
   const [hasAllStories, setAllStories] = useState(false);
   const [opened, setOpened] = useState<string[]>([]);
-  const [unconverted, setUnconverted] = useState<string[]>([]);
+  const [unconverted, setUnconverted] = useState<{ table: string; values: string[] }>();
   const steps = goal?.steps ?? [];
-  const asked = { scope, id, steps, hasAllStories, opened, unconverted, ...chosenDimensions(scope) };
+  const asked = { scope, id, steps, hasAllStories, opened, ...chosenDimensions(scope) };
   const everyMs = scope.range.granularity === "1d" ? DAYS_MS : undefined;
-  const screen = useScreen(props, asked, goalQueries(asked), { subject: id, everyMs });
+  const queries = goalQueries(asked);
+  const table = JSON.stringify(queries["origin"] ?? {});
+  const values = unconverted?.table === table ? unconverted.values : [];
+  const screen = useScreen(props, { ...asked, table }, withUnconverted(queries, values), { subject: id, everyMs });
   const { answers, settings: question } = screen;
   // In a fixed order, so that the request stays when two sources swap places.
   const found = unconvertedValues(answers, "origin", question.cards["origin"] ?? "").sort();
-  useEffect(() => setUnconverted(found), [JSON.stringify(found)]);
+  useEffect(() => setUnconverted({ table: question.table, values: found }), [question.table, JSON.stringify(found)]);
   if (!goal) return null;
   const unused = ignoredFilters(scope, asked.credit);
   // A pattern may ask for parameters that its pages lose.
