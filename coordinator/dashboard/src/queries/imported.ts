@@ -34,10 +34,12 @@ export function importsEnd(scope: Scope, { totals, siteDays }: Answers): string 
 
 /** Returns the queries of a view with those for its imported views until `end`. */
 export function withImportQueries(scope: Scope, ofView: Queries, end: string | undefined): Queries {
-  const { totals, urls, allUrls } = ofView;
+  const { totals, ended, urls, allUrls } = ofView;
   if (!totals || !canShowImports(scope)) return ofView;
   const measures = [...new Set([...totals.measures, IMPORTED_VIEWS])];
   const queries: Queries = { ...ofView, totals: { ...totals, measures } };
+  // With equal measures, nodes count the past days once for both.
+  if (ended) queries["ended"] = { ...ended, measures };
   if (end === undefined) return queries;
 
   const whole = countQuery(scope);

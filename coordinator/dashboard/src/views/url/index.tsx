@@ -1,7 +1,7 @@
 // URL view: how a page is doing, where its readers come from, where they stop, where they go, and whom it won.
 
 import { useMemo } from "preact/hooks";
-import type { Queries } from "../../live";
+import type { Answers, Queries } from "../../live";
 import { applicableFilters } from "../../frame/views";
 import { BYLINE, type Byline, pageColumns, readByline } from "../../queries/pages";
 import { LinksPanel } from "../links/panel";
@@ -46,6 +46,10 @@ export function UrlView(props: ViewProps) {
   const links: Queries = showsLinks
     ? linkQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, ROWS)
     : {};
+  const overview = overviewQueries(scope);
+  // The totals have the page's readers too, unless a filter applies only to them.
+  if (JSON.stringify(links["links.page"]?.filters) === JSON.stringify(overview["totals"]?.filters))
+    delete links["links.page"];
   // A shared link shows no minutes of a page for a city or a campaign.
   const ofStory = useSharedLink() ? { ...readerFilters(where), url: [url] } : filters;
   const ignoresFilters = Object.keys(ofStory).length < Object.keys(filters).length;
@@ -55,7 +59,7 @@ export function UrlView(props: ViewProps) {
     // Filters of readers do not change who wrote a page.
     byline: { ...countQuery(scope), filters: filtersOf({ url: [url] }), groupBy: pageColumns(scope, BYLINE) },
     ...(isComparable && { story: storyQuery({ ...scope, where: ofStory }) }),
-    ...overviewQueries(scope),
+    ...overview,
     ...links,
     ...(targets && {
       onward: withFilters(
@@ -73,7 +77,8 @@ export function UrlView(props: ViewProps) {
     ...detailQueries(scope, panels.opened),
   };
   const screen = useScreenWithImports(props, panels, queries, url);
-  const { answers, settings } = screen;
+  const { settings } = screen;
+  const answers: Answers = { "links.page": screen.answers["totals"], ...screen.answers };
   const read = settings.scope;
   // A single headline is at the top already.
   const hasOneTitle = entries(answers["panel.content.title"]).filter((row) => row["title"]).length === 1;
