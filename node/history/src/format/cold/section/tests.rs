@@ -78,10 +78,11 @@ fn each_text_is_found_at_its_position() {
 #[test]
 fn one_text_is_decoded_without_most_others() {
     let mut section = section(&pages(10 * TEXTS_PER_PART), Layout::PACKED);
-    assert_eq!(section.texts_at(URL, &[5_001]).unwrap().text(5_001), "/05000");
+    let texts = section.texts_at(URL, &[5_001]).unwrap();
+    assert_eq!([texts.text(0), texts.text(5_001)], ["", "/05000"]);
     let for_one = section.decoded_bytes;
     section.texts(URL).unwrap();
-    assert!(for_one < section.decoded_bytes / 4);
+    assert!(for_one < section.decoded_bytes / 8);
 }
 
 #[test]

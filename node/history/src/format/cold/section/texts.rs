@@ -61,6 +61,7 @@ impl TextList for Texts {
             Self::Whole(texts) => texts.text(at),
             Self::InParts { parts, .. } => match parts[at as usize / TEXTS_PER_PART].decoded.get() {
                 Some(part) => part.text(at % TEXTS_PER_PART as u32),
+                None if at == 0 => "",
                 None => unreachable!("a scan reads only the texts that it has asked for"),
             },
         }
@@ -152,7 +153,8 @@ impl SectionReader {
             }
             Some(_) => Texts::Whole(self.decode_texts(&chunk, most)?),
         };
-        if self.decode_part(&texts, 0)?.iter().next() != Some("") {
+        let (Texts::Whole(firsts) | Texts::InParts { firsts, .. }) = &texts;
+        if firsts.iter().next() != Some("") {
             return Err(self.invalid("its first text is not empty"));
         }
         if field == URL
