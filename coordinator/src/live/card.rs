@@ -40,7 +40,11 @@ pub(super) type SourceStates = BTreeMap<usize, CardState>;
 pub(super) enum Health {
     /// The answer changes only with time, or with a notification from the own nodes.
     Settled,
-    /// Data is missing, another region has answered, or facts of pages await their check.
+    /// The same, but the facts beside its pages may be old, and get a check at this time.
+    Unchecked {
+        until: Instant,
+    },
+    /// Data is missing, another region has answered, or an inner query has reused an old result.
     Unsettled,
     Refused {
         since: Instant,
@@ -108,7 +112,7 @@ impl Card {
             Health::Settled => None,
             Health::Unsettled => Some(Instant::now() + INCOMPLETE_RETRY.max(interval)),
             Health::Refused { .. } => Some(Instant::now() + BUSY_RETRY),
-            Health::Failed { until } => Some(until),
+            Health::Unchecked { until } | Health::Failed { until } => Some(until),
         }
     }
 
@@ -116,6 +120,7 @@ impl Card {
     pub(super) fn is_due(&self, changes: u64) -> bool {
         match self.health {
             Health::Settled => self.changes < changes,
+            Health::Unchecked { until } => self.changes < changes || until <= Instant::now(),
             Health::Unsettled | Health::Refused { .. } => true,
             Health::Failed { until } => until <= Instant::now(),
         }
@@ -195,7 +200,11 @@ impl Card {
             }
             None => self.renew_delay(asker.job(), delay.current_ms())?,
         };
-        self.health = if self.query.needs_polling() { Health::Unsettled } else { Health::Settled };
+        self.health = match self.query.awaited_check() {
+            Some(until) => Health::Unchecked { until },
+            None if self.query.needs_polling() => Health::Unsettled,
+            None => Health::Settled,
+        };
         Ok(progress)
     }
 

@@ -19,6 +19,7 @@ use tidemark_model::query::stories::codes::{all_codes, has_codes};
 use tidemark_model::query::stories::fields::KnownPages;
 use tidemark_model::query::stories::labels::{LabelledRows, Labels};
 use tidemark_proto::v1;
+use tokio::time::Instant;
 
 /// `None` if the answer is known to be the last one.
 type NextAnswer = Option<Held<EncodedAnswer>>;
@@ -188,6 +189,12 @@ impl LiveQuery {
     /// Returns true if the last answer can change without a notification from the own nodes.
     pub(crate) fn needs_polling(&self) -> bool {
         self.needs_polling || self.labels.as_ref().is_some_and(|labels| labels.needs_polling)
+    }
+
+    /// Returns the time of the next check of facts, if nothing else needs polling. Until then, a poll would only rank the same rows again.
+    pub(crate) fn awaited_check(&self) -> Option<Instant> {
+        let labels = self.labels.as_ref().filter(|labels| labels.needs_polling)?;
+        labels.shown.next_check().filter(|_| !self.needs_polling && !self.is_loading)
     }
 
     /// Returns true for a direct query that all nodes keep.

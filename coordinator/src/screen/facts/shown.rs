@@ -47,6 +47,10 @@ impl Shown {
         self.next_check.is_none_or(|at| at <= Instant::now())
     }
 
+    pub(in crate::screen) const fn next_check(&self) -> Option<Instant> {
+        self.next_check
+    }
+
     /// Returns the facts of these pages, and of those of earlier calls. The first call is the check.
     pub(in crate::screen) async fn find(
         &mut self,
