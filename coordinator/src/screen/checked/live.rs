@@ -194,7 +194,7 @@ impl LiveQuery {
     /// Returns the time of the next check of facts, if nothing else needs polling. Until then, a poll would only rank the same rows again.
     pub(crate) fn awaited_check(&self) -> Option<Instant> {
         let labels = self.labels.as_ref().filter(|labels| labels.needs_polling)?;
-        labels.shown.next_check().filter(|_| !self.needs_polling && !self.is_loading)
+        labels.shown.next_check().filter(|&at| Instant::now() < at && !self.needs_polling && !self.is_loading)
     }
 
     /// Returns true for a direct query that all nodes keep.
