@@ -48,8 +48,8 @@ export function UrlView(props: ViewProps) {
     : {};
   const overview = overviewQueries(scope);
   // The totals have the page's readers too, unless a filter applies only to them.
-  if (JSON.stringify(links["links.page"]?.filters) === JSON.stringify(overview["totals"]?.filters))
-    delete links["links.page"];
+  const sharesTotals = JSON.stringify(links["links.page"]?.filters) === JSON.stringify(overview["totals"]?.filters);
+  if (sharesTotals) delete links["links.page"];
   // A shared link shows no minutes of a page for a city or a campaign.
   const ofStory = useSharedLink() ? { ...readerFilters(where), url: [url] } : filters;
   const ignoresFilters = Object.keys(ofStory).length < Object.keys(filters).length;
@@ -76,9 +76,12 @@ export function UrlView(props: ViewProps) {
     ...storyLineQueries(scope),
     ...detailQueries(scope, panels.opened),
   };
-  const screen = useScreenWithImports(props, panels, queries, url);
+  const screen = useScreenWithImports(props, { ...panels, sharesTotals }, queries, url);
   const { settings } = screen;
-  const answers: Answers = { "links.page": screen.answers["totals"], ...screen.answers };
+  const answers: Answers = {
+    ...screen.answers,
+    ...(settings.sharesTotals && { "links.page": screen.answers["totals"] }),
+  };
   const read = settings.scope;
   // A single headline is at the top already.
   const hasOneTitle = entries(answers["panel.content.title"]).filter((row) => row["title"]).length === 1;
