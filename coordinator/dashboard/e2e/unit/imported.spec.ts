@@ -38,8 +38,11 @@ function scope(range = "30d", change: Partial<Scope> = {}): Scope {
 test("a site without imports asks no further query, and no menu has their measures", () => {
   const queries = overviewQueries(scope());
   const end = importsEnd(scope(), { totals: answer("views imported_views", [7, 0]) });
-  const totals = { ...queries["totals"], measures: ["views", "imported_views"] };
-  expect(withImportQueries(scope(), queries, end)).toEqual({ ...queries, totals });
+  const [totals, ended] = ["totals", "ended"].map((name) => ({
+    ...queries[name],
+    measures: ["views", "imported_views"],
+  }));
+  expect(withImportQueries(scope(), queries, end)).toEqual({ ...queries, totals, ended });
   expect(offeredMeasuresOf(scope().schema)).toEqual(["views"]);
 });
 

@@ -167,6 +167,9 @@ test("two clicks show if the ads sold, and a large source without a sale has a r
     "Search1293.4%€22.00",
     "Social0300%–",
   ]);
+  // For many days, its visitors take a further query.
+  await open(page, SHOP, "view=goals&range=30d");
+  await expect(rows(page, "visit_source")).toHaveText(["Google4705.7%€88.00", "Pinterest0300%–"]);
 });
 
 test("one click shows the step at which buyers leave, and it follows the filters", async ({ page }) => {

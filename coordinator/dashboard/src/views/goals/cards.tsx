@@ -24,6 +24,7 @@ import {
   goalRows,
   listedRows,
   storyRows,
+  unconvertedAnswer,
   unconvertedRows,
 } from "./rows";
 import { GoalTable } from "./table";
@@ -226,7 +227,7 @@ export function VisitsCard(props: Props & { card: CardName }) {
           onChoose={chooser(card, navigate)}
         />
       }
-      unconverted={answers[`${name}.unconverted`]}
+      unconverted={unconvertedAnswer(answers, name)}
       {...withRates(props, name, (answers) =>
         isOfBuyers
           ? goalRows(answers, name, dimension).map((row) => ({ ...row, rate: null }))

@@ -86,7 +86,7 @@ export function goalQueries({ scope, id, credit, cards, desks, steps, hasAllStor
     queries[`${name}.rates`] = opened.includes(name) ? query : { ...query, limit: FIRST_RATES };
   }
   const hasMeasures = ["views", "visitors"].every((name) => schema.measures.has(name));
-  const largest = tables["origin"] && hasMeasures && largestQuery(tables["origin"]);
+  const largest = tables["origin"] && hasMeasures && largestQuery(tables["origin"], range);
   if (largest) queries["origin.largest"] = largest;
   if (steps.length > 0)
     queries[funnelName(steps)] = {
@@ -122,17 +122,19 @@ export function isAddedUp(range: Range): boolean {
 }
 
 /** Returns the query for the values of a card with the most views, unless a filter describes conversions only. */
-function largestQuery(table: Query): Query | undefined {
+function largestQuery(table: Query, range: Range): Query | undefined {
   const filters = (table.filters ?? []).filter(({ dimension }) => !dimension.startsWith("goal."));
   if (filters.some(({ dimension }) => OF_CONVERSION.test(dimension))) return undefined;
-  return { ...table, filters, measures: ["views"], limit: LARGEST, isOptional: true };
+  // Visitors cost a pass over all events, which is too much for many days.
+  const measures = range.granularity === "1d" ? ["views"] : ["views", "visitors"];
+  return { ...table, filters, measures, limit: LARGEST, isOptional: true };
 }
 
-/** Adds the visitors of those largest sources that have no conversion. For all of them, they would cost a pass over all events. */
+/** Adds the visitors of those largest sources that have no conversion, unless all of them have theirs. */
 export function withUnconverted(queries: Queries, values: string[]): Queries {
   const largest = queries["origin.largest"];
   const [dimension] = largest?.groupBy ?? [];
-  if (!largest || !dimension || values.length === 0) return queries;
+  if (!largest || largest.measures.includes("visitors") || !dimension || values.length === 0) return queries;
   const visitors = { ...largest, measures: ["visitors"], everyMs: UNCONVERTED_MS, isLate: true };
   return { ...queries, "origin.unconverted": withFilters(visitors, { dimension, in: values }) };
 }

@@ -5,7 +5,7 @@
 
 import { type Entry, entries, groupRows, number, text } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
-import type { Answers } from "../../live";
+import type { Answer, Answers } from "../../live";
 import { type Byline, readByline } from "../../queries/pages";
 import { OTHER } from "../../text/names";
 import { CONVERSIONS, CONVERTING, type Credit, RATE, REACHED, REVENUE } from "../../queries/goals";
@@ -82,9 +82,13 @@ export function unconvertedValues(answers: Answers, name: string, column: string
     .map((row) => text(row, column));
 }
 
-/** Returns rows for these values. Their visitors follow a moment later. */
+/** Returns the answer with their visitors. For many days, it follows a moment later. */
+export function unconvertedAnswer(answers: Answers, name: string): Answer | undefined {
+  return answers[`${name}.unconverted`] ?? answers[`${name}.largest`];
+}
+
 export function unconvertedRows(answers: Answers, name: string, column: string): GoalRow[] {
-  const counted = entries(ifComplete(answers[`${name}.unconverted`]));
+  const counted = entries(ifComplete(unconvertedAnswer(answers, name)));
   return unconvertedValues(answers, name, column).map((value) => {
     const reached = number(counted.find((row) => text(row, column) === value)?.["visitors"]);
     return { ...summed([]), value, converting: 0, reached, rate: reached ? 0 : null, isUnconverted: true };
