@@ -25,8 +25,8 @@ REQUEST_HEAD = (
 )
 
 
-def separate_queries(site: int) -> list[dict]:
-    """Returns the queries of the first screen of 0.3.0's dashboard. The first one has the site's total of views."""
+def separate_subscriptions(site: int) -> list[dict]:
+    """Returns those of the first screen of 0.3.0's dashboard. The first one has the site's total of views."""
     figures = ["views", "visitors", "engaged_ms", "bounce_rate", "visit_duration_ms"]
     load = ["load_ms.p50", "load_ms.p95", "load_ms.p99"]
     active, ended = {"from": "-5m", "measures": ["active"]}, {"to": "-5m", "versus": "week"}
@@ -51,19 +51,23 @@ def separate_queries(site: int) -> list[dict]:
         {**shown, **ended},
         {**shown, **titles},
     ]
-    return [{"site": site_name(site), "from": "-24h", "to": "now", "granularity": "all", "measures": ["views"], **part} for part in parts]
+    common = {"site": site_name(site), "from": "-24h", "to": "now", "granularity": "all", "measures": ["views"]}
+    return [{"query": common | part} for part in parts]
 
 
-def view_queries(view: str) -> list[dict]:
-    """Returns the queries of a view of today's dashboard. A test keeps the manual's page equal to its requests."""
-    text = (ROOT / "docs" / "views.md").read_text().split(f"\n## {view}\n")[1].split("```json")[1].split("```")[0]
+def view_subscriptions(view: str) -> list[dict]:
+    """Returns the queries of a view of today's dashboard, with their intervals. A test keeps the manual's page equal to its requests."""
+    text = (ROOT / "docs" / "views.md").read_text().split(f"\n## {view}\n")[1].split("```json")[1]
     today = datetime.datetime.now(datetime.UTC).date()
     text = re.sub(r'"from":"[\d-]{10}","to":"[\d-]{10}"', f'"from":"{today}","to":"{today + datetime.timedelta(1)}"', text)
-    return json.loads(text)["queries"]
+    request, rest = text.split("```", 1)
+    cards = zip(json.loads(request)["queries"], json.loads(rest.split("`")[1]), strict=True)
+    return [{"query": query, "every_ms": 1000 * seconds} for query, seconds in cards]
 
 
-def screen_queries(view: str, site: str) -> list[dict]:
-    return [query | {"site": site} for query in view_queries(view) if "goal.conversions" not in query["measures"]]
+def screen_subscriptions(view: str, site: str) -> list[dict]:
+    cards = [card for card in view_subscriptions(view) if "goal.conversions" not in card["query"]["measures"]]
+    return [card | {"query": card["query"] | {"site": site}} for card in cards]
 
 
 def is_total(query: dict) -> bool:
@@ -82,10 +86,10 @@ def reader_loop() -> asyncio.AbstractEventLoop:
 class Dashboard:
     """Subscriber that records when its total of views grows."""
 
-    def __init__(self, port: int, site: int, queries: list[dict], is_screen: bool = True) -> None:
+    def __init__(self, port: int, site: int, subscriptions: list[dict], is_screen: bool = True) -> None:
         self.site = site
-        self.total_at = list(map(is_total, queries)).index(True)
-        request = {"subscriptions": [{"query": query} for query in queries], "screen": is_screen}
+        self.total_at = [is_total(card["query"]) for card in subscriptions].index(True)
+        request = {"subscriptions": subscriptions, "screen": is_screen}
         self.body = json_format.ParseDict(request, live_pb2.SubscribeRequest()).SerializeToString()
         self.updates = self.partial_updates = self.delayed_updates = 0
         # Each total that was higher than all before it, and its arrival on the monotonic clock.

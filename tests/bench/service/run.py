@@ -17,7 +17,7 @@ from bench.measure import cpu_seconds, machine, memory_bytes, print_table, repor
 from bench.peers.events import BATCH_SECONDS, site_name
 from bench.peers.producer import Producer
 from bench.peers.questions import STEP_SECONDS
-from bench.service.dashboard import Dashboard, screen_queries, separate_queries
+from bench.service.dashboard import Dashboard, screen_subscriptions, separate_subscriptions
 from bench.service.traffic import Traffic
 from nodes import until
 
@@ -104,8 +104,8 @@ def open_dashboards(members: Cluster, setup: Setup, options: argparse.Namespace)
     dashboards = []
     for at in range(setup.dashboards):
         site, is_screen = at % options.watched_sites, setup.view != "separate"
-        queries = screen_queries(setup.view, site_name(site)) if is_screen else separate_queries(site)
-        dashboards.append(Dashboard(members.coordinator.port, site, queries, is_screen))
+        cards = screen_subscriptions(setup.view, site_name(site)) if is_screen else separate_subscriptions(site)
+        dashboards.append(Dashboard(members.coordinator.port, site, cards, is_screen))
         time.sleep(1 / options.watched_sites if at < options.watched_sites else 0.005)
     until("each dashboard has an answer", lambda: all(dashboard.shows(0) and dashboard.updates for dashboard in dashboards))
     return dashboards

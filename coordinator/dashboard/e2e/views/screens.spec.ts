@@ -121,7 +121,7 @@ test("the axis of a chart with a single step shows that step", async ({ page }) 
 
 test("the manual has the request behind each main view", async ({ page }) => {
   const manual = readFileSync(MANUAL, "utf8");
-  const views = [...manual.matchAll(/`\?(view=.*?)`.*?```json\n(.*?)\n```/gs)];
+  const views = [...manual.matchAll(/`\?(view=.*?)`.*?```json\n(.*?`\[[\d, ]*\]`)/gs)];
   expect(views).toHaveLength(6);
   let current = manual;
   for (const [, view, documented = ""] of views) {
@@ -131,9 +131,8 @@ test("the manual has the request behind each main view", async ({ page }) => {
     ]);
     // Five bytes of gRPC precede the message.
     const { subscriptions } = fromBinary(SubscribeRequestSchema, request.postDataBuffer()?.subarray(5) ?? Buffer.of());
-    const queries = subscriptions.flatMap(({ query, fallbackFor }) =>
-      query && fallbackFor === undefined ? toJsonString(QuerySchema, query) : [],
-    );
+    const cards = subscriptions.filter(({ fallbackFor }) => fallbackFor === undefined);
+    const queries = cards.flatMap(({ query }) => (query ? toJsonString(QuerySchema, query) : []));
     const body = `{"queries": [\n${queries.join(",\n")}\n]}`;
     const { answers } = (await (await fetch(cluster.url("/v1/screen"), { method: "POST", body })).json()) as {
       answers: { error?: object }[];
@@ -142,10 +141,9 @@ test("the manual has the request behind each main view", async ({ page }) => {
       answers.flatMap(({ error }) => error ?? []),
       view,
     ).toEqual([]);
-    current = current.replace(
-      documented,
-      body.replace(`"${localDate()}","to":"${localDate(-1)}"`, '"2026-12-21","to":"2026-12-22"'),
-    );
+    const dated = body.replace(`"${localDate()}","to":"${localDate(-1)}"`, '"2026-12-21","to":"2026-12-22"');
+    const seconds = cards.map(({ everyMs }) => everyMs / 1_000).join(", ");
+    current = current.replace(documented, `${dated}\n\`\`\`\n\nSeconds between updates: \`[${seconds}]\``);
     await page.goto("about:blank");
   }
   if (process.env["TIDEMARK_WRITE"]) writeFileSync(MANUAL, current);

@@ -13,7 +13,7 @@ from bench.peers.blocks import BlockMaker, unpack
 from bench.peers.large_site import cards, newspaper
 from bench.peers.large_site.newspaper import HOUR, SITE
 from bench.peers.node import TIMEOUT_SECONDS, NodeProcess
-from bench.service.dashboard import view_queries
+from bench.service.dashboard import view_subscriptions
 
 SCREENS = ["Now", "Traffic", "Traffic of subscribers", "A story", "Goals", "Authors"]
 # Longer than the pause after which a node merges an import.
@@ -51,7 +51,7 @@ def post(port: int, path: str, body: dict) -> dict:
 def ask(port: int, screen: str, story: str) -> None:
     view = screen.removesuffix(" of subscribers")
     more = [] if view == screen else [{"dimension": "reader", "in": ["subscriber"]}]
-    queries = json.loads(json.dumps(view_queries(view)).replace("/bridge", story))
+    queries = json.loads(json.dumps([card["query"] for card in view_subscriptions(view)]).replace("/bridge", story))
     reply = post(port, "/v1/screen", {"queries": [query | {"filters": query.get("filters", []) + more} for query in queries]})
     for answer in reply["answers"]:
         if not answer.get("facts", {}).get("complete"):
