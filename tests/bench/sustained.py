@@ -92,7 +92,8 @@ def watch(cluster: Cluster, minutes: int) -> None:
     """Prints a row for each minute. One node is away for two minutes, after a third of the time."""
     from bench.service.dashboard import Dashboard, screen_subscriptions
 
-    screens = [Dashboard(cluster.coordinator.port, rank, screen_subscriptions("Now", f"site-{rank}.bench.example")) for rank in WATCHED_RANKS]
+    port = cluster.coordinator.port
+    screens = [Dashboard(port, rank, screen_subscriptions("Now", f"site-{rank}.bench.example")) for rank in WATCHED_RANKS]
     measure.print_table(measure.machine(), HEADS, [])
     start = time.monotonic()
     for minute in range(1, minutes + 1):
