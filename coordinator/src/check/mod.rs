@@ -19,6 +19,7 @@ mod tests;
 mod visits;
 
 pub(crate) use feed::{CheckRequest, CheckSources, reports};
+pub use refusal::{advise_adding_origin, advise_adding_site};
 pub use report::{Counts, EventRow, Finding, Outcome, PageRow, Report, Severity, Verdict};
 
 use crate::query::field_access::FieldAccess;

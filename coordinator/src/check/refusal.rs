@@ -201,6 +201,19 @@ pub(super) fn findings(
     findings
 }
 
+/// Returns the remedy for an edge that lacks a site.
+pub fn advise_adding_site(site: &str) -> String {
+    format!("Add the site in Settings. Or add {site} to --sites of the edge, and restart it.")
+}
+
+/// Returns the remedy for an edge that refuses a site's events from an origin.
+pub fn advise_adding_origin(site: &str, origin: &str) -> String {
+    format!(
+        "If these pages are yours, add their origin to the site's other hosts in Settings. Or add {site}={origin} to --sites of the \
+         edge: a site with such an entry needs one for each of its origins, also for its own."
+    )
+}
+
 fn finding(group: &[&Refusal], has_readers: bool, total_events: usize, site: &str) -> Option<Finding> {
     let latest = group.iter().max_by_key(|refusal| refusal.time)?;
     let posts = counted(group.len(), "post");
@@ -210,7 +223,7 @@ fn finding(group: &[&Refusal], has_readers: bool, total_events: usize, site: &st
         Cause::UnknownSite => Finding::problem(
             "unknown-site",
             format!("An edge does not have the site {site}, and turned away {posts}."),
-            format!("Add the site in Settings. Or add {site} to --sites of the edge, and restart it."),
+            advise_adding_site(site),
         ),
         Cause::OtherSite(name) => Finding::new(
             Severity::problem_if(is_loss),
@@ -228,11 +241,7 @@ fn finding(group: &[&Refusal], has_readers: bool, total_events: usize, site: &st
                 Severity::problem_if(is_loss),
                 "origin",
                 format!("An edge turned away {posts} from {pages}, which may not send events of {site}."),
-                format!(
-                    "If these pages are yours, add their origin to the site's other hosts in Settings. Or add {site}={} to --sites of the \
-                     edge: a site with such an entry needs one for each of its origins, also for its own.",
-                    cut(allowed)
-                ),
+                advise_adding_origin(site, &cut(allowed)),
             )
         }
         Cause::Rejected(reason) => Finding::new(

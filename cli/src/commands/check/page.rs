@@ -13,7 +13,7 @@ use reqwest::Url;
 use reqwest::header::{CONTENT_SECURITY_POLICY, HeaderMap, HeaderValue, LOCATION, ORIGIN, USER_AGENT};
 use serde::Deserialize;
 use std::time::Duration;
-use tidemark_coordinator::check::{Finding, Severity};
+use tidemark_coordinator::check::{Finding, Severity, advise_adding_origin, advise_adding_site};
 use tidemark_model::data::canonical::is_host_of;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -293,15 +293,12 @@ fn edge_findings(page: &Page, edge: &Url, reply: &EdgeReply, checked_site: &str)
         Some(("unknown_site", _)) => findings.push(Finding::problem(
             "edge-site",
             format!("The edge at {edge} does not have the site {site}."),
-            format!("Add the site in Settings. Or add {site} to --sites of the edge, and restart it."),
+            advise_adding_site(site),
         )),
         Some(("origin", _)) => findings.push(Finding::problem(
             "edge-origin",
             format!("The edge at {edge} turns away events of {site} from {origin}."),
-            format!(
-                "Add {origin} to the site's other hosts in Settings. Or add {site}={origin} to --sites of the edge: a site with such an \
-                 entry needs one for each of its origins, also for its own."
-            ),
+            advise_adding_origin(site, &origin),
         )),
         Some((_, message)) => findings.push(Finding::problem(
             "edge-unavailable",

@@ -10,6 +10,7 @@ import { type Schema, mainMeasure } from "./schema";
 /** A site with `bylines` has no stories, but pages by several authors. */
 export type SiteKind = "stories" | "bylines" | "plain";
 
+/** The summary mail has the same signs, in `summary/goal.rs` of the alerts. */
 const SIGNS = ["published_at", "visit_story"];
 /** The first view waits for these answers. */
 const TIMEOUT_MS = 2_000;
