@@ -66,8 +66,12 @@ def view_subscriptions(view: str) -> list[dict]:
 
 
 def screen_subscriptions(view: str, site: str) -> list[dict]:
-    cards = [card for card in view_subscriptions(view) if "goal.conversions" not in card["query"]["measures"]]
+    cards = [card for card in view_subscriptions(view) if not is_of_goal(card["query"])]
     return [card | {"query": card["query"] | {"site": site}} for card in cards]
+
+
+def is_of_goal(query: dict) -> bool:
+    return any(measure.startswith("goal.") for measure in query["measures"])
 
 
 def is_total(query: dict) -> bool:
