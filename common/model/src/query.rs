@@ -397,6 +397,15 @@ impl Query {
         one_site && self.group_by.contains(&Field::Url) && !self.has_spread_urls && !self.counts_readers()
     }
 
+    /// Returns whether a node sends only the first rows, once each of its shards has answered. A node with all shards has the whole of any list.
+    ///
+    /// The largest limit has no spare row to show the cut, and the [probe](Self::versus_probe) of a comparison may have other first rows.
+    pub fn can_be_cut(&self) -> bool {
+        let is_whole = !self.lacks_shards && !self.has_spread_urls && !self.counts_readers();
+        let is_top_list = !self.group_by.is_empty() && self.limit < self.max_limit() && self.versus.is_none();
+        self.has_shard_local_groups() || is_whole && is_top_list
+    }
+
     /// Returns whether the query is a page of an export.
     pub fn is_part(&self) -> bool {
         self.filters.iter().any(|filter| matches!(filter.predicate.on_item(), Predicate::Part(_)))

@@ -120,6 +120,19 @@ impl NodePartial {
         });
         changed.await
     }
+
+    /// Drops the rows behind the first ones, unless another node may add to them.
+    async fn cut(self, asked: &[ShardReader], ctx: &Arc<QueryContext>) -> Result<Self, QueryRefused> {
+        if !ctx.query.can_be_cut() || self.shares_groups(asked, &ctx.query) {
+            return Ok(self);
+        }
+        Ok(self.change(ctx, Partial::truncate_to_limit).await?.0)
+    }
+
+    /// Returns true if another node will answer for a silent shard, and may add to the groups of this one.
+    fn shares_groups(&self, asked: &[ShardReader], query: &Query) -> bool {
+        self.answered.len() < asked.len() && !query.has_shard_local_groups()
+    }
 }
 
 /// Reason to continue with the next attempt of a plan.
@@ -292,10 +305,7 @@ impl QueryExecutor {
 
     async fn read_all_groups(&self, scope: ReadScope<'_>) -> Result<NodePartial, QueryRefused> {
         let part = Step::new("pass: all measures").run(self.read(scope, ReadPass::Everything)).await?.part;
-        if !scope.ctx.query.has_shard_local_groups() {
-            return Ok(part);
-        }
-        Ok(part.change(scope.ctx, Partial::truncate_to_limit).await?.0)
+        part.cut(scope.shards, scope.ctx).await
     }
 
     async fn rank_and_read(
@@ -462,9 +472,5 @@ where
 
 /// Fails if another node will answer for a silent shard, and its rows would be added to groups that this node has dropped.
 fn check_shards(part: &NodePartial, scope: ReadScope<'_>) -> Result<(), AttemptFailed> {
-    if part.answered.len() == scope.shards.len() || scope.ctx.query.has_shard_local_groups() {
-        Ok(())
-    } else {
-        Err(AttemptFailed::SilentShard)
-    }
+    if part.shares_groups(scope.shards, &scope.ctx.query) { Err(AttemptFailed::SilentShard) } else { Ok(()) }
 }

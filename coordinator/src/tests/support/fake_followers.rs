@@ -21,7 +21,12 @@ pub(super) struct Followers {
 impl Followers {
     pub(super) fn whole(&mut self, request: &v1::PartialRequest, rules: &ShardRules) -> v1::PartialReply {
         let as_of = EventTime::from_unix_ms(request.as_of_ms);
-        let query = Query::parse(request.query.as_ref().unwrap(), &rules.schema, as_of).unwrap();
+        let mut query = Query::parse(request.query.as_ref().unwrap(), &rules.schema, as_of).unwrap();
+        query.has_spread_urls = request.has_spread_urls;
+        if let Some(order) = &request.derived_order {
+            query.set_derived_order(order);
+        }
+        query.lacks_shards = request.shards.len() < rules.shards.get() as usize;
         let mut kept = KeptPartial::new(scan_blocks(&self.blocks, &request.shards, &query, rules));
         let partial = Some(kept.whole(&query, &Allowance::default()).unwrap().to_wire());
         let version = self.blocks.len() as u64 + 1;

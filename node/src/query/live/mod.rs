@@ -100,12 +100,12 @@ impl QueryExecutor {
             .get_or_insert_with(|| KeptQuery::new(&ctx.query, &ctx.scan_context, Arc::clone(&tick.cursor)));
         let shared = Arc::clone(&entry.entry);
         let update = Update { entry, ctx: Arc::clone(ctx), shards: Arc::clone(shards) };
-        let can_be_cut = ctx.query.has_shard_local_groups();
+        let drops_rows = ctx.query.has_shard_local_groups();
         // A query that is refused with all its rows may fit without them.
         match self.update(update, tick).await {
-            Err(QueryRefused::TooManyRows(_)) if can_be_cut => shared.pause(cache::TOO_LARGE),
+            Err(QueryRefused::TooManyRows(_)) if drops_rows => shared.pause(cache::TOO_LARGE),
             Err(QueryRefused::TooLarge { .. }) => shared.pause(cache::TOO_LARGE),
-            Err(QueryRefused::MemoryInUse) if can_be_cut => shared.pause(cache::NO_ROOM),
+            Err(QueryRefused::MemoryInUse) if drops_rows => shared.pause(cache::NO_ROOM),
             Err(refused @ QueryRefused::TooManyRows(_)) => {
                 shared.pause(cache::TOO_LARGE);
                 return Err(refused);

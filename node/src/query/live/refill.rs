@@ -17,7 +17,6 @@ use tidemark_history::catalog::{DayForm, History};
 use tidemark_history::day::DayStart;
 use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, Granularity};
-use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::{ScanResult, ranges_of, ranks_urls_by_sums};
 
 const BUCKETS_PER_HOUR: u32 = 3_600 / BUCKET_SECONDS;
@@ -51,15 +50,13 @@ impl QueryExecutor {
         }
         // If the caller gives up on this read, each further attempt keeps what it has finished.
         (update, ()) = update.change(0, |kept, _| kept.reads_pieces = true).await?;
-        let (mut part, lasts) = self.read_span(&update, ALL_TIME).await?;
+        let (part, lasts) = self.read_span(&update, ALL_TIME).await?;
         if lasts {
             let all = ScanResult { partial: part.partial };
             return Ok(Refill::Done(self.keep_total(update, all).await?, "everything"));
         }
         update.entry.state.kept = None;
-        if ctx.query.has_shard_local_groups() {
-            part = part.change(&ctx, Partial::truncate_to_limit).await?.0;
-        }
+        let part = part.cut(&update.shards, &ctx).await?;
         Ok(Refill::NotKept(Some(Box::new(NodeAnswer::once(part)))))
     }
 

@@ -36,6 +36,7 @@ fn request(group_by: &[&str], measure: &str, live: bool) -> Request<v1::PartialR
         from: "-2h".into(),
         group_by: group_by.iter().map(|&name| name.to_owned()).collect(),
         measures: vec![measure.to_owned()],
+        limit: 2_500,
         ..v1::Query::default()
     };
     Request::new(v1::PartialRequest {

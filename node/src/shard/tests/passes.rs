@@ -4,9 +4,9 @@ use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
 use std::time::Duration;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::Partial;
+use tidemark_model::query::{MAX_LIMIT, Query};
 use tidemark_proto::v1;
 use tidemark_proto::v1::cluster_client::ClusterClient;
 use tidemark_proto::v1::value::Kind;
@@ -187,12 +187,12 @@ async fn both_with_referrers() -> [TestCluster; 2] {
 }
 
 #[tokio::test]
-async fn groups_in_many_shards_are_not_truncated() {
+async fn groups_in_many_shards_are_truncated_only_by_a_node_with_all_shards() {
     for cluster in both_with_referrers().await {
         for measures in [&["views", "visitors"][..], &["views", "visitors", "load_ms.p95"]] {
             let query = referrers(measures);
             let (whole, _) = part(&cluster, &query, 0..8).await;
-            assert_eq!(whole.len(), 25);
+            assert_eq!(whole.len(), 5);
             let (mut halves, _) = part(&cluster, &query, 0..4).await;
             let (others, _) = part(&cluster, &query, 4..8).await;
             assert!(
@@ -212,6 +212,21 @@ async fn groups_in_many_shards_are_not_truncated() {
             assert_eq!(of_whole, of_halves);
         }
     }
+}
+
+#[test]
+fn a_node_with_all_shards_keeps_the_rows_that_the_coordinator_may_need() {
+    let list = referrers(&["views"]);
+    let changed = |change: fn(&mut Query)| {
+        let mut query = list.clone();
+        change(&mut query);
+        query.can_be_cut()
+    };
+    assert!(changed(|query| query.limit = MAX_LIMIT - 1));
+    assert!(!changed(|query| query.limit = MAX_LIMIT));
+    assert!(!changed(|query| query.has_spread_urls = true));
+    assert!(!changed(|query| query.versus = Some(Duration::from_hours(24))));
+    assert!(!referrers(&["views", "reading"]).can_be_cut());
 }
 
 #[tokio::test]

@@ -103,7 +103,7 @@ impl KeptPartial {
     /// # Errors
     /// If the allowance refuses the copy.
     pub fn whole(&mut self, query: &Query, allowance: &Allowance) -> Result<Partial, Stopped> {
-        if !query.has_shard_local_groups() {
+        if !query.can_be_cut() {
             self.sent = Some(SentRows::all(&self.rows));
             return self.rows.copy_within(allowance);
         }
