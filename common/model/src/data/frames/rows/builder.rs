@@ -164,7 +164,7 @@ impl<'a> FrameBuilder<'a> {
 
     fn load(&mut self, rows: &RowColumns<'_>, hashes: &[u64], by_bucket: BTreeMap<BucketStart, Vec<u32>>) {
         let mut value_ids: Vec<ValueIds> =
-            rows.dimensions.iter().map(|column| ValueIds::new(column.texts.text_count())).collect();
+            rows.dimensions.iter().map(|column| ValueIds::new(column.rows)).collect();
         for (start, positions) in by_bucket {
             for ids in &mut value_ids {
                 ids.clear();
@@ -244,12 +244,16 @@ fn page_hashes(rows: &RowColumns<'_>) -> Vec<u64> {
 /// single increment clears all entries.
 struct ValueIds {
     ids: Vec<(u32, u32)>,
+    /// Position of the first entry. Rows that a filter has left often have one text among very many.
+    first: u32,
     stamp: u32,
 }
 
 impl ValueIds {
-    fn new(len: usize) -> Self {
-        Self { ids: vec![(0, 0); len], stamp: 0 }
+    fn new(positions: &[u32]) -> Self {
+        let (first, last) =
+            positions.iter().fold((u32::MAX, 0), |(first, last), &at| (first.min(at), last.max(at)));
+        Self { ids: vec![(0, 0); last.saturating_sub(first) as usize + 1], first, stamp: 0 }
     }
 
     fn clear(&mut self) {
@@ -257,7 +261,7 @@ impl ValueIds {
     }
 
     fn get_or_insert(&mut self, position: u32, make: impl FnOnce() -> u32) -> u32 {
-        let slot = &mut self.ids[position as usize];
+        let slot = &mut self.ids[(position - self.first) as usize];
         if slot.0 != self.stamp {
             *slot = (self.stamp, make());
         }
