@@ -29,6 +29,7 @@ use crate::post::retries::{OutcomeSender, Retries};
 use crate::visits::Visits;
 use crate::visits::budget::EvictionLog;
 use batcher::EventBatcher;
+use bytes::Bytes;
 use held_sales::{HeldSale, HeldSales, HoldAdmission};
 use other_edges::OtherEdges;
 use std::sync::Arc;
@@ -85,6 +86,8 @@ pub(crate) enum TakeError {
 
 /// Events of one request.
 struct IncomingEvents {
+    /// Stays known if all events turn out to be repeats.
+    site: Bytes,
     events: Vec<v1::Event>,
     held: Vec<HeldSale>,
     bytes: usize,
@@ -95,7 +98,7 @@ impl IncomingEvents {
     /// Returns the site and the id of the post, if it has one.
     fn post(&self) -> Option<(&str, u64)> {
         let id = self.waiter.counted.post_id()?;
-        Some((str::from_utf8(&first_event(&self.events, &self.held)?.site).ok()?, id))
+        Some((str::from_utf8(&self.site).ok()?, id))
     }
 }
 
@@ -206,16 +209,19 @@ impl Intake {
         counted: OutcomeSender,
     ) -> Result<Confirmation, TakeError> {
         let (reply, outcome) = oneshot::channel();
-        let Some(first) = first_event(&events, &held) else {
+        let Some(first) = events.first().or_else(|| held.first().map(|sale| &sale.event)) else {
             _ = reply.send(Ok(()));
             return Ok(Confirmation(outcome));
         };
         rules.status.clone()?;
+        let site = first.site.clone();
         let bytes = events.iter().map(memory_bytes).sum::<usize>();
-        let permit = self.room.empty(&Owner::site(&site_name(&String::from_utf8_lossy(&first.site))));
+        let permit = self.room.empty(&Owner::site(&site_name(&String::from_utf8_lossy(&site))));
         permit.grow(permit.limit().min(bytes as u64)).map_err(|_| TakeError::Busy)?;
         let waiter = Waiter { arrived, counted, permit, reply: Some(reply) };
-        self.arrivals.send(IncomingEvents { events, held, bytes, waiter }).map_err(|_| TakeError::Busy)?;
+        self.arrivals
+            .send(IncomingEvents { site, events, held, bytes, waiter })
+            .map_err(|_| TakeError::Busy)?;
         if self.arrived_bytes.fetch_add(bytes, Ordering::Relaxed) % WAKE_EVERY_BYTES + bytes
             >= WAKE_EVERY_BYTES
         {
@@ -223,10 +229,6 @@ impl Intake {
         }
         Ok(Confirmation(outcome))
     }
-}
-
-fn first_event<'a>(events: &'a [v1::Event], held: &'a [HeldSale]) -> Option<&'a v1::Event> {
-    events.first().or_else(|| held.first().map(|sale| &sale.event))
 }
 
 fn memory_bytes(event: &v1::Event) -> usize {

@@ -262,6 +262,26 @@ async fn a_view_that_is_repeated_at_another_edge_is_one_conversion_of_its_page()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_post_with_nothing_but_a_repeat_adds_nothing_at_an_edge_that_sees_another_reader() {
+    let clock = TestClock::at(NOW);
+    let cluster = Cluster::start(1, 4, clock.clone(), |_, _| {}).await;
+    let other = TestEdge::start_on(cluster.url(0), None, Arc::clone(&clock), |_| {}).await.ready().await;
+    let rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await.ready().await;
+    let answer = json!({"kind": "poll_answer", "id": "poll", "url": "/", "markup": {}});
+    let post = |id, event: &Value| json!({"site": SITE, "id": id, "events": [event]});
+    for id in ["first", "repeat"] {
+        assert!(TestEdge::status(rig.beacon(&post(id, &answer))).await.is_success());
+    }
+    // Two posts, and the answer.
+    until_metric(&other, "tidemark_edge_posts_of_other_edges_total", 3).await;
+    for post in [post("repeat", &answer), post("last", &json!({"url": "/"}))] {
+        assert!(TestEdge::status(other.beacon(&post)).await.is_success());
+    }
+    tokio::join!(until_delivered(&rig, 2), until_delivered(&other, 2));
+    assert_eq!(ask(&rig, "measures=count(poll_answer),views").await, json!([[1, 1]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_events_with_the_id_of_a_product_count_and_the_reply_says_so() {
     let rig = start().await;
     let bookmark = json!({"kind": "bookmark", "id": "cup", "url": "/"});
