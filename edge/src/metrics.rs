@@ -26,7 +26,7 @@ tidemark_server::metrics! {
         events_delivered: Counter,
         /// Of these, counted before: a block was resent, an order was repeated, or another edge had the post.
         events_duplicate: Counter,
-        /// Posts of other edges, or of earlier runs, whose ids this edge has learned from the nodes. It recognises their retries.
+        /// Ids of posts and of own events that this edge has learned from other edges, or from its earlier runs. It recognises their repeats.
         posts_of_other_edges: Counter,
         /// Visits of the last 40 minutes that did not fit into `--memory-budget`. Their next view begins a new visit. Must stay 0.
         visits_evicted: Counter,

@@ -11,14 +11,14 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { PATIENCE_MS, start, until } from "../world.mjs";
 
-/** Process that first got each post, by the post's id. */
+/** Process that first got each id that edges pass on: that of a post, or of an own event. */
 const firstReceivers = new Map();
 
 class Edge {
   /** Edge with the same key, which gets the orders of servers. */
   twin = this;
-  #ownPosts;
-  #knownPosts;
+  #ownIds;
+  #knownIds;
   #catchingUp;
 
   constructor(flags, environment) {
@@ -27,8 +27,8 @@ class Edge {
 
   async start() {
     this.process = await start(["edge", "--listen", "127.0.0.1:0", ...this.flags], "the edge is listening", this.environment);
-    this.#ownPosts = 0;
-    this.#knownPosts = 0;
+    this.#ownIds = 0;
+    this.#knownIds = 0;
     this.agent = new Agent({ keepAlive: true, timeout: 2_000 });
     await until("the edge is ready", async () => (await this.#get("/readyz")).ok);
     this.script ??= await (await this.#get("/tidemark.js")).text();
@@ -44,7 +44,7 @@ class Edge {
     return /^tidemark_edge_events_spooled 0$/m.test(await (await this.#get("/metrics")).text());
   }
 
-  /** Waits until the edge knows the posts of all others. That takes milliseconds, but the test's clock skips the seconds between two steps. */
+  /** Waits until the edge knows the ids of all others. That takes milliseconds, but the test's clock skips the seconds between two steps. */
   catchUp() {
     this.#catchingUp ??= this.#readUntilKnown().finally(() => (this.#catchingUp = undefined));
     return this.#catchingUp;
@@ -52,10 +52,18 @@ class Edge {
 
   async #readUntilKnown() {
     const deadline = Date.now() + PATIENCE_MS;
-    while (this.#ownPosts + this.#knownPosts < firstReceivers.size) {
-      assert.ok(Date.now() < deadline, "an edge does not learn the posts of the others");
-      this.#knownPosts = Number((await (await this.#get("/metrics")).text()).match(/^tidemark_edge_posts_of_other_edges_total (\d+)$/m)[1]);
+    while (this.#ownIds + this.#knownIds < firstReceivers.size) {
+      assert.ok(Date.now() < deadline, `an edge has learned ${this.#knownIds} of the ${firstReceivers.size - this.#ownIds} ids of the others`);
+      this.#knownIds = Number((await (await this.#get("/metrics")).text()).match(/^tidemark_edge_posts_of_other_edges_total (\d+)$/m)[1]);
     }
+    assert.equal(this.#ownIds + this.#knownIds, firstReceivers.size, "edges pass on ids that the test does not wait for");
+  }
+
+  /** Returns the ids that edges pass on for a post. An edge with another key takes the sender of an own event for another reader. */
+  #sharedIds({ id, site, events }) {
+    const hasKey = this.flags.includes("--visitor-key");
+    const ownEvents = events.filter(({ kind }) => kind === "Spende").map((event) => `${site} ${hasKey} ${event.id}`);
+    return [...new Set(id ? [id, ...ownEvents] : ownEvents)];
   }
 
   #get(path) {
@@ -64,11 +72,12 @@ class Edge {
 
   /** Returns a reply like that of `fetch`, which takes much more CPU time. */
   async post(body, headers) {
-    const { id } = JSON.parse(body);
-    if (id && !firstReceivers.has(id)) {
+    const ids = this.#sharedIds(JSON.parse(body));
+    if (ids.some((id) => firstReceivers.has(id) && firstReceivers.get(id) !== this.process)) await this.catchUp();
+    for (const id of ids.filter((id) => !firstReceivers.has(id))) {
       firstReceivers.set(id, this.process);
-      this.#ownPosts++;
-    } else if (id && firstReceivers.get(id) !== this.process) await this.catchUp();
+      this.#ownIds++;
+    }
     const [reply] = await once(request(`http://${this.process.address}/v1/collect`, { method: "POST", headers, agent: this.agent }).end(body), "response");
     const answer = await text(reply);
     if (process.env.TIDEMARK_READERS_TRACE) console.log(this.process.address, body, answer);

@@ -166,10 +166,17 @@ export class Walk {
         this.#add("buy", { sale });
       }
     }
-    if (this.#oneIn(3)) for (const act of this.#pick([["give", "postGift"], ["postGift", "give"], ["giveInGerman", "giveInGerman"]])) this.#add(act, { gift: sale.id });
+    if (this.#oneIn(3)) this.#giveTwice(sale.id);
     this.#add("leave", clean);
     this.#at += this.#pick([0, 45]) * MINUTE;
     if (hasText) this.#add("postByText", { order: sale, ...clean });
+  }
+
+  #giveTwice(gift) {
+    const acts = this.#pick([["give", "postGift"], ["postGift", "give"], ["giveInGerman", "giveInGerman"]]);
+    // The German kind is an own event, which counts once a day. So both copies keep clear of midnight.
+    if (acts.includes("giveInGerman") && (this.#at + 3 * MINUTE) % DAY < 4 * MINUTE) this.#at += 4 * MINUTE;
+    for (const act of acts) this.#add(act, { gift });
   }
 
   toString() {
