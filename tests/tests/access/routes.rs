@@ -9,6 +9,7 @@ mod roles;
 mod shared_link;
 
 use crate::repository::generated::{check, with_rows};
+use futures::future::join_all;
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -163,8 +164,9 @@ async fn no_http_route_shows_or_changes_another_site() {
             let (status, reply) = operation.send(THEIRS, None).await;
             assert!(operation.is_open() || status == 401, "{name} without a token: {status}");
             assert_apart(&name, THEIRS, &reply);
-            for site in SITES {
-                let (status, reply) = operation.send(site, Some(&tenants.our_token)).await;
+            // Side by side, because each stream is read until it falls silent.
+            let replies = join_all(SITES.map(|site| operation.send(site, Some(&tenants.our_token)))).await;
+            for (site, (status, reply)) in SITES.into_iter().zip(replies) {
                 assert_apart(&name, site, &reply);
                 if site.contains(THEIRS) && operation.has_site() && !operation.is_open() {
                     assert!(
