@@ -188,6 +188,7 @@ impl EventBatcher {
                 let mut waiters = Vec::with_capacity(size.requests);
                 let mut sales = Vec::new();
                 for request in self.requests.drain(..size.requests) {
+                    self.repeated_events += request.repeats.len() as u64;
                     waiters.push(request.waiter);
                     sales.extend(request.held);
                 }
@@ -229,7 +230,8 @@ impl EventBatcher {
         }
         for request in std::mem::take(&mut self.requests) {
             if request.post().is_some_and(|(site, id)| self.others.have_stored(site, id)) {
-                self.repeated_events += (request.events.len() + request.held.len()) as u64;
+                self.repeated_events +=
+                    (request.events.len() + request.repeats.len() + request.held.len()) as u64;
                 request.waiter.finish(Ok(()));
             } else {
                 self.requests.push_back(request);
@@ -237,13 +239,12 @@ impl EventBatcher {
         }
     }
 
-    /// Completes the orders of the next batch by their waiting copies, and removes repeated own events. Returns the hashes of the new ones.
+    /// Completes the orders of the next batch by their waiting copies, and sets repeated own events aside. Returns the hashes of the new ones.
     fn join_copies(&mut self, requests: usize, held: &mut HeldSales, now: EventTime) -> Vec<v1::SiteHashes> {
         let mut own_events = OwnEvents::default();
-        for IncomingEvents { events, .. } in self.requests.range_mut(..requests) {
+        for IncomingEvents { events, repeats, .. } in self.requests.range_mut(..requests) {
             held.find_copies(events, now);
-            self.repeated_events +=
-                events.extract_if(.., |event| own_events.is_repeat(event, &self.others)).count() as u64;
+            own_events.set_aside(events, repeats, |site, hash| self.others.have_stored(site, hash));
         }
         own_events.hashes.into_sites().collect()
     }

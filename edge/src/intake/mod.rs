@@ -89,6 +89,8 @@ struct IncomingEvents {
     /// Stays known if all events turn out to be repeats.
     site: Bytes,
     events: Vec<v1::Event>,
+    /// Own events that an earlier request or a stored batch has as well.
+    repeats: Vec<v1::Event>,
     held: Vec<HeldSale>,
     bytes: usize,
     waiter: Waiter,
@@ -220,7 +222,7 @@ impl Intake {
         permit.grow(permit.limit().min(bytes as u64)).map_err(|_| TakeError::Busy)?;
         let waiter = Waiter { arrived, counted, permit, reply: Some(reply) };
         self.arrivals
-            .send(IncomingEvents { site, events, held, bytes, waiter })
+            .send(IncomingEvents { site, events, repeats: Vec::new(), held, bytes, waiter })
             .map_err(|_| TakeError::Busy)?;
         if self.arrived_bytes.fetch_add(bytes, Ordering::Relaxed) % WAKE_EVERY_BYTES + bytes
             >= WAKE_EVERY_BYTES
