@@ -3,11 +3,12 @@
 
 use super::support;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::Output;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 use support::{Node, run, stderr, stdout, tidemark};
 
@@ -142,7 +143,7 @@ impl FakeApi {
                 }
                 let mut body = vec![0; len];
                 reader.read_exact(&mut body).unwrap();
-                seen.lock().unwrap().push(head + &String::from_utf8_lossy(&body));
+                seen.lock().push(head + &String::from_utf8_lossy(&body));
                 let head =
                     format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\nconnection: close\r\n", reply.len());
                 write!(reader.get_mut(), "{head}\r\n{reply}").unwrap();
@@ -176,7 +177,7 @@ fn each_api_is_read_with_its_key() {
             (&json!(3), &json!(2)),
             "{product}"
         );
-        let requests = api.requests.lock().unwrap();
+        let requests = api.requests.lock();
         assert_eq!(requests.len(), 1);
         assert!(requests[0].starts_with(path) && requests[0].contains(key), "{requests:?}");
     }

@@ -15,9 +15,10 @@ use crate::settings::history::StoreSettings;
 use crate::settings::node::NodeSettings;
 use anyhow::Context as _;
 use axum::Router;
+use parking_lot::Mutex;
 use reqwest::Url;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::{
     CoordinatorApi, CoordinatorConfig, Extension, ExtensionError, FixedKind, FixedSetting, ProxyPath,
@@ -178,7 +179,7 @@ impl Extension for EdgeRoutes {
     }
 
     fn share_port(&self, coordinator: Router) -> Router {
-        let Some(edge) = self.routes.lock().unwrap_or_else(PoisonError::into_inner).take() else {
+        let Some(edge) = self.routes.lock().take() else {
             return coordinator;
         };
         let mut both = Router::new().fallback_service(coordinator);

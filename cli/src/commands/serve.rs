@@ -14,8 +14,9 @@ use crate::settings::coordinator::CoordinatorSettings;
 use crate::settings::gossip::GossipSettings;
 use crate::settings::node::NodeSettings;
 use crate::settings::sign_in::stored_key;
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tidemark_alerts::Alerts;
 use tidemark_compare::CompareRoute;
 use tidemark_coordinator::{
@@ -91,12 +92,12 @@ impl ProcessContext {
 
     /// Creates the metrics of all nodes of this process. Call it once.
     pub(crate) fn node_metrics(&self) -> NodeMetrics {
-        NodeMetrics::new(&mut self.registry.lock().unwrap_or_else(PoisonError::into_inner))
+        NodeMetrics::new(&mut self.registry.lock())
     }
 
     /// Creates the metrics of the edge of this process. Call it once.
     pub(crate) fn edge_metrics(&self) -> EdgeMetrics {
-        EdgeMetrics::new(&mut self.registry.lock().unwrap_or_else(PoisonError::into_inner))
+        EdgeMetrics::new(&mut self.registry.lock())
     }
 
     pub(crate) fn telemetry(&self) -> Telemetry {
@@ -110,7 +111,7 @@ impl ProcessContext {
 
     /// Creates the membership metrics of all members of this process. Call it once.
     pub(crate) fn membership_metrics(&self) -> MembershipMetrics {
-        MembershipMetrics::new(&mut self.registry.lock().unwrap_or_else(PoisonError::into_inner))
+        MembershipMetrics::new(&mut self.registry.lock())
     }
 
     /// Opens the configured certificates and tokens. `is_alone`: no members exist outside this process.
@@ -134,7 +135,7 @@ impl ProcessContext {
         let secret = if tls.is_none() { Some(random::producer_id()?.to_string()) } else { None };
         let credential = secret.as_deref().and_then(Credential::member);
         let keyring = Keyring::open(file, Arc::clone(&self.clock))?;
-        let metrics = AccessMetrics::new(&mut self.registry.lock().unwrap_or_else(PoisonError::into_inner));
+        let metrics = AccessMetrics::new(&mut self.registry.lock());
         let access = Access::with_tokens(keyring, Arc::clone(&self.clock), metrics, secret);
         Ok(SecurityContext { access, tls, connect: Arc::new(Dialer { tls: client, credential }) })
     }
@@ -205,9 +206,7 @@ impl ProcessContext {
             tls: secured.tls.clone(),
             port,
             producer: random::producer_id()?,
-            metrics: CoordinatorMetrics::new(
-                &mut self.registry.lock().unwrap_or_else(PoisonError::into_inner),
-            ),
+            metrics: CoordinatorMetrics::new(&mut self.registry.lock()),
             registry: Arc::clone(&self.registry),
             telemetry: self.telemetry.clone(),
         };

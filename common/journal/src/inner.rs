@@ -10,8 +10,9 @@ use crate::disk::{Disk, FileNumber, file_name, file_path};
 use crate::error::Full;
 use crate::index::Index;
 use crate::writer::queue::Queue;
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_model::data::sharding::ShardCount;
 
@@ -52,7 +53,7 @@ impl JournalInner {
 
     /// Locks the index. If the queue is locked too, it must be locked first. The index is never locked during I/O.
     pub(crate) fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock()
     }
 
     /// Checks that writes succeed, and that the last one has returned.

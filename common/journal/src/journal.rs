@@ -17,13 +17,14 @@ use crate::writer::Writer;
 use crate::writer::plug::Plug;
 use crate::writer::queue::{AppendCallback, AppendJob};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prost::Message as _;
 use std::fmt;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle, ThreadId};
 use std::time::Duration;
 use tidemark_model::data::block::{BlockId, MAX_BLOCK_EVENTS, ProducerId};
@@ -469,7 +470,7 @@ fn join(id: ThreadId, running: &Mutex<Option<JoinHandle<()>>>) {
         return;
     }
     // Locked until the thread has ended, so that all concurrent callers wait for it.
-    let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut running = running.lock();
     if let Some(thread) = running.take()
         && thread.join().is_err()
     {

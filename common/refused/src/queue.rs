@@ -8,8 +8,8 @@
 
 use crate::copy::{MAX_COPIES, RefusedBatch, disown, site_of};
 use crate::search::{LeftOut, left_out_to_wire};
+use parking_lot::Mutex;
 use prost::Message as _;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_model::cluster::rates::{Rate, RateLimiter};
 use tidemark_model::data::event_ref;
@@ -89,7 +89,7 @@ impl CopyQueue {
         let key = (copy.site.clone(), copy.reason);
         let has_share = self.by_site.check(&copy.site, now).is_ok()
             && self.by_reason.take(&key, bytes as f64, now).is_ok();
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         self.added.notify_one();
         if !has_share || waiting.bytes + bytes > self.limit_bytes {
             waiting.leave_out(key, 1);
@@ -103,7 +103,7 @@ impl CopyQueue {
     /// Counts events without a copy.
     pub fn leave_out(&self, mut site: String, reason: Reason, events: u64) {
         disown(&mut site, reason.into());
-        self.lock().leave_out((site, reason.into()), events);
+        self.waiting.lock().leave_out((site, reason.into()), events);
         self.added.notify_one();
     }
 
@@ -133,12 +133,8 @@ impl CopyQueue {
     }
 
     fn take(&self) -> v1::KeepRefusedRequest {
-        let WaitingCopies { copies, left_out, .. } = std::mem::take(&mut *self.lock());
+        let WaitingCopies { copies, left_out, .. } = std::mem::take(&mut *self.waiting.lock());
         v1::KeepRefusedRequest { events: copies, left_out: left_out_to_wire(left_out), counted: Vec::new() }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, WaitingCopies> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,10 +7,11 @@
 //! records that it touches. Nothing waits for a sync: a loss of power may lose the copies of some seconds.
 
 use crate::search::Search;
+use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_journal::{AppendError, Entry, Journal, JournalConfig, OpenError, SyncPolicy};
 use tidemark_model::data::block::{BlockId, ProducerId};
@@ -135,14 +136,14 @@ impl RefusedStore {
 
     /// Writes what is queued, and unlocks the folder.
     pub(crate) fn close(&self) {
-        if let Some(store) = self.open.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(store) = self.open.lock().take() {
             store.journal.close();
         }
     }
 
     /// Returns the open files, and reserves numbers for `records`. Returns `None` if there are no files and none are to be created.
     fn opened(&self, is_writing: bool, records: u64) -> Result<Option<OpenStore>, StoreError> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if open.is_none() {
             if !is_writing && !self.folder.is_dir() {
                 return Ok(None);

@@ -6,8 +6,9 @@
 //! Steps nest like the spans of a trace: code within [`Step::run`] finds that step as [`Step::current`]. Other tasks and threads do not inherit
 //! it. If the query is not explained, all steps are inert: they allocate nothing, format nothing, and never read the clock.
 
+use parking_lot::Mutex;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tidemark_proto::v1;
 use tokio::time::Instant;
 
@@ -109,7 +110,7 @@ impl Step {
     }
 
     fn with_tree<T>(&self, work: impl FnOnce(&mut StepTree) -> T) -> Option<T> {
-        Some(work(&mut self.tree.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner)))
+        Some(work(&mut self.tree.as_ref()?.lock()))
     }
 }
 

@@ -3,7 +3,7 @@
 //! Owns: when a message may be logged again, and the number of times it was suppressed.
 //! Does not own: the message.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ struct Throttled {
 impl LogThrottle {
     /// Returns how often the message was suppressed since it was last logged, or `None` if it is suppressed now.
     pub fn due(&self) -> Option<u64> {
-        let mut throttled = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut throttled = self.0.lock();
         let now = Instant::now();
         if throttled.logged.is_some_and(|logged| now.duration_since(logged) < EVERY) {
             throttled.suppressed += 1;

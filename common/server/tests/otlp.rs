@@ -5,10 +5,11 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use axum::routing::{get, post};
+use parking_lot::Mutex;
 use std::fmt::Debug;
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use tidemark_server::telemetry::otlp::{Otlp, OtlpConfig};
 use tidemark_server::telemetry::{ServerKind, Telemetry};
 use tower::ServiceExt as _;
@@ -45,7 +46,7 @@ impl Subscriber for Warnings {
 impl Visit for Warnings {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if field.name() == "message" {
-            self.0.lock().unwrap().push(format!("{value:?}"));
+            self.0.lock().push(format!("{value:?}"));
         }
     }
 }
@@ -83,7 +84,7 @@ async fn spans_are_logged_as_dropped_only_after_all_retries() {
     let warnings = Warnings::default();
     tracing::subscriber::set_global_default(warnings.clone()).unwrap();
     assert_eq!(export(1, StatusCode::SERVICE_UNAVAILABLE).await, 2, "refused, then taken");
-    assert_eq!(*warnings.0.lock().unwrap(), [""; 0]);
+    assert_eq!(*warnings.0.lock(), [""; 0]);
     assert_eq!(export(1, StatusCode::BAD_REQUEST).await, 1, "not worth a retry");
-    assert_eq!(*warnings.0.lock().unwrap(), ["cannot export spans: they are dropped"]);
+    assert_eq!(*warnings.0.lock(), ["cannot export spans: they are dropped"]);
 }

@@ -3,8 +3,9 @@
 //! A reader first waits for a turn of its site, and only then for a common one. Shared links have turns of their own.
 
 use super::Reader;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_proto::MAX_QUERIES_PER_CALL;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
@@ -39,7 +40,7 @@ impl Turn {
         expiry.spawn(async move {
             sleep(LONGEST_TURN).await;
             if let Some(permits) = held.upgrade() {
-                permits.lock().unwrap_or_else(PoisonError::into_inner).clear();
+                permits.lock().clear();
             }
         });
         Self { _permits: permits, _expiry: expiry }
@@ -75,7 +76,7 @@ impl SharedTurns {
 
     pub(super) async fn turn(&self, reader: &Reader) -> Arc<OnceCell<Turn>> {
         let turn = {
-            let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut newest = self.newest.lock();
             let has_room = newest.strong_count() < MAX_QUERIES_PER_CALL;
             let turn = newest.upgrade().filter(|_| has_room).unwrap_or_default();
             *newest = Arc::downgrade(&turn);
@@ -93,7 +94,7 @@ impl Lane {
     }
 
     fn site_turns(&self, site: &Arc<str>) -> Arc<Semaphore> {
-        let mut sites = self.sites.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sites = self.sites.lock();
         if let Some(turns) = sites.get(site).and_then(Weak::upgrade) {
             return turns;
         }

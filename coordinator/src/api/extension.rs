@@ -11,9 +11,10 @@ use crate::query::{AnswerError, RefreshCache};
 use axum::Router;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::MutexGuard;
 use prometheus_client::registry::Registry;
 use std::fmt;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::canonical::site_name;
@@ -259,6 +260,6 @@ impl CoordinatorApi {
 
     /// Locks the registry that `/metrics` shows.
     pub fn registry(&self) -> MutexGuard<'_, Registry> {
-        self.0.registry.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.registry.lock()
     }
 }

@@ -41,7 +41,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use fallback::{unknown_route, wrong_method};
 use serde_json::json;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use tidemark_server::access::Access;
 use tidemark_server::routes::Routes;
 
@@ -72,7 +72,7 @@ async fn metrics(State(app): State<Arc<AppState>>) -> Response {
     let report = async { app.flow.watch(0).ok()?.next().await.ok() };
     let findings = report.await.map(|flow| health::to_metrics(&flow)).unwrap_or_default();
     app.queries.update_gauges();
-    tidemark_server::metrics::page(&[&app.registry.lock().unwrap_or_else(PoisonError::into_inner), &findings])
+    tidemark_server::metrics::page(&[&app.registry.lock(), &findings])
 }
 
 async fn readyz(State(app): State<Arc<AppState>>) -> Response {

@@ -10,8 +10,9 @@ use super::extension::CoordinatorApi;
 use crate::cluster::notes;
 use crate::cluster::peers::Peers;
 use futures::future::{BoxFuture, join_all};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tidemark_model::cluster::sign_outs::{SignOut, SignOuts};
 use tidemark_model::data::time::EventTime;
@@ -39,7 +40,7 @@ pub struct SignOutReplica {
 impl SignOutReplica {
     /// Locks the sign-outs. Added ones spread with the next round.
     pub fn lock(&self) -> MutexGuard<'_, SignOuts> {
-        self.sign_outs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sign_outs.lock()
     }
 
     /// Returns a signal that is cancelled once the replica has the sign-outs from before its start.

@@ -7,8 +7,9 @@
 use super::settings::SettingsReplica;
 use crate::admission::{Lease, metered_link};
 use crate::cluster::routing::ReadRouting;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tidemark_model::cluster::member::View;
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::sharding::ShardCount;
@@ -51,7 +52,7 @@ impl Peers {
 
     pub(crate) fn routing(&self) -> Arc<ReadRouting> {
         let view = Arc::clone(&self.view.borrow());
-        let mut routing = self.routing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut routing = self.routing.lock();
         if *routing.view() != view {
             let addresses: BTreeSet<&str> = view.members().iter().map(|node| node.address.as_str()).collect();
             self.links.keep(&addresses);

@@ -6,7 +6,8 @@
 
 use crate::cluster::peers::Peers;
 use futures::future::join_all;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
 use tidemark_model::data::sharding::ShardCount;
@@ -80,7 +81,7 @@ impl Regions {
     }
 
     fn peers_of(&self, region: &OtherRegion, replication: Replication) -> RegionPeers {
-        let mut cached = region.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = region.peers.lock();
         cached.take_if(|(before, _)| *before != replication);
         let (_, peers) = cached.get_or_insert_with(|| {
             (
@@ -120,10 +121,10 @@ impl Regions {
 
     /// Returns the receipts that differ from those of other regions.
     pub(crate) fn differences(&self) -> Vec<v1::RegionDifference> {
-        self.differences.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.differences.lock().clone()
     }
 
     pub(crate) fn set_differences(&self, differences: Vec<v1::RegionDifference>) {
-        *self.differences.lock().unwrap_or_else(PoisonError::into_inner) = differences;
+        *self.differences.lock() = differences;
     }
 }

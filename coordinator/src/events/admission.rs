@@ -8,9 +8,10 @@
 
 use crate::events::event_json::{self, BodyError, EventBody};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::data::block::MAX_BLOCK_EVENTS;
 use tidemark_model::data::canonical;
@@ -98,7 +99,7 @@ impl PostAdmission {
     }
 
     fn lane(&self, sender: &[u8]) -> Arc<Semaphore> {
-        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lanes = self.lanes.lock();
         if let Some(lane) = lanes.get(sender).and_then(Weak::upgrade) {
             return lane;
         }

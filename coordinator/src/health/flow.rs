@@ -20,8 +20,9 @@ use crate::cluster::regions::Regions;
 use crate::cluster::routing::Peer;
 use crate::health::{self, SampleWindow};
 use crate::metrics::CoordinatorMetrics;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::cluster::member::{Role, View};
 use tidemark_model::cluster::placement::{Placement, Replication};
@@ -125,7 +126,7 @@ impl FlowMonitor {
 
     /// Returns the running poll task, and starts it if necessary.
     fn task(&self) -> Arc<PollTask> {
-        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut task = self.task.lock();
         task.upgrade().unwrap_or_else(|| {
             let (publisher, reports) = watch::channel(None);
             let polling = tokio::spawn(Arc::clone(&self.poller).run(publisher));
@@ -173,7 +174,7 @@ impl FlowPoller {
             placement: Some(placement),
             differences: self.regions.differences(),
         };
-        let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.samples.lock();
         samples.push(Instant::now(), &flow.members, self.metrics.own_counters());
         let recent = samples.recent();
         flow.findings = health::judge(&flow, &recent, &samples.last_minute());

@@ -5,15 +5,15 @@
 //!
 //! A missed change is recovered: all listeners are notified whenever a stream breaks or the view changes.
 
-use super::lock;
 use crate::cluster::peers::Peers;
 use crate::screen::PastStamps;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::cluster::site_mask::SiteMask;
 use tidemark_model::data::canonical::site_spellings;
@@ -50,7 +50,7 @@ impl ChangeNotifier {
     pub(super) fn listen(&self, sites: &SiteSelection) -> Arc<ChangeListener> {
         let mask = sites.only().map_or(SiteMask::ALL, |site| SiteMask::for_sites(&site_spellings(site)));
         let listener = Arc::new(ChangeListener::default());
-        let mut listeners = lock(&self.listeners.0);
+        let mut listeners = self.listeners.0.lock();
         listeners.retain(|(_, listener)| listener.strong_count() > 0);
         listeners.push((mask, Arc::downgrade(&listener)));
         listener
@@ -72,7 +72,7 @@ impl ChangeListener {
     }
 
     pub(super) fn past_stamps(&self) -> Arc<PastStamps> {
-        Arc::clone(&lock(&self.past_stamps))
+        Arc::clone(&self.past_stamps.lock())
     }
 
     /// Waits until there are more than `seen`.
@@ -95,13 +95,13 @@ impl ChangeListeners {
     fn notify(&self, change: &v1::ChangesReply) {
         let sites = SiteMask::from_wire(&change.sites);
         let late_sites = change.late_sites.as_deref().map_or(sites, SiteMask::from_wire);
-        for (mask, listener) in &*lock(&self.0) {
+        for (mask, listener) in &*self.0.lock() {
             let is_late = mask.overlaps(&late_sites);
             if (is_late || mask.overlaps(&sites))
                 && let Some(listener) = listener.upgrade()
             {
                 if is_late {
-                    *lock(&listener.past_stamps) = Arc::default();
+                    *listener.past_stamps.lock() = Arc::default();
                 }
                 listener.changes.fetch_add(1, Ordering::SeqCst);
                 listener.notify.notify_waiters();

@@ -3,8 +3,8 @@
 //! A reader registers one `Notify` with all its groups, so a stream with twenty queries wakes once for their updates.
 
 use super::card::CardState;
-use super::lock;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 
 pub(super) struct LatestCards(Mutex<Published>);
@@ -22,7 +22,7 @@ impl LatestCards {
     }
 
     pub(super) fn read(&self) -> MutexGuard<'_, Published> {
-        lock(&self.0)
+        self.0.lock()
     }
 
     /// Wakes a reader after each change, until the reader drops its `Notify`.

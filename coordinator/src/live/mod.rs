@@ -47,9 +47,10 @@ use context::UpstreamContext;
 use dashmap::mapref::entry::Entry;
 use feed::Slot;
 use group::{Group, Source, belong_together};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use ticker::Tickers;
 use tidemark_model::query::QueryError;
@@ -136,7 +137,7 @@ impl Subscriptions {
         let bytes = STREAM_BYTES + request_bytes(&checked.wire, &checked.wire.filters);
         let resources = self.reserve(&checked.reader, bytes, connection);
         let resources = resources.inspect_err(|_| self.context.metrics.subscriptions_refused.inc())?;
-        let notifier = lock(&self.tickers).notifier(&self.context.peers);
+        let notifier = self.tickers.lock().notifier(&self.context.peers);
         Ok(SiteChanges {
             listener: notifier.listen(&checked.search.site),
             shutdown: self.shutdown.clone(),
@@ -329,7 +330,7 @@ impl Subscriptions {
             group.queries.iter().map(|query| request_bytes(query.wire(), &query.wire().filters)).sum();
         let memory = self.context.queries.job(&reader).lease(bytes)?;
         let registration = UpstreamRegistration { key, registry: Arc::clone(&self.upstreams) };
-        let ticker = lock(&self.tickers).for_group(&group, caller, &self.context);
+        let ticker = self.tickers.lock().for_group(&group, caller, &self.context);
         let upstream =
             Upstream::start(group, caller, Arc::clone(&self.context), &ticker, registration, memory);
         entry.insert(Arc::downgrade(&upstream));
@@ -384,8 +385,4 @@ fn interval(every_ms: u32, caller: &Caller) -> Result<Duration, QueryError> {
         let message = format!("{interval:?} is not between {MIN_INTERVAL:?} and {MAX_INTERVAL:?}");
         QueryError::new("every", message)
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -10,14 +10,14 @@
 use super::change_notifier::{ChangeListener, ChangeNotifier};
 use super::context::UpstreamContext;
 use super::group::Group;
-use super::lock;
 use crate::admission::SharedTurns;
 use crate::cluster::peers::Peers;
 use crate::screen::PastStamps;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_server::access::Caller;
 use tokio::sync::mpsc;
@@ -108,7 +108,7 @@ impl Ticker {
 
     /// Returns the name of the newest tick.
     pub(super) fn passed(&self) -> u64 {
-        lock(&self.newest).name
+        self.newest.lock().name
     }
 
     /// Waits for a tick after the one that has `passed`.
@@ -116,7 +116,7 @@ impl Ticker {
         let asked_at = Instant::now();
         loop {
             let due = {
-                let mut newest = lock(&self.newest);
+                let mut newest = self.newest.lock();
                 if newest.name != passed && newest.started + OPEN_FOR >= asked_at {
                     return Arc::clone(&newest);
                 }

@@ -3,8 +3,8 @@
 //! Owns: the latencies of recent replies, and the hedge delay that follows from them.
 //! Does not own: measuring (`round`), the time of hedges (`scheduler`).
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 const MAX_SITES: usize = 512;
@@ -20,7 +20,7 @@ pub(super) struct LatencyTracker(Mutex<BTreeMap<String, VecDeque<Duration>>>);
 
 impl LatencyTracker {
     pub(super) fn record(&self, site: &str, latency: Duration) {
-        let mut sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sites = self.0.lock();
         if sites.len() == MAX_SITES && !sites.contains_key(site) {
             let rarest = sites.iter().min_by_key(|(_, recent)| recent.len()).map(|(site, _)| site.clone());
             sites.remove(&rarest.unwrap_or_default());
@@ -34,7 +34,7 @@ impl LatencyTracker {
 
     /// Returns the 95th percentile of recent latencies, as the delay before a request is hedged.
     pub(super) fn hedge_delay(&self, site: &str) -> Duration {
-        let sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let sites = self.0.lock();
         let Some(recent) = sites.get(site).filter(|recent| recent.len() >= MIN_SAMPLES) else {
             return DEFAULT_HEDGE_DELAY;
         };
@@ -65,7 +65,7 @@ mod tests {
         for other in 0..MAX_SITES {
             latencies.record(&other.to_string(), ms(900));
         }
-        assert_eq!(latencies.0.lock().unwrap().len(), MAX_SITES);
+        assert_eq!(latencies.0.lock().len(), MAX_SITES);
         assert_eq!(latencies.hedge_delay("a"), ms(7));
     }
 }

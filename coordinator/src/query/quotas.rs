@@ -7,8 +7,9 @@
 //! quota remains, and charged when it is answered. Subscriptions are not charged: nodes scan only changes for them, and
 //! `max_subscriptions` limits their number.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::quota::{OverQuota, Quota};
 use tidemark_model::cluster::rates::{Rate, RateLimiter, RateMultipliers};
@@ -82,7 +83,7 @@ impl QuotaTracker {
     pub(crate) fn admit(self: &Arc<Self>, site: &str, now: EventTime) -> Result<QuotaPermit, OverQuota> {
         let times = self.times.of(site);
         SCAN.check(&self.rows, times, site, now)?;
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         let of_site = running.entry(site.to_owned()).or_default();
         let limit = u64::from(self.queries) * u64::from(times.get());
         let used = u64::from(*of_site);
@@ -101,7 +102,7 @@ impl QuotaTracker {
 
 impl Drop for QuotaPermit {
     fn drop(&mut self) {
-        let mut running = self.quotas.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.quotas.running.lock();
         if let Some(of_site) = running.get_mut(&self.site) {
             *of_site -= 1;
             if *of_site == 0 {
@@ -137,7 +138,7 @@ mod tests {
         assert!(quotas.admit("large.example", NOW).is_err());
         permits.clear();
         assert!(quotas.admit("a.example", NOW).is_ok());
-        assert!(quotas.running.lock().unwrap().is_empty(), "sites without queries have no entry");
+        assert!(quotas.running.lock().is_empty(), "sites without queries have no entry");
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use super::past::{self, AnyValue, Key, Loaded};
 use super::repeats::Repeats;
 use super::stamps::{PAST_AGE, PastStamps, Stamps};
-use super::{ScreenService, is_lasting, lock};
+use super::{ScreenService, is_lasting};
 use crate::admission::{Held, Job, Lease, Turn, rows_bytes, run_in_place};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
@@ -17,12 +17,13 @@ use crate::query::{
 };
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use prost::Message as _;
 use std::any::TypeId;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::calendar::SiteCalendars;
@@ -447,7 +448,7 @@ impl Asker {
     async fn turn_if_past(&self, query: &Query) -> Option<Arc<OnceCell<Turn>>> {
         past::range(query)?;
         let turn: Arc<OnceCell<Turn>> = {
-            let mut turns = lock(&self.evaluation.turns);
+            let mut turns = self.evaluation.turns.lock();
             let turn = turns.get(&query.from).and_then(Weak::upgrade).unwrap_or_default();
             turns.insert(query.from, Arc::downgrade(&turn));
             turn
@@ -474,7 +475,7 @@ impl Asker {
         name: Vec<u8>,
         compute: BoxFuture<'_, Result<Arc<T>, AnswerError>>,
     ) -> Result<Arc<T>, AnswerError> {
-        let cell = Arc::clone(lock(&self.evaluation.results).entry((TypeId::of::<T>(), name)).or_default());
+        let cell = Arc::clone(self.evaluation.results.lock().entry((TypeId::of::<T>(), name)).or_default());
         let computing = cell.get_or_init(|| async move { Ok(compute.await? as AnyValue) });
         downcast(computing.await.clone()?)
     }

@@ -12,12 +12,13 @@ pub(crate) use cache::FactsCache;
 pub(super) use shown::{Shown, for_list};
 
 use super::asker::reuse_time;
-use super::{Asker, add_gaps, agreement, lock};
+use super::{Asker, add_gaps, agreement};
 use crate::query::AnswerError;
 use cache::{Entry, SiteKey, Stamps};
 use futures::future::join_all;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::pages::{Days, Fact, FactSource, Lookup, PageFacts, PageViews, is_name};
 use tidemark_model::query::stories::fields::FactsByUrl;
@@ -174,7 +175,7 @@ impl<'a> FactFinder<'a> {
             .once(&format!("{:?}", self.key), async { Ok(Mutex::new(BTreeSet::<String>::new())) })
             .await?;
         if urls.len() <= FEW_PAGES {
-            lock(&announced).extend(urls.iter().map(|&url| url.to_owned()));
+            announced.lock().extend(urls.iter().map(|&url| url.to_owned()));
         }
         let (stamps, ()) = tokio::join!(self.stamps(), tokio::task::yield_now());
         self.move_cached(&mut urls, &stamps, pages);
@@ -188,7 +189,7 @@ impl<'a> FactFinder<'a> {
         if urls.is_empty() {
             return Ok(());
         }
-        let announced = std::mem::take(&mut *lock(&announced));
+        let announced = std::mem::take(&mut *announced.lock());
         let mut others = Vec::from_iter(
             announced.iter().map(String::as_str).filter(|url| urls.binary_search(url).is_err()),
         );

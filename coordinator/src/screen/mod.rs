@@ -38,7 +38,7 @@ use crate::admission::Job;
 use crate::query::QueryService;
 use facts::FactsCache;
 use past::PastCache;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tidemark_proto::v1;
 
 /// Most queries of a screen.
@@ -86,8 +86,4 @@ pub(crate) fn add_gaps(outer: &mut v1::Answer, inner: &v1::Facts) {
             facts.missing.push(gap.clone());
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

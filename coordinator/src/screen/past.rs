@@ -2,12 +2,12 @@
 //!
 //! Invariant: a value is returned only for the stamp that was taken before it was loaded.
 
-use super::lock;
 use crate::admission::FairQueue;
 use crate::query::AnswerError;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::any::{Any, TypeId};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_proto::v1::{self, Cause};
@@ -79,7 +79,7 @@ impl PastCache {
         load: BoxFuture<'_, Result<Loaded<AnyValue>, AnswerError>>,
     ) -> Result<AnyValue, AnswerError> {
         if let Some((_, value)) =
-            lock(&self.values).get(&key.owner, &key).filter(|(known, _)| *known == stamp)
+            self.values.lock().get(&key.owner, &key).filter(|(known, _)| *known == stamp)
         {
             Step::current().count("cached results", 1);
             return Ok(Arc::clone(value));
@@ -89,7 +89,7 @@ impl PastCache {
             if is_lasting {
                 let bytes = (ENTRY_BYTES + key.name.len() + bytes) as u64;
                 let _evicted =
-                    lock(&self.values).insert(&key.owner, key.clone(), (stamp, Arc::clone(&value)), bytes);
+                    self.values.lock().insert(&key.owner, key.clone(), (stamp, Arc::clone(&value)), bytes);
             }
             Ok(value)
         };

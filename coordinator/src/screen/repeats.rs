@@ -3,10 +3,9 @@
 //! Owns: keeping the state of each for as long as every answer asks it.
 //! Does not own: updating that state (`asker`).
 
-use super::lock;
+use parking_lot::Mutex;
 use std::any::{Any, TypeId};
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 
 type States = HashMap<(TypeId, Vec<u8>), Box<dyn Any + Send>>;
@@ -22,17 +21,17 @@ pub(super) struct Repeats {
 impl Repeats {
     /// Takes the state that the last answer has left for an encoded query.
     pub(super) fn take<T: Any>(&self, query: Vec<u8>) -> Option<T> {
-        let state = lock(&self.last).remove(&(TypeId::of::<T>(), query))?;
+        let state = self.last.lock().remove(&(TypeId::of::<T>(), query))?;
         state.downcast().ok().map(|state| *state)
     }
 
     /// Leaves a state for the next answer.
     pub(super) fn keep<T: Any + Send>(&self, query: Vec<u8>, state: T) {
-        lock(&self.next).insert((TypeId::of::<T>(), query), Box::new(state));
+        self.next.lock().insert((TypeId::of::<T>(), query), Box::new(state));
     }
 
     /// Ends an answer.
     pub(super) fn drop_unused(&self) {
-        *lock(&self.last) = std::mem::take(&mut *lock(&self.next));
+        *self.last.lock() = std::mem::take(&mut *self.next.lock());
     }
 }

@@ -3,13 +3,13 @@
 //! Owns: asking for each range once, and for those that are needed at the same moment in one call.
 //! Does not own: the call (`crate::cluster::stamps`).
 
-use super::lock;
 use crate::admission::Job;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::cluster::stamps;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::MAX_STAMPED_RANGES;
@@ -28,11 +28,11 @@ pub(crate) struct PastStamps(Mutex<BTreeMap<(String, Range), u64>>);
 
 impl PastStamps {
     pub(super) fn get(&self, site: &str, range: Range) -> Option<u64> {
-        lock(&self.0).get(&(site.to_owned(), range)).copied()
+        self.0.lock().get(&(site.to_owned(), range)).copied()
     }
 
     pub(super) fn insert(&self, site: String, range: Range, stamp: u64) {
-        let mut stamps = lock(&self.0);
+        let mut stamps = self.0.lock();
         if stamps.len() == MAX_PAST_STAMPS {
             stamps.clear();
         }
@@ -68,13 +68,13 @@ impl Stamps {
         range: Range,
         deadline: Deadline,
     ) -> Option<u64> {
-        let (call, at) = lock(&self.0).place(site, range);
-        let reply = Arc::clone(&lock(&self.0).calls[call].reply);
+        let (call, at) = self.0.lock().place(site, range);
+        let reply = Arc::clone(&self.0.lock().calls[call].reply);
         let asking = reply.get_or_init(|| async move {
             let _turn = job.turn().await;
             // The other queries of the screen add their ranges meanwhile.
             tokio::task::yield_now().await;
-            let ranges = lock(&self.0).calls[call].close();
+            let ranges = self.0.lock().calls[call].close();
             stamps::ask(peers, job.snapshot(), site, &ranges, deadline).await
         });
         asking.await.as_ref()?.get(at).copied()

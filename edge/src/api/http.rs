@@ -34,10 +34,11 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use serde_json::json;
 use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::rates::RateLimiter;
 use tidemark_model::data::canonical;
@@ -159,7 +160,7 @@ fn for_any_origin(mut reply: Response) -> Response {
 }
 
 pub(crate) async fn metrics(State(app): State<Arc<AppState>>) -> Response {
-    metrics::page(&[&app.registry.lock().unwrap_or_else(PoisonError::into_inner)])
+    metrics::page(&[&app.registry.lock()])
 }
 
 pub(crate) async fn readyz(State(app): State<Arc<AppState>>) -> Response {

@@ -12,10 +12,11 @@ use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tidemark_model::data::canonical;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -46,7 +47,7 @@ impl CurrentTracker {
         sites: &Arc<Sites>,
         headers: &HeaderMap,
     ) -> Response<Body> {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         last.take_if(|(earlier, _)| !Arc::ptr_eq(earlier, sites));
         let (_, script) =
             last.get_or_insert_with(|| (Arc::clone(sites), PageScript::tracker(ignore_do_not_track, sites)));

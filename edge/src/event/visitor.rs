@@ -10,13 +10,14 @@
 
 use crate::intake::Hashes;
 use crate::visits::restart::{restore_tables, save_tables};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Write as _};
 use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTable, FairTables};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visitor::{self, SALT_BYTES, salt_of_day, salt_of_key, visitor_hash};
@@ -197,7 +198,7 @@ impl Visitors {
             VisitorMode::Fixed { key } => return Ok(hash(&salt_of_key(key))),
             VisitorMode::Daily { key } => key.as_deref(),
         };
-        let mut days = self.days.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut days = self.days.lock();
         days.rotate(now);
         let salt = match (days.today, key) {
             (_, Some(key)) => days.derive(key, now),
@@ -220,13 +221,13 @@ impl Visitors {
 
     /// Returns the readers around midnight since the last call.
     pub(crate) fn take_unpublished(&self) -> Hashes {
-        std::mem::take(&mut self.days.lock().unwrap_or_else(PoisonError::into_inner).unpublished)
+        std::mem::take(&mut self.days.lock().unpublished)
     }
 
     /// Adds the readers around midnight that another edge has seen.
     pub(crate) fn add_readers(&self, hashes: &v1::SiteHashes, now: EventTime) {
         let VisitorMode::Daily { key: Some(key) } = &self.mode else { return };
-        let mut days = self.days.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut days = self.days.lock();
         days.rotate(now);
         days.derive(key, now);
         for (&hash, &time_ms) in hashes.readers.iter().zip(&hashes.reader_times_ms) {
@@ -236,14 +237,13 @@ impl Visitors {
 
     /// Returns the readers around midnight that did not fit since the last call.
     pub(crate) fn take_evictions(&self) -> Evictions {
-        let DailySalts { late_readers, yesterday, .. } =
-            &mut *self.days.lock().unwrap_or_else(PoisonError::into_inner);
+        let DailySalts { late_readers, yesterday, .. } = &mut *self.days.lock();
         yesterday.as_mut().map_or(late_readers, |yesterday| &mut yesterday.readers).take_evictions()
     }
 
     /// Deletes the salt of a past day, even if no visitor comes.
     pub(crate) fn rotate(&self, now: EventTime) {
-        let has_ended = self.days.lock().unwrap_or_else(PoisonError::into_inner).rotate(now);
+        let has_ended = self.days.lock().rotate(now);
         if has_ended && let Err(error) = fs::remove_file(&self.file).or_else(absent_is_fine) {
             tracing::warn!(file = %self.file.display(), %error, "cannot delete yesterday's visitor salt");
         }
@@ -251,7 +251,7 @@ impl Visitors {
 
     /// Writes the readers around midnight with their salt.
     pub(crate) fn save(&self, out: &mut Packer) {
-        let days = self.days.lock().unwrap_or_else(PoisonError::into_inner);
+        let days = self.days.lock();
         let yesterday = days.yesterday.as_ref().map(|yesterday| (yesterday.salt, &yesterday.readers));
         let late = yesterday.or(days.today.map(|salt| (salt, &days.late_readers)));
         let Some((salt, readers)) = late.filter(|(_, readers)| !readers.is_empty()) else {
@@ -273,7 +273,7 @@ impl Visitors {
         let salt = DatedSalt { day: input.signed()?, bytes: input.bytes()?.try_into().ok()? };
         let mut readers = LateReaders::by_site();
         restore_tables(&mut readers, input, LateReaders::restore)?;
-        let mut days = self.days.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut days = self.days.lock();
         if is_yesterday {
             days.yesterday = Some(Yesterday { salt, readers });
         } else if days.today.is_none_or(|today| today == salt) {
@@ -468,7 +468,7 @@ mod tests {
     fn a_flood_before_midnight_takes_no_reader_from_another_site() {
         let folder = tempfile::tempdir().unwrap();
         let visitors = daily(folder.path(), &entropy());
-        visitors.days.lock().unwrap().late_readers = FairTables::new(10, LateReaders::default);
+        visitors.days.lock().late_readers = FairTables::new(10, LateReaders::default);
         let flood: Vec<u64> =
             (0..10).map(|n| at(&visitors, "b.example", ADDRESS, &n.to_string(), later(n - 99))).collect();
         let reader = at(&visitors, "a.example", ADDRESS, "agent", later(-1));

@@ -1,9 +1,9 @@
 use super::*;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode};
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use proptest::prelude::*;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering};
 use tidemark_model::data::time::EventTime;
 use tokio::time::Instant;
@@ -33,13 +33,13 @@ async fn old_system(refuses: usize) -> (Url, Received) {
         if body.is_empty() {
             return StatusCode::INTERNAL_SERVER_ERROR;
         }
-        let mut left = left.lock().unwrap();
+        let mut left = left.lock();
         if *left > 0 {
             *left -= 1;
             return StatusCode::SERVICE_UNAVAILABLE;
         }
         assert_eq!(headers["x-forwarded-for"], ADDRESS);
-        received.lock().unwrap().push((uri.to_string(), body));
+        received.lock().push((uri.to_string(), body));
         StatusCode::ACCEPTED
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -75,11 +75,11 @@ async fn store(forwarder: &Forwarder, number: usize) {
 
 async fn until_received(received: &Received, count: usize) -> Vec<(String, Bytes)> {
     let deadline = Instant::now() + PATIENCE;
-    while received.lock().unwrap().len() < count {
-        assert!(Instant::now() < deadline, "{} of {count} requests arrived", received.lock().unwrap().len());
+    while received.lock().len() < count {
+        assert!(Instant::now() < deadline, "{} of {count} requests arrived", received.lock().len());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let mut all = received.lock().unwrap().clone();
+    let mut all = received.lock().clone();
     all.sort_unstable();
     all
 }

@@ -12,10 +12,11 @@ use crate::config::EdgeConfig;
 use crate::event::RequestContext;
 use crate::visits::Visits;
 use crate::visits::doubt::{Awaited, Doubt, awaits_amount, names_visit};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::Producer;
 use tidemark_model::data::order::Amount;
@@ -124,7 +125,7 @@ impl HoldAdmission {
         let has_readers = self.visits.has_readers(site) || self.others.have_posts_for(site);
         doubts.retain(|doubt| has_readers || doubt.awaited == Awaited::Page);
         if doubts.iter().any(|doubt| doubt.awaited == Awaited::BrowserCopy)
-            && self.hinted_sites.lock().unwrap_or_else(PoisonError::into_inner).insert(site.to_owned())
+            && self.hinted_sites.lock().insert(site.to_owned())
         {
             let remedy = "send the field visit, or the order has no source if its buyer returns late";
             tracing::info!(?site, remedy, "a server's order names no visit");

@@ -13,8 +13,9 @@ use crate::event::visitor::Visitors;
 use crate::known_sites::KnownSites;
 use crate::metrics::EdgeMetrics;
 use crate::visits::budget::{MemoryBudget, RETRY_WINDOW};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTable, FairTables};
 use tidemark_model::data::time::{Clock, EventTime};
@@ -157,20 +158,20 @@ impl OtherEdges {
     }
 
     pub(super) fn have_posts(&self) -> bool {
-        !self.lock().posts.is_empty()
+        !self.state.lock().posts.is_empty()
     }
 
     pub(super) fn have_posts_for(&self, site: &str) -> bool {
-        self.lock().posts.get(site).is_some_and(|ids| !ids.all.is_empty())
+        self.state.lock().posts.get(site).is_some_and(|ids| !ids.all.is_empty())
     }
 
     pub(super) fn have_stored(&self, site: &str, id: u64) -> bool {
-        self.lock().posts.get(site).is_some_and(|ids| ids.all.contains(&id))
+        self.state.lock().posts.get(site).is_some_and(|ids| ids.all.contains(&id))
     }
 
     /// Trims the ids for which no retry is due. Returns the evictions since the last call.
     pub(super) fn forget_old(&self, now: EventTime) -> Evictions {
-        let posts = &mut self.lock().posts;
+        let posts = &mut self.state.lock().posts;
         posts.trim(self.spare_ids, |ids, most| ids.forget_before(now.minus(RETRY_WINDOW), most));
         posts.take_evictions()
     }
@@ -178,7 +179,7 @@ impl OtherEdges {
     /// Queues evictions for a node, because coordinators judge the cluster without knowing its edges.
     pub(super) fn report_evictions(&self, evictions: u64) {
         if evictions > 0 {
-            let unreported = &mut self.lock().unreported_evictions;
+            let unreported = &mut self.state.lock().unreported_evictions;
             *unreported = u32::try_from(u64::from(*unreported) + evictions).unwrap_or(u32::MAX);
             self.has_unpublished.notify_one();
         }
@@ -186,7 +187,7 @@ impl OtherEdges {
 
     /// Queues the hashes of stored posts.
     pub(super) fn publish(&self, sites: Vec<v1::SiteHashes>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         for new in sites {
             let Some(queued) = state.unpublished.room(&new.site, new.posts.len() + new.readers.len()) else {
                 continue;
@@ -211,8 +212,8 @@ impl OtherEdges {
         let mut route = Route::default();
         loop {
             let is_last = stop.is_cancelled();
-            let sites: Vec<_> = std::mem::take(&mut self.lock().unpublished).into_sites().collect();
-            let evictions = std::mem::take(&mut self.lock().unreported_evictions);
+            let sites: Vec<_> = std::mem::take(&mut self.state.lock().unpublished).into_sites().collect();
+            let evictions = std::mem::take(&mut self.state.lock().unreported_evictions);
             let is_sent = (sites.is_empty() && evictions == 0)
                 || self.send(&route, sites.clone(), evictions).await.is_some();
             if is_last {
@@ -230,7 +231,7 @@ impl OtherEdges {
     }
 
     async fn until_due(&self) {
-        let is_alone = self.lock().last_heard.is_none_or(|heard| heard.elapsed() > ALONE_AFTER);
+        let is_alone = self.state.lock().last_heard.is_none_or(|heard| heard.elapsed() > ALONE_AFTER);
         if is_alone {
             _ = timeout(PAUSE_IF_ALONE, self.has_company.notified()).await;
         }
@@ -275,7 +276,7 @@ impl OtherEdges {
 
     fn learn(&self, hashes: &v1::SiteHashes) {
         self.visitors.add_readers(hashes, self.clock.now());
-        self.lock().last_heard = Some(Instant::now());
+        self.state.lock().last_heard = Some(Instant::now());
         self.metrics.posts_of_other_edges.add(self.remember(hashes) as u64);
         self.has_company.notify_one();
     }
@@ -283,7 +284,7 @@ impl OtherEdges {
     /// Adds the ids of stored posts, or of single events. Returns the number of new ones.
     pub(super) fn remember(&self, hashes: &v1::SiteHashes) -> usize {
         let now = self.clock.now();
-        self.lock().posts.update(&hashes.site, |PostIds { all, by_age }| {
+        self.state.lock().posts.update(&hashes.site, |PostIds { all, by_age }| {
             let before = by_age.len();
             by_age.extend(hashes.posts.iter().copied().filter(|&id| all.insert(id)).map(|id| (id, now)));
             by_age.len() - before
@@ -293,10 +294,6 @@ impl OtherEdges {
     fn client(&self, route: &Route) -> Option<EdgesClient<Link>> {
         let link = self.links.to(&self.nodes[route.turn.checked_rem(self.nodes.len())?]).ok()?;
         Some(EdgesClient::new(link).max_decoding_message_size(MAX_MESSAGE_BYTES))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ExchangeState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,10 +4,11 @@
 //! id to a conversion without one: then a retry of the post counts once at any edge, and the sale can wait for its visit.
 
 use super::{Post, PostedEvent};
+use parking_lot::Mutex;
 use serde_json::value::RawValue;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, Once, PoisonError};
+use std::sync::Once;
 use tidemark_model::cluster::rates::{Rate, RateLimiter};
 use tidemark_model::data::json::shortened;
 use tidemark_model::data::order::IdRule;
@@ -173,7 +174,7 @@ impl ConversionIds {
         // A short hash does not lead back to an address.
         let sender =
             xxh3_64(format!("{order} {address} {} {}", event.address, event.visitor).as_bytes()) as u16;
-        let mut slots = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.senders.lock();
         let slot = slots.entry(order % ORDER_SLOTS).or_default();
         if slot.order != order {
             *slot = OrderSenders { order, senders: Vec::new() };

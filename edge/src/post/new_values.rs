@@ -8,10 +8,10 @@ use crate::api::address;
 use bytes::Bytes;
 use foldhash::SharedSeed;
 use foldhash::fast::SeedableRandomState;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, Hasher, RandomState};
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
 use tidemark_model::data::cardinality::OTHER;
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, Schema};
@@ -93,7 +93,7 @@ impl NewValues {
         // The `address` of an event is up to its sender.
         let address = address::rate_key(sender);
         let now_ms = now.as_unix_ms();
-        self.windows.lock().unwrap_or_else(PoisonError::into_inner).update(site, |window| {
+        self.windows.lock().update(site, |window| {
             if now_ms.abs_diff(window.start_ms) >= WINDOW_MS {
                 *window = Window { start_ms: now_ms, ..Window::default() };
             }

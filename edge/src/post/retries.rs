@@ -12,7 +12,8 @@ use super::{PostedEvent, UnreadableEvent};
 use crate::visits::budget::{RETRY_WINDOW, Share};
 use crate::visits::restart::{restore_tables, save_tables};
 use bytes::Bytes;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use parking_lot::Mutex;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTables};
 use tidemark_model::data::event::TimeRules;
@@ -123,7 +124,7 @@ impl Retries {
 
     /// Trims the ids for which no retry is due. Returns the evictions since the last call.
     pub(crate) fn forget_old(&self, now: EventTime) -> Evictions {
-        let mut by_site = lock(&self.with_id);
+        let mut by_site = self.with_id.lock();
         by_site.trim(self.spare_ids, |posts, most| posts.forget_before(now.minus(RETRY_WINDOW), most));
         by_site.take_evictions()
     }
@@ -141,7 +142,7 @@ impl Retries {
         let now = arrival.now;
         let outcome = Arc::new(AttemptState { arrival, counts: OnceLock::new() });
         match &key {
-            PostKey::Id(hash) => lock(&self.with_id).update(site, |posts| {
+            PostKey::Id(hash) => self.with_id.lock().update(site, |posts| {
                 let checked = check_earlier(posts, *hash, now);
                 // The reply to a retry may be lost as well, so each attempt renews the id.
                 let earlier = if checked.is_err() { posts.take(*hash, now, |_| true) } else { None };
@@ -149,10 +150,10 @@ impl Retries {
                 checked
             })?,
             PostKey::Content { sender, body }
-                if lock(&self.unanswered).update(site, |posts| !posts.is_empty()) =>
+                if self.unanswered.lock().update(site, |posts| !posts.is_empty()) =>
             {
                 let hash = PostHash::of_body(sender, body);
-                lock(&self.unanswered).update(site, |posts| {
+                self.unanswered.lock().update(site, |posts| {
                     // An unanswered post has one retry. The next equal post is a new one.
                     if let Some(earlier) =
                         posts.take(hash, now, |earlier| earlier.counts.get() == Some(&true))
@@ -178,7 +179,7 @@ impl Retries {
 
     /// Writes the ids of the posts that count.
     pub(crate) fn save(&self, out: &mut Packer) {
-        save_tables(&lock(&self.with_id), out, |posts: &RecentPosts<Outcome>, out| {
+        save_tables(&self.with_id.lock(), out, |posts: &RecentPosts<Outcome>, out| {
             for (hash, outcome) in posts.iter().filter(|(_, outcome)| outcome.counts.get() == Some(&true)) {
                 let Arrival { now, times } = outcome.arrival;
                 out.flag(true);
@@ -192,7 +193,7 @@ impl Retries {
     }
 
     pub(crate) fn restore(&self, input: &mut Unpacker<'_>) -> Option<()> {
-        restore_tables(&mut lock(&self.with_id), input, |posts: &mut RecentPosts<Outcome>, input| {
+        restore_tables(&mut self.with_id.lock(), input, |posts: &mut RecentPosts<Outcome>, input| {
             while input.flag()? {
                 let hash = PostHash::from_bytes(input.bytes()?.try_into().ok()?);
                 let now = EventTime::from_unix_ms(input.signed()?);
@@ -228,10 +229,6 @@ fn check_earlier(posts: &mut RecentPosts<Outcome>, hash: PostHash, now: EventTim
     }
 }
 
-fn lock(posts: &Mutex<PostsBySite>) -> MutexGuard<'_, PostsBySite> {
-    posts.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Post whose sender waits. If it is dropped before [`succeed`](Self::succeed) while its events may count, a retry is expected.
 #[derive(Debug)]
 pub(crate) struct Attempt<'a> {
@@ -254,7 +251,7 @@ impl Drop for Attempt<'_> {
             && self.outcome.counts.get() != Some(&false)
         {
             let hash = PostHash::of_body(sender, body);
-            lock(&self.retries.unanswered).update(&self.site, |posts| {
+            self.retries.unanswered.lock().update(&self.site, |posts| {
                 posts.insert(hash, Arc::clone(&self.outcome), self.outcome.arrival.now)
             });
         }

@@ -2,9 +2,10 @@
 
 use super::Story;
 use super::markup::Markup;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tidemark_model::data::story::headline::is_home;
 use xxhash_rust::xxh3::xxh3_128_with_secret;
 
@@ -49,7 +50,7 @@ impl StoryCache {
     }
 
     fn stories(&self) -> MutexGuard<'_, HashMap<u64, Arc<Story>>> {
-        self.stories.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stories.lock()
     }
 }
 

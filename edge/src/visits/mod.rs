@@ -17,8 +17,9 @@ use crate::post::trail::PostedTrail;
 use crate::story::StoryReader;
 use budget::Share;
 use doubt::{Doubt, Evidence};
+use parking_lot::{Mutex, MutexGuard};
 use seen_pages::SeenPages;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use texts::VisitTexts;
 use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTables};
@@ -261,7 +262,7 @@ impl Visits {
     }
 
     fn lock(&self) -> MutexGuard<'_, FairTables<VisitTracker>> {
-        self.by_site.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_site.lock()
     }
 }
 

@@ -8,8 +8,9 @@
 use crate::config::AlertConfig;
 use crate::detection::detector::Readiness;
 use crate::detection::incident::Incident;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
 
 /// The detectors limit the incidents that last.
@@ -36,7 +37,7 @@ impl SharedStatus {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, AlertStatus> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -13,7 +13,8 @@ use crate::session::{Credential, HintedSession, SESSION_COOKIE, Session, Session
 use crate::{SignInError, digest, hex, origin, random_bytes};
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::SignOutReplica;
 use tidemark_model::cluster::sign_outs::SignOut;
@@ -180,7 +181,7 @@ impl Authenticator {
         if self.is_signed_out(&session) || self.is_unconfirmed(&session) {
             return Err(SessionRejection::Ended);
         }
-        let ended = self.open().admit(session.id, expires, token_ended, now);
+        let ended = self.open.lock().admit(session.id, expires, token_ended, now);
         Ok(Person { session: Some(session), name, rights, ended })
     }
 
@@ -211,7 +212,7 @@ impl Authenticator {
         // Streams that were opened with other groups must not live on by later requests.
         let id = SessionId(digest("proxy session", format!("{}\n{groups:?}", user.name)));
         let now = self.now();
-        let ended = self.open().admit(id, now.plus(PROXY_STREAM_LIFETIME), None, now);
+        let ended = self.open.lock().admit(id, now.plus(PROXY_STREAM_LIFETIME), None, now);
         Ok(Person {
             session: None,
             name: Some(user.name.to_owned()),
@@ -271,10 +272,6 @@ impl Authenticator {
     }
 
     pub(crate) fn end_expired_sessions(&self) {
-        self.open().end_expired(&self.sign_outs.lock(), self.now());
-    }
-
-    fn open(&self) -> MutexGuard<'_, OpenSessions> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock().end_expired(&self.sign_outs.lock(), self.now());
     }
 }

@@ -9,7 +9,8 @@ use super::options::RunOptions;
 use super::sent::SentEvents;
 use super::stats::Timeline;
 use crate::traffic::views::ViewGenerator;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::BatchOutcome;
 
@@ -50,7 +51,7 @@ impl Recorder {
     }
 
     pub(super) fn records(&self) -> MutexGuard<'_, Records> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock()
     }
 
     pub(super) fn record_sent(&self, batch: &Batch) {

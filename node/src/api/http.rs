@@ -12,9 +12,10 @@ use axum::extract::Path;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_model::cluster::member::MemberState;
 use tidemark_server::access::{Access, Requirement};
 use tidemark_server::routes::{Content, Route, Routes};
@@ -82,7 +83,7 @@ async fn wrong_member(headers: HeaderMap) -> Response {
 }
 
 fn metrics(registry: &Mutex<Registry>) -> Response {
-    tidemark_server::metrics::page(&[&registry.lock().unwrap_or_else(PoisonError::into_inner)])
+    tidemark_server::metrics::page(&[&registry.lock()])
 }
 
 /// Returns the answer of `/readyz`. gRPC health reports the same.

@@ -16,10 +16,11 @@ use crate::committed::committed_blocks::CommittedBlocks;
 use crate::committed::hand_over::HandOver;
 use crate::metrics::NodeMeter;
 use crate::replication::peers::store_discovery::StoreDiscovery;
+use parking_lot::{Mutex, MutexGuard};
 use sites::UnlistedSites;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tidemark_history::catalog::commit::{CommitError, CommitOutcome, commit};
 use tidemark_history::catalog::known_records::KnownRecords;
@@ -194,7 +195,7 @@ impl NodeHistory {
     }
 
     fn lock_outage(&self) -> MutexGuard<'_, Option<StoreOutage>> {
-        self.outage.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outage.lock()
     }
 
     /// Ends an outage. Logged once per outage.
@@ -338,7 +339,7 @@ impl NodeHistory {
         let saved = Arc::clone(&self.saved_records);
         let data = self.known_store.data().to_owned();
         let save = move || {
-            let mut saved = saved.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut saved = saved.lock();
             let records = KnownRecords::of(&history);
             if *saved != records {
                 records.write(&data, timeline)?;
@@ -377,7 +378,7 @@ impl NodeHistory {
 
     /// Returns the end of the wait for it.
     fn look_for_replacement(&self, number: u64) -> Instant {
-        let mut missed = self.missed_replacement.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut missed = self.missed_replacement.lock();
         if missed.0 < number {
             *missed = (number, Instant::now() + REPLACEMENT_PATIENCE);
             self.look_now.notify_one();

@@ -6,12 +6,13 @@
 use crate::config::NodeConfig;
 use crate::replication::peers::Peers;
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::acceptance::{AcceptanceRules, RuleHistory};
 use tidemark_model::cluster::identity_scope::SiteSet;
@@ -87,7 +88,7 @@ impl Acceptance {
     }
 
     pub(crate) fn former_ids(&self) -> MutexGuard<'_, Vec<NodeId>> {
-        self.former_ids.lock().unwrap_or_else(PoisonError::into_inner)
+        self.former_ids.lock()
     }
 
     /// Removes the earlier names from the file. Blocks.

@@ -7,10 +7,11 @@
 //! A batch or block is refused as a whole, so that a retry sends the same data: its identity stands for its events. A refusal consumes no
 //! allowance. Each node has quotas of its own, for data from senders. Blocks from other nodes were checked there.
 
+use parking_lot::RwLock;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::quota::{OverQuota, Quota};
 use tidemark_model::cluster::rates::{Rate, RateLimiter, RateMultipliers};
@@ -136,7 +137,7 @@ impl QuotaTracker {
     }
 
     fn judge(&self, site: &str, now: EventTime) -> Result<(), OverQuota> {
-        let full = Arc::clone(&self.full.read().unwrap_or_else(PoisonError::into_inner));
+        let full = Arc::clone(&self.full.read());
         if let Some((over, until)) = full.get(site).filter(|(_, until)| now < *until) {
             return Err(OverQuota { retry_after: until.since(now), ..over.clone() });
         }
@@ -157,7 +158,7 @@ impl QuotaTracker {
                 full.insert(site, (over, bucket.end()));
             }
         }
-        *self.full.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(full);
+        *self.full.write() = Arc::new(full);
     }
 }
 

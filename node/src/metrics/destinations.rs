@@ -5,7 +5,7 @@
 
 use super::DestinationSeries;
 use super::flow::seconds;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 use tidemark_history::export::Observer;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
@@ -24,10 +24,6 @@ impl DestinationMeter {
         Self { name: name.to_owned(), series, error: Mutex::default() }
     }
 
-    fn lock_error(&self) -> MutexGuard<'_, String> {
-        self.error.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn to_wire(&self) -> v1::DestinationFlow {
         v1::DestinationFlow {
             name: self.name.clone(),
@@ -36,7 +32,7 @@ impl DestinationMeter {
             waiting_segments: self.series.segments_waiting.get().unsigned_abs(),
             oldest_waiting_s: u32::try_from(self.series.waiting_since_timestamp_seconds.get())
                 .unwrap_or_default(),
-            error: self.lock_error().clone(),
+            error: self.error.lock().clone(),
         }
     }
 }
@@ -44,7 +40,7 @@ impl DestinationMeter {
 impl Observer for DestinationMeter {
     fn delivered(&self, events: u64) {
         self.series.events_delivered.add(events);
-        self.lock_error().clear();
+        self.error.lock().clear();
     }
 
     fn refused(&self, events: u64) {
@@ -57,7 +53,7 @@ impl Observer for DestinationMeter {
 
     fn failed(&self, error: &str) {
         self.series.failures.inc();
-        error.clone_into(&mut self.lock_error());
+        error.clone_into(&mut self.error.lock());
     }
 
     fn waiting(&self, segments: usize, oldest: Option<BucketStart>) {

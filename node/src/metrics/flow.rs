@@ -9,9 +9,10 @@
 use super::destinations::DestinationMeter;
 use super::{DestinationSeries, NodeSeries};
 use crate::committed::commit_snapshot::CommitSnapshot;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_journal::Journal;
 use tidemark_model::cluster::member::NodeId;
@@ -107,7 +108,7 @@ impl FlowMeter {
     pub(crate) fn due(&self, buckets: &[BucketStart], now: EventTime) {
         let buckets: BTreeSet<BucketStart> = buckets.iter().copied().collect();
         self.last_poll_ms.store(now.as_unix_ms(), Ordering::Relaxed);
-        let mut due = self.lock_due();
+        let mut due = self.due.lock();
         due.retain(|bucket, _| buckets.contains(bucket));
         for bucket in buckets {
             due.entry(bucket).or_insert(now);
@@ -117,17 +118,13 @@ impl FlowMeter {
 
     /// Removes a flushed bucket.
     pub(crate) fn done(&self, bucket: BucketStart) {
-        let mut due = self.lock_due();
+        let mut due = self.due.lock();
         due.remove(&bucket);
         self.update_due_gauge(&due);
     }
 
     fn last_poll(&self) -> EventTime {
         EventTime::from_unix_ms(self.last_poll_ms.load(Ordering::Relaxed))
-    }
-
-    fn lock_due(&self) -> MutexGuard<'_, BTreeMap<BucketStart, EventTime>> {
-        self.due.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn update_due_gauge(&self, due: &BTreeMap<BucketStart, EventTime>) {
@@ -155,12 +152,8 @@ impl FlowMeter {
     pub(crate) fn destination(&self, name: &str) -> Arc<DestinationMeter> {
         let meter =
             Arc::new(DestinationMeter::new(name, self.destination_series.of([self.node.as_str(), name])));
-        self.lock_destinations().push(Arc::clone(&meter));
+        self.destinations.lock().push(Arc::clone(&meter));
         meter
-    }
-
-    fn lock_destinations(&self) -> MutexGuard<'_, Vec<Arc<DestinationMeter>>> {
-        self.destinations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Updates the metrics of values that are maintained elsewhere.
@@ -180,7 +173,7 @@ impl FlowMeter {
         let progress = journal.progress();
         let (committed_buckets, newest_committed_s) = committed_buckets(committed, self.last_poll());
         let refuses = journal.usage().accepting.err();
-        let due_since = self.lock_due().values().min().copied();
+        let due_since = self.due.lock().values().min().copied();
         v1::NodeFlow {
             received_events: self.series.ingest_events_received.since_start(),
             counted_events: self.series.ingest_events_counted.since_start(),
@@ -202,7 +195,7 @@ impl FlowMeter {
             oldest_unmerged_s: u32::try_from(self.series.merge_due_since_timestamp_seconds.get())
                 .unwrap_or_default(),
             verifies: self.verifies.load(Ordering::Relaxed),
-            destinations: self.lock_destinations().iter().map(|destination| destination.to_wire()).collect(),
+            destinations: self.destinations.lock().iter().map(|destination| destination.to_wire()).collect(),
             regions: Vec::new(),
         }
     }

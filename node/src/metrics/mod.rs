@@ -12,8 +12,9 @@ pub use table::{DestinationSeries, NodeSeries, RegionSeries};
 
 use flow::FlowMeter;
 use last_hour::LastHour;
+use parking_lot::Mutex;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tidemark_history::catalog::commit::CommitRecord;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::region::RegionName;
@@ -141,10 +142,6 @@ impl NodeMeter {
             disk_loss_bytes: 0,
             evictions_at_edges: self.evictions_at_edges.since_start(),
         };
-        self.last_hour.lock().unwrap_or_else(PoisonError::into_inner).update(
-            now,
-            since_start,
-            disk_free_bytes,
-        )
+        self.last_hour.lock().update(now, since_start, disk_free_bytes)
     }
 }

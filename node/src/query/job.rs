@@ -8,9 +8,11 @@
 //! * No result of a stopped computation leaves [`Job::run`].
 
 use super::QueryRefused;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use tidemark_history::reader::ReadBudget;
 use tidemark_model::data::allowance::{Allowance, Limiter, MemoryMeter, Stopped};
 use tidemark_server::log_throttle::LogThrottle;
@@ -251,7 +253,7 @@ impl Job {
     pub(super) async fn resume(&self) -> Result<(), QueryRefused> {
         if self.check().is_err_and(|reason| reason != QueryRefused::Abandoned) {
             self.lane.idle().await;
-            *lock(&self.state.reason) = None;
+            *self.state.reason.lock() = None;
             self.state.is_stopped.store(false, Ordering::Relaxed);
         }
         self.check()
@@ -281,11 +283,11 @@ impl JobState {
     }
 
     fn check(&self) -> Result<(), QueryRefused> {
-        lock(&self.reason).clone().map_or(Ok(()), Err)
+        self.reason.lock().clone().map_or(Ok(()), Err)
     }
 
     fn stop(&self, reason: QueryRefused) -> QueryRefused {
-        let mut first = lock(&self.reason);
+        let mut first = self.reason.lock();
         self.is_stopped.store(true, Ordering::Relaxed);
         first.get_or_insert(reason).clone()
     }
@@ -301,6 +303,9 @@ impl JobState {
         })
     }
 }
+
+// A panic leaves the reason and the reserved bytes as they were before or after a whole change.
+impl RefUnwindSafe for JobState {}
 
 impl Limiter for JobState {
     fn reserve(&self, bytes: usize) -> Result<(), Stopped> {
@@ -339,7 +344,7 @@ impl SiteTurns {
     }
 
     fn semaphore(&self, site: &str) -> Arc<Semaphore> {
-        let mut sites = lock(&self.sites);
+        let mut sites = self.sites.lock();
         sites.retain(|_, semaphore| semaphore.strong_count() > 0);
         sites.get(site).and_then(Weak::upgrade).unwrap_or_else(|| {
             let semaphore = Arc::new(Semaphore::new(self.permits));
@@ -347,10 +352,6 @@ impl SiteTurns {
             semaphore
         })
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -12,8 +12,9 @@ use super::job::Job;
 use super::pass::ReadPass;
 use super::read::ColdRequests;
 use super::segment_selection::{SelectedCold, SelectedSegment};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tidemark_history::format::cold::ColdRows;
 use tidemark_history::reader::{ReadError, Reader, ScanRequest, ShardFilter};
 use tidemark_model::data::frame::Frame;
@@ -63,21 +64,12 @@ struct ByFile<Read>(Mutex<BTreeMap<(String, u64), Vec<Read>>>);
 
 impl<Read> ByFile<Read> {
     fn push(&self, file: &v1::Segment, read: Read) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry((file.path.clone(), file.size_bytes))
-            .or_default()
-            .push(read);
+        self.0.lock().entry((file.path.clone(), file.size_bytes)).or_default().push(read);
     }
 
     /// Removes the reads of a file. Returns them if they are several, and the job can pay for them.
     fn take(&self, file: &v1::Segment, job: &Job) -> Option<Vec<Read>> {
-        let reads = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&(file.path.clone(), file.size_bytes))?;
+        let reads = self.0.lock().remove(&(file.path.clone(), file.size_bytes))?;
         (reads.len() > 1 && job.check().is_ok()).then_some(reads)
     }
 }
@@ -178,12 +170,12 @@ impl Participant {
     /// Ends the wait of the other queries for the files of this pass. After a ranking, they still wait for its second pass.
     pub(super) fn end_announcements(&self, pass: &ReadPass) {
         let further_passes = usize::from(matches!(pass, ReadPass::UrlSums(_)));
-        self.awaited.lock().unwrap_or_else(PoisonError::into_inner).truncate(further_passes);
+        self.awaited.lock().truncate(further_passes);
     }
 
     /// Ends all waits of the other queries for this one.
     pub(super) fn release_others(&self) {
-        self.awaited.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.awaited.lock().clear();
     }
 
     pub(super) async fn wait_for_others(&self, pass: &ReadPass) {

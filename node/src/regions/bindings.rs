@@ -4,7 +4,7 @@
 //! Does not own: the rules (`tidemark_model::cluster::binding_log`), the objects (`tidemark_history::regions::bindings`).
 
 use super::{ALL_TIMES, Exchange, ExchangeError, OtherRegion, POLL_EVERY};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use tidemark_history::catalog::{History, KnownSites};
 use tidemark_history::regions::bindings;
 use tidemark_model::cluster::binding_log::BindingLog;
@@ -47,7 +47,7 @@ impl Exchange {
         }
         let is_settled = log.is_settled(&self.bindings);
         if known.as_deref() != Some(&log) {
-            *self.binding_log.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(log));
+            *self.binding_log.lock() = Some(Arc::new(log));
             self.node.resources.changes.mark_all();
         }
         Ok(is_settled)
@@ -63,7 +63,7 @@ impl Exchange {
     }
 
     fn binding_log(&self) -> Option<Arc<BindingLog>> {
-        self.binding_log.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.binding_log.lock().clone()
     }
 
     /// Returns the time from which no other region has events of a bound site that this one must pull.

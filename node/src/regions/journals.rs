@@ -11,9 +11,10 @@ use super::wire::{read_coverage, unpack, within, write_coverage};
 use super::{Exchange, ExchangeError, LIST_WITHIN, OtherRegion, POLL_EVERY, SHARD_WITHIN, TRANSFER_WITHIN};
 use crate::replication::router::AdmittedBlock;
 use futures::future::try_join_all;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tidemark_history::regions::parts::CoverageByShard;
 use tidemark_model::cluster::member::{Member, NodeId};
@@ -82,7 +83,7 @@ impl Exchange {
         let view = Arc::clone(&region.watcher.view().borrow());
         let theirs = Placement::of(&view, self.node.resources.rules.shards, contact.replication);
         let routing = self.routing();
-        let mut failures = failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = failures.lock();
         failures.retain(|id, _| view.member(id).is_some());
         let mut sources: BTreeMap<(&Member, bool), Vec<ShardId>> = BTreeMap::new();
         for shard in routing.placement.shards_of(&routing.me) {
@@ -107,10 +108,7 @@ impl Exchange {
                 Ok(_) => {}
                 Err(error) => {
                     if matches!(error, ExchangeError::Call(_)) {
-                        failures
-                            .lock()
-                            .unwrap_or_else(PoisonError::into_inner)
-                            .insert(source.node.id.clone(), Instant::now());
+                        failures.lock().insert(source.node.id.clone(), Instant::now());
                     }
                     region.note_failure(&error);
                 }

@@ -42,9 +42,10 @@ use crate::shard::{ShardError, ShardResources};
 use crate::upkeep::JobContexts;
 use futures::future::join_all;
 use pacer::Pacer;
+use parking_lot::{Mutex, MutexGuard};
 use progress::{Gap, Progress};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::jobs::{JobContext, JobError};
@@ -210,7 +211,7 @@ impl Exchange {
     fn flow_of(&self, region: &OtherRegion) -> v1::RegionFlow {
         let shards = self.own_shards();
         let is_behind = self.gap(region, &shards, &ALL_TIMES).is_some();
-        let last_error = region.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let last_error = region.last_error.lock().clone();
         let last_error = last_error.filter(|(at, _)| at.elapsed() < ERROR_FOR).map(|(_, error)| error);
         let progress = region.progress();
         v1::RegionFlow {
@@ -331,7 +332,7 @@ impl Exchange {
 impl OtherRegion {
     /// The lock is never held across an `await`.
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.lock()
     }
 
     fn client(&self, node: &Member) -> Result<RegionsClient<Link>, Status> {
@@ -367,7 +368,6 @@ impl OtherRegion {
         if let Some(left_out) = self.error_log.due() {
             tracing::warn!(region = %self.watcher.name(), %error, left_out, "cannot pull from another region; retrying");
         }
-        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some((Instant::now(), error.to_string()));
+        *self.last_error.lock() = Some((Instant::now(), error.to_string()));
     }
 }

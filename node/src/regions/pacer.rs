@@ -1,6 +1,6 @@
 //! Limit on the bytes per second that a node sends to a region.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -19,7 +19,7 @@ impl Pacer {
 
     /// Reserves the time for a message. Returns the moment at which it may be sent.
     pub(super) fn reserve(&self, bytes: usize, now: Instant) -> Instant {
-        let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free_at = self.free_at.lock();
         let start = free_at.map_or(now, |at| at.max(now));
         *free_at = Some(start + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64));
         start

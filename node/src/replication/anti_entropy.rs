@@ -21,9 +21,10 @@ use crate::replication::router::Router;
 use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardHandle, ShardResources};
 use futures::future::{BoxFuture, FutureExt as _, join_all};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_membership::Membership;
 use tidemark_model::cluster::member::{Member, MemberState, NodeId, View};
@@ -138,7 +139,7 @@ impl AntiEntropy {
 
     /// The lock is held for short work only, and never across an `await`.
     fn ownership(&self) -> MutexGuard<'_, Ownership> {
-        self.ownership.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ownership.lock()
     }
 
     fn view(&self) -> Arc<View> {

@@ -8,11 +8,12 @@
 //! had all events and its return, apart from late events. So answers about other times stay complete.
 
 use crate::replication::routing::{Lacking, ShardRouting};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_journal::Damage;
 use tidemark_model::cluster::acceptance::RuleHistory;
@@ -149,12 +150,12 @@ impl Completeness {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Writes the file. An old one only makes more answers incomplete, so it is not synced.
     fn write(&self) {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let text = self.lock().record.to_text();
         let new = self.data.join(format!("{FILE}.new"));
         let written = fs::File::create(&new)

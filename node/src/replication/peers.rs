@@ -15,10 +15,11 @@ pub(crate) mod store_discovery;
 
 use crate::metrics::NodeMeter;
 pub(crate) use error::PeerError;
+use parking_lot::{Mutex, MutexGuard};
 use send_queue::SendQueue;
 pub(crate) use send_queue::{OutgoingBlocks, SendSettings};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tidemark_model::cluster::member::{Member, View};
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::v1;
@@ -94,7 +95,7 @@ impl Peers {
 
     /// The lock is held for a lookup only.
     fn queues(&self) -> MutexGuard<'_, BTreeMap<String, SendQueue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 
     /// Drops the queues and connections of nodes that left the view.

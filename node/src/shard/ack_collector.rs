@@ -6,7 +6,8 @@
 //! A group of blocks needs one timer and one wakeup, however many blocks it has.
 
 use super::error::{ApplyError, ShardError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::shard::ApplyOutcome;
 use tokio::sync::oneshot;
@@ -46,11 +47,11 @@ impl AckCollector {
 
     /// Waits for all outcomes, and returns them in the order of the blocks. Those that are missing after the timeout are errors.
     pub(crate) async fn wait(self, timeout: Duration) -> Vec<Outcome> {
-        if lock(&self.outcomes).missing > 0 {
+        if self.outcomes.lock().missing > 0 {
             // Both errors leave outcomes open, which the next lines handle.
             _ = tokio::time::timeout(timeout, self.completed).await;
         }
-        let by_block = std::mem::take(&mut lock(&self.outcomes).by_block);
+        let by_block = std::mem::take(&mut self.outcomes.lock().by_block);
         let no_reply = || Err(ShardError::NoReply { waited: timeout }.into());
         by_block.into_iter().map(|outcome| outcome.unwrap_or_else(no_reply)).collect()
     }
@@ -63,7 +64,7 @@ impl ApplyReply {
 
     fn settle(&mut self, outcome: Outcome) {
         let Some(outcomes) = self.outcomes.take() else { return };
-        let mut outcomes = lock(&outcomes);
+        let mut outcomes = outcomes.lock();
         // After the timeout, nothing waits for the outcome.
         let Some(slot) = outcomes.by_block.get_mut(self.block) else { return };
         *slot = Some(outcome);
@@ -80,10 +81,6 @@ impl Drop for ApplyReply {
     fn drop(&mut self) {
         self.settle(Err(ShardError::Stopped.into()));
     }
-}
-
-fn lock(outcomes: &Mutex<Outcomes>) -> MutexGuard<'_, Outcomes> {
-    outcomes.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

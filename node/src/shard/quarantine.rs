@@ -7,8 +7,8 @@
 //!
 //! Catching the panic of each block instead would leave a partially updated state, so the supervisor rebuilds the shard without that block.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tidemark_model::data::block::BlockId;
 
 /// Quarantined blocks of a shard. Beyond this number the oldest are forgotten.
@@ -29,7 +29,7 @@ struct QuarantineState {
 impl Quarantine {
     fn state(&self) -> MutexGuard<'_, QuarantineState> {
         // No code under this lock panics halfway through a change.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns `true` if no block is quarantined.

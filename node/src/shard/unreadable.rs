@@ -4,9 +4,9 @@
 //! Does not own: reading blocks (`rebuild`), getting them from another owner (`anti_entropy`).
 
 use crate::committed::commit_snapshot::CommitSnapshot;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
@@ -23,13 +23,9 @@ pub(crate) struct UnreadableBlocks {
 }
 
 impl UnreadableBlocks {
-    fn lock(&self) -> MutexGuard<'_, Blocks> {
-        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds blocks that a shard lacks in these buckets.
     pub(crate) fn note(&self, lacking: impl IntoIterator<Item = (BucketStart, BlockId)>) {
-        let mut blocks = self.lock();
+        let mut blocks = self.blocks.lock();
         for (bucket, id) in lacking {
             blocks.entry((id.shard, bucket)).or_default().insert(id.producer, id.seq);
         }
@@ -57,7 +53,7 @@ impl UnreadableBlocks {
     }
 
     fn retain(&self, mut keep: impl FnMut(&ShardId, &mut Coverage) -> bool) {
-        let mut blocks = self.lock();
+        let mut blocks = self.blocks.lock();
         blocks.retain(|(shard, _), lacking| keep(shard, lacking));
         self.has_any.store(!blocks.is_empty(), Ordering::Release);
     }
@@ -81,7 +77,7 @@ impl UnreadableBlocks {
         let is_committed = |bucket, shard, lacking: &Coverage| {
             committed.coverage(bucket, shard).is_ok_and(|covered| covered.includes(lacking))
         };
-        let blocks = self.lock();
+        let blocks = self.blocks.lock();
         let lacking = blocks.iter().filter(|((shard, bucket), lacking)| {
             shards.contains(shard) && is_asked(*bucket) && !is_committed(*bucket, *shard, lacking)
         });

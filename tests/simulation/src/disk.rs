@@ -8,12 +8,13 @@
 
 use crate::random::Random;
 use crate::time::Time;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_journal::{Disk, DiskFile};
 
@@ -205,7 +206,7 @@ fn injected_error(what: &str) -> io::Error {
 
 impl SharedDisk {
     fn state(&self) -> MutexGuard<'_, DiskState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the state for a process, if the process is still running.

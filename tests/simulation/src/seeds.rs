@@ -4,11 +4,11 @@
 //! Does not own: a simulation (`cluster`).
 
 use crate::cluster::{Options, Outcome, Scenario, Schedule, simulate};
+use parking_lot::Mutex;
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// Number of trace lines in the report of a failed simulation.
 const LINES: usize = 40;
@@ -32,7 +32,7 @@ pub fn run_seeds<T: Send>(
                         return;
                     }
                     let result = run(seed);
-                    let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut done = done.lock();
                     if !done(seed, result) {
                         goes_on.store(false, Ordering::Relaxed);
                     }

@@ -12,9 +12,10 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tidemark_history::store::faults::FaultyStore;
 
@@ -37,7 +38,7 @@ impl SharedStore {
     }
 
     fn modified(&self) -> MutexGuard<'_, BTreeMap<Path, i64>> {
-        self.modified.lock().unwrap_or_else(PoisonError::into_inner)
+        self.modified.lock()
     }
 
     fn touch(&self, path: &Path) {

@@ -3,9 +3,10 @@
 //! Owns: the elapsed time, and the clocks of hosts, which may be wrong.
 //! Does not own: advancing the time (`world`, `host`).
 
+use parking_lot::Mutex;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_model::data::time::{Clock, EventTime};
 use tokio::time::Instant;
@@ -29,13 +30,9 @@ impl Time {
         Arc::new(Self { start, state: Mutex::default() })
     }
 
-    fn state(&self) -> MutexGuard<'_, TimeState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the time since the start.
     pub(crate) fn now(&self) -> Duration {
-        let state = self.state();
+        let state = self.state.lock();
         match state.running {
             Some((base, passed)) => passed + Instant::now().duration_since(base),
             None => state.now,
@@ -44,17 +41,17 @@ impl Time {
 
     /// Sets the time at which the next tick begins.
     pub(crate) fn set(&self, now: Duration) {
-        self.state().now = now;
+        self.state.lock().now = now;
     }
 
     /// Follows the clock of a host's runtime. It shows `base` at the simulated time `passed`.
     pub(crate) fn enter(&self, base: Instant, passed: Duration) {
-        self.state().running = Some((base, passed));
+        self.state.lock().running = Some((base, passed));
     }
 
     /// Stops following a host.
     pub(crate) fn leave(&self) {
-        self.state().running = None;
+        self.state.lock().running = None;
     }
 
     pub(crate) fn wall(&self) -> EventTime {

@@ -4,7 +4,8 @@
 use super::common;
 
 use common::idle;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_simulation::{HostContext, HostId, LinkQuality, World};
 
@@ -25,7 +26,7 @@ fn two(seed: u64, quality: LinkQuality) -> (World, HostId, HostId, Received) {
         loop {
             let (bytes, from) = socket.receive().await.unwrap();
             assert_eq!(from.to_string(), "10.0.0.2:8");
-            noted.lock().unwrap().push(u32::from_le_bytes(bytes.as_ref().try_into().unwrap()));
+            noted.lock().push(u32::from_le_bytes(bytes.as_ref().try_into().unwrap()));
         }
     });
     world.start(from, |context: HostContext| async move {
@@ -42,7 +43,7 @@ fn two(seed: u64, quality: LinkQuality) -> (World, HostId, HostId, Received) {
 fn received(seed: u64, quality: LinkQuality) -> Vec<u32> {
     let (mut world, _, _, received) = two(seed, quality);
     world.run_for(Duration::from_secs(25));
-    received.lock().unwrap().clone()
+    received.lock().clone()
 }
 
 fn share(count: usize) -> f64 {
@@ -82,7 +83,7 @@ fn a_cut_drops_datagrams_in_its_direction_only() {
         world.run_for(Duration::from_secs(1));
         world.heal();
         world.run_for(Duration::from_secs(20));
-        assert_eq!(received.lock().unwrap().len(), expected);
+        assert_eq!(received.lock().len(), expected);
     }
 }
 
@@ -92,6 +93,6 @@ fn a_receiver_that_does_not_read_buffers_some_datagrams() {
     world.run_for(Duration::from_millis(50));
     world.pause(to, Duration::from_secs(10));
     world.run_for(Duration::from_secs(25));
-    let received = received.lock().unwrap();
+    let received = received.lock();
     assert!((1250..1265).contains(&received.len()), "{}", received.len());
 }

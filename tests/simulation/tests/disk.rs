@@ -4,7 +4,8 @@
 use super::common;
 
 use common::idle;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_journal::{AppendError, Journal, JournalConfig, SyncPolicy};
 use tidemark_model::data::block::{BlockId, ProducerId};
@@ -66,7 +67,7 @@ fn appending(seed: u64, sync: SyncPolicy) -> (World, HostId, Arc<Mutex<Vec<u64>>
             let batch = (first..first + 5).map(|seq| append(&journal, seq));
             for (seq, outcome) in (first..).zip(futures::future::join_all(batch).await) {
                 if outcome.is_ok() {
-                    noted.lock().unwrap().push(seq);
+                    noted.lock().push(seq);
                 }
             }
         }
@@ -80,7 +81,7 @@ fn acknowledged_blocks_survive_any_crash_if_every_write_is_synced() {
         let (mut world, host, kept) = appending(seed, SyncPolicy::Always);
         world.run_for(Duration::from_millis(200 + 10 * seed));
         world.crash(host);
-        let kept = kept.lock().unwrap().clone();
+        let kept = kept.lock().clone();
         assert!(kept.len() > 50);
         let found = recovered(&mut world, host);
         assert_eq!(found[..kept.len()], kept, "seed {seed}");
@@ -100,7 +101,7 @@ fn unsynced_blocks_survive_the_process_but_not_always_a_power_loss() {
             } else {
                 world.kill(host)
             }
-            let kept = kept.lock().unwrap().len();
+            let kept = kept.lock().len();
             let found = recovered(&mut world, host).len();
             assert!(power || found >= kept, "seed {seed}: {found} of {kept}");
             assert!(found > 50, "what was synced a second ago is there");
@@ -146,7 +147,7 @@ fn a_failing_disk_loses_only_blocks_that_were_not_acknowledged() {
         world.lose_power(host);
         world.set_disk(host, DiskFaults::default());
         let found = recovered(&mut world, host);
-        let kept = kept.lock().unwrap();
+        let kept = kept.lock();
         assert!(kept.len() > 20 && kept.iter().all(|seq| found.contains(seq)), "seed {seed}");
     }
 }

@@ -4,8 +4,9 @@
 use super::common;
 
 use common::*;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::store::CreateOutcome;
 use tidemark_history::store::faults::Faults;
@@ -136,11 +137,11 @@ fn timers_fire_in_order_and_at_their_time() {
             let fired = &fired;
             async move {
                 sleep(Duration::from_millis(ms)).await;
-                fired.lock().unwrap().push((ms, began.elapsed().as_millis()));
+                fired.lock().push((ms, began.elapsed().as_millis()));
             }
         };
         futures::future::join_all([37, 3, 1200, 4, 11].map(timer)).await;
-        fired.into_inner().unwrap()
+        fired.into_inner()
     });
     assert_eq!(fired.unwrap(), [(3, 3), (4, 4), (11, 11), (37, 37), (1200, 1200)]);
 }
@@ -156,15 +157,15 @@ fn a_paused_hosts_timers_fire_when_it_goes_on_and_its_clock_has_jumped() {
         let began = context.clock().now().as_unix_ms();
         loop {
             sleep(Duration::from_millis(500)).await;
-            noted.lock().unwrap().push(clock.now().as_unix_ms() - began);
+            noted.lock().push(clock.now().as_unix_ms() - began);
         }
     });
     world.run_for(Duration::from_millis(700));
     world.pause(host, Duration::from_secs(2));
     world.run_for(Duration::from_millis(1900));
-    assert_eq!(*seen.lock().unwrap(), [500]);
+    assert_eq!(*seen.lock(), [500]);
     world.run_for(Duration::from_millis(700));
-    assert_eq!(*seen.lock().unwrap(), [500, 2700, 3200]);
+    assert_eq!(*seen.lock(), [500, 2700, 3200]);
 }
 
 #[test]
@@ -179,11 +180,11 @@ fn a_slow_host_runs_only_at_intervals() {
         let began = context.clock().now().as_unix_ms();
         loop {
             sleep(Duration::from_millis(50)).await;
-            noted.lock().unwrap().push(clock.now().as_unix_ms() - began);
+            noted.lock().push(clock.now().as_unix_ms() - began);
         }
     });
     world.run_for(Duration::from_secs(2));
-    let seen = seen.lock().unwrap();
+    let seen = seen.lock();
     assert!((8..22).contains(&seen.len()), "{seen:?}");
 }
 

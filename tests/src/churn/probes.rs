@@ -7,10 +7,11 @@ use super::Spawn;
 use super::load::{SITE, Tally};
 use crate::http::Http;
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -101,17 +102,17 @@ impl Probes {
 
     /// Returns all results so far, in the order of the answers.
     pub fn all(&self) -> Vec<Probe> {
-        self.all.lock().unwrap().clone()
+        self.all.lock().clone()
     }
 
     /// Returns the number of complete answers so far.
     pub fn complete(&self) -> usize {
-        self.all.lock().unwrap().iter().filter(|probe| probe.complete).count()
+        self.all.lock().iter().filter(|probe| probe.complete).count()
     }
 
     /// Returns the time of the complete answer to the first query that was sent to a coordinator after this moment.
     pub fn first_complete(&self, coordinator: usize, after: Instant) -> Option<Instant> {
-        let all = self.all.lock().unwrap();
+        let all = self.all.lock();
         let complete = all
             .iter()
             .filter(|probe| probe.coordinator == coordinator && probe.complete && probe.asked >= after);
@@ -226,6 +227,6 @@ impl Asker {
             sent,
             why,
         };
-        self.all.lock().unwrap().push(probe);
+        self.all.lock().push(probe);
     }
 }

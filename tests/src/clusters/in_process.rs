@@ -3,10 +3,11 @@
 use crate::faults::gated_socket::GatedSocket;
 use crate::http::Http;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
 use tidemark_alerts::Alerts;
@@ -265,7 +266,7 @@ impl Cluster {
     /// Returns the sum over all series whose labels contain this text.
     pub fn metric_where(&self, name: &str, labels: &str) -> u64 {
         let mut text = String::new();
-        prometheus_client::encoding::text::encode(&mut text, &self.registry.lock().unwrap()).unwrap();
+        prometheus_client::encoding::text::encode(&mut text, &self.registry.lock()).unwrap();
         let is_it = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
         let values = text
             .lines()

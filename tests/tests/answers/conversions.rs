@@ -2,11 +2,12 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use crate::forms::support::{clock, days_before, relax_timeouts, restart, until_files};
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_edge::{Edge, EdgeConfig, EdgeMetrics, EdgeParts, RunningEdge, Sites};
 use tidemark_model::data::block::ProducerId;

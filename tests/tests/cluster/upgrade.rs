@@ -284,8 +284,8 @@ async fn ask_all_the_time(
 }
 
 /// Subscribes to likes, and keeps the latest answer.
-fn subscribe(coordinator: &Member) -> (Arc<std::sync::Mutex<v1::Answer>>, JoinHandle<()>) {
-    let newest = Arc::new(std::sync::Mutex::new(v1::Answer::default()));
+fn subscribe(coordinator: &Member) -> (Arc<parking_lot::Mutex<v1::Answer>>, JoinHandle<()>) {
+    let newest = Arc::new(parking_lot::Mutex::new(v1::Answer::default()));
     let kept = Arc::clone(&newest);
     let url = format!("http://{}", coordinator.address);
     let listening = tokio::spawn(async move {
@@ -302,8 +302,8 @@ fn subscribe(coordinator: &Member) -> (Arc<std::sync::Mutex<v1::Answer>>, JoinHa
         let mut updates = client.subscribe(request).await.unwrap().into_inner();
         while let Some(update) = updates.message().await.unwrap() {
             match update.kind.unwrap() {
-                Kind::Answer(answer) => *kept.lock().unwrap() = answer,
-                Kind::Change(change) => apply(&mut kept.lock().unwrap(), change).unwrap(),
+                Kind::Answer(answer) => *kept.lock() = answer,
+                Kind::Change(change) => apply(&mut kept.lock(), change).unwrap(),
             }
         }
     });
@@ -367,7 +367,7 @@ async fn a_dimension_and_a_measure_are_added_node_by_node_while_events_stream() 
     assert_old_history_has_them_too(&cluster).await;
     assert_eq!(by_colour(&cluster.coordinator, ROLLING).await, counts(events));
     until("the live answer is that of now", WAIT_TIMEOUT, || async {
-        let answer = live.lock().unwrap().clone();
+        let answer = live.lock().clone();
         let json = tidemark_coordinator::answer_to_json(&answer);
         let is_whole = knows_likes(&json["facts"], &["n0", "n1", "n2"]);
         let fresh = Http::new(&cluster.ahead.address).rows(question(ROLLING, &["likes"], &[])).await;

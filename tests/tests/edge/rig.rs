@@ -1,10 +1,11 @@
 //! An edge and a node in one process, and requests to them.
 
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use reqwest::{RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_edge::{Edge, EdgeConfig, EdgeMetrics, EdgeParts, PlaceDatabase, RunningEdge, Sites};
 use tidemark_model::data::block::ProducerId;

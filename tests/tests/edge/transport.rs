@@ -7,10 +7,11 @@ use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use parking_lot::Mutex;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::io::Write as _;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_edge::ForwardingTargets;
 use tidemark_tests::WAIT_TIMEOUT;
@@ -51,7 +52,7 @@ type Forwarded = Arc<Mutex<Vec<(Option<HeaderValue>, Bytes)>>>;
 async fn old_system() -> (String, Forwarded) {
     let forwarded = Forwarded::default();
     let record = async |State(forwarded): State<Forwarded>, headers: HeaderMap, body: Bytes| {
-        forwarded.lock().unwrap().push((headers.get("content-encoding").cloned(), body));
+        forwarded.lock().push((headers.get("content-encoding").cloned(), body));
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
@@ -85,8 +86,8 @@ async fn compressed_posts_count_at_every_route_and_are_forwarded_as_they_came() 
     rig.rows(posts.len() as u64, &["views"], &["url"]).await;
     let deadline = Instant::now() + WAIT_TIMEOUT;
     let expected = (Some(HeaderValue::from_static("gzip")), Bytes::from(gzip(&posts[7].1)));
-    while !forwarded.lock().unwrap().contains(&expected) {
-        assert!(Instant::now() < deadline, "{:?}", forwarded.lock().unwrap());
+    while !forwarded.lock().contains(&expected) {
+        assert!(Instant::now() < deadline, "{:?}", forwarded.lock());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

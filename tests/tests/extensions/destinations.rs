@@ -6,9 +6,10 @@
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::StatusCode;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig};
 use tidemark_history::store::retry::SplitMix64;
@@ -33,7 +34,7 @@ type Shared = Arc<Mutex<Received>>;
 
 /// Accepts a batch, except for every seventh call.
 async fn receive(State(received): State<Shared>, body: Bytes) -> StatusCode {
-    let mut received = received.lock().unwrap();
+    let mut received = received.lock();
     received.calls += 1;
     if received.calls.is_multiple_of(7) {
         return StatusCode::SERVICE_UNAVAILABLE;
@@ -101,7 +102,7 @@ async fn export_through_kills(events: u64, buckets: u64, kills: u32, within: Dur
         }
         producer.finish().await.unwrap().accepted
     });
-    let arrived = || received.lock().unwrap().by_id.len() as u64;
+    let arrived = || received.lock().by_id.len() as u64;
     for kill in 1..=u64::from(kills) {
         // Each kill interrupts another part of the events.
         let deadline = Instant::now() + within;
@@ -119,7 +120,7 @@ async fn export_through_kills(events: u64, buckets: u64, kills: u32, within: Dur
         assert!(Instant::now() < deadline, "only {} of {events} events arrived", arrived());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let received = std::mem::take(&mut *received.lock().unwrap());
+    let received = std::mem::take(&mut *received.lock());
     let mut numbers: Vec<u32> = received.by_id.into_values().collect();
     numbers.sort_unstable();
     assert!(numbers.iter().copied().eq(0..events as u32), "each event has one id");

@@ -4,7 +4,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use futures::future::join_all;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::{Action, Faults};
@@ -105,7 +106,7 @@ async fn a_bucket_that_closes_is_committed_before_hundreds_of_old_ones() {
     let seen = Arc::clone(&commits);
     faulty.set_hook(move |operation, path| {
         if operation == Operation::Create && path.starts_with("commits/") {
-            seen.lock().unwrap().push(path.to_owned());
+            seen.lock().push(path.to_owned());
         }
         Action::AsSet
     });
@@ -119,10 +120,10 @@ async fn a_bucket_that_closes_is_committed_before_hundreds_of_old_ones() {
     let ages: Vec<Duration> = (0..OLD).map(|n| 60 * MINUTE + 5 * n * MINUTE).collect();
     stream.send(OLD.into(), &ages).await;
     stream.acknowledged().await;
-    cluster.until("old buckets are being committed", |_| commits.lock().unwrap().len() > 10).await;
+    cluster.until("old buckets are being committed", |_| commits.lock().len() > 10).await;
     advance(&clock, 6 * MINUTE);
     let fresh = "commits/2026-03-10/12-00/00000001";
-    let position = || commits.lock().unwrap().iter().position(|path| path == fresh);
+    let position = || commits.lock().iter().position(|path| path == fresh);
     cluster.until("the fresh bucket is committed", |_| position().is_some()).await;
     assert!(position().unwrap() < OLD as usize / 2, "{:?} commits came first", position());
 }

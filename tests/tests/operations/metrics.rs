@@ -2,10 +2,11 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_destinations::DestinationConfig;
 use tidemark_edge::{Edge, EdgeConfig, EdgeMetrics, Sites};

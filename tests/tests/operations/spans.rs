@@ -5,10 +5,11 @@ use axum::body::Bytes;
 use axum::routing::post;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use parking_lot::Mutex;
 use prost::Message as _;
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::processes::start_all;
@@ -52,7 +53,7 @@ async fn collector() -> (String, Arc<Mutex<Vec<ReceivedSpan>>>) {
             let service = attribute("service.name");
             let instance = attribute("service.instance.id");
             for span in spans.scope_spans.into_iter().flat_map(|scope| scope.spans) {
-                told.lock().unwrap().push(ReceivedSpan {
+                told.lock().push(ReceivedSpan {
                     service: service.clone(),
                     instance: instance.clone(),
                     name: span.name,
@@ -80,7 +81,7 @@ async fn trace(
 ) -> Vec<ReceivedSpan> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        let all = seen.lock().unwrap().clone();
+        let all = seen.lock().clone();
         let of: Vec<ReceivedSpan> = all.iter().filter(|span| span.trace == id).cloned().collect();
         if is_whole(&of) {
             return of;
@@ -180,7 +181,7 @@ async fn one_trace_spans_a_coordinator_and_two_nodes_with_the_right_parents() {
         assert_eq!(process.terminate().await, Some(0));
     }
     let others: Vec<ReceivedSpan> =
-        seen.lock().unwrap().iter().filter(|span| !span.trace.contains("af7651916")).cloned().collect();
+        seen.lock().iter().filter(|span| !span.trace.contains("af7651916")).cloned().collect();
     assert!(others.is_empty(), "{others:#?}");
-    assert!(!seen.lock().unwrap().iter().any(|span| span.trace == id));
+    assert!(!seen.lock().iter().any(|span| span.trace == id));
 }

@@ -7,8 +7,9 @@
 use crate::config::JournalConfig;
 use crate::disk::Disk;
 use crate::error::Full;
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Shortest interval between two measurements of free space.
@@ -58,7 +59,7 @@ impl DiskBudget {
     pub(crate) fn refresh(&self, queued: u64) {
         let now = self.disk.now();
         {
-            let mut free_space = self.lock();
+            let mut free_space = self.free_space.lock();
             if free_space.measured_at.is_some_and(|at| now.duration_since(at) < self.refresh_interval) {
                 return;
             }
@@ -67,7 +68,7 @@ impl DiskBudget {
         }
         // A disk that does not report free space counts as empty. If it is full, the write fails.
         let free = self.disk.free_bytes(&self.dir).unwrap_or(u64::MAX);
-        let mut free_space = self.lock();
+        let mut free_space = self.free_space.lock();
         free_space.free = free;
         free_space.reserved = queued;
     }
@@ -75,7 +76,7 @@ impl DiskBudget {
     /// Checks that a record of `bytes` fits. With 0, checks that one as large as the last refused one does: a journal with room for a
     /// few bytes accepts no blocks.
     pub(crate) fn check(&self, bytes: u64, load: DiskLoad) -> Result<(), Full> {
-        self.check_in(&mut self.lock(), bytes, load)
+        self.check_in(&mut self.free_space.lock(), bytes, load)
     }
 
     fn check_in(&self, free_space: &mut FreeSpace, bytes: u64, load: DiskLoad) -> Result<(), Full> {
@@ -104,7 +105,7 @@ impl DiskBudget {
 
     /// Returns the free space at the last measurement, or `None` if the disk did not report it.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
-        Some(self.lock().free).filter(|&free| free < u64::MAX)
+        Some(self.free_space.lock().free).filter(|&free| free < u64::MAX)
     }
 
     /// Returns true if the journal can take this many bytes in advance, without coming near any limit.
@@ -115,7 +116,7 @@ impl DiskBudget {
 
     /// Reserves space for a record, if it [fits](Self::check).
     pub(crate) fn reserve(&self, bytes: u64, load: DiskLoad) -> Result<(), Full> {
-        let mut free_space = self.lock();
+        let mut free_space = self.free_space.lock();
         self.check_in(&mut free_space, bytes, load)?;
         free_space.reserved = free_space.reserved.saturating_add(bytes);
         Ok(())
@@ -123,10 +124,6 @@ impl DiskBudget {
 
     /// Discards the last measurement, because a write failed or a file was deleted.
     pub(crate) fn expire(&self) {
-        self.lock().measured_at = None;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, FreeSpace> {
-        self.free_space.lock().unwrap_or_else(PoisonError::into_inner)
+        self.free_space.lock().measured_at = None;
     }
 }

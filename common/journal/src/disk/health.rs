@@ -3,8 +3,9 @@
 //! Owns: the last error of a failing disk.
 //! Does not own: free space (`disk_budget`), probes (`writer`).
 
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// Health of a disk. The writer updates it; every caller reads it.
 #[derive(Debug, Default)]
@@ -16,7 +17,7 @@ pub(crate) struct DiskHealth {
 impl DiskHealth {
     /// Notes a write that failed. Returns `true` if the one before had succeeded.
     pub(crate) fn failed(&self, error: &str) -> bool {
-        *self.error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.into());
+        *self.error.lock() = Some(error.into());
         !self.is_failing.swap(true, Ordering::SeqCst)
     }
 
@@ -30,7 +31,7 @@ impl DiskHealth {
         if !self.is_failing() {
             return None;
         }
-        self.error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.error.lock().clone()
     }
 
     pub(crate) fn is_failing(&self) -> bool {

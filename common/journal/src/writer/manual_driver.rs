@@ -7,8 +7,9 @@
 
 use crate::inner::JournalInner;
 use crate::writer::Writer;
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 enum WriterSlot {
     Idle(Box<Writer>),
@@ -28,14 +29,10 @@ impl ManualWriter {
         Self { inner, slot: Mutex::new(WriterSlot::Idle(Box::new(writer))) }
     }
 
-    fn slot(&self) -> MutexGuard<'_, WriterSlot> {
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Runs one round of the writer. Returns `true` if there may be another.
     pub(crate) fn step(&self) -> bool {
         let taken = {
-            let mut slot = self.slot();
+            let mut slot = self.slot.lock();
             match std::mem::replace(&mut *slot, WriterSlot::Working) {
                 WriterSlot::Idle(writer) => Some(writer),
                 other => {
@@ -46,7 +43,7 @@ impl ManualWriter {
         };
         let Some(mut writer) = taken else { return false };
         let was_last = writer.run_round(self.inner.queue.take(self.inner.disk.now()));
-        let mut slot = self.slot();
+        let mut slot = self.slot.lock();
         // A callback may have dropped the last handle.
         let is_over = was_last || matches!(*slot, WriterSlot::Gone);
         let left =
@@ -58,7 +55,7 @@ impl ManualWriter {
 
     /// Drops the writer. That fails all open blocks and unlocks the folder.
     pub(crate) fn abandon(&self) {
-        let left = std::mem::replace(&mut *self.slot(), WriterSlot::Gone);
+        let left = std::mem::replace(&mut *self.slot.lock(), WriterSlot::Gone);
         drop(left);
     }
 }

@@ -10,8 +10,8 @@
 use crate::disk::FileNumber;
 use crate::error::AppendError;
 use foldhash::fast::RandomState;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tidemark_model::data::block::BlockId;
 use tidemark_model::data::sharding::ShardId;
@@ -133,7 +133,7 @@ impl QueueState {
 
 impl Queue {
     pub(crate) fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Wakes the writer for the queued blocks.
@@ -171,15 +171,11 @@ impl Queue {
     pub(crate) fn wait(&self, due: Option<Instant>) {
         let mut state = self.lock();
         while state.submitted.is_none() && !state.closing && !state.nudged {
-            let Some(due) = due else {
-                state = self.wake.wait(state).unwrap_or_else(PoisonError::into_inner);
-                continue;
-            };
-            let left = due.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                break;
+            match due {
+                None => self.wake.wait(&mut state),
+                Some(due) if self.wake.wait_until(&mut state, due).timed_out() => break,
+                Some(_) => {}
             }
-            state = self.wake.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
         }
     }
 

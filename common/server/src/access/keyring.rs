@@ -9,10 +9,11 @@ use crate::access::caller::Grant;
 use crate::access::token::{MAX_TOKEN_BYTES, Token, TokenHash, TokenId};
 use crate::access::token_file::{TokenFile, TokenFileError};
 use crate::work;
+use parking_lot::RwLock;
 use std::collections::BTreeSet;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_model::owner::{self, Content, Role, Settings};
@@ -102,9 +103,9 @@ impl Keyring {
             return Err(TokenRejection::Missing);
         }
         let token = Token::parse(text).ok_or(TokenRejection::Unknown)?;
-        let mut key = self.keys.read().unwrap_or_else(PoisonError::into_inner).get(token.id()).cloned();
+        let mut key = self.keys.read().get(token.id()).cloned();
         if key.is_none() && token.is_for_settings() {
-            let stored = self.stored.read().unwrap_or_else(PoisonError::into_inner);
+            let stored = self.stored.read();
             key = stored.as_ref().ok_or(TokenRejection::Unconfirmed)?.get(token.id()).cloned();
         }
         // The hash is compared even if the id is unknown, so that the time reveals nothing.
@@ -119,7 +120,7 @@ impl Keyring {
 
     /// Returns the valid tokens of the file.
     pub(super) fn file_grants(&self) -> Vec<Arc<Grant>> {
-        let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.keys.read();
         keys.values()
             .filter(|key| !key.grant.ended.is_cancelled())
             .map(|key| Arc::clone(&key.grant))
@@ -147,7 +148,7 @@ impl Keyring {
             );
             next.push(TokenRecord { hash, expires, revoked: entry.revoked.is_some(), grant });
         }
-        replace_keys(&mut self.keys.write().unwrap_or_else(PoisonError::into_inner), next);
+        replace_keys(&mut self.keys.write(), next);
         self.cancel_ended(now);
     }
 
@@ -178,15 +179,12 @@ impl Keyring {
                 next.push(TokenRecord { hash, expires: None, revoked: false, grant });
             }
         }
-        replace_keys(
-            self.stored.write().unwrap_or_else(PoisonError::into_inner).get_or_insert_default(),
-            next,
-        );
+        replace_keys(self.stored.write().get_or_insert_default(), next);
     }
 
     /// Cancels the grants of revoked and expired tokens.
     fn cancel_ended(&self, now: EventTime) {
-        let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.keys.read();
         let over = |key: &&TokenRecord| key.revoked || key.expires.is_some_and(|expires| expires <= now);
         for key in keys.values().filter(over) {
             key.grant.ended.cancel();

@@ -5,7 +5,8 @@
 
 use crate::log_throttle::LogThrottle;
 use crate::net::link::{AddressError, Connect, Link, LinkPool, cause_of};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, MemberState, View};
 use tidemark_model::cluster::placement::Replication;
@@ -87,17 +88,17 @@ impl RegionWatcher {
 
     /// Returns the last reply; `None` if the region is unreachable, or its settings do not fit.
     pub fn contact(&self) -> Option<RegionContact> {
-        self.lock().contact.filter(|contact| contact.at.elapsed() < REACHABLE_FOR)
+        self.state.lock().contact.filter(|contact| contact.at.elapsed() < REACHABLE_FOR)
     }
 
     /// Returns the oldest time of an event that the region accepted when it last answered.
     pub fn accepted_since(&self) -> Option<EventTime> {
-        self.lock().accepted_since
+        self.state.lock().accepted_since
     }
 
     /// Returns the reason for which there is no [`contact`](Self::contact).
     pub fn error(&self) -> Option<String> {
-        self.contact().is_none().then(|| self.lock().error.clone())?
+        self.contact().is_none().then(|| self.state.lock().error.clone())?
     }
 
     /// Returns the connection to a node.
@@ -116,10 +117,6 @@ impl RegionWatcher {
         self.quick_links.to(address)
     }
 
-    fn lock(&self) -> MutexGuard<'_, PollState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Polls one node until it fails, and then the next one. Never returns.
     pub async fn run(&self) {
         let failures = LogThrottle::default();
@@ -127,7 +124,7 @@ impl RegionWatcher {
         loop {
             let began = Instant::now();
             let polled = self.poll(&address).await.map_err(|error| format!("{address}: {error}"));
-            self.lock().error = polled.clone().err();
+            self.state.lock().error = polled.clone().err();
             let addresses = self.addresses();
             for links in [&self.links, &self.quick_links] {
                 links.keep(&addresses.iter().map(String::as_str).collect());
@@ -159,12 +156,12 @@ impl RegionWatcher {
         let reply = timeout(POLL_TIMEOUT, client.placement(v1::PlacementRequest {})).await;
         let reply = reply.map_err(|_| format!("no answer within {POLL_TIMEOUT:?}"))?;
         let reply = reply.map_err(|status| cause_of(&status))?.into_inner();
-        self.lock().accepted_since = Some(EventTime::from_unix_ms(reply.accepted_since_ms));
+        self.state.lock().accepted_since = Some(EventTime::from_unix_ms(reply.accepted_since_ms));
         let (view, replication) = self.check(&reply)?;
         if **self.view.borrow() != view {
             self.view.send_replace(Arc::new(view));
         }
-        self.lock().contact =
+        self.state.lock().contact =
             Some(RegionContact { replication, round_trip: began.elapsed(), at: Instant::now() });
         Ok(())
     }

@@ -22,8 +22,9 @@ use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracer, SdkTracerProvider, SpanData, SpanExporter,
 };
+use parking_lot::Mutex;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -134,7 +135,7 @@ impl SpanExporter for LoggedExporter {
         if exported.is_err()
             && let Some(left_out) = self.lost.due()
         {
-            let error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let error = self.last_error.lock().clone();
             tracing::warn!(error, spans, left_out, "cannot export spans: they are dropped");
         }
         exported
@@ -185,7 +186,7 @@ impl HttpClient for HttpPoster {
             Err(error) => error.to_string(),
         };
         tracing::debug!(error, "span export failed, and may be retried");
-        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = error;
+        *self.last_error.lock() = error;
         reply
     }
 }

@@ -6,9 +6,10 @@
 //! An owner may hold its [`Share`] of what the others leave. So a site that is alone gets most of a budget, and several greedy ones still
 //! leave room for a modest one. Nothing waits, so reservations that grow cannot block each other.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Part of a budget that an owner may hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,7 +154,7 @@ impl Budget {
     }
 
     fn usage(&self) -> MutexGuard<'_, Usage> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+        self.usage.lock()
     }
 }
 

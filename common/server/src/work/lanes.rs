@@ -7,10 +7,11 @@
 //! the fewest. Computations can be long, so a lane or an owner without a thread may also use some beyond the number of cores.
 
 use super::{Work, has_one_thread, spawn_on_pool};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 
 /// Part of the blocking pool: at most twice the cores plus one. Clones share it.
@@ -84,7 +85,7 @@ impl FairPool {
     }
 
     fn schedule(&self) -> MutexGuard<'_, Schedule> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

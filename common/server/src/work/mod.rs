@@ -8,8 +8,9 @@ pub mod budget;
 pub mod cache;
 pub mod lanes;
 
+use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
@@ -89,7 +90,7 @@ fn spawn_on_own_thread(work: Work) {
 }
 
 fn taken(work: &Mutex<Option<Work>>) -> Option<Work> {
-    work.lock().unwrap_or_else(PoisonError::into_inner).take()
+    work.lock().take()
 }
 
 /// On a busy machine, the thread gets a third of the CPU time of others. This is enough for work that is due every few minutes.

@@ -13,9 +13,10 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use http_body::Frame;
+use parking_lot::{Mutex, MutexGuard};
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -118,7 +119,7 @@ impl Outbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, Unencoded> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

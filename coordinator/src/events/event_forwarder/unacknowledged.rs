@@ -12,7 +12,8 @@
 
 use super::identity::BatchIdentity;
 use bytes::Bytes;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::quota::fair_tables::FairTables;
 use tidemark_model::data::derived_id::DerivedId;
@@ -114,7 +115,7 @@ impl UnacknowledgedPosts {
     }
 
     fn lock(&self) -> MutexGuard<'_, FairTables<RecentPosts<BatchIdentity>>> {
-        self.identities.lock().unwrap_or_else(PoisonError::into_inner)
+        self.identities.lock()
     }
 }
 

@@ -12,9 +12,10 @@ use crate::cluster::fanout::Deadline;
 use crate::cluster::routing::ReadRouting;
 use crate::query::node_partial::NodePartial;
 use crate::query::round::RoundResult;
+use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tidemark_proto::{MAX_MESSAGE_BYTES, MAX_QUERIES_PER_CALL};
 use tokio::sync::oneshot;
 
@@ -30,7 +31,7 @@ pub(in crate::query) struct Gatherings(Mutex<BTreeMap<Occasion, Weak<Gathering>>
 
 impl Gatherings {
     pub(super) fn at(&self, occasion: Occasion) -> Arc<Gathering> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         if let Some(gathering) = all.get(&occasion).and_then(Weak::upgrade) {
             return gathering;
         }
@@ -60,18 +61,18 @@ impl Gathering {
     /// Waits for the queries that begin at the same moment. Returns those for which the caller runs the round: none if another query has taken it along.
     pub(super) async fn join(&self, query: WaitingQuery) -> Vec<WaitingQuery> {
         let question = Arc::clone(&query.question);
-        self.waiting().push(query);
+        self.waiting.lock().push(query);
         loop {
-            let before = self.waiting().len();
+            let before = self.waiting.lock().len();
             tokio::task::yield_now().await;
-            if self.waiting().len() <= before {
+            if self.waiting.lock().len() <= before {
                 return self.take_group(&question);
             }
         }
     }
 
     fn take_group(&self, question: &Arc<Question>) -> Vec<WaitingQuery> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         waiting.retain(|query| !query.result.is_closed());
         let Some(at) = waiting.iter().position(|query| Arc::ptr_eq(&query.question, question)) else {
             return Vec::new();
@@ -90,10 +91,6 @@ impl Gathering {
             }
         }
         group
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, Vec<WaitingQuery>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,8 +6,9 @@
 use crate::admission::Lease;
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::ReadRouting;
+use parking_lot::Mutex;
 use prost::Message as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::active::ACTIVE_INTERVAL;
 use tidemark_model::data::time::EventTime;
@@ -46,7 +47,7 @@ struct Pending {
 impl Drop for Pending {
     fn drop(&mut self) {
         if let Some(caller) = self.caller.take() {
-            _ = caller.send(std::mem::take(&mut *lock(&self.replies)));
+            _ = caller.send(std::mem::take(&mut *self.replies.lock()));
         }
     }
 }
@@ -70,7 +71,7 @@ impl FollowCalls {
         debug_assert!(wanted.followers.len() <= MAX_QUERIES_PER_CALL);
         let (caller, replied) = oneshot::channel();
         let replies = Mutex::new(vec![Vec::new(); wanted.versions.len()]);
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         if waiting.is_empty() {
             tokio::spawn(Arc::clone(self).gather());
         }
@@ -80,13 +81,13 @@ impl FollowCalls {
 
     async fn gather(self: Arc<Self>) {
         for _ in 0..MAX_WAITS {
-            let before = lock(&self.waiting).len();
+            let before = self.waiting.lock().len();
             sleep(QUIET_FOR).await;
-            if lock(&self.waiting).len() == before {
+            if self.waiting.lock().len() == before {
                 break;
             }
         }
-        let waiting = std::mem::take(&mut *lock(&self.waiting));
+        let waiting = std::mem::take(&mut *self.waiting.lock());
         self.start_calls(waiting.into_iter().map(Arc::new).collect());
     }
 
@@ -188,11 +189,7 @@ fn deliver(requests: SiteRequests, node: usize, queries: Vec<v1::FollowedQuery>)
     for pending in requests {
         let own: Vec<v1::FollowedQuery> = queries.by_ref().take(pending.wanted.followers.len()).collect();
         if pending.wanted.memory.grow(own.iter().map(|query| query.encoded_len()).sum()).is_ok() {
-            lock(&pending.replies)[node] = own;
+            pending.replies.lock()[node] = own;
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,7 +6,8 @@
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::query::sites::list_sites;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::canonical;
 use tidemark_model::query::similar::similar;
@@ -47,13 +48,12 @@ impl SimilarSites {
     }
 
     async fn listing(&self) -> Arc<v1::SitesReply> {
-        let cached = self.cache.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let cached = self.cache.lock().clone();
         if let Some((_, listing)) = cached.filter(|(listed_at, _)| listed_at.elapsed() < CACHE_TTL) {
             return listing;
         }
         let listing = Arc::new(list_sites(&self.peers, &Caller::Member, Deadline::after(LIST_TIMEOUT)).await);
-        *self.cache.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some((Instant::now(), Arc::clone(&listing)));
+        *self.cache.lock() = Some((Instant::now(), Arc::clone(&listing)));
         listing
     }
 }

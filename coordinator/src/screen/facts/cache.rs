@@ -3,11 +3,11 @@
 //! A page has an entry for each scope and each set of facts that were looked up. An entry also serves those who need a part of its facts.
 
 use crate::screen::asker::{cache_owner, reuse_time};
-use crate::screen::lock;
+use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::pages::{Fact, Finding, PageViews};
@@ -118,7 +118,7 @@ impl FactsCache {
         passes: impl Fn(&Entry) -> bool,
     ) -> Vec<Option<Arc<Entry>>> {
         let owner = key.owner();
-        let mut by_url = lock(&self.by_url);
+        let mut by_url = self.by_url.lock();
         let find = |&url: &&str| {
             by_url.get(&owner, url)?.iter().rfind(|entry| entry.key.includes(key) && passes(entry)).cloned()
         };
@@ -127,7 +127,7 @@ impl FactsCache {
 
     pub(super) fn insert(&self, urls: &[&str], entries: Vec<Entry>) {
         let Some(owner) = entries.first().map(|entry| entry.key.owner()) else { return };
-        let mut by_url = lock(&self.by_url);
+        let mut by_url = self.by_url.lock();
         for (&url, entry) in urls.iter().zip(entries) {
             let mut all = by_url.get(&owner, url).cloned().unwrap_or_default();
             all.retain(|other| other.key != entry.key);
@@ -141,7 +141,7 @@ impl FactsCache {
     /// them. All sites share the time for that.
     pub(super) fn next_check(&self, key: &SiteKey, cost: Duration) -> Instant {
         let now = Instant::now();
-        let mut checks = lock(&self.next_checks);
+        let mut checks = self.next_checks.lock();
         if let Some(&at) = checks.get(key).filter(|&&at| now < at) {
             return at;
         }
@@ -161,7 +161,7 @@ impl FactsCache {
 
     /// Returns the queue for a lookup of this many pages.
     pub(super) fn queue(&self, key: &SiteKey, pages: usize) -> Arc<Queue> {
-        let mut queues = lock(&self.queues);
+        let mut queues = self.queues.lock();
         queues.retain(|_, queue| queue.strong_count() > 0);
         let views = SiteKey { facts: BTreeSet::new(), ..key.clone() };
         let shared = queues.entry((views, pages > FEW_PAGES)).or_default();

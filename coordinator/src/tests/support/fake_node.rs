@@ -3,9 +3,10 @@
 use super::fake_followers::Followers;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, future};
+use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, NodeId};
 use tidemark_model::data::canonical::KeepParams;
@@ -146,16 +147,16 @@ impl FakeNode {
     }
 
     pub(crate) fn set_behavior(&self, behavior: Behavior) {
-        *self.state.behavior.lock().unwrap() = behavior;
+        *self.state.behavior.lock() = behavior;
     }
 
     pub(crate) fn set_status(&self, status: v1::StatusReply) {
-        *self.state.status.lock().unwrap() = status;
+        *self.state.status.lock() = status;
     }
 
     /// Returns the calls since the last use of this function.
     pub(crate) fn take_calls(&self) -> Vec<NodeCall> {
-        std::mem::take(&mut self.state.calls.lock().unwrap())
+        std::mem::take(&mut self.state.calls.lock())
     }
 
     pub(crate) fn apply(&self, block: &v1::Block) {
@@ -165,16 +166,16 @@ impl FakeNode {
 
 impl FakeNodeState {
     fn apply(&self, block: &v1::Block) -> tidemark_model::data::shard::ApplyOutcome {
-        let applied = self.shards.lock().unwrap()[block.shard as usize].apply(block).unwrap();
-        self.followers.lock().unwrap().blocks.push(block.clone());
+        let applied = self.shards.lock()[block.shard as usize].apply(block).unwrap();
+        self.followers.lock().blocks.push(block.clone());
         let _ = self.changes.send(());
         applied
     }
 
     /// Records a call, and applies the current behavior.
     async fn enter(&self, call: NodeCall) -> Result<Behavior, Status> {
-        self.calls.lock().unwrap().push(call);
-        let behavior = self.behavior.lock().unwrap().clone();
+        self.calls.lock().push(call);
+        let behavior = self.behavior.lock().clone();
         match behavior {
             Behavior::HangsOn(hangs_on) if hangs_on == call => future::pending().await,
             Behavior::Fails(status) => Err(status),
@@ -187,7 +188,7 @@ impl FakeNodeState {
     }
 
     fn buckets(&self, shard: u32) -> Vec<Arc<Frame>> {
-        self.shards.lock().unwrap()[shard as usize].buckets().cloned().collect()
+        self.shards.lock()[shard as usize].buckets().cloned().collect()
     }
 
     fn partial(&self, request: &v1::PartialRequest, lacks: &[u32]) -> v1::PartialReply {
@@ -284,7 +285,7 @@ impl Cluster for FakeNodeState {
 
     async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
         self.enter(NodeCall::Status).await?;
-        Ok(Response::new(self.status.lock().unwrap().clone()))
+        Ok(Response::new(self.status.lock().clone()))
     }
 
     async fn query_partial(
@@ -321,7 +322,7 @@ impl Cluster for FakeNodeState {
                 }
             }
             Behavior::SendsIncrements(_) if request.live => {
-                self.followers.lock().unwrap().whole(&request, &self.rules)
+                self.followers.lock().whole(&request, &self.rules)
             }
             Behavior::LacksHistory => self.partial_without_history(&request),
             Behavior::SlowWithDigest(time, digest) => {
@@ -356,7 +357,7 @@ impl Cluster for FakeNodeState {
         request: Request<v1::PartialsRequest>,
     ) -> Result<Response<v1::PartialsReply>, Status> {
         let requests = request.into_inner().requests;
-        self.calls.lock().unwrap().push(NodeCall::Partials(requests.len()));
+        self.calls.lock().push(NodeCall::Partials(requests.len()));
         let calls: Vec<_> =
             requests.into_iter().map(|request| self.query_partial(Request::new(request))).collect();
         let mut outcomes = Vec::new();
@@ -376,7 +377,7 @@ impl Cluster for FakeNodeState {
         let Behavior::SendsIncrements(time) = self.enter(NodeCall::Follow(request.sites.len())).await? else {
             return Err(Status::unimplemented(""));
         };
-        let replies = self.followers.lock().unwrap().follow(&request, &self.rules);
+        let replies = self.followers.lock().follow(&request, &self.rules);
         tokio::time::sleep(time).await;
         Ok(Response::new(futures::stream::iter(replies).map(Ok).boxed()))
     }
@@ -493,7 +494,7 @@ impl Ingest for FakeNodeState {
         }
         (ack.rejected, ack.ignored) = (split.rejected, split.ignored);
         if let Behavior::CountsSlowly(time) = behavior {
-            let mut busy_until = self.busy_until.lock().unwrap();
+            let mut busy_until = self.busy_until.lock();
             *busy_until = Instant::now().max(*busy_until) + time;
             let counted = futures::stream::once(sleep_until(*busy_until));
             return Ok(Response::new(counted.map(move |()| Ok(ack.clone())).boxed()));

@@ -7,12 +7,13 @@ use crate::{Coordinator, CoordinatorConfig, RunningCoordinator};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, StatusCode};
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_model::cluster::member::View;
 use tidemark_model::cluster::placement::{Placement, Replication};
@@ -40,7 +41,7 @@ impl Connect for Net {
         let net = Arc::clone(&self.0);
         let address = address.to_owned();
         Ok(Link::new(tower::service_fn(move |request: Request<tonic::body::Body>| {
-            let router = net.lock().unwrap().get(&address).cloned();
+            let router = net.lock().get(&address).cloned();
             async move {
                 let Some(router) = router else {
                     return Err(LinkError::new(io::Error::from(io::ErrorKind::ConnectionRefused)));
@@ -90,12 +91,12 @@ impl PausedCluster {
         let taker = Arc::clone(&taken);
         let port = Port::InMemory {
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, 8100)),
-            take: Box::new(move |router| *taker.lock().unwrap() = Some(router)),
+            take: Box::new(move |router| *taker.lock() = Some(router)),
         };
         let stop = CancellationToken::new();
         let parts = parts(receiver, port, Arc::new(net.clone()));
         let running = Coordinator::start(config, parts, stop.clone()).await.unwrap();
-        let router = taken.lock().unwrap().take().expect("given away");
+        let router = taken.lock().take().expect("given away");
         let batches = AtomicU64::new(0);
         let cluster = Self { nodes, view, running, stop, batches, net, router, rules, replication };
         for node in 0..cluster.nodes.len() {
@@ -106,17 +107,17 @@ impl PausedCluster {
 
     /// Makes a node unreachable. The view does not change.
     pub(crate) fn kill(&self, node: usize) {
-        self.net.0.lock().unwrap().remove(&self.nodes[node].member.address);
+        self.net.0.lock().remove(&self.nodes[node].member.address);
     }
 
     pub(crate) fn serve(&self, address: &str, router: Router) {
-        self.net.0.lock().unwrap().insert(address.to_owned(), router);
+        self.net.0.lock().insert(address.to_owned(), router);
     }
 
     /// Makes a node leave all further calls unanswered.
     pub(crate) fn pause(&self, node: usize) {
         let silent = Router::new().fallback(std::future::pending::<()>);
-        self.net.0.lock().unwrap().insert(self.nodes[node].member.address.clone(), silent);
+        self.net.0.lock().insert(self.nodes[node].member.address.clone(), silent);
     }
 
     pub(crate) async fn post_events(&self, body: impl Into<Body>) -> u16 {
@@ -126,7 +127,7 @@ impl PausedCluster {
 
     pub(crate) fn restart(&self, node: usize) {
         let node = &self.nodes[node];
-        self.net.0.lock().unwrap().insert(node.member.address.clone(), node.routes().into_axum_router());
+        self.net.0.lock().insert(node.member.address.clone(), node.routes().into_axum_router());
     }
 
     pub(crate) fn placement(&self) -> Placement {
@@ -152,11 +153,11 @@ impl PausedCluster {
         let taker = Arc::clone(&taken);
         let port = Port::InMemory {
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, 8101)),
-            take: Box::new(move |router| *taker.lock().unwrap() = Some(router)),
+            take: Box::new(move |router| *taker.lock() = Some(router)),
         };
         let parts = parts(self.view.subscribe(), port, Arc::new(self.net.clone()));
         Coordinator::start(paused_config(), parts, self.stop.clone()).await.unwrap();
-        client_of(taken.lock().unwrap().take().expect("given away"))
+        client_of(taken.lock().take().expect("given away"))
     }
 
     /// Returns a response with a streaming body.
@@ -194,7 +195,7 @@ impl PausedCluster {
 
 fn client_of(router: Router) -> AnalyticsClient<Link> {
     let net = Net::default();
-    net.0.lock().unwrap().insert("here:1".to_owned(), router);
+    net.0.lock().insert("here:1".to_owned(), router);
     AnalyticsClient::new(net.connect("here:1").unwrap())
 }
 

@@ -3,10 +3,11 @@
 use super::fake_node::FakeNode;
 use super::http_client::{self, Reply};
 use crate::{Coordinator, CoordinatorConfig, CoordinatorMetrics, CoordinatorParts, RunningCoordinator};
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, NodeId, View};
 use tidemark_model::cluster::placement::{Placement, Replication};

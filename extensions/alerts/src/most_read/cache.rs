@@ -7,8 +7,9 @@
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::{AnswerError, ApiError};
 use tidemark_model::data::time::EventTime;
@@ -148,7 +149,7 @@ pub(super) fn has_passed(start: Option<EventTime>, interval: Duration, now: Even
 }
 
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 #[cfg(test)]

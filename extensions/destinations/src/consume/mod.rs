@@ -20,6 +20,7 @@ use content::Post;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use messages::Message;
 use metrics::ConsumerMetrics;
+use parking_lot::Mutex;
 use partition::{PartitionError, PartitionReader};
 use positions::Positions;
 use post::{PostedMessage, Poster};
@@ -27,7 +28,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::event::MAX_AHEAD;
@@ -186,7 +187,7 @@ impl Consumer {
 
     /// Returns the report on the messages until now.
     pub fn report(&self) -> ConsumeReport {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.report.lock().clone()
     }
 
     /// Reads all partitions, also those that are added later. It ends only after an error, or if [`until_end`](ConsumerConfig::until_end) is
@@ -283,7 +284,7 @@ impl Consumer {
             let remedy = "raise retention.ms and retention.bytes of the topic";
             tracing::error!(partition, messages, remedy, "messages lost: deleted before they were read");
             self.metrics.messages_lost.add(messages);
-            self.report.lock().unwrap_or_else(PoisonError::into_inner).deleted += messages;
+            self.report.lock().deleted += messages;
         }
         // Stored at once, so that the next run reports each later loss, and not this one again.
         let position = position.max(oldest);
@@ -321,7 +322,7 @@ impl Consumer {
         if matches!(posted, PostedMessage::Refused { .. }) {
             self.metrics.messages_refused.inc();
         }
-        let mut report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut report = self.report.lock();
         if is_ahead && report.ahead == 0 {
             let remedy = "correct the producer's clock, and keep the stored position";
             tracing::warn!(partition, offset, remedy, "timestamp in the future: using the time of reading");

@@ -6,9 +6,9 @@
 //! The positions only save reading messages again. So the file is written without fsync, and may be deleted.
 
 use super::{ConsumeError, ConsumerConfig};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
 
 /// Offsets of the next messages, by partition.
@@ -37,11 +37,11 @@ impl Positions {
     }
 
     pub(super) fn get(&self, partition: i32) -> Option<i64> {
-        self.next.lock().unwrap_or_else(PoisonError::into_inner).get(&partition).copied()
+        self.next.lock().get(&partition).copied()
     }
 
     pub(super) fn set(&self, partition: i32, position: i64) -> Result<(), ConsumeError> {
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next.lock();
         next.insert(partition, position);
         let new = self.file.with_extension("new");
         let written = serde_json::to_vec(&*next).map_err(io::Error::from);

@@ -54,7 +54,7 @@ async fn post(
         return (StatusCode::BAD_REQUEST, r#"{"code":"bad_seal_time","message":"raise accept_late"}"#.into());
     }
     let posts = coordinator.posts.fetch_add(1, Ordering::Relaxed);
-    let before = coordinator.counted.lock().unwrap().insert(identity.unwrap(), body.clone());
+    let before = coordinator.counted.lock().insert(identity.unwrap(), body.clone());
     assert!(before.as_ref().is_none_or(|before| *before == body), "one identity for two messages");
     // The events count, but the response is lost.
     if posts % 7 == 3 {
@@ -152,7 +152,7 @@ async fn a_run_outlasts_retention_a_new_leader_and_a_quota() {
     {
         let broker = Broker::start(&[]).await;
         produce(&broker, 0, numbers(0..3)).await;
-        broker.fetch_faults.lock().unwrap().push(fault);
+        broker.fetch_faults.lock().push(fault);
         let report = consume(&broker, &tempfile::tempdir().unwrap()).await.unwrap().report();
         assert_eq!((report.deleted, report.messages), (lost, 3 - lost), "{fault:?}");
     }
@@ -191,7 +191,7 @@ async fn an_aborted_transaction_does_not_count_wherever_a_run_begins() {
     for attributes in [0x10, 0x10, 0x30, 0x10, 0x10, 0x30] {
         broker.append(0, &RawBatch { attributes, producer: 9, value: "1", ..batch_of_now() }.encode());
     }
-    broker.aborted.lock().unwrap().push((9, 0..3));
+    broker.aborted.lock().push((9, 0..3));
     for start in 0..=3 {
         broker.oldest.store(start, Ordering::Relaxed);
         let consumer = consume(&broker, &tempfile::tempdir().unwrap()).await.unwrap();
@@ -219,7 +219,7 @@ async fn the_seal_time_is_that_of_the_broker_or_an_event() {
         .run()
         .await
         .unwrap();
-    assert_eq!(*coordinator.counted.lock().unwrap(), expected);
+    assert_eq!(*coordinator.counted.lock(), expected);
 }
 
 #[tokio::test]
@@ -267,7 +267,7 @@ async fn each_message_counts_once_however_often_the_consumer_is_killed() {
     }
     let consumer = Consumer::new(config.clone(), Arc::new(FixedClock)).unwrap();
     consumer.run().await.unwrap();
-    let counted = coordinator.counted.lock().unwrap().clone();
+    let counted = coordinator.counted.lock().clone();
     assert_eq!(counted.len(), 600);
     assert_eq!(counted.values().collect::<std::collections::BTreeSet<_>>().len(), 600);
     assert!(counted.keys().all(|identity| identity.ends_with("&sealedAt=1797820199000")), "{counted:?}");
@@ -302,7 +302,7 @@ async fn partitions_that_are_added_later_are_read_without_a_restart() {
     let until_counted = |messages: usize| {
         let coordinator = &coordinator;
         async move {
-            while coordinator.counted.lock().unwrap().len() < messages {
+            while coordinator.counted.lock().len() < messages {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         }

@@ -9,10 +9,10 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use object_store::memory::InMemory;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
-use std::sync::Mutex;
 use tidemark_history::catalog::commit::commit;
 use tidemark_history::catalog::{Catalog, CatalogSettings, RefreshScope};
 use tidemark_history::export::Observer;
@@ -90,19 +90,19 @@ pub(crate) struct Counts(Mutex<(u64, u64, u64)>);
 
 impl Counts {
     pub(crate) fn get(&self) -> (u64, u64, u64) {
-        *self.0.lock().unwrap()
+        *self.0.lock()
     }
 }
 
 impl Observer for Counts {
     fn delivered(&self, events: u64) {
-        self.0.lock().unwrap().0 += events;
+        self.0.lock().0 += events;
     }
     fn refused(&self, events: u64) {
-        self.0.lock().unwrap().1 += events;
+        self.0.lock().1 += events;
     }
     fn expired(&self, segments: u64) {
-        self.0.lock().unwrap().2 += segments;
+        self.0.lock().2 += segments;
     }
     fn failed(&self, _: &str) {}
     fn waiting(&self, _: usize, _: Option<BucketStart>) {}
@@ -157,7 +157,7 @@ impl Server {
 
     /// Returns the bodies of accepted requests.
     pub(crate) fn accepted(&self) -> Vec<Value> {
-        let requests = self.requests.lock().unwrap();
+        let requests = self.requests.lock();
         let accepted = requests.iter().filter(|(_, status)| (200..300).contains(status));
         accepted.map(|(request, _)| serde_json::from_slice(&request.body).unwrap()).collect()
     }
@@ -171,9 +171,9 @@ async fn answer(
     let body = axum::body::to_bytes(body, usize::MAX).await.unwrap().to_vec();
     let query = parts.uri.query().unwrap_or_default().to_owned();
     let request = Request { headers: parts.headers, query, body };
-    let scripted = server.script.lock().unwrap().pop_front();
+    let scripted = server.script.lock().pop_front();
     let (status, after, text) = scripted.unwrap_or_else(|| (server.judge)(&request));
-    server.requests.lock().unwrap().push((request, status));
+    server.requests.lock().push((request, status));
     if status == 0 {
         // A server that hangs.
         std::future::pending::<()>().await;
@@ -250,7 +250,7 @@ async fn a_webhook_gets_every_event_whatever_it_responds_at_first() {
         (&bodies[0]["type"], &bodies[0]["timestamp"]),
         (&"tidemark.events".into(), &"2026-11-22T10:05:01Z".into())
     );
-    let ids: Vec<String> = server.requests.lock().unwrap()[..5]
+    let ids: Vec<String> = server.requests.lock()[..5]
         .iter()
         .map(|(request, _)| request.headers["webhook-id"].to_str().unwrap().to_owned())
         .collect();
@@ -317,7 +317,7 @@ async fn after_410_a_webhook_gets_nothing_more() {
     assert_eq!(archive.run(&mut exporter).await, []);
     archive.commit(10).await;
     assert_eq!(archive.run(&mut exporter).await, []);
-    assert_eq!(server.requests.lock().unwrap().len(), 1);
+    assert_eq!(server.requests.lock().len(), 1);
 }
 
 #[tokio::test]
@@ -441,7 +441,7 @@ async fn mixpanel_gets_events_with_their_ids_and_may_refuse_some() {
     let (mut exporter, counts) = begin(&archive, &service("mixpanel", &server, folder.path(), ""));
     assert_eq!(archive.run(&mut exporter).await.len(), 2);
     assert_eq!(counts.get(), (2_299, 1, 0));
-    let requests = server.requests.lock().unwrap();
+    let requests = server.requests.lock();
     assert_eq!(requests.iter().map(|(_, status)| *status).collect::<Vec<_>>(), [429, 502, 400, 200]);
     let first: Vec<Value> = serde_json::from_slice(&requests[0].0.body).unwrap();
     assert_eq!(first[0]["properties"]["device"], "mobile");

@@ -9,9 +9,9 @@ use axum::body::{Body, to_bytes};
 use axum::http::header::{CACHE_CONTROL, LOCATION, SET_COOKIE};
 use axum::http::{HeaderMap, Request};
 use axum::routing::any;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::owner::Role;
@@ -91,7 +91,7 @@ impl Cluster {
         let recorded = Arc::clone(&last_caller);
         let record = move |axum::Extension(caller): axum::Extension<Caller>, headers: HeaderMap| async move {
             assert!(!headers.contains_key("cookie"));
-            *recorded.lock().unwrap() = caller;
+            *recorded.lock() = caller;
         };
         let mut routes = sign_in.serve(&CancellationToken::new());
         for route in [
@@ -217,7 +217,7 @@ impl TestCoordinator {
     /// Returns the caller that a handler gets, or the status of the refusal.
     async fn caller(&self, line: &str, headers: Headers<'_>) -> Result<Caller, u16> {
         match self.send(line, headers).await.status {
-            200 => Ok(self.last_caller.lock().unwrap().clone()),
+            200 => Ok(self.last_caller.lock().clone()),
             status => Err(status),
         }
     }

@@ -10,8 +10,9 @@ use crate::day::DayStart;
 use crate::format::record::{RecordError, RecordFault};
 use crate::store::retry::{RetryError, RetryPolicy, retry};
 use crate::store::{Store, StoreError};
+use parking_lot::Mutex;
 use std::future::pending;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tidemark_server::work::cache::{Cache, EVERYONE};
 
 /// Maximum number of days whose coverage is cached. Late events and rebuilds read the coverage of the same few days
@@ -74,17 +75,14 @@ impl CoverageCache {
                 Err(fault.at(replacement.path()).into())
             };
         };
-        if let Some((_, cached)) = self.lock().get(EVERYONE, &day).filter(|(path, _)| *path == segment.path) {
+        if let Some((_, cached)) = self.0.lock().get(EVERYONE, &day).filter(|(path, _)| *path == segment.path)
+        {
             return Ok(Some(Arc::clone(cached)));
         }
         let bytes = retry(&again, pending(), || store.get(&segment.path)).await?;
         let coverage = DayCoverage::decode(replacement.shard_count, segment, &bytes);
         let coverage = Arc::new(coverage.map_err(|fault| fault.at(&segment.path))?);
-        self.lock().insert(EVERYONE, day, (segment.path.clone(), Arc::clone(&coverage)), 1);
+        self.0.lock().insert(EVERYONE, day, (segment.path.clone(), Arc::clone(&coverage)), 1);
         Ok(Some(coverage))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CoverageByDay> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,8 +9,9 @@ use crate::jobs::files::inputs::InputLoader;
 use crate::jobs::files::segment_store::SegmentStore;
 use crate::store::Store;
 use crate::store::retry::{SplitMix64, writer_seed};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::sharding::ShardCount;
@@ -98,7 +99,7 @@ impl JobContext {
 
     /// Returns a random number for a unique name.
     pub(crate) fn attempt(&self) -> u64 {
-        self.random.lock().unwrap_or_else(PoisonError::into_inner).next()
+        self.random.lock().next()
     }
 }
 

@@ -5,7 +5,8 @@
 
 use super::error::ReadError;
 use crate::format::SegmentError;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tidemark_model::data::allowance::{Allowance, MemoryMeter};
 use tidemark_server::work::lanes::Lane;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -71,7 +72,7 @@ impl ReadBudget {
         let work = move || -> Result<_, ReadError> {
             let rows = decode()?;
             let bytes = size(&rows);
-            let mut decoded = decoded.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut decoded = decoded.lock();
             // Rows of a stopped query can be incomplete, and must not reach the cache.
             decoded.allowance().check()?;
             decoded.add(bytes)?;

@@ -10,13 +10,14 @@
 
 use super::piece::Piece;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_server::work::cache::{Cache, EVERYONE};
 use tokio::sync::Semaphore;
@@ -78,7 +79,7 @@ impl DiskCache {
 
     /// Returns the size of all files.
     pub(super) fn bytes(&self) -> u64 {
-        self.index().files.size()
+        self.index.lock().files.size()
     }
 
     /// Returns the number of ranges that were read from this cache.
@@ -88,7 +89,7 @@ impl DiskCache {
 
     /// Finds a file that contains a byte range of an object. Does not block.
     pub(super) fn find(&self, object: u128, range: &Range<u64>) -> Option<Piece> {
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let most = (range.end - range.start).saturating_mul(4).saturating_add(MAX_SURPLUS_BYTES);
         let fits = |piece: &&Piece| piece.covers(range) && piece.len() <= most;
         let smallest = *index.by_object.get(&object)?.iter().filter(fits).min_by_key(|piece| piece.len())?;
@@ -116,7 +117,7 @@ impl DiskCache {
 
     /// Deletes all files that overlap these ranges of an object. Blocks.
     pub(super) fn discard(&self, object: u128, ranges: &[Range<u64>]) {
-        let mut pieces = self.index().by_object.get(&object).cloned().unwrap_or_default();
+        let mut pieces = self.index.lock().by_object.get(&object).cloned().unwrap_or_default();
         pieces.retain(|piece| ranges.iter().any(|range| piece.start < range.end && range.start < piece.end));
         for piece in &pieces {
             self.forget(piece);
@@ -125,7 +126,7 @@ impl DiskCache {
 
     /// Deletes a file. Blocks.
     fn forget(&self, piece: &Piece) {
-        self.index().remove(piece);
+        self.index.lock().remove(piece);
         delete(&self.folder, piece);
     }
 
@@ -152,7 +153,7 @@ impl DiskCache {
     }
 
     fn wants(&self, piece: &Piece) -> bool {
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let paused = index.paused_until.is_some_and(|until| Instant::now() < until);
         !paused
             && piece.len() > 0
@@ -164,15 +165,15 @@ impl DiskCache {
         if !self.wants(piece) {
             return;
         }
-        let evicted = self.index().make_room(piece.file_bytes());
+        let evicted = self.index.lock().make_room(piece.file_bytes());
         for piece in &evicted {
             delete(&self.folder, piece);
         }
         match self.try_write(piece, content) {
-            Ok(()) => _ = self.index().insert(*piece),
+            Ok(()) => _ = self.index.lock().insert(*piece),
             Err(error) => {
                 tracing::warn!(%error, folder = %self.folder.display(), "disk cache is paused after a failed write");
-                self.index().paused_until = Some(Instant::now() + PAUSE);
+                self.index.lock().paused_until = Some(Instant::now() + PAUSE);
                 _ = fs::remove_file(self.folder.join(TEMPORARY));
             }
         }
@@ -185,10 +186,6 @@ impl DiskCache {
         file.write_all(&piece.header(content))?;
         file.write_all(content)?;
         fs::rename(&temporary, self.folder.join(piece.file_name()))
-    }
-
-    fn index(&self) -> MutexGuard<'_, DiskIndex> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

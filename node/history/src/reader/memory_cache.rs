@@ -8,8 +8,9 @@ use super::scan_request::ScanRequest;
 use super::shard_filter::RowShardFilter;
 use crate::format::cold::{ColdFooter, ColdRequest, ColdRows};
 use crate::format::scan::digest::Digest;
+use parking_lot::Mutex;
 use std::hash::{BuildHasher as _, Hash, Hasher, RandomState};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::work::cache::{Cache, EVERYONE};
@@ -111,16 +112,16 @@ impl MemoryCache {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.held().size()
+        self.held.lock().size()
     }
 
     pub(super) fn set_limit(&self, limit: u64) {
-        let evicted = self.held().set_limit(limit);
+        let evicted = self.held.lock().set_limit(limit);
         drop(evicted);
     }
 
     pub(super) fn opened(&self, segment: &v1::Segment) -> Option<Arc<OpenSegment>> {
-        match self.held().get(EVERYONE, &self.hash_of(segment))? {
+        match self.held.lock().get(EVERYONE, &self.hash_of(segment))? {
             CacheEntry::Segment(key, opened) if key.is(segment) => Some(Arc::clone(opened)),
             _ => None,
         }
@@ -133,7 +134,7 @@ impl MemoryCache {
     }
 
     pub(super) fn frames(&self, lookup: &FramesKeyRef<'_>) -> Option<LoadedFrames> {
-        match self.held().get(EVERYONE, &self.hasher.hash_one(lookup))? {
+        match self.held.lock().get(EVERYONE, &self.hasher.hash_one(lookup))? {
             CacheEntry::Frames(key, frames) if lookup.is(key) => Some(LoadedFrames::clone(frames)),
             _ => None,
         }
@@ -151,7 +152,7 @@ impl MemoryCache {
     }
 
     pub(super) fn cold_footer(&self, segment: &v1::Segment) -> Option<ColdFooter> {
-        match self.held().get(EVERYONE, &self.hash_of(segment))? {
+        match self.held.lock().get(EVERYONE, &self.hash_of(segment))? {
             CacheEntry::ColdFooter(key, footer) if key.is(segment) => Some(footer.clone()),
             _ => None,
         }
@@ -164,7 +165,7 @@ impl MemoryCache {
 
     pub(super) fn cold_rows(&self, key: &ColdKey) -> Option<Arc<ColdRows>> {
         let hash = self.hasher.hash_one(key);
-        match self.held().get(EVERYONE, &hash)? {
+        match self.held.lock().get(EVERYONE, &hash)? {
             CacheEntry::ColdRows(cached, rows) if cached == key => Some(Arc::clone(rows)),
             _ => None,
         }
@@ -176,16 +177,12 @@ impl MemoryCache {
     }
 
     fn hold(&self, hash: u64, held: CacheEntry, bytes: usize) {
-        let evicted = self.held().insert(EVERYONE, hash, held, bytes as u64);
+        let evicted = self.held.lock().insert(EVERYONE, hash, held, bytes as u64);
         // Large values are freed after the lock is released.
         drop(evicted);
     }
 
     fn hash_of(&self, segment: &v1::Segment) -> u64 {
         self.hasher.hash_one((&segment.path, segment.checksum))
-    }
-
-    fn held(&self) -> MutexGuard<'_, Cache<u64, CacheEntry>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -37,10 +37,11 @@ use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode,
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -109,32 +110,28 @@ impl FaultyStore {
 
     /// Sets the failures of all following calls.
     pub fn set(&self, faults: Faults) {
-        self.state().faults = faults;
+        self.state.lock().faults = faults;
     }
 
     /// Sets a callback that decides on each following call.
     pub fn set_hook(&self, hook: impl Fn(Operation, &str) -> Action + Send + Sync + 'static) {
-        self.state().hook = Some(Arc::new(hook));
+        self.state.lock().hook = Some(Arc::new(hook));
     }
 
     /// Returns the number of calls of an operation, whatever their outcome.
     pub fn calls(&self, operation: Operation) -> u64 {
-        let state = self.state();
+        let state = self.state.lock();
         state.calls.iter().filter(|((called, _), _)| *called == operation).map(|(_, calls)| calls).sum()
     }
 
     /// Returns the store that calls reach.
     fn reached(&self) -> &Arc<dyn ObjectStore> {
-        if self.state().faults.is_unmounted { &self.mount_point } else { &self.inner }
-    }
-
-    fn state(&self) -> MutexGuard<'_, FaultState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        if self.state.lock().faults.is_unmounted { &self.mount_point } else { &self.inner }
     }
 
     /// Decides the action and the duration of a call.
     fn decide(&self, operation: Operation, path: &str) -> (Action, Duration) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let calls = state.calls.entry((operation, path.to_owned())).or_default();
         *calls += 1;
         let seed = xxh3_64_with_seed(format!("{operation} {path} {calls}").as_bytes(), self.seed);

@@ -4,7 +4,7 @@
 //! Does not own: reading the identity of the store (`Store`).
 
 use super::identity::StoreIdentity;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -32,25 +32,21 @@ impl IdentityPin {
     }
 
     pub(super) fn expect(&self, expected: StoreIdentity) {
-        *self.pinned() = Some(Pinned { expected, checked: None });
+        *self.pinned.lock() = Some(Pinned { expected, checked: None });
     }
 
     pub(super) fn expected(&self) -> Option<StoreIdentity> {
-        self.pinned().map(|pinned| pinned.expected)
+        self.pinned.lock().map(|pinned| pinned.expected)
     }
 
     /// Returns whether no check is needed now. A store without an expected identity needs none.
     pub(super) fn is_fresh(&self) -> bool {
-        let Some(pinned) = *self.pinned() else { return true };
+        let Some(pinned) = *self.pinned.lock() else { return true };
         pinned.checked.is_some_and(|checked| checked.elapsed() < self.lifetime)
     }
 
     /// Records that the store had the expected identity at a moment.
     pub(super) fn confirm(&self, expected: StoreIdentity, checked: Instant) {
-        *self.pinned() = Some(Pinned { expected, checked: Some(checked) });
-    }
-
-    fn pinned(&self) -> MutexGuard<'_, Option<Pinned>> {
-        self.pinned.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.pinned.lock() = Some(Pinned { expected, checked: Some(checked) });
     }
 }

@@ -15,12 +15,13 @@ use futures::TryStreamExt as _;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, PutMode};
+use parking_lot::Mutex;
 use quick_xml::escape::{escape, unescape};
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
@@ -134,7 +135,7 @@ impl S3Server {
 
     /// Returns the first thousand requests, in the order of their arrival.
     pub fn requests(&self) -> Vec<ReceivedRequest> {
-        self.server.requests.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.server.requests.lock().clone()
     }
 }
 
@@ -189,7 +190,7 @@ async fn serve(State(server): State<Arc<Server>>, request: Request) -> Response 
 
 impl Server {
     fn log(&self, request: ReceivedRequest) {
-        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut requests = self.requests.lock();
         if requests.len() < LOGGED_REQUESTS {
             requests.push(request);
         }

@@ -4,9 +4,10 @@
 use super::transfer::{empty, events_in, source, world};
 use crate::store::responses::{error, open, responding};
 use crate::world::{World, hours};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_history::catalog::CatalogSettings;
 use tidemark_history::jobs::transfer::backup::{BackupReport, Backups};
@@ -134,9 +135,9 @@ async fn a_backup_copies_archived_objects_again() {
         let archive = Arc::new(Mutex::new(BTreeSet::<String>::new()));
         let paths = Arc::clone(&archive);
         let server = responding(move |request| match request.line().split_once(" /bucket/a/")? {
-            ("GET", path) if paths.lock().unwrap().contains(path) => Some((status, error(code))),
+            ("GET", path) if paths.lock().contains(path) => Some((status, error(code))),
             ("PUT", path) => {
-                paths.lock().unwrap().remove(path);
+                paths.lock().remove(path);
                 None
             }
             _ => None,
@@ -145,7 +146,7 @@ async fn a_backup_copies_archived_objects_again() {
         let location = open(&server, &[]);
         let first = back_up(&world, &location).await.unwrap();
         let old = location.list(folder).await.unwrap();
-        archive.lock().unwrap().extend(old.iter().map(|object| object.path.clone()));
+        archive.lock().extend(old.iter().map(|object| object.path.clone()));
         let error = Backups::at(retrying(&location)).check(first.time).await.unwrap_err();
         assert!(error.to_string().contains("lifecycle rules"), "{error}");
 

@@ -6,7 +6,6 @@
 use super::NodeHistory;
 use super::follow::LOOK_EVERY;
 use std::collections::BTreeSet;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_history::catalog::part::{SiteHash, is_part};
 use tidemark_history::catalog::{History, KnownSites};
@@ -69,7 +68,7 @@ impl NodeHistory {
         let in_tables: BTreeSet<&str> =
             committed.tables().iter().flat_map(|(_, tables)| tables.sites()).collect();
         sites.named.extend(in_tables.into_iter().map(str::to_owned));
-        sites.named.extend(self.lock_unlisted_sites().names.iter().cloned());
+        sites.named.extend(self.unlisted_sites.lock().names.iter().cloned());
         sites.named.remove("");
         sites
     }
@@ -86,21 +85,21 @@ impl NodeHistory {
 
     /// Reads the footers that were not read yet. Returns false if some cannot be read; the next call tries them again.
     async fn read_unlisted_sites(&self, history: &History) -> bool {
-        let mut segments = unlisted_segments(history, self.lock_unlisted_sites().searched_replacement);
-        segments.retain(|unlisted| !self.lock_unlisted_sites().has_all(unlisted.segment));
+        let mut segments = unlisted_segments(history, self.unlisted_sites.lock().searched_replacement);
+        segments.retain(|unlisted| !self.unlisted_sites.lock().has_all(unlisted.segment));
         let named: BTreeSet<&String> = segments.iter().map(|unlisted| &unlisted.segment.path).collect();
-        self.lock_unlisted_sites().paths.retain(|path| named.contains(path));
+        self.unlisted_sites.lock().paths.retain(|path| named.contains(path));
         let mut failures = 0;
         for unlisted in &segments {
             let is_read = |sites: &UnlistedSites| {
                 sites.paths.contains(&unlisted.segment.path) || sites.has_all(unlisted.segment)
             };
-            if is_read(&self.lock_unlisted_sites()) {
+            if is_read(&self.unlisted_sites.lock()) {
                 continue;
             }
             match self.sites_in(unlisted).await {
                 Ok(names) => {
-                    let mut sites = self.lock_unlisted_sites();
+                    let mut sites = self.unlisted_sites.lock();
                     sites.hashes.extend(names.iter().map(|name| SiteHash::new(name)));
                     sites.names.extend(names);
                     sites.paths.insert(unlisted.segment.path.clone());
@@ -115,7 +114,7 @@ impl NodeHistory {
             }
         }
         if failures == 0 && history.damaged().is_empty() {
-            self.lock_unlisted_sites().searched_replacement = history.next_replacement() - 1;
+            self.unlisted_sites.lock().searched_replacement = history.next_replacement() - 1;
         }
         failures == 0
     }
@@ -125,9 +124,5 @@ impl NodeHistory {
             return self.reader.sites(unlisted.segment).await;
         }
         Ok(self.reader.cold_footer(unlisted.segment).await?.sites().map(str::to_owned).collect())
-    }
-
-    fn lock_unlisted_sites(&self) -> MutexGuard<'_, UnlistedSites> {
-        self.unlisted_sites.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

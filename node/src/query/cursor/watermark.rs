@@ -10,8 +10,9 @@ use crate::query::job::Job;
 use crate::query::{QueryExecutor, QueryRefused};
 use crate::replication::routing::ShardRouting;
 use crate::shard::ShardReader;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::frame::{Frame, FramePosition};
 use tidemark_model::data::sharding::ShardId;
@@ -108,7 +109,7 @@ impl KeptWatermarks {
     ) -> Watermark {
         // A later call may read any range.
         let current = Watermark::current(shards, Some(site), EventTime::EPOCH, earlier);
-        let mut list = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut list = self.0.lock();
         if !list.routing.as_ref().is_some_and(|routing| routing.is_as_complete_as(&name.routing)) {
             *list = KeptList { routing: Some(name.routing), ..KeptList::default() };
         }
@@ -154,7 +155,7 @@ impl QueryExecutor {
         shards: &[ShardReader],
     ) -> Option<Watermark> {
         let site = site.filter(|_| name.number != 0)?;
-        let mut list = self.watermarks.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut list = self.watermarks.0.lock();
         if !list.routing.as_ref()?.is_as_complete_as(&name.routing) {
             return None;
         }

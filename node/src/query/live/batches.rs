@@ -5,8 +5,8 @@
 //!
 //! A shard gains few events of a site in a tick, and loading its columns costs more than copying those. A batch loads them once.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ pub(in crate::query) struct Batches {
 impl Batches {
     pub(super) fn note_work(&self, owner: &str, events: usize, time: Duration) {
         if events > MAX_EVENTS || time > MAX_TIME {
-            let mut alone_until = self.alone_until.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut alone_until = self.alone_until.lock();
             alone_until.insert(owner.to_owned(), Instant::now() + ALONE_FOR);
         }
     }
@@ -35,7 +35,7 @@ impl Batches {
     /// Returns batches of similar sizes, and then each slow site alone.
     pub(super) fn divide<T>(&self, sites: Vec<T>, owner: impl Fn(&T) -> &str) -> Vec<Vec<T>> {
         let now = Instant::now();
-        let mut alone_until = self.alone_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut alone_until = self.alone_until.lock();
         alone_until.retain(|_, until| now < *until);
         let (slow, mut quick): (Vec<T>, Vec<T>) =
             sites.into_iter().partition(|site| alone_until.contains_key(owner(site)));

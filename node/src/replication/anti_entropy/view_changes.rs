@@ -2,8 +2,8 @@
 
 use super::{AntiEntropy, JOIN_WAIT};
 use crate::replication::routing::ShardRouting;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use tidemark_model::cluster::member::{MemberState, View};
 use tidemark_model::cluster::ownership::Ownership;
 use tokio_util::sync::CancellationToken;
@@ -48,7 +48,7 @@ impl AntiEntropy {
             let taken = changes.lost.len();
             tracing::info!(node = %self.me, present, given, taken, "shard ownership changed");
         }
-        let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut released = self.released.lock();
         for shard in changes.gained.into_iter().filter(|shard| released.remove(shard)) {
             if let Some(handle) = self.local_shards.get(shard.index()) {
                 handle.restore();
@@ -118,7 +118,7 @@ impl AntiEntropy {
     /// Drops shards from memory that this node no longer owns, once their owners have all blocks.
     fn release_shards(&self, holds: &std::collections::BTreeSet<tidemark_model::data::sharding::ShardId>) {
         let ownership = self.ownership();
-        let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut released = self.released.lock();
         for shard in self.shards.shards() {
             let is_done = ownership.can_release(shard) || !holds.contains(&shard);
             if !ownership.is_writer(shard)

@@ -12,8 +12,9 @@ use super::full_journal::FullJournal;
 use super::patience::wait_while_alive;
 use crate::metrics::NodeMeter;
 use crate::shard::WriteTargets;
+use parking_lot::Mutex;
 use prost::Message as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::MAX_BATCH_BYTES;
@@ -137,13 +138,13 @@ impl SendQueue {
 
     /// Returns the refusal of the node if its journal was full a moment ago.
     pub(super) fn full_journal(&self) -> Option<v1::Refusal> {
-        let full_journal = self.full_journal.lock().unwrap_or_else(PoisonError::into_inner);
+        let full_journal = self.full_journal.lock();
         full_journal.refusal(Instant::now()).cloned()
     }
 
     /// Queues blocks. The future returns the reply for them.
     pub(super) fn push(self, outgoing: OutgoingBlocks) -> Result<impl Future<Output = Reply>, PeerError> {
-        if self.breaker.lock().unwrap_or_else(PoisonError::into_inner).is_open(Instant::now()) {
+        if self.breaker.lock().is_open(Instant::now()) {
             return Err(PeerError::CircuitOpen { address: self.address.to_string() });
         }
         let blocks = outgoing.blocks.len();
@@ -223,7 +224,7 @@ impl BatchSender {
         let replies = self.call(request, trace).await;
         self.update_breaker(&replies);
         if let Ok(acks) = &replies {
-            let mut full_journal = self.full_journal.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut full_journal = self.full_journal.lock();
             full_journal.note(acks, Instant::now());
         }
         let mut replies = replies.map(Vec::into_iter);
@@ -263,7 +264,7 @@ impl BatchSender {
     }
 
     fn update_breaker<T>(&self, outcome: &Result<T, PeerError>) {
-        let mut breaker = self.breaker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut breaker = self.breaker.lock();
         match outcome {
             // A full node is healthy.
             Ok(_) | Err(PeerError::Full { .. }) => breaker.succeeded(),
@@ -312,7 +313,7 @@ mod tests {
         assert_eq!(queue.free_blocks.available_permits(), UNACKNOWLEDGED);
 
         let oversized = OutgoingBlocks { bytes: queue.bytes + 1, ..outgoing(1) };
-        *queue.breaker.lock().unwrap() = CircuitBreaker::default();
+        *queue.breaker.lock() = CircuitBreaker::default();
         assert!(queue.push(oversized).is_ok(), "an empty queue takes any block");
     }
 }

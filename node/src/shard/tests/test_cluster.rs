@@ -4,8 +4,9 @@ use crate::flush::Flusher;
 use crate::metrics::NodeMetrics;
 use crate::{Node, NodeConfig, NodeParts};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::day::DayStart;
 use tidemark_history::jobs::compact;
@@ -69,7 +70,7 @@ impl TestCluster {
         change: impl Fn(&mut NodeConfig),
     ) -> Self {
         let registry = Arc::new(Mutex::new(Registry::default()));
-        let metrics = NodeMetrics::new(&mut registry.lock().unwrap());
+        let metrics = NodeMetrics::new(&mut registry.lock());
         let stop = CancellationToken::new();
         let mut listeners = Vec::new();
         for name in names {
@@ -195,7 +196,7 @@ impl TestCluster {
 
     pub(super) fn metric(&self, line_start: &str) -> Option<u64> {
         let mut text = String::new();
-        prometheus_client::encoding::text::encode(&mut text, &self.registry.lock().unwrap()).unwrap();
+        prometheus_client::encoding::text::encode(&mut text, &self.registry.lock()).unwrap();
         let lines = text.lines().filter(|line| line.starts_with(line_start));
         lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).reduce(|a, b| a + b)
     }

@@ -4,9 +4,10 @@
 //! Does not own: the times at which they start and end (`run`).
 
 use crate::context::HostContext;
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_coordinator::{Coordinator, CoordinatorConfig, CoordinatorMetrics};
 use tidemark_journal::JournalConfig;

@@ -4,9 +4,10 @@
 //! Does not own: sending (`load`), queries (`probe`, `query`).
 
 use super::shop::Sales;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
@@ -56,7 +57,7 @@ pub(crate) struct SharedTracker(Arc<Mutex<DeliveryTracker>>);
 
 impl SharedTracker {
     pub(crate) fn lock(&self) -> MutexGuard<'_, DeliveryTracker> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn violations(&self) -> Vec<String> {

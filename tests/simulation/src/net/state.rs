@@ -9,11 +9,12 @@ use crate::random::Random;
 use crate::time::Time;
 use crate::trace::Trace;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -126,7 +127,7 @@ impl Net {
     /// Returns the locked state and the current time.
     pub(crate) fn lock(&self) -> (MutexGuard<'_, NetState>, Duration) {
         let now = self.time.now();
-        (self.state.lock().unwrap_or_else(PoisonError::into_inner), now)
+        (self.state.lock(), now)
     }
 
     pub(crate) fn note(&self, what: fmt::Arguments<'_>) {

@@ -7,7 +7,8 @@ use crate::comparison::{compare, texts};
 use crate::life::Life;
 use crate::question::Question;
 use crate::traffic::SITES;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_proto::v1::{self, update};
 use tidemark_server::net::link::Link;
@@ -110,7 +111,7 @@ impl Life<'_> {
 
     /// Waits until a live answer is right, and ends its subscription.
     pub(crate) fn check_live(&mut self, live: &LiveAnswer) -> Checked {
-        let checked = self.until_fine(&live.question, LIVE_WITHIN, |_| live.answer.lock().unwrap().clone());
+        let checked = self.until_fine(&live.question, LIVE_WITHIN, |_| live.answer.lock().clone());
         live.task.abort();
         checked.map_err(|failure| format!("live: {failure}"))
     }
@@ -215,7 +216,7 @@ async fn follow(coordinator: Link, query: v1::Query, answer: Arc<Mutex<Result<v1
             let mut updates =
                 AnalyticsClient::new(coordinator.clone()).subscribe(request.clone()).await?.into_inner();
             while let Some(update) = updates.message().await? {
-                let mut answer = answer.lock().unwrap();
+                let mut answer = answer.lock();
                 match update.kind.unwrap() {
                     update::Kind::Answer(first) => *answer = Ok(first),
                     update::Kind::Change(change) => apply(answer.as_mut().unwrap(), change),
@@ -224,7 +225,7 @@ async fn follow(coordinator: Link, query: v1::Query, answer: Arc<Mutex<Result<v1
             Ok(())
         }
         .await;
-        *answer.lock().unwrap() = Err(format!("the subscription has ended: {ended:?}"));
+        *answer.lock() = Err(format!("the subscription has ended: {ended:?}"));
         tokio::time::sleep(duration(SECOND)).await;
     }
 }

@@ -256,7 +256,7 @@ impl Cluster {
         let deadline = self.now() + PATIENCE;
         for number in 0..self.nodes.len() {
             loop {
-                let status = self.nodes[number].handle.status.lock().unwrap().clone();
+                let status = self.nodes[number].handle.status.lock().clone();
                 if is_reached(&self.nodes[number], &status) {
                     break;
                 }

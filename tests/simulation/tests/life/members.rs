@@ -3,8 +3,9 @@
 use crate::calendar::{HOUR, SECOND, duration};
 use crate::settings::{NodeSettings, SharedSettings, calendars, keep_params, shards};
 use crate::traffic::SITES;
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tidemark_coordinator::{Coordinator, CoordinatorConfig, CoordinatorMetrics, CoordinatorParts};
 use tidemark_edge::{Edge, EdgeConfig, EdgeMetrics, EdgeParts, Sites};
 use tidemark_history::store::Store;
@@ -146,10 +147,10 @@ pub(crate) async fn node(
     };
     let node = match Node::start(config, parts, handle.stop.clone()).await {
         Ok(node) => node,
-        Err(error) => return handle.status.lock().unwrap().start_error = Some(error.to_string()),
+        Err(error) => return handle.status.lock().start_error = Some(error.to_string()),
     };
     while !handle.stop.is_cancelled() {
-        *handle.status.lock().unwrap() = NodeStatus {
+        *handle.status.lock() = NodeStatus {
             active_nodes: node
                 .view()
                 .borrow()

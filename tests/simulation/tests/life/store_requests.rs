@@ -5,7 +5,8 @@ use crate::cluster::{Cluster, link};
 use crate::dice::Dice;
 use crate::doors::text;
 use crate::schedule::Shape;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tidemark_history::store::faults::Action;
 use tidemark_history::store::{Operation, Store};
 use tidemark_proto::v1;
@@ -17,7 +18,7 @@ struct Requests(Arc<Mutex<Vec<(Operation, String)>>>);
 
 impl Requests {
     fn paths(&self, operation: Operation) -> Vec<String> {
-        let all = self.0.lock().unwrap();
+        let all = self.0.lock();
         all.iter().filter(|(other, _)| *other == operation).map(|(_, path)| path.clone()).collect()
     }
 }
@@ -32,7 +33,7 @@ fn idle_cluster(shape: Shape) -> (Cluster, Requests) {
     let requests = Requests::default();
     let recorded = requests.clone();
     cluster.regions[0].store.set_hook(move |operation, path| {
-        recorded.0.lock().unwrap().push((operation, path.to_owned()));
+        recorded.0.lock().push((operation, path.to_owned()));
         Action::AsSet
     });
     (cluster, requests)
@@ -46,7 +47,7 @@ fn an_idle_node_makes_134_requests_in_five_minutes() {
             cluster.wait(10 * MINUTE);
             let periods = 2 * cluster.nodes.len();
             assert_eq!(requests.paths(Operation::List).len(), 2 * periods + cluster.nodes.len());
-            let all = requests.0.lock().unwrap();
+            let all = requests.0.lock();
             assert!(all.len() <= 134 * periods, "{all:?}");
         });
     }

@@ -7,11 +7,12 @@
 //! A request costs a few atomic operations. The connections are scanned only while nearly all permits are taken.
 
 use crate::work::budget::{Budget, Owner, Reservation};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
@@ -68,7 +69,7 @@ impl ConnectionTable {
             closing: Notify::new(),
             stream: Mutex::default(),
         });
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let id = open.next_id;
         open.next_id += 1;
         open.connections.insert(id, Arc::clone(&activity));
@@ -77,14 +78,14 @@ impl ConnectionTable {
 
     /// Number of open connections, those that are closing included.
     pub(super) fn len(&self) -> usize {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner).connections.len()
+        self.open.lock().connections.len()
     }
 
     /// Tells idle connections to close until only `target` are left, those idle longest first, and stalled ones after them. Returns the
     /// number of connections that are closing.
     pub(super) fn close_down_to(&self, target: usize) -> usize {
         let now_ms = self.now_ms();
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.lock();
         let mut staying = 0_usize;
         let mut closable = Vec::new();
         for activity in open.connections.values().filter(|activity| !activity.is_closing()) {
@@ -103,7 +104,7 @@ impl ConnectionTable {
 
     /// Asks every connection to close after its requests.
     pub(super) fn close_all(&self) {
-        for activity in self.open.lock().unwrap_or_else(PoisonError::into_inner).connections.values() {
+        for activity in self.open.lock().connections.values() {
             activity.request_close();
         }
     }
@@ -135,7 +136,7 @@ impl OpenConnection {
 
 impl Drop for OpenConnection {
     fn drop(&mut self) {
-        let mut open = self.activity.table.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.activity.table.open.lock();
         open.connections.remove(&self.id);
     }
 }
@@ -196,13 +197,13 @@ impl Activity {
     }
 
     pub(super) fn check_room(&self) -> Result<(), TooManyStreams> {
-        let has_permit = self.stream.lock().unwrap_or_else(PoisonError::into_inner).strong_count() > 0;
+        let has_permit = self.stream.lock().strong_count() > 0;
         if has_permit { Ok(()) } else { self.table.check_room() }
     }
 
     /// Reserves one of the port's permits for connections with open streams. All streams of a connection share one.
     pub(super) fn open_stream(&self, owner: &Owner) -> Result<OpenStream, TooManyStreams> {
-        let mut stream = self.stream.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stream = self.stream.lock();
         if let Some(permit) = stream.upgrade() {
             return Ok(OpenStream(permit));
         }

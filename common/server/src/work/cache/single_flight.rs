@@ -5,11 +5,12 @@
 //! * After the last caller has left, nothing remains.
 
 use crate::explain::Step;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::fmt;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::OnceCell;
 
 /// A key can list thousands of URLs, so its hash must be fast.
@@ -59,7 +60,7 @@ impl<K, V> Default for SingleFlight<K, V> {
 
 impl<K, V> SingleFlight<K, V> {
     fn cells(&self) -> MutexGuard<'_, Cells<K, V>> {
-        self.cells.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cells.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 //! Broker for tests, which speaks the part of the protocol that producers and consumers need.
 
 use bytes::{Buf as _, BufMut as _};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI32, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -203,7 +204,7 @@ impl Broker {
         assert_eq!(request.get_i32(), 1);
         let partition = request.get_i32();
         let length = request.get_i32() as usize;
-        let scripted = self.errors.lock().unwrap().pop();
+        let scripted = self.errors.lock().pop();
         let too_large = (length > MAX_BYTES).then_some(10);
         let error = scripted.or(too_large).unwrap_or_default();
         if error == 0 {
@@ -228,7 +229,7 @@ impl Broker {
         let first = self.end(partition);
         let mut batch = batch.to_vec();
         batch[..8].copy_from_slice(&first.to_be_bytes());
-        self.batches.lock().unwrap().insert((partition, first), batch);
+        self.batches.lock().insert((partition, first), batch);
     }
 
     /// Appends the mark of a committed transaction.
@@ -250,7 +251,7 @@ impl Broker {
 
     /// Returns the offset after the last message.
     pub(crate) fn end(&self, partition: i32) -> i64 {
-        let batches = self.batches.lock().unwrap();
+        let batches = self.batches.lock();
         let last = batches.range((partition, 0)..(partition + 1, 0)).next_back();
         // The header has the distance of the last offset from the first one.
         last.map_or(0, |((_, first), batch)| first + i64::from((&batch[23..]).get_i32()) + 1)
@@ -282,7 +283,7 @@ impl Broker {
         request.advance(if version >= 9 { 4 } else { 0 });
         let offset = request.get_i64();
         assert_eq!(request.len(), 4 + 8 * usize::from(version >= 5) + 4 * usize::from(version >= 7));
-        let fault = self.fetch_faults.lock().unwrap().pop_if(|_| partition == 0);
+        let fault = self.fetch_faults.lock().pop_if(|_| partition == 0);
         out.put_i32(matches!(fault, Some(FetchFault::Throttled)).into());
         out.put_bytes(0, if version >= 7 { 6 } else { 0 });
         let mut error = 0;
@@ -301,7 +302,7 @@ impl Broker {
         if offset >= end {
             tokio::time::sleep(wait).await;
         }
-        let batches = self.batches.lock().unwrap();
+        let batches = self.batches.lock();
         let entry = batches.range((partition, 0)..=(partition, offset)).next_back();
         let batch = entry.filter(|_| offset < end).map(|(_, batch)| batch.as_slice()).unwrap_or_default();
         // Brokers fill the response with a part of a further batch.
@@ -316,7 +317,7 @@ impl Broker {
         if version >= 5 {
             out.put_i64(self.oldest(partition));
         }
-        let mut aborted = self.aborted.lock().unwrap().clone();
+        let mut aborted = self.aborted.lock().clone();
         aborted.retain(|(_, offsets)| partition == 0 && offset < offsets.end);
         out.put_i32(aborted.len() as i32);
         for (producer, offsets) in aborted {
@@ -332,7 +333,7 @@ impl Broker {
         assert_eq!(batch[16], 2, "version of the format");
         let first_ms = (&batch[27..]).get_i64();
         batch.advance(57);
-        let mut records = self.records.lock().unwrap();
+        let mut records = self.records.lock();
         for _ in 0..batch.get_i32() {
             varint(&mut batch);
             batch.get_u8();
@@ -342,7 +343,7 @@ impl Broker {
             let value = text(&mut batch);
             let headers = (0..varint(&mut batch)).map(|_| (text(&mut batch), text(&mut batch))).collect();
             records.insert((partition, key), StoredRecord { timestamp_ms, value, headers });
-            *self.produced.lock().unwrap() += 1;
+            *self.produced.lock() += 1;
         }
     }
 }

@@ -18,8 +18,8 @@ async fn kafka_gets_each_event_under_its_id_and_compaction_removes_repetitions()
         archive.store.delete(&marker.path).await.unwrap();
     }
     archive.run(&mut begin(&archive, &settings).0).await;
-    assert!(*broker.produced.lock().unwrap() >= 6_000);
-    let records = broker.records.lock().unwrap();
+    assert!(*broker.produced.lock() >= 6_000);
+    let records = broker.records.lock();
     assert_eq!(records.len(), 3_000);
     for partition in 0..PARTITIONS {
         let events = records.keys().filter(|(record_partition, _)| *record_partition == partition).count();

@@ -17,9 +17,9 @@ use crate::store::StoreIdentity;
 use crate::store::probe::store_facts;
 use crate::store::retry::retry;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::future::pending;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Moves a store to an empty location. Returns the copied objects; none if the store has moved there already.
 ///
@@ -87,13 +87,13 @@ impl Copier<'_> {
         let Snapshot { files, records, others } = Snapshot::take(self.source, &self.catalog).await?;
         let listed = self.target.content().await?;
         let present = &listed.iter().map(|object| object.path.clone()).collect::<BTreeSet<String>>();
-        let is_done = |path: &String| present.contains(path) && self.checked().contains(path);
+        let is_done = |path: &String| present.contains(path) && self.checked.lock().contains(path);
 
         let copies = files.iter().filter(|file| !is_done(&file.path)).map(|file| {
             (file.size_bytes, async move {
                 let is_present = present.contains(&file.path);
                 if is_present && self.target.get_checked(&file.path, file).await.is_ok() {
-                    self.checked().insert(file.path.clone());
+                    self.checked.lock().insert(file.path.clone());
                     return Ok(None);
                 }
                 self.copy(&file.path, self.source.get_checked(&file.path, file).await?, false).await
@@ -127,11 +127,7 @@ impl Copier<'_> {
             self.target.put(path, bytes).await?;
             self.target.get_checked(path, &object).await?;
         }
-        self.checked().insert(object.path);
+        self.checked.lock().insert(object.path);
         Ok(is_lacking.then_some(object.size_bytes))
-    }
-
-    fn checked(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
