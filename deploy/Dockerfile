@@ -2,7 +2,7 @@
 #
 # Image of Tidemark: the program, its manual, and the four libraries that it loads. It has no shell, no package manager and no root user.
 #
-#   docker build -f deploy/Dockerfile -t tidemark:0.6.0 .
+#   docker build -f deploy/Dockerfile -t tidemark:0.7.0 .
 #
 # Builds are reproducible: base images have fixed versions, dependencies come from lock files, and the program contains neither paths nor
 # times of the build. With --build-arg SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)", BuildKit also makes identical layers. To mirror the

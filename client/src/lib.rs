@@ -39,22 +39,3 @@ pub use tidemark_journal::{Damage, SyncPolicy};
 pub use tidemark_server::backoff::Backoff;
 pub use tidemark_server::net::link::{Credential, Dialer, Link};
 pub use tidemark_server::net::tls::{ClientTls, TlsError};
-
-/// Earlier name of [`ProducerParts`].
-#[doc(hidden)]
-pub use config::ProducerParts as Parts;
-/// Earlier name of [`BatchOutcome`].
-#[doc(hidden)]
-pub use producer::ticket::BatchOutcome as Outcome;
-/// Earlier name of [`DeliveryError`].
-#[doc(hidden)]
-pub use producer::ticket::DeliveryError as Why;
-/// Earlier name of [`SpoolRecovery`].
-#[doc(hidden)]
-pub use spool::SpoolRecovery as SpoolFound;
-/// Earlier name of [`SubscriptionEvent`].
-#[doc(hidden)]
-pub use subscription::SubscriptionEvent as Event;
-/// Earlier name of [`Dialer`].
-#[doc(hidden)]
-pub use tidemark_server::net::link::Dialer as Dial;

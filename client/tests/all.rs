@@ -2,8 +2,6 @@
 
 mod support;
 
-mod released_items;
-mod released_names;
 mod routing;
 mod spool;
 mod subscription;

@@ -7,7 +7,7 @@
 
 # Settings that all members share.
 x-member: &member
-  image: tidemark:0.6.0
+  image: tidemark:0.7.0
   # node1 builds the image. No registry has it.
   pull_policy: never
   restart: on-failure
@@ -60,7 +60,7 @@ x-coordinator-health: &coordinator-health
 services:
   # Creates missing certificates, tokens and the gossip key, and exits.
   secrets:
-    image: tidemark-secrets:0.6.0
+    image: tidemark-secrets:0.7.0
     build: { context: ../.., dockerfile: deploy/Dockerfile, target: secrets }
     user: "0:0"
     network_mode: none

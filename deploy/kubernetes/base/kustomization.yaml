@@ -17,4 +17,4 @@ configMapGenerator:
     files: [coordinator.toml]
 images:
   - name: tidemark
-    newTag: 0.6.0
+    newTag: 0.7.0

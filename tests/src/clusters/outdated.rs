@@ -7,8 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Libraries that are not part of the program.
-const OTHER_LIBRARIES: [&str; 4] =
-    ["tidemark_fuzz", "tidemark_rollup", "tidemark_simulation", "tidemark_tests"];
+const OTHER_LIBRARIES: [&str; 3] = ["tidemark_fuzz", "tidemark_simulation", "tidemark_tests"];
 /// Packages whose build scripts embed scripts for browsers, with their folders.
 const BUILD_SCRIPTS: [(&str, &str); 2] =
     [("tidemark-dashboard", "coordinator/dashboard"), ("tidemark-edge", "edge")];

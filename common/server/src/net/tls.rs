@@ -130,24 +130,6 @@ impl ClientTls {
         Self::with_roots(roots(file, &read(file)?)?)
     }
 
-    /// Released name of [`with_ca_file`](Self::with_ca_file).
-    ///
-    /// # Errors
-    /// If the file contains no CA.
-    #[doc(hidden)]
-    pub fn believing(file: &Path) -> Result<Self, TlsError> {
-        Self::with_ca_file(file)
-    }
-
-    /// Released name of [`with_system_roots`](Self::with_system_roots).
-    ///
-    /// # Errors
-    /// If the operating system has no root certificates.
-    #[doc(hidden)]
-    pub fn believing_the_system() -> Result<Self, TlsError> {
-        Self::with_system_roots()
-    }
-
     /// Trusts the root certificates of the operating system.
     ///
     /// # Errors
